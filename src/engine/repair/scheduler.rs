@@ -122,6 +122,8 @@ pub struct RepairInputs<'a> {
     pub able: SlotSet,
     /// Those of them that have disk space for what they lack.
     pub with_room: SlotSet,
+    /// A bucket may have what no slot has.
+    pub has_bucket: bool,
     /// The job that is being written to the slots, while the next one is read. It must not begin again.
     pub in_hand: Option<&'a RepairJob>,
     pub now: Duration,
@@ -218,8 +220,8 @@ impl RepairScheduler {
                 let mut from = inputs.behind(why, gap.from);
                 let (part, survey) = loop {
                     let (wide, survey) = self.width(from, inputs.now);
-                    // Without a source all slots are read with their bytes, which is much memory for more than a frame.
-                    let frames = if sources.is_empty() { 1 } else { wide };
+                    // Without a source or a bucket all slots keep their bytes, which is much memory for several frames.
+                    let frames = if sources.is_empty() && !inputs.has_bucket { 1 } else { wide };
                     let Some(part) = part_at(inputs.history, from, gap.to.min(to), frames) else {
                         if from == gap.from && gap.to <= to {
                             without_log.push((slot, *gap));
@@ -247,7 +249,7 @@ impl RepairScheduler {
         let turn = (part.from.0 / (IDLE_FRAMES * format::FRAME)) as usize;
         let (read, keep) = match sources.get(turn % sources.len().max(1)) {
             Some(source) => (targets.with(*source), SlotSet::NONE.with(*source)),
-            None => (inputs.able, SlotSet::ALL),
+            None => (inputs.able, kept_of_all(inputs.has_bucket)),
         };
         Some(Choice { why, stretch, part, targets, read, keep: if survey { keep } else { SlotSet::ALL } })
     }
@@ -469,6 +471,7 @@ mod tests {
         without_log: Vec<(Slot, Gap)>,
         /// True if commits are made, so that jobs have one frame.
         busy: bool,
+        has_bucket: bool,
     }
 
     fn scene() -> Scene {
@@ -483,6 +486,7 @@ mod tests {
             now: Duration::from_secs(100),
             without_log: Vec::new(),
             busy: true,
+            has_bucket: false,
         }
     }
 
@@ -493,7 +497,8 @@ mod tests {
             if self.busy {
                 self.scheduler.active_at = Some(now);
             }
-            let inputs = RepairInputs { history, writer, unchecked, able, with_room: able, in_hand, now };
+            let (with_room, has_bucket) = (able, self.has_bucket);
+            let inputs = RepairInputs { history, writer, unchecked, able, with_room, has_bucket, in_hand, now };
             self.scheduler.next(&inputs, &mut self.without_log)
         }
 
@@ -667,6 +672,16 @@ mod tests {
         s.writer.mark_possible_gap(Slot(5), Gap { from: OPEN + 8 * MIB, to: OPEN + 9 * MIB });
         // The tenth stretch of eight frames has the fifth of five sources.
         assert_eq!(s.next().map(|u| (u.read, u.keep)), Some((set(&[4, 5]), set(&[4]))));
+    }
+
+    #[test]
+    fn a_gap_of_all_slots_is_surveyed_in_several_frames_only_beside_a_bucket() {
+        for (has_bucket, to, keep) in [(false, 2 * MIB, SlotSet::ALL), (true, 5 * MIB, SlotSet::NONE)] {
+            let mut s = Scene { busy: false, has_bucket, ..scene() };
+            Slot::ALL.into_iter().for_each(|slot| s.writer.mark_possible_gap(slot, gap(MIB, 5 * MIB)));
+            let job = s.next().unwrap();
+            assert_eq!((job.part.to.0, job.read, job.keep), (to, SlotSet::ALL, keep));
+        }
     }
 
     #[test]

@@ -2,8 +2,10 @@
 //! gets the rest of its log.
 
 use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::seventh::SeventhCopy;
-use crate::engine::repair::copies::LogPart;
+use crate::engine::repair::copies::{LogPart, SlotCopy};
+use crate::engine::repair::scheduler::part_at;
 use crate::engine::slot::frames;
 use crate::engine::writer::Writer;
 use crate::event::Event;
@@ -18,12 +20,13 @@ const REST_AFTER: Duration = Duration::from_secs(5);
 /// Starts the thread. It ends with the writer.
 pub(super) fn start(w: &Arc<Writer>, seventh: Arc<SeventhCopy>) -> std::io::Result<()> {
     let ((send, parts), writer) = (crossbeam_channel::bounded(1), Arc::downgrade(w));
-    start_thread("quorate-fetch", 1 << 20, PATIENCE, move || run(&writer, &seventh, &parts))?;
+    let geometry = w.geometry;
+    start_thread("quorate-fetch", 1 << 20, PATIENCE, move || run(&writer, &seventh, &geometry, &parts))?;
     w.replicator().fetch_by(send);
     Ok(())
 }
 
-fn run(writer: &Weak<Writer>, seventh: &SeventhCopy, parts: &Receiver<LogPart>) {
+fn run(writer: &Weak<Writer>, seventh: &SeventhCopy, geometry: &Geometry, parts: &Receiver<LogPart>) {
     let (mut is_resting, mut met_outage) = (true, false);
     loop {
         let part = match parts.recv_timeout(if is_resting { crate::options::NEVER } else { REST_AFTER }) {
@@ -31,26 +34,38 @@ fn run(writer: &Weak<Writer>, seventh: &SeventhCopy, parts: &Receiver<LogPart>) 
             part => part.ok(),
         };
         is_resting = part.is_none();
-        // Reading ahead pays only while all is missing.
-        let until = |part: &LogPart| part.entries.last().filter(|_| seventh.has_upstream()).map_or(part.to, |e| e.end);
-        let frame = part.as_ref().map(|part| seventh.frame(part.from, part.to, until(part)));
+        let mut copy = SlotCopy::new();
+        let trouble = part.as_ref().and_then(|part| fetch(seventh, part, geometry, &mut copy).err());
         let Some(w) = writer.upgrade().filter(|w| !w.tickets.is_over()) else { return };
-        let is_away = matches!(frame, Some(Err(RemoteError::Unavailable { .. })));
+        let is_away = matches!(trouble, Some(RemoteError::Unavailable { .. }));
         if !is_away && met_outage {
             w.replicator().try_repairs_again();
         } else if is_away && !met_outage {
             w.report(Event::BackupFailed);
         }
         met_outage = is_away;
-        match part.zip(frame) {
-            Some((part, frame)) => {
-                *w.fetch_trouble.lock() = frame.as_ref().err().map(RemoteError::to_string);
-                let copy = frame.ok().flatten().map(|frame| frames::from_bucket(frame, &part, &w.geometry));
-                w.replicator().fetched(part.from, copy.unwrap_or_default());
+        match part {
+            Some(part) => {
+                *w.fetch_trouble.lock() = trouble.as_ref().map(RemoteError::to_string);
+                w.replicator().fetched(part.from, copy);
             }
             None => seventh.rest(),
         }
         w.pump();
         w.background.wake();
     }
+}
+
+/// Adds the bucket's groups of `part` to `copy`, frame by frame, up to the first error.
+fn fetch(seventh: &SeventhCopy, part: &LogPart, geometry: &Geometry, copy: &mut SlotCopy) -> Result<(), RemoteError> {
+    // Reading ahead pays only while all is missing.
+    let until = part.entries.last().filter(|_| seventh.has_upstream()).map_or(part.to, |entry| entry.end);
+    let mut from = part.from;
+    while let Some(one) = part_at(&part.entries, from, part.to, 1) {
+        if let Some(frame) = seventh.frame(one.from, one.to, until)? {
+            copy.append(&mut frames::from_bucket(frame, &one, geometry));
+        }
+        from = one.to;
+    }
+    Ok(())
 }

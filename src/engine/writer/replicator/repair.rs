@@ -137,6 +137,7 @@ impl Repair {
             unchecked: if replicas.is_quiet() { replicas.unchecked } else { Gap::NONE },
             able,
             with_room: able.iter().filter(has_space).collect(),
+            has_bucket: self.fetcher.is_some(),
             in_hand: self.writing.as_ref().map(|running| &running.job),
             now,
         };
@@ -208,20 +209,21 @@ impl Repair {
         // A slot that was read as a source may lack something itself.
         let others_lack = verdict.to_repair().minus(job.targets).len() > 0;
         let lacks = !verdict.is_complete() || job.why == RepairReason::Gap && others_lack;
+        let is_idle = |slot: &Slot| !replicas[*slot].has_job(JobKind::ReadPart);
+        let unasked: SlotSet = replicas.quorum.live().minus(running.asked).iter().filter(is_idle).collect();
+        let is_missed =
+            !verdict.nowhere.is_empty() && unasked.len() == 0 && matches!(running.fetching, Fetching::Unasked);
+        if is_missed && self.fetcher.as_ref().is_some_and(|fetcher| fetcher.try_send(job.part.clone()).is_ok()) {
+            (running.fetching, running.until) = (Fetching::Asked, replicas.now + FETCH_MAX);
+            self.reading = Some(running);
+            return;
+        }
         if job.is_survey() && (lacks || !verdict.suffices()) {
             self.scheduler.reread_in_full(job);
             return;
         }
-        let is_idle = |slot: &Slot| !replicas[*slot].has_job(JobKind::ReadPart);
-        let unasked: SlotSet = replicas.quorum.live().minus(running.asked).iter().filter(is_idle).collect();
         if lacks && unasked.len() > 0 {
             running.read(unasked, replicas);
-            self.reading = Some(running);
-            return;
-        }
-        let is_missed = !verdict.nowhere.is_empty() && matches!(running.fetching, Fetching::Unasked);
-        if is_missed && self.fetcher.as_ref().is_some_and(|fetcher| fetcher.try_send(job.part.clone()).is_ok()) {
-            (running.fetching, running.until) = (Fetching::Asked, replicas.now + FETCH_MAX);
             self.reading = Some(running);
             return;
         }
