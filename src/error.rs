@@ -142,7 +142,7 @@ pub enum OpenError {
         why: &'static str,
     },
     /// Another process has the volume open for writing.
-    #[error("{} has the volume open for writing (epoch {}); close it there, or call `take_over`", holder(*.pid), EpochNumber(*.epoch))]
+    #[error("{} has the volume open for writing (epoch {}); close it there, or call `take_over`", describe_holder(*.pid), EpochNumber(*.epoch))]
     Locked {
         /// The process; 0 if it cannot be told here, because it runs in another container or on another machine.
         pid: u32,
@@ -234,7 +234,7 @@ pub enum OpenError {
 }
 
 /// Names the process that has a volume open.
-pub(crate) fn holder(pid: u32) -> String {
+pub(crate) fn describe_holder(pid: u32) -> String {
     match pid {
         0 => "a process in another container or on another machine".into(),
         pid => format!("process {pid}"),
@@ -550,14 +550,14 @@ pub enum AskError {
     /// It takes no requests: it runs an older release, or [`Options::door`](crate::Options::door) is off there.
     #[error(
         "{} has the volume open for writing, and takes no requests; call the method there, or close the volume there and try again",
-        holder(*.pid)
+        describe_holder(*.pid)
     )]
     NoDoor {
         /// The process.
         pid: u32,
     },
     /// It has only just taken the volume's lock, and was still opening the volume for as long as the request could wait.
-    #[error("{} was still opening the volume for writing, and takes no requests yet; try again", holder(*.pid))]
+    #[error("{} was still opening the volume for writing, and takes no requests yet; try again", describe_holder(*.pid))]
     Opening {
         /// The process.
         pid: u32,
@@ -571,7 +571,7 @@ pub enum AskError {
         pid: u32,
     },
     /// It could not do it, or did not want to.
-    #[error("{why} (says {}, which has the volume open for writing)", holder(*.pid))]
+    #[error("{why} (says {}, which has the volume open for writing)", describe_holder(*.pid))]
     Refused {
         /// The process.
         pid: u32,
@@ -579,7 +579,7 @@ pub enum AskError {
         why: String,
     },
     /// It did not answer, so what was asked may be done or not.
-    #[error("{} has the volume open for writing, and gave no answer: {source}; look whether it was done", holder(*.pid))]
+    #[error("{} has the volume open for writing, and gave no answer: {source}; look whether it was done", describe_holder(*.pid))]
     Io {
         /// The process.
         pid: u32,

@@ -1,6 +1,6 @@
 //! The state of an open volume, as plain numbers.
 
-use crate::error::{ReadError, holder};
+use crate::error::{ReadError, describe_holder};
 use crate::keys::Sealing;
 use crate::lsn::{Lsn, Slot};
 use crate::members::MemberInfo;
@@ -76,7 +76,7 @@ pub struct Holder {
 
 impl std::fmt::Display for Holder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&holder(self.pid))
+        f.write_str(&describe_holder(self.pid))
     }
 }
 

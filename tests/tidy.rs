@@ -1,4 +1,5 @@
-//! The order of the sources: which room may import from which, and that comments cite only files of this repository.
+//! The order of the sources: which room may import from which, that a type's name is used once, and that comments cite
+//! only files of this repository.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -49,8 +50,10 @@ fn files(below: &Path) -> Vec<PathBuf> {
 
 /// A source file without its unit tests.
 fn without_tests(text: &str) -> &str {
-    let starts = ["\n#[cfg(test)]\nmod ", "\n#[cfg(all(test"];
-    let end = starts.iter().filter_map(|start| text.find(start)).min();
+    // A declaration such as `mod tests;` may stand anywhere.
+    let has_body = |at: &usize| text[at + 1..].lines().take(4).any(|line| line.contains("mod ") && line.ends_with('{'));
+    let starts = ["\n#[cfg(test)]\n", "\n#[cfg(all(test"].into_iter().flat_map(|start| text.match_indices(start));
+    let end = starts.map(|(at, _)| at).filter(has_body).min();
     &text[..end.unwrap_or(text.len())]
 }
 
@@ -210,4 +213,26 @@ fn tests_that_need_root_are_in_modules_as_root() {
         }
     }
     assert!(count > 0);
+}
+
+#[test]
+fn no_two_types_have_one_name() {
+    let mut places = BTreeMap::<String, Vec<PathBuf>>::new();
+    for path in files(&root().join("src")) {
+        if path.extension().is_none_or(|ending| ending != "rs") || path.ends_with("tests.rs") {
+            continue;
+        }
+        for line in without_tests(&std::fs::read_to_string(&path).unwrap()).lines() {
+            let words: Vec<&str> = line.split([' ', '<', '(', ';', ':']).collect();
+            let is_item = line.starts_with("pub") || line.starts_with(['s', 'e', 't']);
+            let kind = words.iter().position(|word| ["struct", "enum", "trait", "type"].contains(word));
+            if let Some(kind) = kind.filter(|_| is_item) {
+                places.entry(words[kind + 1].into()).or_default().push(path.clone());
+            }
+        }
+    }
+    // `sim::Report` and `explore::Report` are API of the first release.
+    assert_eq!(places.remove("Report").map(|places| places.len()), Some(2));
+    places.retain(|_, places| places.len() > 1);
+    assert!(places.is_empty(), "{places:#?}");
 }

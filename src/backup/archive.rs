@@ -11,7 +11,7 @@ use crate::engine::snapshots::report;
 use crate::error::HistoryError;
 use crate::options::Options;
 use crate::states::{Moment, Snapshot, micros_of, utc};
-use crate::volume::history::{Point, found};
+use crate::volume::history::{Point, find_state};
 use crate::volume::view::View;
 
 /// The backup in a bucket, as it was when this was opened. Its calls take `None` for the newest state.
@@ -109,7 +109,7 @@ impl Archive {
         // The newest state's search takes any later time for its own.
         let is_later =
             matches!(point, Point::Time(time) if micros_of(time) / 1_000_000 >= states.newest.piece.position.stamp);
-        match found(&newest.finder(), &point) {
+        match find_state(&newest.finder(), &point) {
             Ok(found) if !is_later || states.newest.lsn > found.moment.lsn => Ok(Way::Kept(newest, found)),
             Ok(_) | Err(HistoryError::NotKept { .. } | HistoryError::NotYet { .. }) => Err(self.not_kept(&what)?),
             Err(e) => Err(e.into()),

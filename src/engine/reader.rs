@@ -11,7 +11,7 @@ use crate::engine::format::record;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::page::cache::{PageIndex, Pages};
 use crate::engine::page::views::{ReadPoint, Reads};
-use crate::engine::quorum::epochs::{EpochEntry, EpochHistory, extents};
+use crate::engine::quorum::epochs::{EpochEntry, EpochHistory, extent_count};
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::log_end;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
@@ -508,7 +508,7 @@ impl ReadOnlyVolume {
             memory_bytes_max: 0,
             space: self.space(),
             device_bytes: real.map_or(0, |(_, azs)| Slot::ALL.iter().map(|s| device_bytes(&azs.slot(*s))).sum()),
-            log_bytes: extents(&r.kept(), r.log_end.vcl) * format::EXTENT,
+            log_bytes: extent_count(&r.kept(), r.log_end.vcl) * format::EXTENT,
             log_bytes_max: format::EXTENTS_MAX * format::EXTENT,
             space_waits: 0,
             checkpointing: false,

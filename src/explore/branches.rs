@@ -6,7 +6,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::testimony::{self, EpochEnds};
 use crate::explore::disk::{Disk, GroupState, OpenerId};
 use crate::explore::rules::{Rule, Setting};
-use crate::explore::state::{LoggedGroup, Outcome, SearchState};
+use crate::explore::state::{LoggedGroup, SearchState, SeenOutcome};
 use crate::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
 use crate::options::EPOCHS_LISTED;
 use std::collections::BTreeMap;
@@ -128,8 +128,8 @@ impl SearchState {
         let world = self.world.clone();
         for m in &mut self.world_mut().mtrs {
             match history.holds(world.number(m.by), m.begin) {
-                true => m.seen = Outcome::Present,
-                false => (m.acked, m.seen) = (false, Outcome::Absent),
+                true => m.seen = SeenOutcome::Present,
+                false => (m.acked, m.seen) = (false, SeenOutcome::Absent),
             }
         }
     }
@@ -145,7 +145,7 @@ impl SearchState {
                     disk.group_at(&world, at, world.epoch(g)) == Some(g)
                 })
             };
-            let whole = world.mtrs.iter().filter(|m| m.seen == Outcome::Present).all(|m| has(m.by, m.begin, m.end));
+            let whole = world.mtrs.iter().filter(|m| m.seen == SeenOutcome::Present).all(|m| has(m.by, m.begin, m.end));
             let hurt = self.slot(slot).hurt && !(took.contains(slot) && whole);
             if hurt != self.slot(slot).hurt {
                 self.slot_mut(slot).hurt = hurt;

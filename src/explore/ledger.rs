@@ -7,9 +7,9 @@ use crate::engine::quorum::log_end;
 use crate::engine::reader;
 use crate::error::Unknown;
 use crate::explore::disk::OpenerId;
-use crate::explore::opening::Checked;
+use crate::explore::opening::Upheld;
 use crate::explore::rules::{Rule, Setting};
-use crate::explore::state::{OpenerFindings, Outcome, SearchState, TrackedMtr};
+use crate::explore::state::{OpenerFindings, SearchState, SeenOutcome, TrackedMtr};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::options::EPOCHS_LISTED;
 
@@ -50,13 +50,13 @@ impl SearchState {
     }
 
     /// Notes an outcome that was seen, and compares it with what was seen before.
-    fn settle(&mut self, i: usize, present: bool) -> Checked {
+    fn settle(&mut self, i: usize, present: bool) -> Upheld {
         let m = &mut self.world_mut().mtrs[i];
         if m.acked && !present {
             return Err(format!("S1: the acknowledged MTR at {} is gone", m.begin));
         }
-        let now = if present { Outcome::Present } else { Outcome::Absent };
-        if m.seen != Outcome::Unseen && m.seen != now {
+        let now = if present { SeenOutcome::Present } else { SeenOutcome::Absent };
+        if m.seen != SeenOutcome::Unseen && m.seen != now {
             return Err(format!("S2: the MTR at {} was seen as {:?}, and is {now:?}", m.begin, m.seen));
         }
         m.seen = now;
@@ -64,14 +64,7 @@ impl SearchState {
     }
 
     /// The volume is open for writing, so the outcome of every earlier MTR is seen.
-    pub fn opened(
-        &mut self,
-        by: OpenerId,
-        reach: SlotSet,
-        took: SlotSet,
-        promised: bool,
-        setting: &Setting,
-    ) -> Checked {
+    pub fn opened(&mut self, by: OpenerId, reach: SlotSet, took: SlotSet, promised: bool, setting: &Setting) -> Upheld {
         let world = self.world.clone();
         let Some(history) = &world.openers[usize::from(by)].history else { return Ok(()) };
         if self.used.restores > 0 && !promised {
@@ -91,7 +84,7 @@ impl SearchState {
     }
 
     /// A read-only open: survey and reading without a claim, and then the outcome of every MTR.
-    pub fn read_only(&mut self, reach: SlotSet, setting: &Setting) -> Checked {
+    pub fn read_only(&mut self, reach: SlotSet, setting: &Setting) -> Upheld {
         self.power_on();
         let alone = self.alive() == 0 && !setting.bounds.beyond;
         let found = self.apart(reach, setting).and_then(|apart| self.recover(reach.minus(apart), setting));

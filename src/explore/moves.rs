@@ -3,10 +3,10 @@
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::explore::disk::{Disk, EpochFile, GroupState, LateWrite};
-use crate::explore::opening::Checked;
+use crate::explore::opening::Upheld;
 use crate::explore::rules::{Rule, Setting};
 use crate::explore::state::{OpeningProcess, Phase, ProcessState, SearchState, WritingProcess};
-use crate::explore::writing::Piece;
+use crate::explore::writing::MtrPart;
 use crate::health::Away;
 use crate::lsn::{SLOTS, Slot, SlotSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// of a write or group there.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Move {
-    Append(u8, Piece),
+    Append(u8, MtrPart),
     /// Submits a write and completes it at once.
     Write(u8, Slot),
     Submit(u8, Slot),
@@ -57,7 +57,7 @@ pub enum Move {
 
 impl SearchState {
     /// Makes the move. An error is a broken promise.
-    pub fn apply(&mut self, m: Move, setting: &Setting) -> Checked {
+    pub fn apply(&mut self, m: Move, setting: &Setting) -> Upheld {
         match m {
             Move::Append(p, piece) => self.append(p.into(), piece),
             Move::Write(p, s) => {
@@ -219,11 +219,11 @@ impl SearchState {
             return;
         }
         match r.half {
-            Some(_) => out.push(Move::Append(p, Piece::Last)),
+            Some(_) => out.push(Move::Append(p, MtrPart::Last)),
             None if self.world.mtrs.len() < b.mtrs => {
-                out.push(Move::Append(p, Piece::Whole));
+                out.push(Move::Append(p, MtrPart::Whole));
                 if b.halves {
-                    out.push(Move::Append(p, Piece::First));
+                    out.push(Move::Append(p, MtrPart::First));
                 }
             }
             None => (),

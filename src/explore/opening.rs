@@ -14,11 +14,11 @@ use crate::lsn::{Lsn, Slot, SlotSet};
 use std::sync::Arc;
 
 /// An error is a broken promise, in words.
-pub type Checked = Result<(), String>;
+pub type Upheld = Result<(), String>;
 
 impl SearchState {
     /// The survey, and the choice of the epoch to claim.
-    pub fn begin_open(&mut self, p: usize, reach: SlotSet, setting: &Setting) -> Checked {
+    pub fn begin_open(&mut self, p: usize, reach: SlotSet, setting: &Setting) -> Upheld {
         self.power_on();
         let rival = self.alive() > 0;
         let promised = self.promised(reach, WRITE_QUORUM);
@@ -75,7 +75,7 @@ impl SearchState {
     }
 
     /// Judges a refused open. Unless the promises are off, only a rival or a fault during the open excuses it.
-    fn judge_refusal(&self, setting: &Setting, excused: bool, why: &str) -> Checked {
+    fn judge_refusal(&self, setting: &Setting, excused: bool, why: &str) -> Upheld {
         if excused || setting.bounds.beyond {
             Ok(())
         } else {
@@ -83,14 +83,14 @@ impl SearchState {
         }
     }
 
-    fn refuse(&mut self, p: usize, setting: &Setting, why: &str) -> Checked {
+    fn refuse(&mut self, p: usize, setting: &Setting, why: &str) -> Upheld {
         let excused = self.opening(p).is_some_and(|o| o.excused);
         self.end_process(p, setting);
         self.judge_refusal(setting, excused, why)
     }
 
     /// One step of the present phase on one slot. With `fails` it gives an error there.
-    pub fn step(&mut self, p: usize, slot: Slot, fails: bool, setting: &Setting) -> Checked {
+    pub fn step(&mut self, p: usize, slot: Slot, fails: bool, setting: &Setting) -> Upheld {
         let ProcessState::Opening(o) = &self.processes[p] else { return Ok(()) };
         let o = o.clone();
         let done = match (o.phase, &o.found) {
@@ -125,7 +125,7 @@ impl SearchState {
     }
 
     /// The same step on several slots. If some are left, the process dies there.
-    pub fn steps(&mut self, p: usize, set: SlotSet, setting: &Setting) -> Checked {
+    pub fn steps(&mut self, p: usize, set: SlotSet, setting: &Setting) -> Upheld {
         for slot in set.iter() {
             self.step(p, slot, false, setting)?;
         }
@@ -140,7 +140,7 @@ impl SearchState {
         true
     }
 
-    fn next_phase(&mut self, p: usize, setting: &Setting) -> Checked {
+    fn next_phase(&mut self, p: usize, setting: &Setting) -> Upheld {
         let Some(o) = self.opening(p) else { return Ok(()) };
         let (late, early) = (setting.breaks(Rule::ClaimBeforeReading), setting.breaks(Rule::TailBeforeDecision));
         let next = match o.phase {
@@ -181,7 +181,7 @@ impl SearchState {
     }
 
     /// Reads the slots and decides where the log ends, all at one moment.
-    pub fn read(&mut self, p: usize, setting: &Setting) -> Checked {
+    pub fn read(&mut self, p: usize, setting: &Setting) -> Upheld {
         let ProcessState::Opening(o) = &self.processes[p] else { return Ok(()) };
         let (reach, number) = (o.reach, self.world.number(o.by));
         let reach = reach.minus(self.apart(reach, setting).unwrap_or(reach));
@@ -248,7 +248,7 @@ impl SearchState {
     }
 
     /// The fence check after the decision. If it is clear, the volume is open.
-    pub fn last_fence_check(&mut self, p: usize, wide: bool, setting: &Setting) -> Checked {
+    pub fn last_fence_check(&mut self, p: usize, wide: bool, setting: &Setting) -> Upheld {
         let ProcessState::Opening(o) = &self.processes[p] else { return Ok(()) };
         let (by, took, found, promised) = (o.by, o.took, o.found.clone(), o.promised);
         let (number, reach) = (self.world.number(by), o.reach);

@@ -24,7 +24,7 @@ use std::time::Instant;
 
 /// A rule that a search can take out, to show that a promise depends on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Rule {
+enum OwnershipRule {
     /// A piece counts only after a look that finds no higher claim.
     LookAfterPiece,
     /// The same for a line.
@@ -59,22 +59,22 @@ enum Rule {
 /// The rules that the engine does not keep, because a claim that never gets its line would stop every start and
 /// promotion. So a standby that starts or promotes during a takeover may show a commit that the next owner does not
 /// take, and drops it then. The tests have a scenario for each rule; the scenarios below leave those cases out.
-const NOT_IN_ENGINE: &[Rule] = &[Rule::LookAtStart, Rule::ShowAfterLine];
+const NOT_IN_ENGINE: &[OwnershipRule] = &[OwnershipRule::LookAtStart, OwnershipRule::ShowAfterLine];
 
 /// The actors, and how often each thing may happen. An actor without a part does not exist.
 #[derive(Clone, Copy, Default, Debug)]
-struct Limits {
+struct Actors {
     /// The pieces that the owner has shipped in term 1 when the search begins. With none the bucket is blank.
     shipped: u8,
-    owner: Part,
+    owner: Allowance,
     /// A fork of the owner's machine, made at any step.
-    twin: Option<Part>,
+    twin: Option<Allowance>,
     /// An older copy of the owner's or the twin's volume, which adopts the backup.
-    adopter: Option<Part>,
+    adopter: Option<Allowance>,
     /// A standby that has all shipped pieces. It claims a term to promote.
-    standby: Option<Part>,
+    standby: Option<Allowance>,
     /// A standby that starts blank at any step.
-    newcomer: Option<Part>,
+    newcomer: Option<Allowance>,
     /// Lines that move the horizon, or give up branches.
     prunes: u8,
     /// Creates that land late, and restarts.
@@ -83,13 +83,13 @@ struct Limits {
 
 /// The commits and the claims that an actor has left.
 #[derive(Clone, Copy, Default, Hash, Debug)]
-struct Part {
+struct Allowance {
     commits: u8,
     claims: u8,
 }
 
-const fn part(commits: u8, claims: u8) -> Part {
-    Part { commits, claims }
+const fn part(commits: u8, claims: u8) -> Allowance {
+    Allowance { commits, claims }
 }
 
 /// The rules that hold in a search, one bit each.
@@ -97,36 +97,36 @@ const fn part(commits: u8, claims: u8) -> Part {
 struct Rules(u16);
 
 impl Rules {
-    fn without(rules: &[Rule]) -> Rules {
+    fn without(rules: &[OwnershipRule]) -> Rules {
         Rules(rules.iter().fold(u16::MAX, |all, rule| all & !(1 << *rule as u16)))
     }
 
-    fn has(self, rule: Rule) -> bool {
+    fn has(self, rule: OwnershipRule) -> bool {
         self.0 >> rule as u16 & 1 == 1
     }
 }
 
 /// A search with a name.
-pub struct Scenario {
+pub struct BucketScenario {
     pub name: &'static str,
-    limits: Limits,
+    limits: Actors,
 }
 
-pub fn scenarios(bounds: Bounds) -> Vec<Scenario> {
+pub fn scenarios(bounds: Bounds) -> Vec<BucketScenario> {
     let pick = |small: u8, full: u8| if bounds == Bounds::Small { small } else { full };
     let (more, some) = (pick(0, 1), |commits, claims| Some(part(commits, claims)));
-    let base = Limits { shipped: 1, faults: more, ..Limits::default() };
+    let base = Actors { shipped: 1, faults: more, ..Actors::default() };
     let all = [
-        ("bucket: blank", Limits { shipped: 0, owner: part(1 + more, 2), twin: some(1, more), ..base }),
-        ("bucket: late creates", Limits { owner: part(2, 2 + more), prunes: 1 + more, faults: 1 + more, ..base }),
-        ("bucket: twin", Limits { owner: part(1 + more, 1), twin: some(1 + more, 1), prunes: more, ..base }),
-        ("bucket: promotion", Limits { owner: part(1 + more, 1), standby: some(1, 2), prunes: more, ..base }),
-        ("bucket: twin and standby", Limits { owner: part(1, more), twin: some(1, 1), standby: some(0, 0), ..base }),
-        ("bucket: adoption", Limits { owner: part(1, more), adopter: some(1, 1), standby: some(0, 0), ..base }),
-        ("bucket: adopt or promote", Limits { adopter: some(1, 1 + more), standby: some(1, 2), ..base }),
+        ("bucket: blank", Actors { shipped: 0, owner: part(1 + more, 2), twin: some(1, more), ..base }),
+        ("bucket: late creates", Actors { owner: part(2, 2 + more), prunes: 1 + more, faults: 1 + more, ..base }),
+        ("bucket: twin", Actors { owner: part(1 + more, 1), twin: some(1 + more, 1), prunes: more, ..base }),
+        ("bucket: promotion", Actors { owner: part(1 + more, 1), standby: some(1, 2), prunes: more, ..base }),
+        ("bucket: twin and standby", Actors { owner: part(1, more), twin: some(1, 1), standby: some(0, 0), ..base }),
+        ("bucket: adoption", Actors { owner: part(1, more), adopter: some(1, 1), standby: some(0, 0), ..base }),
+        ("bucket: adopt or promote", Actors { adopter: some(1, 1 + more), standby: some(1, 2), ..base }),
         (
             "bucket: horizon",
-            Limits {
+            Actors {
                 shipped: 2,
                 owner: part(more, 1),
                 adopter: some(1, 1 + more),
@@ -137,13 +137,13 @@ pub fn scenarios(bounds: Bounds) -> Vec<Scenario> {
         ),
         (
             "bucket: late standby",
-            Limits { owner: part(2, 1 + more), newcomer: some(0, more), prunes: 1 + more, ..base },
+            Actors { owner: part(2, 1 + more), newcomer: some(0, more), prunes: 1 + more, ..base },
         ),
     ];
-    all.into_iter().map(|(name, limits)| Scenario { name, limits }).collect()
+    all.into_iter().map(|(name, limits)| BucketScenario { name, limits }).collect()
 }
 
-impl Scenario {
+impl BucketScenario {
     /// Searches with the engine's rules, up to a number of states and a time.
     pub fn search(&self, states: usize, until: Option<Instant>) -> Report {
         search::search(self, &[], Rules::without(NOT_IN_ENGINE), states, until)

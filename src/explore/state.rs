@@ -38,7 +38,7 @@ pub struct LoggedGroup {
 
 /// An MTR's outcome, as far as users and readers have seen it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Outcome {
+pub enum SeenOutcome {
     Unseen,
     Present,
     Absent,
@@ -51,7 +51,7 @@ pub struct TrackedMtr {
     /// Behind its last record. The commit returns this address.
     pub end: Lsn,
     pub acked: bool,
-    pub seen: Outcome,
+    pub seen: SeenOutcome,
 }
 
 /// The part of a state that belongs to no slot and to no process.

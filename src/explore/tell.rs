@@ -3,7 +3,7 @@
 use crate::explore::moves::Move;
 use crate::explore::rules::Setting;
 use crate::explore::state::{Phase, ProcessState, SearchState};
-use crate::explore::writing::Piece;
+use crate::explore::writing::MtrPart;
 use crate::lsn::{Slot, SlotSet};
 
 /// The moves from the beginning on, one line each. Slots are A to F.
@@ -40,9 +40,9 @@ impl SearchState {
         let who = |p: u8| format!("epoch {}", self.epoch_of(p));
         let sight = |wide: bool| if wide { "by all claims" } else { "by slots without a higher claim" };
         match m {
-            Move::Append(p, Piece::Whole) => format!("{} appends an MTR", who(p)),
-            Move::Append(p, Piece::First) => format!("{} appends the first half of an MTR", who(p)),
-            Move::Append(p, Piece::Last) => format!("{} appends the rest of it", who(p)),
+            Move::Append(p, MtrPart::Whole) => format!("{} appends an MTR", who(p)),
+            Move::Append(p, MtrPart::First) => format!("{} appends the first half of an MTR", who(p)),
+            Move::Append(p, MtrPart::Last) => format!("{} appends the rest of it", who(p)),
             Move::Write(p, s) => format!("{} writes {}", who(p), name(s)),
             Move::Submit(p, s) => format!("{} submits a write to {}", who(p), name(s)),
             Move::Complete(p, s) => format!("{}'s write to {} completes", who(p), name(s)),

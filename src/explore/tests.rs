@@ -6,7 +6,7 @@ use super::rules::{MoveLimits, Rule, Setting};
 use super::search::{End, SearchLimits, SearchResult, search};
 use super::state::SearchState;
 use super::tell::tell;
-use super::writing::Piece::Whole;
+use super::writing::MtrPart::Whole;
 use crate::lsn::{Slot, SlotSet};
 
 fn set(names: &str) -> SlotSet {

@@ -8,17 +8,18 @@ use crate::engine::quorum::sealed::SealedGroup;
 use crate::engine::quorum::vote::Join;
 use crate::engine::slot::rejoin;
 use crate::explore::disk::{Disk, EpochFile, GroupId, GroupState, LateWrite, LogCell};
-use crate::explore::opening::Checked;
+use crate::explore::opening::Upheld;
 use crate::explore::rules::{Rule, Setting};
 use crate::explore::state::{
-    BLOCK, CPL, LoggedGroup, OpenerState, Outcome, ProcessState, SearchState, SharedState, TrackedMtr, WritingProcess,
+    BLOCK, CPL, LoggedGroup, OpenerState, ProcessState, SearchState, SeenOutcome, SharedState, TrackedMtr,
+    WritingProcess,
 };
 use crate::health::Away;
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 
 /// A part of an MTR that is appended as a group of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Piece {
+pub enum MtrPart {
     /// An MTR.
     Whole,
     /// The first group of an MTR.
@@ -28,13 +29,13 @@ pub enum Piece {
 }
 
 impl SearchState {
-    pub fn append(&mut self, p: usize, piece: Piece) {
+    pub fn append(&mut self, p: usize, piece: MtrPart) {
         let Some(r) = self.running(p) else { return };
         let (by, begin, vdl) = (r.by, r.writer.sealed_end(), r.writer.vdl());
-        let (end, cpl) = (begin + BLOCK, (piece != Piece::First).then_some(begin + CPL));
+        let (end, cpl) = (begin + BLOCK, (piece != MtrPart::First).then_some(begin + CPL));
         r.writer.seal(SealedGroup { begin, end, cpl });
         let first = r.half.take().unwrap_or(begin);
-        if piece == Piece::First {
+        if piece == MtrPart::First {
             r.half = Some(begin);
         }
         let (number, restored) = (self.world.number(by), self.used.restores > 0);
@@ -45,7 +46,7 @@ impl SearchState {
             let later =
                 |(i, o): (usize, &OpenerState)| o.opened && i > usize::from(by) && (o.number > number || restored);
             let late = world.openers.iter().enumerate().any(later);
-            let seen = if late { Outcome::Absent } else { Outcome::Unseen };
+            let seen = if late { SeenOutcome::Absent } else { SeenOutcome::Unseen };
             world.mtrs.push(TrackedMtr { by, begin: first, end, acked: false, seen });
         }
     }
@@ -107,7 +108,7 @@ impl SearchState {
     }
 
     /// A fence check. The writer hears of its result at once, or, if `apart` is true, in a later move.
-    pub fn fence_check(&mut self, p: usize, wide: bool, apart: bool, setting: &Setting) -> Checked {
+    pub fn fence_check(&mut self, p: usize, wide: bool, apart: bool, setting: &Setting) -> Upheld {
         let ProcessState::Running(r) = &self.processes[p] else { return Ok(()) };
         let Some(quorum) = r.writer.wants_fence_check() else { return Ok(()) };
         let blind = setting.breaks(Rule::FenceCheckBeforeAck);
@@ -126,7 +127,7 @@ impl SearchState {
     }
 
     /// The result of a fence check: VDL moves, and commits are acknowledged.
-    pub fn fence_checked(&mut self, p: usize, quorum: Lsn, fence_check: FenceCheck, setting: &Setting) -> Checked {
+    pub fn fence_checked(&mut self, p: usize, quorum: Lsn, fence_check: FenceCheck, setting: &Setting) -> Upheld {
         let Some(r) = self.running(p) else { return Ok(()) };
         r.checking_fence = None;
         r.writer.fence_checked(quorum, fence_check);
@@ -138,7 +139,7 @@ impl SearchState {
         }
         for m in self.world_mut().mtrs.iter_mut().filter(|m| m.by == by && m.end <= vdl && !m.acked) {
             m.acked = true;
-            if m.seen == Outcome::Absent {
+            if m.seen == SeenOutcome::Absent {
                 return Err(format!(
                     "S6: an overtaken writer acknowledges the MTR at {}, which was seen as absent",
                     m.begin

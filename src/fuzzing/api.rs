@@ -18,8 +18,8 @@ const STEPS_MAX: u64 = 1500;
 const PAGES_MAX: usize = 40;
 const VIEWS_MAX: usize = 4;
 
-type PageContents = BTreeMap<PageId, Vec<u8>>;
-type Done<T> = Result<T, Box<dyn Error>>;
+type PageModel = BTreeMap<PageId, Vec<u8>>;
+type Fallible<T> = Result<T, Box<dyn Error>>;
 
 /// Runs a script of calls, and compares each answer with the model's.
 pub fn api(data: &[u8]) {
@@ -44,7 +44,7 @@ fn play(data: &[u8]) -> Result<Report, Box<Failure>> {
 }
 
 /// One process. It checks what it finds, and goes on with the script.
-fn process(u: &mut Unstructured<'_>, mut volume: Volume, others: &Others, model: &mut ApiModel) -> Done<()> {
+fn process(u: &mut Unstructured<'_>, mut volume: Volume, others: &Others, model: &mut ApiModel) -> Fallible<()> {
     model.views.clear();
     model.settle(&volume)?;
     check(&volume, model)?;
@@ -88,10 +88,10 @@ fn process(u: &mut Unstructured<'_>, mut volume: Volume, others: &Others, model:
 /// The contents that the volume must have.
 struct ApiModel {
     /// The state after each commit, with what `outcome` needs to find the commit. The first one is durable.
-    states: Vec<(Unknown, PageContents)>,
+    states: Vec<(Unknown, PageModel)>,
     /// How many of `states` were acknowledged.
     acknowledged: usize,
-    views: Vec<(View, PageContents)>,
+    views: Vec<(View, PageModel)>,
     /// Pages that were read earlier.
     seen: Vec<Page>,
     /// Outcomes that readers have reported.
@@ -99,17 +99,17 @@ struct ApiModel {
 }
 
 impl ApiModel {
-    fn now(&self) -> &PageContents {
+    fn now(&self) -> &PageModel {
         &self.states.last().unwrap().1
     }
 
     /// The pages that a view must show: all commits that end at or below `lsn`.
-    fn at(&self, lsn: Lsn) -> &PageContents {
+    fn at(&self, lsn: Lsn) -> &PageModel {
         &self.states.iter().rev().find(|(commit, _)| commit.lsn <= lsn).unwrap().1
     }
 
     /// A new process: all acknowledged commits are there, and of the others all up to one of them.
-    fn settle(&mut self, volume: &Volume) -> Done<()> {
+    fn settle(&mut self, volume: &Volume) -> Fallible<()> {
         for (commit, survives) in self.reported.drain(..) {
             assert_eq!(volume.outcome(commit)?, survives, "a reader reported another outcome of {commit:?}");
         }
@@ -128,7 +128,7 @@ impl ApiModel {
 }
 
 /// Chooses a page, nearly always one that exists.
-fn page(u: &mut Unstructured<'_>, pages: &PageContents) -> arbitrary::Result<PageId> {
+fn page(u: &mut Unstructured<'_>, pages: &PageModel) -> arbitrary::Result<PageId> {
     let any = u.arbitrary::<u8>()?;
     let nth = usize::from(any) % pages.len();
     Ok(if any == 255 { PageId(1 << 30) } else { *pages.keys().nth(nth).unwrap() })
@@ -143,7 +143,7 @@ fn deviates(volume: &Volume, what: &str) -> Box<dyn Error> {
     }
 }
 
-fn same(volume: &Volume, got: Result<Page, ReadError>, want: Option<&Vec<u8>>) -> Done<Option<Page>> {
+fn same(volume: &Volume, got: Result<Page, ReadError>, want: Option<&Vec<u8>>) -> Fallible<Option<Page>> {
     match (got, want) {
         (Ok(page), Some(want)) if page[..] == want[..] => Ok(Some(page)),
         (Ok(page), Some(_)) => Err(deviates(volume, &format!("page {} has other bytes", page.id()))),
@@ -154,7 +154,7 @@ fn same(volume: &Volume, got: Result<Page, ReadError>, want: Option<&Vec<u8>>) -
 }
 
 /// One MTR with up to six calls, which is then committed or dropped.
-fn mtr(u: &mut Unstructured<'_>, volume: &Volume, model: &mut ApiModel) -> Done<()> {
+fn mtr(u: &mut Unstructured<'_>, volume: &Volume, model: &mut ApiModel) -> Fallible<()> {
     let mut mtr = volume.begin();
     let mut after = model.now().clone();
     let mut allocated: Vec<PageId> = Vec::new();
@@ -238,7 +238,7 @@ fn mtr(u: &mut Unstructured<'_>, volume: &Volume, model: &mut ApiModel) -> Done<
     finish(mtr, u.int_in_range(0..=3)?, (missing, wrong, conflict), after, model)
 }
 
-fn put(after: &mut PageContents, page: PageId, image: Vec<u8>, missing: &mut bool, wrong: bool) {
+fn put(after: &mut PageModel, page: PageId, image: Vec<u8>, missing: &mut bool, wrong: bool) {
     match after.get_mut(&page) {
         Some(old) => *old = image,
         None => *missing |= !wrong,
@@ -249,9 +249,9 @@ fn finish(
     mtr: Mtr,
     waits: u8,
     (missing, wrong, conflict): (bool, bool, bool),
-    after: PageContents,
+    after: PageModel,
     model: &mut ApiModel,
-) -> Done<()> {
+) -> Fallible<()> {
     match mtr.commit() {
         Ok(commit) => {
             assert!(!missing && !wrong && !conflict, "{:?} was committed", (missing, wrong, conflict));
@@ -277,7 +277,7 @@ fn finish(
 }
 
 /// Compares every page, in the newest state and in each view.
-fn check(volume: &Volume, model: &mut ApiModel) -> Done<()> {
+fn check(volume: &Volume, model: &mut ApiModel) -> Fallible<()> {
     for (id, image) in model.now().clone() {
         let page = same(volume, volume.read(id), Some(&image))?;
         if model.seen.len() < 64 {
@@ -288,7 +288,7 @@ fn check(volume: &Volume, model: &mut ApiModel) -> Done<()> {
 }
 
 /// Compares a view. It never changes, whatever happens to its volume.
-fn check_view(view: &View, pages: &PageContents) -> Done<()> {
+fn check_view(view: &View, pages: &PageModel) -> Fallible<()> {
     assert_eq!(view.pages()?, pages.keys().copied().collect::<Vec<_>>());
     for (id, image) in pages {
         assert!(view.read(*id)?[..] == image[..], "page {id} has other bytes in a view");

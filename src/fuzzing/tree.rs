@@ -18,7 +18,7 @@ const DAMAGED_STEPS_MAX: usize = 16;
 /// More entries than any script makes.
 const ENTRIES_MAX: usize = 100_000;
 
-type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+type TreeModel = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Runs a script of changes.
 pub fn tree(data: &[u8]) {
@@ -26,7 +26,7 @@ pub fn tree(data: &[u8]) {
     let mut pages = MemoryPages::new(4096 << u.int_in_range(0..=4).unwrap_or(0));
     let root = pages.alloc().unwrap();
     let tree = Tree::format(&mut pages, root, 1).unwrap();
-    let mut model = Model::new();
+    let mut model = TreeModel::new();
     for _ in 0..u.int_in_range(0..=STEPS_MAX).unwrap_or(0) {
         if step(&mut u, &mut pages, tree, &mut model).is_err() {
             // The input is at its end.
@@ -57,7 +57,7 @@ fn key(u: &mut Unstructured<'_>, page_size: usize) -> arbitrary::Result<Vec<u8>>
 }
 
 /// Does one step, and compares its result.
-fn step(u: &mut Unstructured<'_>, pages: &mut MemoryPages, tree: Tree, model: &mut Model) -> arbitrary::Result<()> {
+fn step(u: &mut Unstructured<'_>, pages: &mut MemoryPages, tree: Tree, model: &mut TreeModel) -> arbitrary::Result<()> {
     if u.is_empty() {
         return Err(arbitrary::Error::NotEnoughData);
     }

@@ -7,7 +7,7 @@ use crate::error::{ReadError, WriteError};
 use crate::lsn::PageId;
 use crate::sim::dir::do_job;
 use crate::sim::model::{Effect, Image, ModelMtr, PageImages};
-use crate::sim::run::{Checked, EXTENT_EDGE, PAGE, ReservedMtr, Running, Sim};
+use crate::sim::run::{EXTENT_EDGE, PAGE, Passed, ReservedMtr, Running, Sim};
 use crate::volume::mtr::Mtr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
@@ -17,7 +17,7 @@ static PLAIN: LazyLock<Vec<Image>> = LazyLock::new(|| (0..=u8::MAX).map(|b| Arc:
 
 impl Sim {
     /// Makes an MTR and reserves its addresses. A later step publishes it.
-    pub fn reserve(&self, which: usize) -> Checked {
+    pub fn reserve(&self, which: usize) -> Passed {
         let mut slot = self.running[which].borrow_mut();
         let Some(running) = slot.as_mut() else { return Ok(()) };
         if running.reserved.len() >= 4 || running.closing.is_some() {
@@ -103,7 +103,7 @@ impl Sim {
     }
 
     /// Checks that there is a reason for which a correct MTR may be refused.
-    fn check_refusal(&self, running: &Running, conflict: bool, error: AppendError) -> Checked {
+    fn check_refusal(&self, running: &Running, conflict: bool, error: AppendError) -> Passed {
         let AppendError::Wrong(error) = error else { return Ok(()) };
         let is_allowed = match &error {
             WriteError::ReadOnly(_) | WriteError::Closed | WriteError::MtrTooLarge { .. } => true,
@@ -190,7 +190,7 @@ impl Sim {
     }
 
     /// Reads the newest published version of a random page.
-    pub fn read(&self, which: usize) -> Checked {
+    pub fn read(&self, which: usize) -> Passed {
         let slot = self.running[which].borrow();
         let Some(running) = slot.as_ref() else { return Ok(()) };
         let shared = &running.shared;
@@ -211,7 +211,7 @@ impl Sim {
         got: Result<crate::Page, ReadError>,
         want: Option<&Image>,
         who: &str,
-    ) -> Checked {
+    ) -> Passed {
         match got {
             // The process died during the read.
             Err(_) if !self.world.lock().is_alive(process) => Ok(()),
@@ -230,7 +230,7 @@ impl Sim {
         got: Result<crate::Page, ReadError>,
         want: Option<&Image>,
         who: &str,
-    ) -> Checked {
+    ) -> Passed {
         {
             let mut w = self.world.lock();
             w.counts.reads += 1;
@@ -263,7 +263,7 @@ impl Sim {
         running.views.push((view, state));
     }
 
-    pub fn read_view(&self, which: usize) -> Checked {
+    pub fn read_view(&self, which: usize) -> Passed {
         let mut slot = self.running[which].borrow_mut();
         let Some(running) = slot.as_mut().filter(|r| !r.views.is_empty()) else { return Ok(()) };
         let at = self.below(running.views.len());

@@ -16,7 +16,7 @@ use crate::options::Window;
 use crate::sim::dir::SimDir;
 use crate::sim::invariants::Invariants;
 use crate::sim::model::{Model, ModelMtr, PageImages};
-use crate::sim::run::{Checked, PG, Running, Sim};
+use crate::sim::run::{PG, Passed, Running, Sim};
 use crate::sim::world::{Disks, Files};
 use crate::sim::{Mode, Simulation};
 use parking_lot::Mutex;
@@ -47,7 +47,7 @@ pub struct Cloning {
 
 impl Sim {
     /// Begins to clone a past state, or what a view shows.
-    pub fn begin_clone(&self, which: usize) -> Checked {
+    pub fn begin_clone(&self, which: usize) -> Passed {
         if self.is_clone || self.beyond_promise.get() || self.world.lock().atlas.is_beyond() {
             return Ok(());
         }
@@ -78,7 +78,7 @@ impl Sim {
     }
 
     /// Continues the clone that is being made.
-    pub fn continue_clone(&self, running: &mut Running) -> Checked {
+    pub fn continue_clone(&self, running: &mut Running) -> Passed {
         if running.cloning.is_none() || !self.one_in(3) {
             return Ok(());
         }
@@ -129,7 +129,7 @@ impl Sim {
     }
 
     /// Runs the finished clone: opens it, injects faults, and checks that it recovers.
-    fn run_clone(&self, cloning: Cloning) -> Checked {
+    fn run_clone(&self, cloning: Cloning) -> Passed {
         let (seed, now, wall_us, damaged) = {
             let mut w = self.world.lock();
             (w.random.next(), w.now, w.wall_us, w.atlas.damaged())
@@ -211,7 +211,7 @@ impl Sim {
         Ok(true)
     }
 
-    fn run_until(&self, what: &str, done: impl Fn(&Running) -> bool) -> Checked {
+    fn run_until(&self, what: &str, done: impl Fn(&Running) -> bool) -> Passed {
         for _ in 0..BEGUN_WITHIN {
             if self.running[0].borrow().as_ref().is_some_and(&done) {
                 return Ok(());

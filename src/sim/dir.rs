@@ -12,9 +12,9 @@ use crate::engine::slot::job::{self, Job, JobKind, JobOutput};
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::lsn::{Lsn, Slot, SlotSet};
 use crate::sim::faults::Fault;
-use crate::sim::file::{BLOCK, File};
+use crate::sim::file::{BLOCK, SimFile};
 use crate::sim::memo::GroupKey;
-use crate::sim::world::{Bytes, Disks, SlotCondition, World};
+use crate::sim::world::{Disks, SlotCondition, World, WrittenBytes};
 use parking_lot::MutexGuard;
 use std::borrow::Cow;
 use std::io;
@@ -73,7 +73,7 @@ impl SimDir {
             Err(e) => {
                 let mut w = self.world.lock();
                 if alive_before && !w.is_alive(self.process) && w.random.one_in(2) {
-                    w.send(self.process, self.slot, name, offset, Bytes::Own(bytes.to_vec()), false);
+                    w.send(self.process, self.slot, name, offset, WrittenBytes::Own(bytes.to_vec()), false);
                 }
                 return Err(e);
             }
@@ -163,7 +163,7 @@ impl SlotDir for SimDir {
         if files.contains_key(&name) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        files.insert(name, File::default());
+        files.insert(name, SimFile::default());
         w.note(format_args!("p{p} slot {slot} creates {name}"));
         if called.is_ok() {
             w.created(p, slot, name);
@@ -186,7 +186,7 @@ impl SlotDir for SimDir {
     fn read_shared(&self, name: FileName, offset: u64, most: usize) -> io::Result<Arc<Vec<u8>>> {
         let mut w = self.reads()?;
         let file = w.reach(self.process, self.slot, false)?.get_mut(&name).ok_or(io::ErrorKind::NotFound)?;
-        let read = if let FileName::Segment(_) = name { File::read_written } else { File::read_shared };
+        let read = if let FileName::Segment(_) = name { SimFile::read_written } else { SimFile::read_shared };
         read(file, offset, most).ok_or_else(eio)
     }
 
@@ -321,7 +321,7 @@ impl WriterDisk for SimDisk {
     fn write(&mut self, write: LogWrite) {
         let (name, offset) = FileName::segment_of(write.from, self.pg_size);
         let len = (write.to - write.from) as usize;
-        let bytes = Bytes::Frame { frame: write.frame, from: write.from, len };
+        let bytes = WrittenBytes::Frame { frame: write.frame, from: write.from, len };
         let mut w = self.world.lock();
         if w.atlas.is_beyond() {
             bytes.with(|b| w.remember_groups(self.process, write.from, b, self.seed, self.pg_size));
@@ -417,12 +417,12 @@ fn find(dir: &SimDir, g: &Geometry, bytes: &[u8], here: usize, key: GroupKey) ->
     let mut w = dir.world.lock();
     let (files, memo) = w.files_of(dir.process, dir.slot);
     let Some(file) = files.and_then(|files| files.get(&name)) else {
-        return frames::found(bytes, here, at, epoch, seed);
+        return frames::verified_group(bytes, here, at, epoch, seed);
     };
     if let Some(found) = memo.get(key, file, offset).filter(|f| f.range.end <= bytes.len()) {
         return Some(found);
     }
-    let found = frames::found(bytes, here, at, epoch, seed)?;
+    let found = frames::verified_group(bytes, here, at, epoch, seed)?;
     memo.put(key, file, offset, found.len, found.clone());
     Some(found)
 }

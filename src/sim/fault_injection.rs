@@ -5,8 +5,8 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::writer::close::Closing;
 use crate::lsn::{SLOTS, Slot};
 use crate::sim::faults::Fault;
-use crate::sim::file::File;
-use crate::sim::run::{Checked, ReservedMtr, Sim};
+use crate::sim::file::SimFile;
+use crate::sim::run::{Passed, ReservedMtr, Sim};
 use crate::sim::world::{Disks, Files, SlotCondition, newest_superblock};
 use std::time::Duration;
 
@@ -172,7 +172,7 @@ impl Sim {
         w.note(format_args!("decision {newest} is forgotten"));
         for slot in Slot::ALL {
             if let Some(file) = w.files[slot.index()].get_mut(&FileName::Epoch(newest)) {
-                *file = File::default();
+                *file = SimFile::default();
                 w.damage_counts[slot.index()] += 1;
                 w.atlas.make_unwritable(slot);
             }
@@ -205,7 +205,7 @@ impl Sim {
         running.closing = Some(Closing::begin(&running.shared, Duration::from_secs(20)));
     }
 
-    pub fn take_over(&self) -> Checked {
+    pub fn take_over(&self) -> Passed {
         if !self.happens(Fault::TakeOver) {
             return Ok(());
         }

@@ -184,7 +184,7 @@ static ZEROS: LazyLock<Arc<Vec<u8>>> = LazyLock::new(|| Arc::new(vec![0; FRAME])
 
 /// A simulated file. Blocks that were never written read as zeros.
 #[derive(Clone, Default)]
-pub struct File {
+pub struct SimFile {
     frames: BTreeMap<u64, FileFrame>,
     /// Blocks that a power cut may revert or ruin, each with its last durable bytes.
     cached: BTreeMap<u64, Option<FileBlock>>,
@@ -209,7 +209,7 @@ pub struct File {
     groups: OnceCell<(Seeds, Stretches)>,
 }
 
-impl File {
+impl SimFile {
     /// The number of bytes in a range, at most `most`. None if some cannot be read.
     fn readable(&self, offset: u64, most: usize) -> Option<usize> {
         let n = (self.len.saturating_sub(offset)).min(most as u64) as usize;
@@ -256,7 +256,7 @@ impl File {
         }
     }
 
-    /// Like [`File::read_shared`], but of a whole frame only the part up to its highest write.
+    /// Like [`SimFile::read_shared`], but of a whole frame only the part up to its highest write.
     pub fn read_written(&mut self, offset: u64, most: usize) -> Option<Arc<Vec<u8>>> {
         let n = self.readable(offset, most)?;
         let (index, from) = locate(offset);

@@ -10,7 +10,7 @@ use crate::engine::quorum::epochs::EpochEntry;
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::sim::dir::{SimDir, do_job};
 use crate::sim::faults::Fault;
-use crate::sim::run::{Checked, PG, Sim};
+use crate::sim::run::{PG, Passed, Sim};
 use crate::sim::world::SlotCondition;
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ const CLOSED_WITHIN: usize = 5000;
 
 impl Sim {
     /// Without faults: waits until all commits are acknowledged.
-    pub fn await_acknowledgements(&self, which: usize) -> Checked {
+    pub fn await_acknowledgements(&self, which: usize) -> Passed {
         for _ in 0..ACKNOWLEDGED_WITHIN {
             self.disks_step(false);
             self.do_jobs();
@@ -46,7 +46,7 @@ impl Sim {
     }
 
     /// Ends all faults. Then a writer must open, repair everything, commit and close clean, twice.
-    pub fn converge(&self) -> Checked {
+    pub fn converge(&self) -> Passed {
         {
             let mut w = self.world.lock();
             w.conditions = [SlotCondition::Fair; SLOTS];
@@ -115,7 +115,7 @@ impl Sim {
     }
 
     /// Waits until nothing is in flight and all undamaged slots are live.
-    fn await_live_slots(&self) -> Checked {
+    fn await_live_slots(&self) -> Passed {
         let mut quiet = 0;
         for _ in 0..SETTLED_WITHIN {
             self.disks_step(false);
@@ -149,7 +149,7 @@ impl Sim {
     }
 
     /// The end of a run with more bad slots than promised: nothing has to succeed, but all that is read must be right.
-    fn end_beyond_promise(&self) -> Checked {
+    fn end_beyond_promise(&self) -> Passed {
         for which in [1, 0] {
             self.kill_one(which);
             self.poll_writer(which)?;
@@ -174,7 +174,7 @@ impl Sim {
     }
 
     /// Waits until all freed ranges are punched on every slot, also those that earlier processes freed.
-    fn await_punches(&self) -> Checked {
+    fn await_punches(&self) -> Passed {
         for _ in 0..SETTLED_WITHIN {
             let must_punch =
                 self.running[0].borrow().as_ref().is_some_and(|r| r.shared.replicator().has_ranges_to_punch());
@@ -191,7 +191,7 @@ impl Sim {
         Err(format!("L2: freed space is not punched though faults have ended: {ranges:?}"))
     }
 
-    fn check_punches(&self) -> Checked {
+    fn check_punches(&self) -> Passed {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref() else { return Ok(()) };
         let runs = running.shared.replicator().punchable().ranges().to_vec();
@@ -216,7 +216,7 @@ impl Sim {
     }
 
     /// Checks that files of earlier epochs are removed: tail files, and superblocks except the last few.
-    fn check_files(&self) -> Checked {
+    fn check_files(&self) -> Passed {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref() else { return Ok(()) };
         let w = self.world.lock();
@@ -245,7 +245,7 @@ impl Sim {
     }
 
     /// Checks that this epoch's log verifies on each live slot up to its cursor, so that no late write has hit it.
-    fn check_copies(&self) -> Checked {
+    fn check_copies(&self) -> Passed {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref() else { return Ok(()) };
         let engine = running.shared.replicator();
@@ -298,7 +298,7 @@ impl Sim {
     }
 
     /// Waits until all commits are acknowledged, and closes the volume clean.
-    pub fn close_cleanly(&self, round: usize) -> Checked {
+    pub fn close_cleanly(&self, round: usize) -> Passed {
         for turn in 0..ACKNOWLEDGED_WITHIN {
             self.disks_step(false);
             self.do_jobs();

@@ -14,7 +14,7 @@ use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet};
 use crate::members::FollowError;
 use crate::sim::model::{Model, PageImages};
 use crate::sim::openers::SimFleet;
-use crate::sim::run::{Checked, Sim};
+use crate::sim::run::{Passed, Sim};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +78,7 @@ impl Sim {
         self.member.take().inspect(|member| self.world.lock().kill(member.process));
     }
 
-    pub fn member_step(&self) -> Checked {
+    pub fn member_step(&self) -> Passed {
         let mut place = self.member.borrow_mut();
         place.take_if(|member| !self.world.lock().is_alive(member.process));
         self.world.lock().atlas.forget_failed_calls();
@@ -135,7 +135,7 @@ impl Sim {
         !promised || replaced || w.atlas.has_failed_calls() || !w.is_alive(process)
     }
 
-    fn check_member(&self, member: &mut SimMember) -> Checked {
+    fn check_member(&self, member: &mut SimMember) -> Passed {
         let newest = (member.follower.view(Duration::ZERO), expected(&member.follower, &mut self.model.borrow_mut())?);
         for ((view, state), page) in
             member.kept.iter().chain([&newest]).flat_map(|v| (0..30).map(move |p| (v, PageId(p))))

@@ -2,7 +2,7 @@
 //! group whose blocks have known hashes is not checked twice.
 
 use crate::lsn::Lsn;
-use crate::sim::file::{BLOCK, BlockHash, File};
+use crate::sim::file::{BLOCK, BlockHash, SimFile};
 use std::collections::BTreeMap;
 
 /// The address of a group, its epoch, and the seed of its checksums.
@@ -21,7 +21,7 @@ impl<T> Default for GroupMemo<T> {
 
 impl<T: Clone> GroupMemo<T> {
     /// The result for a group whose blocks equal those at `offset` of the file.
-    pub fn get(&self, key: GroupKey, file: &File, offset: u64) -> Option<T> {
+    pub fn get(&self, key: GroupKey, file: &SimFile, offset: u64) -> Option<T> {
         let is_equal = |(hashes, _): &&(Vec<BlockHash>, T)| {
             file.hashes(offset, hashes.len() * BLOCK).is_some_and(|there| there.eq(hashes.iter().copied()))
         };
@@ -29,7 +29,7 @@ impl<T: Clone> GroupMemo<T> {
     }
 
     /// Keeps the result for the group of `len` bytes at `offset` of the file.
-    pub fn put(&mut self, key: GroupKey, file: &File, offset: u64, len: u64, result: T) {
+    pub fn put(&mut self, key: GroupKey, file: &SimFile, offset: u64, len: u64, result: T) {
         if let Some(hashes) = file.hashes(offset, len as usize) {
             self.groups.entry(key).or_default().push((hashes.collect(), result));
         }

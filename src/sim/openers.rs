@@ -26,7 +26,7 @@ use crate::sim::dir::{SimDir, SimDisk, do_job};
 use crate::sim::faults::Fault;
 use crate::sim::model::{Effect, ModelMtr, PageImages};
 use crate::sim::profile::Profile;
-use crate::sim::run::{Attempt, Checked, EXTENT_EDGE, HIGH_ADDRESSES, PAGE, PG, Running, Sim, SimClock, SimEarlier};
+use crate::sim::run::{Attempt, EXTENT_EDGE, HIGH_ADDRESSES, PAGE, PG, Passed, Running, Sim, SimClock, SimEarlier};
 use crate::sim::world::newest_superblock;
 use std::io;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ pub fn killed() -> OpenError {
 
 impl Sim {
     /// Creates the volume of a run, without faults.
-    pub fn create(&self) -> Checked {
+    pub fn create(&self) -> Passed {
         self.make_foreign()?;
         let process = self.world.lock().start_process();
         let fleet = SimFleet { sim: self, process, visible: SlotSet::ALL };
@@ -158,7 +158,7 @@ impl Sim {
     }
 
     /// Changes the new volume such that its first epoch begins at `begin`.
-    fn begin_at(&self, begin: Lsn, opened: &mut Opened, process: usize) -> Checked {
+    fn begin_at(&self, begin: Lsn, opened: &mut Opened, process: usize) -> Passed {
         opened.history = EpochHistory::first(begin);
         (opened.begin, opened.recovered.history) = (begin, opened.history.clone());
         for superblock in opened.superblocks.iter_mut().flatten() {
@@ -177,7 +177,7 @@ impl Sim {
     }
 
     /// Creates another volume, whose slots fault injection may put in place of this volume's.
-    pub fn make_foreign(&self) -> Checked {
+    pub fn make_foreign(&self) -> Passed {
         let process = self.world.lock().start_process();
         let fleet = SimFleet { sim: self, process, visible: SlotSet::ALL };
         open::create(&fleet, self.geometry(), Durability::Dsync).map_err(|e| format!("create another: {e}"))?;
@@ -188,7 +188,7 @@ impl Sim {
     }
 
     /// Opens for writing. The opener may die at any of its calls.
-    pub fn open(&self, which: usize, forced: bool) -> Checked {
+    pub fn open(&self, which: usize, forced: bool) -> Passed {
         match self.attempt(forced)? {
             Ok((opened, process)) => self.start_writer(opened, process, which),
             Err(_) => Ok(()),
@@ -252,7 +252,7 @@ impl Sim {
     }
 
     /// Starts a writer on the opened volume, and checks everything that it shows.
-    fn start_writer(&self, opened: Opened, process: usize, which: usize) -> Checked {
+    fn start_writer(&self, opened: Opened, process: usize, which: usize) -> Passed {
         let geometry = opened.geometry;
         let history = opened.history.clone();
         let obsolete = opened.obsolete_below();
@@ -308,7 +308,7 @@ impl Sim {
     }
 
     /// Opens for reading on four slots or more, while writers go on.
-    pub fn read_only(&self) -> Checked {
+    pub fn read_only(&self) -> Passed {
         let mut visible = SlotSet::ALL;
         for _ in 0..self.below(3) {
             visible = visible.without(Slot(self.below(SLOTS) as u8));
@@ -348,7 +348,7 @@ impl Sim {
     }
 
     /// Lets a reader that stays open read all pages. They must be as they were when it opened, or freed.
-    pub fn check_kept_reader(&self) -> Checked {
+    pub fn check_kept_reader(&self) -> Passed {
         let mut slot = self.kept_reader.borrow_mut();
         let Some(kept_reader) = slot.as_ref().filter(|b| self.world.lock().is_alive(b.process)) else {
             *slot = None;
@@ -396,7 +396,7 @@ impl Sim {
     /// With more bad slots than promised an acknowledged MTR may be lost. It is an error all the same if the opener
     /// could read a group that proves the MTR, or if fewer than three reachable slots had a vote: then it must not
     /// open.
-    fn check_losses(&self, history: &EpochHistory, process: usize) -> Checked {
+    fn check_losses(&self, history: &EpochHistory, process: usize) -> Passed {
         let (model, w) = (self.model.borrow(), self.world.lock());
         let reach: Vec<Slot> = Slot::ALL.into_iter().filter(|s| !w.unavailable().contains(*s)).collect();
         // A slot that was blank has a vote if an earlier decision than this one has brought it in.
@@ -424,7 +424,7 @@ impl Sim {
     }
 
     /// Checks what a reader shows. `freed` are the ranges that were freed when it began to read.
-    fn check_reader(&self, fleet: &SimFleet<'_>, recovered: Recovered, freed: FreedRanges) -> Checked {
+    fn check_reader(&self, fleet: &SimFleet<'_>, recovered: Recovered, freed: FreedRanges) -> Passed {
         let (settled, decided) = reader::settled(fleet, &recovered);
         let visible = recovered.log_end.end;
         let choice = recovered.choice.decision.number;
@@ -498,7 +498,7 @@ impl Sim {
 
 /// Checks that a recovery read no more than the log from the manifest's redo point on and a LAL beyond it, twice on six
 /// slots.
-fn check_work(opened: &Opened) -> Checked {
+fn check_work(opened: &Opened) -> Passed {
     let (redo, read) = (opened.recovered.named.1, opened.recovered.bytes_read);
     let past = opened.history.since(redo);
     let closed = past.iter().filter(|e| e.end != Lsn::MAX);

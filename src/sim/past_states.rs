@@ -7,8 +7,8 @@ use crate::error::{HistoryError, ReadError};
 use crate::lsn::{Lsn, PageId};
 use crate::options::Window;
 use crate::sim::model::{Effect, Model, ModelMtr, PageImages};
-use crate::sim::run::{Checked, Running, Sim};
-use crate::volume::history::{Point, found};
+use crate::sim::run::{Passed, Running, Sim};
+use crate::volume::history::{Point, find_state};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ const SEEN_THROUGH: usize = 200;
 
 impl Sim {
     /// Does something with past states: sets the window, takes or deletes a snapshot, rewinds, clones, or reads one.
-    pub fn past_state_step(&self, which: usize) -> Checked {
+    pub fn past_state_step(&self, which: usize) -> Passed {
         match self.below(10) {
             0 => self.set_window(which),
             1 => self.take_snapshot(which),
@@ -56,7 +56,7 @@ impl Sim {
     }
 
     /// Lets a rewind or a clone that is under way end, if the disks allow it.
-    fn finish_undisturbed(&self, which: usize) -> Checked {
+    fn finish_undisturbed(&self, which: usize) -> Passed {
         for _ in 0..SEEN_THROUGH {
             let under_way = |r: &Running| r.rewind.is_some() || r.cloning.is_some();
             if !self.running[which].borrow().as_ref().is_some_and(under_way) {
@@ -134,7 +134,7 @@ impl Sim {
 
     /// Checks the snapshots that a writer knows. A snapshot that was there stays until its deletion is requested, and
     /// must not return once it was deleted.
-    pub fn check_snapshots(&self, running: &Running) -> Checked {
+    pub fn check_snapshots(&self, running: &Running) -> Passed {
         let past = running.shared.timeline.retention.lock().clone();
         let excused = self.beyond_promise.get() || self.world.lock().is_overtaken(running.process);
         for named in &mut self.model.borrow_mut().snapshots {
@@ -192,7 +192,7 @@ impl Sim {
     /// Opens a view of a past state, and checks all of its pages. None if the state need not be available.
     fn past_view(&self, running: &Running, point: &Point, at: Lsn) -> Result<Option<(ReadPoint, PageImages)>, String> {
         let shared = &running.shared;
-        let view = shared.view_of(|finder| found(finder, point));
+        let view = shared.view_of(|finder| find_state(finder, point));
         let dead = !self.world.lock().is_alive(running.process);
         let overtaken = self.world.lock().is_overtaken(running.process);
         let view = match view {
@@ -218,7 +218,7 @@ impl Sim {
         Ok(Some((view, state)))
     }
 
-    fn read_past_state(&self, which: usize) -> Checked {
+    fn read_past_state(&self, which: usize) -> Passed {
         let slot = self.running[which].borrow();
         let Some(running) = slot.as_ref().filter(|r| r.closing.is_none()) else { return Ok(()) };
         self.drop_cached_pages(running);
@@ -228,7 +228,7 @@ impl Sim {
     }
 
     /// Checks every snapshot, every state before a rewind, and some states of the history window.
-    pub fn check_past(&self, which: usize) -> Checked {
+    pub fn check_past(&self, which: usize) -> Passed {
         let slot = self.running[which].borrow();
         let Some(running) = slot.as_ref().filter(|r| r.closing.is_none() && r.rewind.is_none()) else {
             return Ok(());
@@ -257,7 +257,7 @@ impl Sim {
     }
 
     /// Begins to rewind to a random state.
-    fn begin_rewind(&self, which: usize) -> Checked {
+    fn begin_rewind(&self, which: usize) -> Passed {
         let mut slot = self.running[which].borrow_mut();
         let Some(running) = slot.as_mut().filter(|r| r.closing.is_none() && r.rewind.is_none()) else {
             return Ok(());
@@ -293,7 +293,7 @@ impl Sim {
     }
 
     /// Continues the rewind that is under way.
-    pub fn continue_rewind(&self, running: &mut Running) -> Checked {
+    pub fn continue_rewind(&self, running: &mut Running) -> Passed {
         self.record_rewind(running);
         let Some(mut rewind) = running.rewind.take() else { return Ok(()) };
         let shared = running.shared.clone();

@@ -2,7 +2,7 @@
 
 use crate::lsn::SlotSet;
 use crate::sim::faults::Fault;
-use crate::sim::run::{Checked, Sim};
+use crate::sim::run::{Passed, Sim};
 use std::time::Duration;
 
 impl Sim {
@@ -17,7 +17,7 @@ impl Sim {
     }
 
     /// Without other faults: no slot leaves while the writer meets a limit, and commits end after it.
-    pub fn check_limit(&self) -> Checked {
+    pub fn check_limit(&self) -> Passed {
         let live =
             || self.running[0].borrow().as_ref().map_or(SlotSet::NONE, |r| r.shared.replicator().quorum().live());
         let before = live();

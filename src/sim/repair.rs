@@ -4,7 +4,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::lsn::{Lsn, Slot, SlotSet, format};
 use crate::sim::memo::GroupKey;
-use crate::sim::run::{Checked, PG, Sim};
+use crate::sim::run::{PG, Passed, Sim};
 use crate::sim::world::Disks;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const LULL: usize = 60;
 impl Sim {
     /// Begins a scrub. If the last one has ended and nothing was damaged since, compares all slots instead; damaged
     /// slots then count as repaired.
-    pub fn scrub(&self) -> Checked {
+    pub fn scrub(&self) -> Passed {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref().filter(|r| r.closing.is_none()) else { return Ok(()) };
         let now = (running.process, self.world.lock().atlas.damage_count());
@@ -35,7 +35,7 @@ impl Sim {
     }
 
     /// Begins a scrub, and lets it end without other events.
-    pub fn scrub_undisturbed(&self) -> Checked {
+    pub fn scrub_undisturbed(&self) -> Passed {
         self.scrubbed.set(None);
         self.scrub()?;
         for _ in 0..LULL {
@@ -56,7 +56,7 @@ impl Sim {
 
     /// Without faults: waits until all known gaps are repaired. Then no slot lacks anything, except by damage that only
     /// a scrub finds.
-    pub fn await_gaps_repaired(&self) -> Checked {
+    pub fn await_gaps_repaired(&self) -> Passed {
         self.scrubbed.set(None);
         for _ in 0..HEALED_WITHIN {
             self.disks_step(false);
@@ -73,7 +73,7 @@ impl Sim {
     }
 
     /// Without faults: waits until a scrub has ended. Then all six copies are equal.
-    pub fn await_scrub_repaired(&self) -> Checked {
+    pub fn await_scrub_repaired(&self) -> Passed {
         self.scrubbed.set(None);
         self.scrub()?;
         for _ in 0..HEALED_WITHIN {
@@ -114,7 +114,7 @@ impl Sim {
 
     /// Checks that all six slots have every group that the scrub has seen, except slots that hold another volume's or
     /// slot's files. Later groups may have been damaged since.
-    fn check_all_copies(&self, scrubbed: Lsn) -> Checked {
+    fn check_all_copies(&self, scrubbed: Lsn) -> Passed {
         if !self.check_copies_of(SlotSet::NONE, scrubbed)? {
             return Ok(());
         }

@@ -11,7 +11,7 @@
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::sim::faults::Fault;
-use crate::sim::run::{Checked, Running, Sim};
+use crate::sim::run::{Passed, Running, Sim};
 use crate::sim::world::{Files, SlotCondition};
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ impl Sim {
     }
 
     /// Closes the volume, or kills its writer.
-    fn end_writer_somehow(&self) -> Checked {
+    fn end_writer_somehow(&self) -> Passed {
         if self.running[0].borrow().is_none() {
             return Ok(());
         }
@@ -165,7 +165,7 @@ impl Sim {
     }
 
     /// Opens the volume on the slots that are there, and checks which history it goes on with.
-    fn open_again(&self, restores: &mut Restores) -> Checked {
+    fn open_again(&self, restores: &mut Restores) -> Passed {
         let away: SlotSet = (0..self.below(3)).map(|_| Slot(self.below(SLOTS) as u8)).collect();
         for slot in Slot::ALL {
             let condition = if away.contains(slot) { SlotCondition::Gone } else { SlotCondition::Fair };
@@ -252,7 +252,7 @@ fn keep(copies: &mut Vec<Files>, files: Files) {
 
 /// An epoch stands for all that came before it: a history that has the epoch of an earlier open must have everything
 /// that this open had shown.
-fn is_no_mixture(history: &EpochHistory, earlier: &[EpochHistory]) -> Checked {
+fn is_no_mixture(history: &EpochHistory, earlier: &[EpochHistory]) -> Passed {
     let first = history.entries()[0].epoch;
     let entry = |epoch: u64| history.entries().iter().find(|e| e.epoch == epoch);
     for shown in earlier.iter().filter(|h| entry(h.last().epoch).is_some()) {

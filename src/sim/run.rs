@@ -39,7 +39,7 @@ pub const EXTENT_EDGE: Lsn = Lsn(format::EXTENT - format::LAL);
 pub const HIGH_ADDRESSES: [u64; 6] = [PG, 1 << 46, (1 << 32) * PG, 1 << 62, 1 << 63, format::LOG_END - 4096 * PG];
 
 /// Success, or the text of the check that failed.
-pub type Checked = Result<(), String>;
+pub type Passed<T = ()> = Result<T, String>;
 
 /// Runs a simulation from the creation of its volume to its last clean close.
 pub fn run(simulation: &Simulation) -> Result<Report, Box<Failure>> {
@@ -189,7 +189,7 @@ impl Sim {
     }
 
     /// Takes one step of the run, under faults.
-    pub fn step(&self) -> Checked {
+    pub fn step(&self) -> Passed {
         let which = self.below(2);
         self.mount_late();
         self.meet_limit(0);
@@ -279,7 +279,7 @@ impl Sim {
         free && self.profile.races && !self.faults_over.get() && self.one_in(60) && self.happens(Fault::Race)
     }
 
-    pub fn keep_failure(&self, result: Checked) {
+    pub fn keep_failure(&self, result: Passed) {
         if let Err(what) = result {
             self.failure.borrow_mut().get_or_insert(what);
         }
@@ -299,7 +299,7 @@ impl Sim {
     }
 
     /// Gives a writer its completions and checks its acknowledgements. A writer whose process is dead is removed.
-    pub fn poll_writer(&self, which: usize) -> Checked {
+    pub fn poll_writer(&self, which: usize) -> Passed {
         let verdict = self.world.lock().invariants.take_violation();
         if let Some(what) = verdict {
             return Err(what);
@@ -342,7 +342,7 @@ impl Sim {
     }
 
     /// Checks the commits that the writer acknowledges now, and tells the model.
-    fn check_acknowledgements(&self, running: &mut Running) -> Checked {
+    fn check_acknowledgements(&self, running: &mut Running) -> Passed {
         let vdl = running.shared.tickets.vdl();
         let mut model = self.model.borrow_mut();
         while let Some(&index) = running.mtrs.get(running.acknowledged)
@@ -368,7 +368,7 @@ impl Sim {
     }
 
     /// Checks that a writer that gave up was stalled for long enough.
-    fn check_stall(&self, running: &mut Running) -> Checked {
+    fn check_stall(&self, running: &mut Running) -> Passed {
         if let Some(EndReason::Stalled(why)) = running.shared.tickets.ended()
             && !std::mem::replace(&mut running.stalled, true)
         {

@@ -15,56 +15,56 @@ const CLIENTS: usize = 4;
 
 /// All entries and all files.
 #[derive(Clone, Default, PartialEq)]
-struct State {
-    tables: [BTreeMap<u32, Written>; 2],
+struct StoreModel {
+    tables: [BTreeMap<u32, ModelValue>; 2],
     files: BTreeMap<String, Arc<Vec<u8>>>,
 }
 
 /// A value: the number of the write that made it, and its length.
-type Written = (u32, usize);
+type ModelValue = (u32, usize);
 
-fn bytes((number, len): Written) -> Vec<u8> {
+fn bytes((number, len): ModelValue) -> Vec<u8> {
     let mut bytes = vec![number as u8; len];
     bytes[..4].copy_from_slice(&number.to_le_bytes());
     bytes
 }
 
-fn written(value: &[u8]) -> Written {
+fn written(value: &[u8]) -> ModelValue {
     let number = u32::from_le_bytes(*value.first_chunk().unwrap());
     assert!(value == bytes((number, value.len())), "a value is mixed");
     (number, value.len())
 }
 
-struct Random {
+struct Draws {
     state: u64,
     writes: u32,
 }
 
-impl Random {
+impl Draws {
     fn below(&mut self, n: u64) -> u64 {
         self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.state >> 33) % n
     }
 
     /// A value that no other write has.
-    fn value(&mut self) -> Written {
+    fn value(&mut self) -> ModelValue {
         self.writes += 1;
         (self.writes, [10, 100, 900, 9000][self.below(4) as usize])
     }
 }
 
 /// Does to a state what a transaction has done to the store. Returns whether it reads the same there.
-type Replayed = Box<dyn Fn(&mut State) -> bool + Send>;
+type Replayed = Box<dyn Fn(&mut StoreModel) -> bool + Send>;
 
 /// A step, and whether it changes anything.
-type Done = Result<(bool, Replayed), StoreError>;
+type StepResult = Result<(bool, Replayed), StoreError>;
 
-fn reads(step: impl Fn(&State) -> bool + Send + 'static) -> Done {
+fn reads(step: impl Fn(&StoreModel) -> bool + Send + 'static) -> StepResult {
     Ok((false, Box::new(move |state| step(state))))
 }
 
-fn changes(step: impl Fn(&mut State) + Send + 'static) -> Done {
-    let step = move |state: &mut State| {
+fn changes(step: impl Fn(&mut StoreModel) + Send + 'static) -> StepResult {
+    let step = move |state: &mut StoreModel| {
         step(state);
         true
     };
@@ -72,7 +72,7 @@ fn changes(step: impl Fn(&mut State) + Send + 'static) -> Done {
 }
 
 /// Reads or changes a table.
-fn use_table(txn: &WriteTxn, random: &mut Random) -> Done {
+fn use_table(txn: &WriteTxn, random: &mut Draws) -> StepResult {
     let at = random.below(2) as usize;
     let key = random.below(400) as u32;
     let to = key + random.below(100) as u32;
@@ -150,7 +150,7 @@ fn use_table(txn: &WriteTxn, random: &mut Random) -> Done {
 }
 
 /// Reads or changes a file. `state` is what the transaction sees.
-fn use_file(txn: &WriteTxn, state: &State, random: &mut Random) -> Done {
+fn use_file(txn: &WriteTxn, state: &StoreModel, random: &mut Draws) -> StepResult {
     let path = FILES[random.below(3) as usize];
     let at = random.below(20_000) as usize;
     let new = random.value();
@@ -203,15 +203,15 @@ fn use_file(txn: &WriteTxn, state: &State, random: &mut Random) -> Done {
     }
 }
 
-fn write(state: &mut State, path: &str, at: usize, new: Written) {
+fn write(state: &mut StoreModel, path: &str, at: usize, new: ModelValue) {
     let file = Arc::make_mut(state.files.entry(path.into()).or_default());
     file.resize(file.len().max(at + new.1), 0);
     file[at..at + new.1].copy_from_slice(&bytes(new));
 }
 
 /// Reads all entries and files.
-fn read(txn: &ReadTxn) -> Result<State, StoreError> {
-    let mut state = State::default();
+fn read(txn: &ReadTxn) -> Result<StoreModel, StoreError> {
+    let mut state = StoreModel::default();
     for (table, entries) in TABLES.iter().zip(&mut state.tables) {
         let table = match txn.table(*table) {
             Err(StoreError::NoSuchTable(_)) => continue,
@@ -233,7 +233,7 @@ fn read(txn: &ReadTxn) -> Result<State, StoreError> {
 /// The steps of a transaction so far.
 struct Script {
     /// The store as the transaction sees it.
-    state: State,
+    state: StoreModel,
     steps: Vec<Replayed>,
     has_changed: bool,
     /// The numbers of commits and of rewinds when it began.
@@ -241,7 +241,7 @@ struct Script {
 }
 
 impl Script {
-    fn step(&mut self, txn: &WriteTxn, random: &mut Random) -> Result<(), StoreError> {
+    fn step(&mut self, txn: &WriteTxn, random: &mut Draws) -> Result<(), StoreError> {
         let done = if random.below(5) > 0 { use_table(txn, random) } else { use_file(txn, &self.state, random) };
         let (changes, step) = done?;
         assert!(step(&mut self.state), "a transaction reads another state than the newest one when it began");
@@ -256,13 +256,13 @@ type Client = (WriteTxn, Script);
 
 /// The committed transactions.
 struct History {
-    random: Random,
+    random: Draws,
     /// The commits in their order, and the state after each.
-    states: Vec<(CommitId, State)>,
+    states: Vec<(CommitId, StoreModel)>,
     /// The last state that is known to be durable.
     durable: usize,
     /// The state of a rewind that did not end.
-    rewinding: Option<State>,
+    rewinding: Option<StoreModel>,
     commits: u64,
     conflicts: u64,
     /// Past states that were read.
@@ -273,12 +273,12 @@ struct History {
 impl History {
     fn new(seed: u64) -> History {
         let first = CommitId { lsn: Lsn::NONE, epoch: 0 };
-        let states = vec![(first, State::default())];
-        let random = Random { state: seed, writes: 0 };
+        let states = vec![(first, StoreModel::default())];
+        let random = Draws { state: seed, writes: 0 };
         History { random, states, durable: 0, rewinding: None, commits: 0, conflicts: 0, looks_back: 0, rewinds: 0 }
     }
 
-    fn newest(&self) -> &State {
+    fn newest(&self) -> &StoreModel {
         &self.states[self.states.len() - 1].1
     }
 
@@ -294,7 +294,7 @@ impl History {
     }
 
     /// The state that the commits below an address have made.
-    fn at(&self, txn: &ReadTxn) -> &State {
+    fn at(&self, txn: &ReadTxn) -> &StoreModel {
         &self.states[self.states.partition_point(|(commit, _)| commit.lsn <= txn.lsn()) - 1].1
     }
 
@@ -576,7 +576,7 @@ fn transactions_of_threads_are_serializable() {
     let store = Store::create(dir.path(), &Options::default().page_size(4096)).unwrap();
     let file = store.file("z").unwrap();
     file.sync().unwrap();
-    let transact = |random: &mut Random| -> Result<(Lsn, Vec<Replayed>), StoreError> {
+    let transact = |random: &mut Draws| -> Result<(Lsn, Vec<Replayed>), StoreError> {
         let (at, new) = (random.below(400) as u32, random.value());
         match random.below(10) {
             0 => {
@@ -594,7 +594,7 @@ fn transactions_of_threads_are_serializable() {
         for _ in 0..1 + random.below(4) {
             // Without a state files are written, and not read.
             let is_file = random.below(6) == 0;
-            let done = if is_file { use_file(&txn, &State::default(), random) } else { use_table(&txn, random) };
+            let done = if is_file { use_file(&txn, &StoreModel::default(), random) } else { use_table(&txn, random) };
             steps.push(done?.1);
         }
         // With a change each has an address of its own.
@@ -604,7 +604,7 @@ fn transactions_of_threads_are_serializable() {
         Ok((txn.commit()?.lsn(), steps))
     };
     let run = |thread: u32| {
-        let mut random = Random { state: thread.into(), writes: thread << 24 };
+        let mut random = Draws { state: thread.into(), writes: thread << 24 };
         let results = (0..if super::is_long() { 1000 } else { 200 }).map(|_| transact(&mut random));
         let results = results.filter(|result| !matches!(result, Err(StoreError::Conflict)));
         results.map(Result::unwrap).collect::<Vec<_>>()
@@ -619,7 +619,7 @@ fn transactions_of_threads_are_serializable() {
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
     committed.sort_by_key(|(lsn, _)| *lsn);
-    let (mut state, mut seen) = (State::default(), seen.into_iter().peekable());
+    let (mut state, mut seen) = (StoreModel::default(), seen.into_iter().peekable());
     state.files.insert("z".into(), Arc::default());
     for (lsn, steps) in &committed {
         while let Some((at, seen)) = seen.next_if(|(at, _)| at < lsn) {
@@ -639,11 +639,11 @@ fn tables_are_whole_after_rewinds_beneath_threads() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
     let store = Store::create(dir.path(), &Options::default().page_size(4096)).unwrap();
     let is_over = std::sync::atomic::AtomicBool::new(false);
-    let transact = |random: &mut Random| -> Result<(), StoreError> {
+    let transact = |random: &mut Draws| -> Result<(), StoreError> {
         let txn = store.write()?;
         for _ in 0..1 + random.below(4) {
             let is_file = random.below(6) == 0;
-            drop(if is_file { use_file(&txn, &State::default(), random) } else { use_table(&txn, random) }?);
+            drop(if is_file { use_file(&txn, &StoreModel::default(), random) } else { use_table(&txn, random) }?);
         }
         txn.commit().map(drop)
     };
@@ -651,7 +651,7 @@ fn tables_are_whole_after_rewinds_beneath_threads() {
         for thread in 0..3 {
             let (transact, is_over) = (&transact, &is_over);
             scope.spawn(move || {
-                let mut random = Random { state: thread, writes: 0 };
+                let mut random = Draws { state: thread, writes: 0 };
                 while !is_over.load(std::sync::atomic::Ordering::Relaxed) {
                     match transact(&mut random) {
                         Ok(()) | Err(StoreError::Conflict | StoreError::Write(WriteError::Rewound)) => (),

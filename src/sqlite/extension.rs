@@ -43,7 +43,7 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
 
 /// The store in one directory, or in three with commas between them. The last connection closes it. A connection that
 /// only reads joins the store, so that another process can write it.
-pub(super) fn store(volume: Option<&OsStr>, only_reads: bool) -> Result<Source, SqliteError> {
+pub(super) fn open_source(volume: Option<&OsStr>, only_reads: bool) -> Result<Source, SqliteError> {
     let volume = volume.map(OsStr::to_owned).or_else(|| std::env::var_os("QUORATE_VOLUME"));
     let volume = volume.ok_or(SqliteError::NoVolume)?;
     let is_one = Path::new(&volume).is_dir();

@@ -1,4 +1,5 @@
-//! The `sqlite3_io_methods` of databases and journals.
+//! The functions by which SQLite reads, writes and locks a database or a journal: `sqlite3_io_methods`. A transaction is
+//! committed in `file_control`, so `sync` has nothing to do.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
 use crate::sqlite::access::Access;
@@ -12,7 +13,7 @@ use tempfile::SpooledTempFile;
 /// A file that SQLite has opened.
 pub(super) enum SqliteFile {
     Database(Box<Access>),
-    /// SQLite needs it to roll back. After a crash there is nothing to roll back, because commits are atomic.
+    /// It serves to roll back a running transaction. It need not outlive a crash, because commits are atomic.
     Journal(SpooledTempFile),
 }
 

@@ -1,4 +1,4 @@
-//! The store or the member whose databases a VFS opens.
+//! The place of the databases that SQLite opens: a `Store`, or a `StoreMember` that shares one with other processes.
 
 use crate::store::member::{JoinedStore, StoreMember};
 use crate::store::{Store, WeakStore};

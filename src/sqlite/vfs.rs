@@ -87,7 +87,7 @@ impl Vfs {
         let _opening = self.opening.lock();
         let store = match &self.store {
             Some(store) => store.lock().upgrade().ok_or(SqliteError::StoreClosed)?,
-            None => extension::store(
+            None => extension::open_source(
                 volume.map(|volume| OsStr::from_bytes(volume.to_bytes())),
                 flags & ffi::SQLITE_OPEN_READONLY != 0,
             )?,

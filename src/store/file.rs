@@ -101,12 +101,14 @@ fn list_tables(names: &Names, contents: &Contents) -> Result<Vec<FileInfo>, Stor
 /// The same, but for what lies in pages that cannot be read.
 fn list_left(names: &Names, contents: &Contents, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
     let mut below = BTreeMap::<u64, Vec<(String, u64)>>::new();
-    for (key, number) in names.tree.map_or(Ok(Vec::new()), |tree| rescue::entries(&names.pages, tree, lost))? {
+    for (key, number) in names.tree.map_or(Ok(Vec::new()), |tree| rescue::readable_entries(&names.pages, tree, lost))? {
         let (directory, name) = decode_key::<(u64, String)>(&key)?;
         below.entry(directory).or_default().push((name, decode_value::<u64>(&fetch(&names.pages, number)?)?));
     }
     let mut lens = BTreeMap::new();
-    for (key, stored) in contents.tree.map_or(Ok(Vec::new()), |tree| rescue::entries(&contents.pages, tree, lost))? {
+    for (key, stored) in
+        contents.tree.map_or(Ok(Vec::new()), |tree| rescue::readable_entries(&contents.pages, tree, lost))?
+    {
         lens.insert(decode_key::<u64>(&key)?, blocks_of(stored).len);
     }
     list(|directory| Ok(below.get(&directory).cloned().unwrap_or_default()), |number| Ok(lens.get(&number).copied()))

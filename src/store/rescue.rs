@@ -12,7 +12,11 @@ pub(crate) type OnLoss<'l> = &'l mut dyn FnMut(StoreError) -> Result<(), StoreEr
 pub(crate) type OwnedEntry = (Vec<u8>, Stored);
 
 /// All entries of a tree, but for those below pages that cannot be read.
-pub(crate) fn entries(pages: &impl ReadPages, tree: Tree, lost: OnLoss<'_>) -> Result<Vec<OwnedEntry>, StoreError> {
+pub(crate) fn readable_entries(
+    pages: &impl ReadPages,
+    tree: Tree,
+    lost: OnLoss<'_>,
+) -> Result<Vec<OwnedEntry>, StoreError> {
     let (mut all, mut left) = (Vec::new(), vec![tree.root]);
     while let Some(page) = left.pop() {
         match below(pages, page, &mut all) {

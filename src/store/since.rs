@@ -3,6 +3,7 @@
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
 use crate::store::read::{Held, ReadTable, ReadTxn};
+use crate::store::rescue::OwnedEntry;
 use crate::store::snapshot::{TxnSnapshot, fetch};
 use crate::store::tree::diff::{self, Diff};
 use crate::store::tree::range::Entries;
@@ -38,9 +39,6 @@ enum How {
     /// They have different trees, which are read whole.
     Walk(Box<[StateEntries; 2]>),
 }
-
-/// A key and its value.
-type OwnedEntry = (Vec<u8>, Stored);
 
 /// The entries of one state, and the first one that is left.
 struct StateEntries {

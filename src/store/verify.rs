@@ -1,4 +1,4 @@
-//! Checks the structures of a store.
+//! Walks all tables and files of a store, and checks that keys are in order and that each page is used exactly once.
 
 use crate::lsn::PageId;
 use crate::store::catalogue::{Catalogue, Part};

@@ -56,7 +56,7 @@ impl From<&View> for Point {
 }
 
 /// Finds the state that `point` names.
-pub(crate) fn found(finder: &StateFinder<'_>, point: &Point) -> Result<FoundState, HistoryError> {
+pub(crate) fn find_state(finder: &StateFinder<'_>, point: &Point) -> Result<FoundState, HistoryError> {
     match point {
         Point::Lsn(lsn) => match finder.past.pins.iter().find(|p| p.lsn == *lsn) {
             Some(pin) => finder.below(finder.past.base_of(pin), *lsn),
@@ -151,7 +151,7 @@ impl Volume {
     /// state.
     pub fn find(&self, point: impl Into<Point>) -> Result<Moment, HistoryError> {
         let point = point.into();
-        Ok(self.handle.writer.find(|finder| found(finder, &point))?.moment)
+        Ok(self.handle.writer.find(|finder| find_state(finder, &point))?.moment)
     }
 
     /// A view of a past state. Making it reads the log between two checkpoints.
@@ -163,7 +163,7 @@ impl Volume {
     }
 
     fn state(&self, point: &Point) -> Result<(View, Moment), HistoryError> {
-        let (state, moment) = self.handle.writer.view_of(|finder| found(finder, point))?;
+        let (state, moment) = self.handle.writer.view_of(|finder| find_state(finder, point))?;
         Ok((View::of_volume(state, &self.handle), moment))
     }
 
@@ -233,7 +233,7 @@ impl Reader {
     /// The errors of [`Volume::find`].
     pub fn find(&self, point: impl Into<Point>) -> Result<Moment, HistoryError> {
         let point = point.into();
-        self.inner.look_back(|finder| Ok(found(finder, &point)?.moment))
+        self.inner.look_back(|finder| Ok(find_state(finder, &point)?.moment))
     }
 
     /// Does the same as [`Volume::view_at`], for states that are certain to stay. A writer in another process may free
@@ -244,7 +244,7 @@ impl Reader {
     pub fn view_at(&self, point: impl Into<Point>) -> Result<View, HistoryError> {
         let point = point.into();
         self.inner.look_back(|finder| {
-            let found = found(finder, &point)?;
+            let found = find_state(finder, &point)?;
             Ok(View::new(self.inner.view_of(finder.map(&found, 0)?, found.moment.lsn)))
         })
     }

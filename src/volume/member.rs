@@ -10,7 +10,7 @@ use crate::options::{NEVER, Options};
 use crate::placement::Placement;
 use crate::states::Snapshot;
 use crate::volume::Volume;
-use crate::volume::history::{Point, found};
+use crate::volume::history::{Point, find_state};
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
 use std::pin::Pin;
@@ -116,7 +116,7 @@ impl Member {
             return Volume { handle }.view_at(point);
         }
         follower.look_back(|finder| {
-            let found = found(finder, &point)?;
+            let found = find_state(finder, &point)?;
             Ok(View::new(follower.reads.view_of(
                 Arc::new(finder.map(&found, 0)?),
                 found.moment.lsn,

@@ -22,13 +22,13 @@ const BOARD_MAX: Duration = Duration::from_secs(5);
 
 /// `quorate clone`.
 pub fn run(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Option<&str>) -> Result<(), CliError> {
-    let lsn = in_new_directory(target, || make(ctx, origin, target, at))?.0;
+    let lsn = in_new_directory(target, || make_clone(ctx, origin, target, at))?.0;
     let id = Volume::open_read_only(target.0.clone(), &ctx.options)?.health().volume.to_string();
     ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))
 }
 
 /// Makes a clone in empty directories, and returns the address of its state.
-pub fn make(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Option<&str>) -> Result<Lsn, CliError> {
+pub fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Option<&str>) -> Result<Lsn, CliError> {
     if let Ok(volume) = ctx.open_writer(origin) {
         let cloned = past_state::view(&volume, at).and_then(|view| {
             match view.share_to(target.0.clone(), &ctx.options)? {

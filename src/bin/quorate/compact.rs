@@ -27,7 +27,7 @@ pub fn compact(ctx: &Context, volume: &dyn Upkeep, timeout: Duration) -> Result<
     let mut progress = Spinner::new(ctx, "compact");
     let (finished, health) = loop {
         let (finished, health) = volume.compact(REPORT_INTERVAL.min(timeout.saturating_sub(start.elapsed())))?;
-        check_writable(&health)?;
+        check_takes_writes(&health)?;
         if finished || start.elapsed() >= timeout {
             break (finished, health);
         }
@@ -59,7 +59,7 @@ pub fn compact(ctx: &Context, volume: &dyn Upkeep, timeout: Duration) -> Result<
 }
 
 /// Fails if the volume takes no more writes, because then no work on it will finish.
-pub fn check_writable(health: &Health) -> Result<(), CliError> {
+pub fn check_takes_writes(health: &Health) -> Result<(), CliError> {
     match &health.ended {
         None => Ok(()),
         Some(why) => Err(CliError::new(format!("the volume takes no more writes: {why}; run this again"))),

@@ -4,7 +4,7 @@
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, close, warn};
 use crate::progress::RepairProgress;
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::scratch::ScratchDir;
 use crate::store;
 use crate::{compact, info, render, space_chart};
@@ -117,7 +117,7 @@ impl Demo<'_> {
             }
             compared += len as u64;
         }
-        let (size, time) = (render::bytes(compared), render::seconds(start.elapsed()));
+        let (size, time) = (render::bytes(compared), render::elapsed(start.elapsed()));
         self.ctx
             .print(json!({ "compared": compared, "same": true }), format!("    read back {size} in {time}: the same"))
     }
@@ -126,7 +126,7 @@ impl Demo<'_> {
         let start = Instant::now();
         let file = File::open(self.original).map_err(at_path(self.original))?;
         let size = store::put(&store::open(volume)?, FILE, store::Input { file, path: self.original })?;
-        let (name, size, time) = (self.original.display(), render::bytes(size), render::seconds(start.elapsed()));
+        let (name, size, time) = (self.original.display(), render::bytes(size), render::elapsed(start.elapsed()));
         self.step(format!("Stored {name}: {size} in {time}, acknowledged on at least 4 of 6 slots."))?;
         self.compare(volume.view())
     }
@@ -137,10 +137,10 @@ impl Demo<'_> {
         let store = store::open(volume)?;
         // At least half a group, even if the first file was large, so that `reclaim` has something to show.
         let missing = (PG_SIZE + PG_SIZE / 4).saturating_sub(volume.health().tail.0);
-        let size = store::put(&store, FILLER, Random::new(5).take(missing.max(PG_SIZE / 2)))?;
+        let size = store::put(&store, FILLER, Xorshift::new(5).take(missing.max(PG_SIZE / 2)))?;
         store.wait_freed()?;
         let health = volume.health();
-        let (size, time) = (render::bytes(size), render::seconds(start.elapsed()));
+        let (size, time) = (render::bytes(size), render::elapsed(start.elapsed()));
         self.step(format!("Stored {size} more in {time}: the log has grown past its first protection group."))?;
         self.print_space(&health)?;
         if health.tail.0 <= PG_SIZE || space_chart::count_groups(&health) < 2 {
@@ -191,7 +191,7 @@ impl Demo<'_> {
                 is_scrubbing = true;
             } else if all_available && !health.repair.busy {
                 progress.finish();
-                let (copied, time) = (render::bytes(health.repair.mended_bytes), render::seconds(start.elapsed()));
+                let (copied, time) = (render::bytes(health.repair.mended_bytes), render::elapsed(start.elapsed()));
                 self.step(format!("The volume has repaired itself: {copied} copied from the good slots in {time}."))?;
                 return self.print_health(&health);
             }
@@ -209,7 +209,7 @@ impl Demo<'_> {
         store.wait_freed()?;
         compact::compact(self.ctx, volume, TIMEOUT)?;
         let health = volume.health();
-        let time = render::seconds(start.elapsed());
+        let time = render::elapsed(start.elapsed());
         self.step(format!("Removed what made the log grow, and reclaimed the space in {time}."))?;
         self.print_space(&health)?;
         // The disks' use says less: meanwhile slots may have taken space ahead of the log.
@@ -233,7 +233,7 @@ impl Demo<'_> {
         self.step("Took a snapshot, and then removed the file by mistake.")?;
         let start = Instant::now();
         let rewound = volume.backtrack(SNAPSHOT)?;
-        let time = render::seconds(start.elapsed());
+        let time = render::elapsed(start.elapsed());
         self.step(format!("Went back to the snapshot, at LSN {}, in {time}: the file is there.", rewound.lsn))?;
         self.compare(volume.view())?;
         let undone = volume.backtrack(rewound.undo)?;
@@ -265,7 +265,7 @@ impl Demo<'_> {
         store::put(&store::open(&volume)?, "heir", &b"written after the fail-over"[..])?;
         self.step(format!(
             "Killed the writer. The reader took over and stored a file in {}.",
-            render::seconds(start.elapsed())
+            render::elapsed(start.elapsed())
         ))?;
         child.wait().map_err(at_path(program))?;
         volume.wait_repaired(TIMEOUT);

@@ -142,7 +142,7 @@ fn run(cli: Cli) -> Result<(), CliError> {
         Verb::Get { volume, table, key, at } => tables::get(&ctx, &volume, &table, &key, at.as_deref()),
         Verb::Delete { volume, table, key } => tables::delete(&ctx, &volume, &table, &key),
         Verb::Scan { volume, table, from, to, at } => {
-            let keys = tables::KeyRange { from: from.as_deref(), to: to.as_deref() };
+            let keys = tables::KeyBounds { from: from.as_deref(), to: to.as_deref() };
             tables::scan(&ctx, &volume, &table, &keys, at.as_deref())
         }
         Verb::Dump { volume, table, at } => tables::dump(&ctx, &volume, &table, at.as_deref()),

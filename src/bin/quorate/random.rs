@@ -1,11 +1,11 @@
 //! Random numbers and bytes for `bench` and `demo`. The same seed gives the same numbers.
 
 /// A xorshift generator.
-pub struct Random(u64);
+pub struct Xorshift(u64);
 
-impl Random {
-    pub fn new(seed: u64) -> Random {
-        Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
+impl Xorshift {
+    pub fn new(seed: u64) -> Xorshift {
+        Xorshift(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
     }
 
     pub fn next(&mut self) -> u64 {
@@ -34,7 +34,7 @@ impl Random {
 }
 
 /// Random bytes without an end.
-impl std::io::Read for Random {
+impl std::io::Read for Xorshift {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         self.fill(buffer);
         Ok(buffer.len())

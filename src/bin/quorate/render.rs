@@ -19,7 +19,7 @@ pub fn duration(duration: Duration) -> String {
 }
 
 /// A measured time: `1.25 s`.
-pub fn seconds(duration: Duration) -> String {
+pub fn elapsed(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
 }
 

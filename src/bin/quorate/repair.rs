@@ -2,7 +2,7 @@
 //! are whole.
 
 use crate::cli_error::CliError;
-use crate::compact::check_writable;
+use crate::compact::check_takes_writes;
 use crate::context::{Context, close};
 use crate::progress::{self, RepairProgress, wait_until_repaired};
 use crate::upkeep::{Elsewhere, Upkeep};
@@ -111,7 +111,7 @@ fn finish(
     let (health, repaired) = wait_until_repaired(ctx, volume, verb, timeout)?;
     let findings = std::mem::take(&mut *findings.lock().unwrap_or_else(PoisonError::into_inner));
     findings.print(ctx)?;
-    check_writable(&health)?;
+    check_takes_writes(&health)?;
     let unavailable = unavailable_slots(ctx, path, &health);
     let r = &health.repair;
     let whole = repaired && unavailable.is_empty() && findings.problems.is_empty() && r.unmendable == 0;

@@ -131,9 +131,9 @@ impl Server<'_> {
         let version = kind.version(store);
         let command = |program| Ok::<_, CliError>(self.account.command(&kind.find(program, version.as_deref())?));
         let (mut start, mut ping) = (command(kind.server)?, command(kind.ping.0)?);
-        ping.args(kinds::fill(kind.ping.1, &data, port));
+        ping.args(kinds::arguments(kind.ping.1, &data, port));
         start
-            .args(kinds::fill(kind.options, &data, port))
+            .args(kinds::arguments(kind.options, &data, port))
             .args(self.arguments.replica.then_some(kind.read_only))
             .args(&self.arguments.options);
         let mut child = start.spawn().map_err(at_path(Path::new(kind.server)))?;
@@ -160,7 +160,7 @@ impl Server<'_> {
         output(Command::new("rm").arg("-rf").arg(&new))?;
         output(Command::new("mkdir").args(["-m", "700"]).arg(&new))?;
         output(Command::new("chown").arg(self.account.owner()).arg(&new))?;
-        output(self.account.command(&kind.find(kind.create.0, None)?).args(kinds::fill(
+        output(self.account.command(&kind.find(kind.create.0, None)?).args(kinds::arguments(
             kind.create.1,
             &new,
             self.port,
@@ -218,7 +218,7 @@ impl TemporaryClone {
         }
         let name = clone.path().to_argument();
         note(format!("the clone lies in {}, and is deleted when the server stops", name.display()));
-        crate::clone::make(ctx, origin, &clone.path(), at)?;
+        crate::clone::make_clone(ctx, origin, &clone.path(), at)?;
         Ok(clone)
     }
 

@@ -162,9 +162,9 @@ pub fn delete(ctx: &Context, path: &VolumePath, table: &str, key: &str) -> Resul
     })
 }
 
-/// KeyRange from `from` on, and below `to`.
+/// The keys from `from` on, and below `to`.
 #[derive(Default)]
-pub struct KeyRange<'a> {
+pub struct KeyBounds<'a> {
     pub from: Option<&'a str>,
     pub to: Option<&'a str>,
 }
@@ -174,7 +174,7 @@ pub fn scan(
     ctx: &Context,
     path: &VolumePath,
     table: &str,
-    keys: &KeyRange<'_>,
+    keys: &KeyBounds<'_>,
     at: Option<&str>,
 ) -> Result<(), CliError> {
     with_reader(ctx, path, at, |txn| {
@@ -193,14 +193,14 @@ pub fn dump(ctx: &Context, path: &VolumePath, table: &str, at: Option<&str>) -> 
         if any.types != [TEXT, TEXT] {
             ctx.print_text(types_line([&any.types[0], &any.types[1]]))?;
         }
-        print_entries(txn, &any, &KeyRange::default(), |key, value| any.line(key, value))
+        print_entries(txn, &any, &KeyBounds::default(), |key, value| any.line(key, value))
     })
 }
 
 fn print_entries(
     txn: &ReadTxn,
     any: &AnyTable,
-    keys: &KeyRange<'_>,
+    keys: &KeyBounds<'_>,
     line: impl Fn(&[u8], &[u8]) -> Result<String, CliError>,
 ) -> Result<(), CliError> {
     let [from, to] = [keys.from, keys.to].map(|key| key.map(|key| any.key(key)).transpose());

@@ -230,7 +230,7 @@ fn unpack(packed: &PackedChanges, word: u64) -> (usize, PageEntry) {
 }
 
 /// The payloads of a run's records.
-pub fn parts(run: &[EntryChange]) -> Vec<Vec<u8>> {
+pub fn payloads(run: &[EntryChange]) -> Vec<Vec<u8>> {
     // A change takes about 7 bytes, and 15 at most.
     run.chunks(PART_CHANGES).map(encode).collect()
 }
@@ -376,7 +376,7 @@ mod tests {
                     let new = changes.iter().filter(|c| c.0.0 / FANOUT == *leaf);
                     entries.extend(new.map(|(page, e)| ((page.0 % FANOUT) as usize, *e)));
                 }
-                for part in parts(&choice.run) {
+                for part in payloads(&choice.run) {
                     at += 8;
                     runs.push((Lsn(at), decode(&part).unwrap()));
                 }

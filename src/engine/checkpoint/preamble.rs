@@ -1,5 +1,6 @@
-//! The preamble of an encrypted volume's manifest. It is never sealed, and holds the keyring and an *outline* of the
-//! manifest: the redo point, the epochs and the freed ranges. Recovery and repair need no more.
+//! Turns a checkpoint's manifest into a log record, and back. In an encrypted volume the record begins with a *preamble*
+//! that is not encrypted. It holds the keyring and an *outline* of the manifest: the redo point, the epochs and the freed
+//! ranges. Recovery and repair need no more.
 
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::format::record::{RecordFields, RecordKind};

@@ -67,7 +67,7 @@ pub fn receive(socket: &OwnedFd, waits: bool) -> io::Result<(Kind, String, Optio
 
 /// Sends a message to a member or to its writer. One that does not read loses it, and a broken connection shows at the
 /// next [`next_message`].
-pub fn tell(socket: &OwnedFd, message: &MemberMessage) {
+pub fn send_message(socket: &OwnedFd, message: &MemberMessage) {
     let _ = send(socket, Kind::Member, &message.encode(), None);
 }
 

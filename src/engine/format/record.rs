@@ -1,5 +1,5 @@
-//! One record of the redo log: a fixed header, a consistency point if it ends an MTR, the steps of a delta's chain, a
-//! payload, zeros to a multiple of 8.
+//! Encodes, decodes and verifies one record of the redo log. A record has a fixed header, a consistency point if it ends
+//! a mini-transaction (MTR), links to the page's earlier records if it is a delta, a payload, and zeros to a multiple of 8.
 //!
 //! Each record verifies alone: its CRC-32 is seeded from the log's identity, and the header names the record's own LSN,
 //! which exposes a misdirected or stale block.

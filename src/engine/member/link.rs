@@ -1,7 +1,7 @@
 //! A member's connection to one writer, with the board, and the threads that sleep on the board's futexes.
 
 use crate::engine::cleaner::holds::HOLD_TIME;
-use crate::engine::disk::connection::{Kind, receive, send, tell};
+use crate::engine::disk::connection::{Kind, receive, send, send_message};
 use crate::engine::disk::door;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::shared_memory::{SharedMemory, has_stopped, sleep_on, wake_all};
@@ -120,7 +120,7 @@ impl Link {
                 false => REPORT,
             };
             if said.is_none() || said_at.elapsed() >= pause(said) {
-                tell(&self.socket, &MemberMessage::Hold { redo, seen });
+                send_message(&self.socket, &MemberMessage::Hold { redo, seen });
                 (said, said_at) = (Some((redo, seen)), Instant::now());
             }
             let turn = m.progress.turn();

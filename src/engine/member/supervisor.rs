@@ -2,7 +2,7 @@
 //! writer is dead or silent. Claims decide which heir wins. Tiers and locks only keep heirs out of each other's way.
 
 use crate::bugs::seeded_bug;
-use crate::engine::disk::connection::{next_message, tell};
+use crate::engine::disk::connection::{next_message, send_message};
 use crate::engine::disk::haste::hurry;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::member::directories::{Directories, FoundWriter};
@@ -174,7 +174,7 @@ impl Supervisor {
         }
         let (vdl, bad) = (link.board.vdl(), m.follower.reads.pages.reader.take_bad_copies());
         if let Some(lsn) = bad.into_iter().find(|lsn| is_on_all_slots(*lsn, vdl)).filter(|_| self.poll.at <= m.now()) {
-            tell(&link.socket, &MemberMessage::BadCopy(lsn));
+            send_message(&link.socket, &MemberMessage::BadCopy(lsn));
             self.poll.at = m.now() + 10 * MILLISECOND;
         }
         if m.options.tier.is_none() {
@@ -184,7 +184,7 @@ impl Supervisor {
             let has_moved = std::mem::replace(&mut self.vdl, vdl) != vdl;
             self.silence.turn(m.now(), has_moved);
             if !has_moved {
-                tell(&link.socket, &MemberMessage::Ping);
+                send_message(&link.socket, &MemberMessage::Ping);
             }
         }
         self.want_volume(m, self.silence.is_silent());
@@ -197,11 +197,11 @@ impl Supervisor {
             match message {
                 MemberMessage::Ping => {
                     m.catch_up();
-                    tell(&link.socket, &MemberMessage::Pong);
+                    send_message(&link.socket, &MemberMessage::Pong);
                 }
                 MemberMessage::Take(until) => match self.promote(m, link.epoch, Some(time_of(until))) {
-                    Ok(volume) => tell(&link.socket, &MemberMessage::Took(volume.writer.number)),
-                    Err(e) => tell(&link.socket, &MemberMessage::Failed(e.to_string())),
+                    Ok(volume) => send_message(&link.socket, &MemberMessage::Took(volume.writer.number)),
+                    Err(e) => send_message(&link.socket, &MemberMessage::Failed(e.to_string())),
                 },
                 _ => (),
             }

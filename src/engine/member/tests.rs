@@ -1,7 +1,7 @@
 //! Rules of members that need real threads and locks.
 
 use super::*;
-use crate::engine::disk::connection::{receive, tell};
+use crate::engine::disk::connection::{receive, send_message};
 use crate::engine::format::member_message::MemberMessage;
 use crate::{PageId, Volume, WriteError};
 
@@ -73,7 +73,7 @@ fn an_heir_that_has_missed_a_writer_opens_without_haste_and_beside_its_lock() {
 fn is_told_to_take(link: &Link, is_over: impl Fn() -> bool) -> bool {
     while !is_over() {
         match receive(&link.socket, true).ok().and_then(|message| MemberMessage::decode(&message.1)) {
-            Some(MemberMessage::Ping) => tell(&link.socket, &MemberMessage::Pong),
+            Some(MemberMessage::Ping) => send_message(&link.socket, &MemberMessage::Pong),
             Some(MemberMessage::Take(_)) => return true,
             _ => (),
         }
@@ -94,7 +94,7 @@ fn the_gate_is_closed_when_the_heir_is_told_to_claim() {
             let played = scope.spawn(|| {
                 let is_told = is_told_to_take(&link, || is_over.load(Ordering::SeqCst));
                 let is_closed = is_told && writer.writer.members.is_gate_closed();
-                tell(&link.socket, &MemberMessage::Failed("it is a test".into()));
+                send_message(&link.socket, &MemberMessage::Failed("it is a test".into()));
                 is_closed
             });
             drop(writer.hand_over(None, MOST));

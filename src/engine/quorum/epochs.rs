@@ -125,7 +125,7 @@ impl EpochHistory {
 
 /// The number of extents that hold something of the log below `to`. `kept` are the stretches that are not freed, in
 /// order and without overlap.
-pub fn extents(kept: &[EpochEntry], to: Lsn) -> u64 {
+pub fn extent_count(kept: &[EpochEntry], to: Lsn) -> u64 {
     let (mut count, mut next) = (0, 0);
     for e in kept {
         let end = e.end.min(to);
@@ -144,7 +144,7 @@ pub fn log_limit(kept: &[EpochEntry], most: u64) -> Lsn {
     let Some((open, closed)) = kept.split_last() else { return Lsn::NONE };
     // The extent in which the open stretch begins is counted with that stretch.
     let base = open.begin.floor(format::EXTENT);
-    let left = most.saturating_sub(extents(closed, base));
+    let left = most.saturating_sub(extent_count(closed, base));
     Lsn(base.0.saturating_add(left.saturating_mul(format::EXTENT)).min(format::LOG_END))
 }
 
@@ -285,11 +285,11 @@ mod tests {
             // At high addresses, with a freed stretch between.
             (vec![e(1 << 63, (1 << 63) + 5 * X), e((1 << 63) + 9 * X, open)], (1 << 63) + 9 * X + 1, 6),
         ] {
-            assert_eq!(extents(&kept, Lsn(tail)), count, "{kept:?} {tail}");
+            assert_eq!(extent_count(&kept, Lsn(tail)), count, "{kept:?} {tail}");
             let limit = log_limit(&kept, count + 2);
             assert!(limit > Lsn(tail) && limit.0.is_multiple_of(X));
-            assert_eq!(extents(&kept, limit), count + 2, "{kept:?} {tail}");
-            assert_eq!(extents(&kept, limit + 1), count + 3, "{kept:?} {tail}");
+            assert_eq!(extent_count(&kept, limit), count + 2, "{kept:?} {tail}");
+            assert_eq!(extent_count(&kept, limit + 1), count + 3, "{kept:?} {tail}");
         }
         // The limit is reached, or exceeded: then not even the rest of the extent in which the open stretch begins can
         // be used.
@@ -299,7 +299,7 @@ mod tests {
         assert_eq!(log_limit(&[e(4096, open)], format::EXTENTS_MAX), Lsn(1 << 46));
         let last = format::LOG_END - X;
         assert_eq!(log_limit(&[e(last, open)], format::EXTENTS_MAX), Lsn(format::LOG_END));
-        assert_eq!(extents(&[e(4096, open)], Lsn(1 << 46)), format::EXTENTS_MAX);
+        assert_eq!(extent_count(&[e(4096, open)], Lsn(1 << 46)), format::EXTENTS_MAX);
     }
 
     #[test]

@@ -76,7 +76,7 @@ pub fn unframed<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<&'a [u8], &'stat
 }
 
 /// The next `N` numbers. None is as large as the limit of addresses.
-pub fn numbers<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
+pub fn take_numbers<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
     let mut all = bytes.split_off(..8 * N)?;
     Some([(); N].map(|()| all.get_u64_le())).filter(|all| all.iter().all(|number| *number < format::NUMBER_LIMIT))
 }
@@ -115,7 +115,7 @@ impl Claim {
 
     pub fn decode(bytes: &[u8]) -> Result<Claim, &'static str> {
         let fields = |mut rest: &[u8]| {
-            let (token, volume, [epoch, promotes]) = (uuid(&mut rest)?, uuid(&mut rest)?, numbers(&mut rest)?);
+            let (token, volume, [epoch, promotes]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
             let by = str::from_utf8(rest).ok().filter(|by| by.len() < 256 && !by.contains(char::is_control))?;
             Some(Claim { token, volume, epoch, promotes: promotes == 1, by: by.into() })
         };
@@ -181,13 +181,13 @@ impl Line {
     }
 
     fn of(mut rest: &[u8]) -> Option<Line> {
-        let (volume, log, [page, block, pg_size]) = (uuid(&mut rest)?, uuid(&mut rest)?, numbers(&mut rest)?);
+        let (volume, log, [page, block, pg_size]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
         let (page_size, block_size) = (page.try_into().ok()?, block.try_into().ok()?);
         let geometry = Geometry { volume, log, page_size, block_size, pg_size };
-        let [term, promoted, horizon, pruned, begun, spans, branches] = numbers(&mut rest)?;
+        let [term, promoted, horizon, pruned, begun, spans, branches] = take_numbers(&mut rest)?;
         let span = |[term, from, to]: [u64; 3]| Span { term, from: Lsn(from), to: Lsn(to) };
-        let spans: Vec<Span> = (0..spans).map(|_| numbers(&mut rest).map(span)).collect::<Option<_>>()?;
-        let branches = (0..branches).map(|_| numbers(&mut rest).map(<(u64, u64)>::from)).collect::<Option<_>>()?;
+        let spans: Vec<Span> = (0..spans).map(|_| take_numbers(&mut rest).map(span)).collect::<Option<_>>()?;
+        let branches = (0..branches).map(|_| take_numbers(&mut rest).map(<(u64, u64)>::from)).collect::<Option<_>>()?;
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);
         let line = Line { term, geometry, promoted, horizon: Lsn(horizon), pruned, begun, spans, branches };

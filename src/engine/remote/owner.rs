@@ -27,7 +27,7 @@ pub struct Owner {
 }
 
 /// The claim of a term. A damaged one counts as a claim of somebody unknown.
-pub fn claim_of(calls: &Calls, term: u64) -> Remote<Option<Claim>> {
+pub fn read_claim(calls: &Calls, term: u64) -> Remote<Option<Claim>> {
     let (token, volume, by) = (Uuid::nil(), Uuid::nil(), "another process".into());
     let unknown = Claim { token, volume, epoch: u64::MAX, promotes: false, by };
     Ok(calls.read(&numbered(CLAIMS, term), 0..OBJECT_MAX)?.map(|bytes| Claim::decode(&bytes).unwrap_or(unknown)))
@@ -48,7 +48,7 @@ impl Claimed {
         let claim = Claim { token: Uuid::from_bytes(token), volume, epoch, promotes, by }.encode();
         let (term, name) = (last + 1, numbered(CLAIMS, last + 1));
         if !calls.create(&name, &claim)? {
-            return Err(outbid(calls, term, claim_of(calls, term)?));
+            return Err(outbid(calls, term, read_claim(calls, term)?));
         } else if !calls.refuses_again(&name, &claim)? {
             return Err(calls.unfit("it replaces an object that it was told to create only if absent"));
         } else if log::highest(calls, CLAIMS)? < term {
@@ -92,7 +92,7 @@ impl Owner {
     /// Creates an object. It counts if this succeeds.
     pub fn add(&self, name: &str, bytes: &[u8]) -> Remote<()> {
         let (is_own, next) = (self.calls.create(name, bytes)?, self.line.term + 1);
-        match claim_of(&self.calls, next)? {
+        match read_claim(&self.calls, next)? {
             None if is_own => Ok(()),
             None => Err(outbid(&self.calls, self.line.term, None)),
             claim => Err(outbid(&self.calls, next, claim)),

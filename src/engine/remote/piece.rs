@@ -3,7 +3,7 @@
 
 use crate::engine::format::superblock::RawEpoch;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::engine::remote::objects::{PieceName, framed, numbers, put_numbers, unframed};
+use crate::engine::remote::objects::{PieceName, framed, put_numbers, take_numbers, unframed};
 use crate::lsn::{Lsn, format};
 use bytes::{Buf, BufMut};
 use std::ops::Range;
@@ -120,15 +120,16 @@ impl PieceHeader {
     }
 
     fn of(mut rest: &[u8]) -> Option<PieceHeader> {
-        let [_, term, from, base_before] = numbers(&mut rest)?;
-        let [end, state, base, floor, whole] = numbers(&mut rest)?.map(Lsn);
-        let [stamp, uploaded, age, entries, count] = numbers(&mut rest)?;
+        let [_, term, from, base_before] = take_numbers(&mut rest)?;
+        let [end, state, base, floor, whole] = take_numbers(&mut rest)?.map(Lsn);
+        let [stamp, uploaded, age, entries, count] = take_numbers(&mut rest)?;
         let audit = rest.split_off(..32)?.try_into().ok()?;
         let (entries, mut rest) = <[RawEpoch]>::ref_from_prefix_with_elems(rest, entries as usize).ok()?;
         let history = EpochHistory::from_entries(entries.iter().map(EpochEntry::from).collect()).ok()?;
         let (mut groups, mut next, mut offset) = (Vec::new(), Lsn(from), 0);
         for _ in 0..count {
-            let ([at], len, kept) = (numbers(&mut rest)?, rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
+            let ([at], len, kept) =
+                (take_numbers(&mut rest)?, rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
             let fits = at % format::FRAME + u64::from(len) <= format::FRAME && u64::from(offset) <= BYTES_MAX;
             if Lsn(at) < next || kept == 0 || kept > len || !fits {
                 return None;

@@ -22,11 +22,11 @@ use std::ops::Range;
 /// A group that cannot be read counts as missing.
 pub fn read(dir: &dyn SlotDir, part: &LogPart, geometry: &Geometry, keep: bool, flush: bool) -> io::Result<SlotCopy> {
     read_by(dir, part, geometry, keep, flush, &|bytes, offset, at, epoch| {
-        found(bytes, offset, at, epoch, geometry.seed())
+        verified_group(bytes, offset, at, epoch, geometry.seed())
     })
 }
 
-/// Finds a group in the bytes of a frame, as [`found`] does: gets the bytes, the group's offset in them, its address
+/// Finds a group in the bytes of a frame, as [`verified_group`] does: gets the bytes, the group's offset in them, its address
 /// and epoch.
 pub type Find<'a> = &'a dyn Fn(&[u8], usize, Lsn, u64) -> Option<GroupCopy>;
 
@@ -124,14 +124,14 @@ fn find_in_frame(
 pub fn from_bucket(frame: Vec<u8>, part: &LogPart, geometry: &Geometry) -> SlotCopy {
     let (bytes, mut copy) = (Bytes::from(frame), SlotCopy::new());
     let find: Find<'_> = &|bytes, offset, at, epoch| {
-        found(bytes, offset, at, epoch, geometry.seed()).map(|group| GroupCopy { in_tail: true, ..group })
+        verified_group(bytes, offset, at, epoch, geometry.seed()).map(|group| GroupCopy { in_tail: true, ..group })
     };
     find_in_frame(&bytes, part.from.floor(format::FRAME), part, geometry, find, Some(&bytes), &mut copy);
     copy
 }
 
 /// The group at `offset` of `bytes`, if it verifies as the one at address `at` in `epoch`.
-pub fn found(bytes: &[u8], offset: usize, at: Lsn, epoch: u64, seed: u32) -> Option<GroupCopy> {
+pub fn verified_group(bytes: &[u8], offset: usize, at: Lsn, epoch: u64, seed: u32) -> Option<GroupCopy> {
     let header = verified_header(bytes.get(offset..)?, at, seed)?;
     if header.epoch != epoch {
         return None;
@@ -163,7 +163,7 @@ fn find_in_tail_files(
             let entry = part.entries.iter().find(|e| e.begin <= at && at < e.end);
             let known = copy.iter().any(|f| f.at == at);
             let Some(entry) = entry.filter(|_| part.from <= at && at < part.to && !known) else { continue };
-            let found = found(group, 0, at, entry.epoch, geometry.seed());
+            let found = verified_group(group, 0, at, entry.epoch, geometry.seed());
             // The group is copied, because a reference would keep the whole file in memory.
             let bytes = || keep.then(|| Bytes::copy_from_slice(group));
             copy.extend(found.map(|f| GroupCopy { in_tail: true, bytes: bytes(), ..f }));

@@ -129,7 +129,7 @@ pub fn run(dir: &dyn SlotDir, job: Job) -> io::Result<JobOutput> {
     run_by(dir, job, None)
 }
 
-/// Does a job as [`run`] does. `find` takes the place of [`frames::found`]: the simulator remembers groups that it has
+/// Does a job as [`run`] does. `find` takes the place of [`frames::verified_group`]: the simulator remembers groups that it has
 /// checked.
 pub fn run_by(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io::Result<JobOutput> {
     let output = carry_out(dir, job, find);

@@ -85,7 +85,7 @@ enum HolderOrigin {
 
 /// The holder of a lock that is held, by the text in its file. Its number is 0 unless that process lives and is of this
 /// namespace.
-pub(crate) fn holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
+pub(crate) fn parse_holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
     let unnamed = Holder { pid: 0, epoch, inherited: false };
     let Some(text) = LockText::decode(text) else { return unnamed };
     let origin = text.is_of(&LockText::own());
@@ -132,7 +132,7 @@ mod tests {
         let file = fs::File::create(&path).unwrap();
         let _asks = fs::File::open(&path).unwrap();
         let (own, lock) = (LockText::own(), file.metadata().unwrap());
-        let holder = |text: &LockText| holder(7, &text.encode(7), &lock);
+        let holder = |text: &LockText| parse_holder(7, &text.encode(7), &lock);
         let named = |pid, inherited| Holder { pid, epoch: 7, inherited };
         assert_eq!(LockText::decode(&own.encode(7)), Some(own.clone()));
         assert_eq!(LockText::decode("12 7 boot 99 /an address/of more words\n").unwrap().namespace, "99");

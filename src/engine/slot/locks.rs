@@ -252,7 +252,7 @@ fn holder_in(az: &Path, counts: impl Fn(u64) -> bool) -> Option<Holder> {
                 .metadata()
                 .ok()
                 .filter(|_| is_higher)
-                .map(|lock| lock_holder::holder(epoch, &text, &lock))
+                .map(|lock| lock_holder::parse_holder(epoch, &text, &lock))
                 .or(highest);
         }
     }

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 /// The superblock of the clone's slot. It reads as if an opener of the origin had decided that the log ends at `end`
 /// (I48, see the protocol page). It is marked as unfinished.
-pub fn superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblock {
+pub fn first_superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblock {
     // The clone's identity is as random as a draw.
     let number = EpochNumber::after(origin.number, volume.as_u128() as u64).0;
     Superblock {

@@ -26,11 +26,11 @@ fn whole(tail: Lsn) -> u64 {
 /// Makes a call that an open needs. If the disk is full it gives up the rest of the reserve, and then all of it.
 pub fn with_reserve<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
     match call() {
-        Err(e) if is_full(&e) => (),
+        Err(e) if is_out_of_space(&e) => (),
         other => return other,
     }
     match with_rest(dir, &call) {
-        Err(e) if is_full(&e) => {
+        Err(e) if is_out_of_space(&e) => {
             dir.remove(FileName::Reserve)?;
             call()
         }
@@ -58,7 +58,7 @@ pub fn allocate_beside(
     restore_first(dir, names)?;
     if urgent {
         return match call() {
-            Err(e) if is_full(&e) => with_rest(dir, call),
+            Err(e) if is_out_of_space(&e) => with_rest(dir, call),
             other => other,
         };
     }
@@ -77,6 +77,6 @@ pub fn restore_first(dir: &dyn SlotDir, names: &[FileName]) -> io::Result<()> {
 }
 
 /// The disk is full, or a quota is reached.
-pub fn is_full(e: &io::Error) -> bool {
+pub fn is_out_of_space(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -283,7 +283,7 @@ impl Checkpoint {
         let (options, root) = (&w.options, &self.root);
         let (cheap, most) = (options.checkpoint_bytes / options.leaves_share, options.overlay_bytes);
         let mut choice = pending::choose(&root.pending, &self.changes, &self.moving, cheap, most);
-        let mut parts = pending::parts(&choice.run);
+        let mut parts = pending::payloads(&choice.run);
         // If a record of a run lies in an emptied range all runs are replaced, because a single record does not tell
         // which leaves still need it.
         let within = |lsn: &Lsn| self.victims.iter().any(|r| r.from <= *lsn && *lsn < r.to);
@@ -292,7 +292,7 @@ impl Checkpoint {
         let anew = in_victims || root.runs.len() + parts.len() > RUNS_MAX / 2;
         if anew {
             choice.run = choice.pending.all().collect();
-            parts = pending::parts(&choice.run);
+            parts = pending::payloads(&choice.run);
         }
         (self.choice, self.parts, self.anew) = (choice, parts, anew);
     }

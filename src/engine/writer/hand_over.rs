@@ -2,7 +2,7 @@
 //! durable. So no commit has an unknown outcome.
 
 use crate::bugs::seeded_bug;
-use crate::engine::disk::connection::tell;
+use crate::engine::disk::connection::send_message;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::writer::Writer;
 use crate::engine::writer::host::{Host, Seat};
@@ -38,7 +38,7 @@ fn ready_heir(w: &Writer, host: &Host, to: Option<u32>, deadline: Duration) -> R
     heirs.sort_by_key(|seat| seat.info.tier);
     for (i, heir) in heirs.iter().enumerate() {
         heir.heard.lock().answer = None;
-        tell(&heir.socket, &MemberMessage::Ping);
+        send_message(&heir.socket, &MemberMessage::Ping);
         // After a quarter of the time that is left the next one is asked as well.
         let until = if i + 1 < heirs.len() { (w.clock.now() * 3 + deadline) / 4 } else { deadline };
         let is_ready = |seat: &&Arc<Seat>| seat.heard.lock().answer.take() == Some(MemberMessage::Pong);
@@ -59,7 +59,7 @@ fn behind_gate(w: &Writer, heir: &Seat, deadline: Duration) -> Result<u64, HandO
     drop(wait(w, w.clock.now() + STRAGGLERS, || (!w.replicator().is_busy()).then_some(())));
     // The other half is for a claim that is under way.
     let for_claim = deadline.saturating_sub(w.clock.now()) / 2;
-    tell(&heir.socket, &MemberMessage::Take(w.clock.wall_us() + for_claim.as_micros() as u64));
+    send_message(&heir.socket, &MemberMessage::Take(w.clock.wall_us() + for_claim.as_micros() as u64));
     wait(w, deadline, || match heir.heard.lock().answer.take()? {
         MemberMessage::Took(epoch) => Some(Ok(epoch)),
         MemberMessage::Failed(why) => Some(Err(HandOverError::Heir(why))),

@@ -3,7 +3,7 @@
 
 use crate::engine::cleaner::holds::Hold;
 use crate::engine::disk::alarm::Alarm;
-use crate::engine::disk::connection::{Kind, next_message, peer, send, tell};
+use crate::engine::disk::connection::{Kind, next_message, peer, send, send_message};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::shared_memory::{SharedMemory, with_heart};
 use crate::engine::format::member_message::MemberMessage;
@@ -139,7 +139,7 @@ impl Seat {
                 MemberMessage::Ping => {
                     // A writer whose replicator hangs gives no answer.
                     drop(w.replicator());
-                    tell(&self.socket, &MemberMessage::Pong);
+                    send_message(&self.socket, &MemberMessage::Pong);
                 }
                 MemberMessage::Pong | MemberMessage::Took(_) | MemberMessage::Failed(_) => {
                     heard.answer = Some(message);

@@ -2,7 +2,7 @@
 //! holds its lock.
 
 use crate::engine::checkpoint::freed::FreedRanges;
-use crate::engine::quorum::epochs::{EpochEntry, extents, log_limit};
+use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
 use crate::engine::writer::Writer;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::slow_slots::SlowSlots;
@@ -252,7 +252,7 @@ impl Replication {
 
     /// The bytes of all extents that hold log, and the limit.
     pub fn log_bytes(&self, w: &Writer, tail: Lsn) -> (u64, u64) {
-        let held = extents(&self.kept.read(), tail);
+        let held = extent_count(&self.kept.read(), tail);
         (held * format::EXTENT, w.options.extents_max() * format::EXTENT)
     }
 

@@ -1,6 +1,6 @@
 //! The objects in the bucket, and the calls to it.
 
-use super::{Rule, Rules};
+use super::{OwnershipRule, Rules};
 
 /// Terms are below this number. Term 0 is nobody's.
 pub const TERMS: u8 = 8;
@@ -32,26 +32,26 @@ impl Row {
     }
 
     /// The commits of a log.
-    pub fn commits(self) -> Commits {
+    pub fn commits(self) -> CommitSet {
         (0..self.end()).fold(0, |all, at| all | commit(at, self.at(at)))
     }
 }
 
 /// A set of commits, with a byte for each position and a bit in it for each author.
-pub type Commits = u64;
+pub type CommitSet = u64;
 
 /// The set of one commit. It is empty for a mark, and for no piece.
-pub fn commit(at: u8, author: u8) -> Commits {
+pub fn commit(at: u8, author: u8) -> CommitSet {
     if author == 0 || author == MARK { 0 } else { 1 << (8 * at + author) }
 }
 
 /// All commits that can stand below a position.
-pub fn all_below(end: u8) -> Commits {
+pub fn all_below(end: u8) -> CommitSet {
     (1 << (8 * end)) - 1
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Line {
+pub struct ModelLine {
     pub term: u8,
     pub volume: u8,
     /// The oldest piece from which states can be made.
@@ -61,12 +61,12 @@ pub struct Line {
     /// The terms of the lines that were cut and stay, one bit each.
     pub branches: u8,
     /// The commits that adopters have cut on the way to this line. Only the promises read it.
-    pub cut: Commits,
+    pub cut: CommitSet,
     /// The same for the commits that retention has given up.
-    pub given_up: Commits,
+    pub given_up: CommitSet,
 }
 
-impl Line {
+impl ModelLine {
     /// The term whose piece belongs at a position.
     pub fn term_at(&self, at: u8) -> u8 {
         if at < self.spans.end() { self.spans.at(at) } else { self.term }
@@ -76,7 +76,7 @@ impl Line {
 #[derive(Clone, Copy, Hash)]
 pub enum Object {
     Claim { term: u8, token: u8 },
-    Line(Line),
+    Line(ModelLine),
     Piece { term: u8, at: u8, contents: u8 },
 }
 
@@ -84,7 +84,7 @@ impl std::fmt::Display for Object {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match *self {
             Object::Claim { term, .. } => write!(f, "claim {term}"),
-            Object::Line(Line { term, spans, horizon, branches, .. }) => {
+            Object::Line(ModelLine { term, spans, horizon, branches, .. }) => {
                 write!(f, "line {term} (from {}, horizon {horizon}", spans.end())?;
                 terms(branches).try_for_each(|term| write!(f, ", branch {term}"))?;
                 f.write_str(")")
@@ -101,17 +101,17 @@ pub fn terms(bits: u8) -> impl Iterator<Item = u8> {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Bucket {
+pub struct ModelBucket {
     /// The token of each claim, or 0.
     pub claims: [u8; TERMS as usize],
-    pub lines: [Option<Line>; TERMS as usize],
+    pub lines: [Option<ModelLine>; TERMS as usize],
     pub pieces: [Row; TERMS as usize],
 }
 
-impl Bucket {
+impl ModelBucket {
     /// False if the name has other bytes. Equal bytes count as the caller's own.
     pub fn create(&mut self, object: Object, rules: Rules) -> bool {
-        let replaces = !rules.has(Rule::CreateOnly);
+        let replaces = !rules.has(OwnershipRule::CreateOnly);
         match object {
             Object::Claim { term, token } => {
                 let there = &mut self.claims[usize::from(term)];
@@ -123,7 +123,7 @@ impl Bucket {
             Object::Line(line) => {
                 let there = &mut self.lines[usize::from(line.term)];
                 let kept = *there.insert(there.filter(|_| !replaces).unwrap_or(line));
-                line == Line { cut: line.cut, given_up: line.given_up, ..kept }
+                line == ModelLine { cut: line.cut, given_up: line.given_up, ..kept }
             }
             Object::Piece { term, at, contents } => {
                 if self.piece(term, at) == 0 || replaces {
@@ -139,15 +139,15 @@ impl Bucket {
     }
 
     /// The author of the piece that a line has at a position. None if it is missing.
-    pub fn author(&self, line: &Line, at: u8) -> Option<u8> {
+    pub fn author(&self, line: &ModelLine, at: u8) -> Option<u8> {
         Some(self.piece(line.term_at(at), at)).filter(|found| *found != 0 && *found != MARK)
     }
 
-    pub fn line(&self, term: u8) -> Option<Line> {
+    pub fn line(&self, term: u8) -> Option<ModelLine> {
         self.lines[usize::from(term)]
     }
 
-    pub fn newest_line(&self) -> Option<Line> {
+    pub fn newest_line(&self) -> Option<ModelLine> {
         self.lines.iter().rev().find_map(|line| *line)
     }
 
@@ -161,14 +161,14 @@ impl Bucket {
     }
 
     /// The end of a line's log by a list of its term. None if a mark shows that a piece is missing.
-    pub fn end(&self, line: &Line) -> Option<u8> {
+    pub fn end(&self, line: &ModelLine) -> Option<u8> {
         let (own, from) = (self.pieces[usize::from(line.term)], line.spans.end());
         let end = (from..own.end()).rfind(|at| self.author(line, *at).is_some()).map_or(from, |head| head + 1);
         (end + 1 >= own.end()).then_some(end)
     }
 
     /// The commits that can be read through a line.
-    pub fn commits(&self, line: &Line) -> Commits {
+    pub fn commits(&self, line: &ModelLine) -> CommitSet {
         (0..self.end(line).unwrap_or(0)).fold(0, |all, at| all | commit(at, self.piece(line.term_at(at), at)))
     }
 }

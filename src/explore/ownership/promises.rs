@@ -1,7 +1,7 @@
 //! The promises of a backup.
 
-use super::bucket::{Commits, Line, Row, commit, terms};
-use super::state::{Checked, State};
+use super::bucket::{CommitSet, ModelLine, Row, commit, terms};
+use super::state::{Kept, Ownership};
 
 /// A commit that was told as shipped is in the newest line's log. If an adopter has cut it, it is in a branch instead.
 /// Only retention may give it up.
@@ -15,9 +15,9 @@ pub const MIXED: &str = "a standby shows a mix of two logs";
 /// The newest line and its branches have every piece from their horizons on.
 pub const DELETED: &str = "an object is missing that a state needs";
 
-impl State {
+impl Ownership {
     /// Notes that a process tells its log as shipped, up to its next piece.
-    pub fn tell(&mut self, who: usize) -> Checked {
+    pub fn tell(&mut self, who: usize) -> Kept {
         let log = self.all[who].log.below(self.all[who].memory.end);
         self.told |= log.commits();
         self.check_alone(log, self.told, FORKED)?;
@@ -25,7 +25,7 @@ impl State {
     }
 
     /// Notes that a standby shows its log.
-    pub fn show(&mut self, who: usize) -> Checked {
+    pub fn show(&mut self, who: usize) -> Kept {
         let log = self.all[who].memory.believed.unwrap_or(self.all[who].log);
         self.shown |= log.commits();
         let author = usize::from(log.at(log.end() - 1));
@@ -36,7 +36,7 @@ impl State {
     }
 
     /// Fails if one of `others` stands at the position of a commit of `log`, and neither was cut.
-    fn check_alone(&self, log: Row, others: Commits, promise: &'static str) -> Checked {
+    fn check_alone(&self, log: Row, others: CommitSet, promise: &'static str) -> Kept {
         let cut = self.bucket.newest_line().map_or(0, |line| line.cut);
         let has_rival = |at: u8| {
             let own = commit(at, log.at(at));
@@ -46,7 +46,7 @@ impl State {
     }
 
     /// Checks the promises that the bucket keeps at every moment.
-    pub fn check_bucket(&self) -> Checked {
+    pub fn check_bucket(&self) -> Kept {
         let line = self.bucket.newest_line().unwrap_or_default();
         let mut kept = self.restorable(&line)? | line.given_up;
         for term in terms(line.branches) {
@@ -56,7 +56,7 @@ impl State {
     }
 
     /// The commits of a line from its horizon on.
-    fn restorable(&self, line: &Line) -> Result<Commits, &'static str> {
+    fn restorable(&self, line: &ModelLine) -> Result<CommitSet, &'static str> {
         let add = |all, at| Some(all | commit(at, self.bucket.author(line, at)?));
         self.bucket.end(line).and_then(|end| (line.horizon..end).try_fold(0, add)).ok_or(DELETED)
     }

@@ -1,7 +1,7 @@
 //! The search: breadth first, so that the first broken promise comes with the shortest way to it.
 
-use super::state::{Move, State};
-use super::{Limits, Report, Rules, Scenario};
+use super::state::{Ownership, Turn};
+use super::{Actors, BucketScenario, Report, Rules};
 use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::time::Instant;
@@ -35,20 +35,20 @@ impl Hasher for Mixer {
     }
 }
 
-fn key(state: &State) -> u64 {
+fn key(state: &Ownership) -> u64 {
     let mut mixer = Mixer::default();
     state.hash(&mut mixer);
     mixer.finish()
 }
 
 /// Searches from the state to which the moves in `prefix` lead.
-pub fn search(scenario: &Scenario, prefix: &[Move], rules: Rules, most: usize, until: Option<Instant>) -> Report {
+pub fn search(scenario: &BucketScenario, prefix: &[Turn], rules: Rules, most: usize, until: Option<Instant>) -> Report {
     let (limits, begun) = (&scenario.limits, Instant::now());
-    let mut start = State::new(limits);
+    let mut start = Ownership::new(limits);
     let mut broken = prefix.iter().find_map(|next| start.apply(*next, limits, rules).err()).map(|p| (None, p));
     let mut seen: HashSet<u64, BuildHasherDefault<Mixer>> = [key(&start)].into_iter().collect();
     // For each state the number of the one from which it was first reached, and the move.
-    let mut ways: Vec<Option<(u32, Move)>> = vec![None];
+    let mut ways: Vec<Option<(u32, Turn)>> = vec![None];
     let (mut level, mut choices) = (vec![(0, start)], Vec::new());
     let (mut moves, mut depth) = (0, prefix.len());
     let end = 'search: loop {
@@ -99,8 +99,8 @@ pub fn search(scenario: &Scenario, prefix: &[Move], rules: Rules, most: usize, u
 }
 
 /// Moves from the start, in words.
-fn trace(path: impl Iterator<Item = Move>, limits: &Limits, rules: Rules) -> Vec<String> {
-    let (mut state, mut words) = (State::new(limits), Vec::new());
+fn trace(path: impl Iterator<Item = Turn>, limits: &Actors, rules: Rules) -> Vec<String> {
+    let (mut state, mut words) = (Ownership::new(limits), Vec::new());
     for next in path {
         words.push(state.describe(next));
         if state.apply(next, limits, rules).is_err() {

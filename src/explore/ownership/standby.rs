@@ -1,44 +1,46 @@
 //! The steps of a standby: it polls for the next piece, and catches up with a log that it has read anew.
 
-use super::bucket::{Line, MARK, Row};
-use super::state::{Checked, Memory, Phase, State, epoch};
-use super::{Rule, Rules};
+use super::bucket::{MARK, ModelLine, Row};
+use super::state::{Kept, Memory, NextCall, Ownership, epoch};
+use super::{OwnershipRule, Rules};
 
-impl State {
+impl Ownership {
     /// Goes on when a standby has read a line and the newest piece of its log.
-    pub fn has_read_log(&mut self, who: usize, rules: Rules) -> Checked {
+    pub fn has_read_log(&mut self, who: usize, rules: Rules) -> Kept {
         let process = &mut self.all[who];
         let (promotes, starts) = (process.memory.term != 0, process.log.end() == 0);
-        if promotes || starts && !rules.has(Rule::LookAtStart) {
+        if promotes || starts && !rules.has(OwnershipRule::LookAtStart) {
             return self.compare(who, rules);
         }
-        process.phase = Phase::LookAfterLog;
+        process.phase = NextCall::LookAfterLog;
         Ok(())
     }
 
     /// Makes the next call of a standby.
-    pub fn follow(&mut self, who: usize, rules: Rules) -> Checked {
+    pub fn follow(&mut self, who: usize, rules: Rules) -> Kept {
         let (bucket, process) = (&self.bucket, &mut self.all[who]);
         let (Memory { line, term, .. }, at) = (process.memory, process.log.end());
         let is_newest = bucket.is_newest(line.term.max(term));
-        let believes = is_newest || !rules.has(Rule::LookAfterReading);
+        let believes = is_newest || !rules.has(OwnershipRule::LookAfterReading);
         match process.phase {
-            Phase::Poll => match bucket.piece(line.term, at) {
+            NextCall::Poll => match bucket.piece(line.term, at) {
                 MARK => process.fail(),
-                found => process.phase = Phase::LookAfterPoll(found),
+                found => process.phase = NextCall::LookAfterPoll(found),
             },
-            Phase::LookAfterPoll(0) if is_newest => process.phase = Phase::Poll,
-            Phase::LookAfterPoll(author) if author != 0 && believes => {
-                process.phase = Phase::Poll;
+            NextCall::LookAfterPoll(0) if is_newest => process.phase = NextCall::Poll,
+            NextCall::LookAfterPoll(author) if author != 0 && believes => {
+                process.phase = NextCall::Poll;
                 return self.write(who, author);
             }
-            Phase::LookAfterLog if believes => return self.compare(who, rules),
-            Phase::CatchUp => match bucket.author(&line, at) {
-                Some(author) if rules.has(Rule::LookInCatchUp) => process.phase = Phase::LookInCatchUp(author),
+            NextCall::LookAfterLog if believes => return self.compare(who, rules),
+            NextCall::CatchUp => match bucket.author(&line, at) {
+                Some(author) if rules.has(OwnershipRule::LookInCatchUp) => {
+                    process.phase = NextCall::LookInCatchUp(author)
+                }
                 Some(author) => return self.write(who, author).and_then(|()| self.catch_up(who)),
                 None => process.fail(),
             },
-            Phase::LookInCatchUp(author) if is_newest => {
+            NextCall::LookInCatchUp(author) if is_newest => {
                 return self.write(who, author).and_then(|()| self.catch_up(who));
             }
             _ => process.fail(),
@@ -53,19 +55,19 @@ impl State {
     }
 
     /// Finds a standby's place in the log that it has read. It drops the commits that the log has replaced.
-    fn compare(&mut self, who: usize, rules: Rules) -> Checked {
+    fn compare(&mut self, who: usize, rules: Rules) -> Kept {
         let (other, process) = (self.newest_state(who), &mut self.all[who]);
         let (Memory { line, end, term, .. }, own) = (process.memory, process.log);
         let is_in = process.last != 0 && own.end() <= end && line.term_at(own.end() - 1) == process.last;
         if !is_in {
-            let key = |author| if rules.has(Rule::StandbyComparesBytes) { author } else { epoch(author) };
+            let key = |author| if rules.has(OwnershipRule::StandbyComparesBytes) { author } else { epoch(author) };
             let common = (0..own.end().min(end)).take_while(|at| key(own.at(*at)) == key(other.at(*at))).count() as u8;
             let is_bucket_behind = end == 0 || common == end && own.end() > end;
             if is_bucket_behind {
                 if term == 0 {
                     process.fail()
                 } else {
-                    process.phase = Phase::Judge
+                    process.phase = NextCall::Judge
                 }
                 return Ok(());
             } else if common < own.end() || own.end() == 0 {
@@ -76,25 +78,25 @@ impl State {
     }
 
     /// Chooses the next call of a standby that writes the log that it has read.
-    fn catch_up(&mut self, who: usize) -> Checked {
+    fn catch_up(&mut self, who: usize) -> Kept {
         let (Memory { line, end, term, .. }, at) = (self.all[who].memory, self.all[who].log.end());
         if at < end && at <= line.horizon {
             self.jump(who, at)?;
         }
         let process = &mut self.all[who];
         if process.log.end() < end {
-            process.phase = Phase::CatchUp;
+            process.phase = NextCall::CatchUp;
         } else if term != 0 {
-            process.phase = Phase::Judge;
+            process.phase = NextCall::Judge;
         } else {
-            let line = Line { term: line.term, ..Line::default() };
-            (process.phase, process.memory) = (Phase::Poll, Memory { line, ..Memory::default() });
+            let line = ModelLine { term: line.term, ..ModelLine::default() };
+            (process.phase, process.memory) = (NextCall::Poll, Memory { line, ..Memory::default() });
         }
         Ok(())
     }
 
     /// Goes to the newest state, and keeps the own log below `common`.
-    fn jump(&mut self, who: usize, common: u8) -> Checked {
+    fn jump(&mut self, who: usize, common: u8) -> Kept {
         let (mut log, process) = (self.newest_state(who), &mut self.all[who]);
         (0..common).for_each(|at| log.set(at, process.log.at(at)));
         (process.log, process.last) = (log, 0);
@@ -102,7 +104,7 @@ impl State {
     }
 
     /// Writes the next piece to a standby's volume.
-    fn write(&mut self, who: usize, author: u8) -> Checked {
+    fn write(&mut self, who: usize, author: u8) -> Kept {
         let process = &mut self.all[who];
         let at = process.log.end();
         process.log.set(at, author);

@@ -1,7 +1,7 @@
 //! A state of the search, and the moves from it.
 
-use super::bucket::{Bucket, COMMITS, Commits, Line, MARK, Object, Row, TERMS};
-use super::{Limits, Part, Rules};
+use super::bucket::{COMMITS, CommitSet, MARK, ModelBucket, ModelLine, Object, Row, TERMS};
+use super::{Actors, Allowance, Rules};
 
 /// The actors. An actor's number plus one is the author of its commits.
 pub const NAMES: [&str; 5] = ["the owner", "the twin", "the adopter", "the standby", "the newcomer"];
@@ -12,7 +12,7 @@ const STANDBY: usize = 3;
 const NEWCOMER: usize = 4;
 
 /// A promise that is broken.
-pub type Checked = Result<(), &'static str>;
+pub type Kept = Result<(), &'static str>;
 
 /// The epoch of an author's commits. Twins share one.
 pub fn epoch(author: u8) -> u8 {
@@ -21,7 +21,7 @@ pub fn epoch(author: u8) -> u8 {
 
 /// The next call of a process.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub enum Phase {
+pub enum NextCall {
     #[default]
     Absent,
     /// It has no term, and knows nothing of the bucket.
@@ -50,9 +50,9 @@ pub enum Phase {
 }
 
 #[derive(Clone, Copy, Default, Hash)]
-pub struct Process {
-    pub phase: Phase,
-    pub left: Part,
+pub struct Shipping {
+    pub phase: NextCall,
+    pub left: Allowance,
     /// The authors of the commits in its volume.
     pub log: Row,
     pub volume: u8,
@@ -70,7 +70,7 @@ pub struct Memory {
     pub term: u8,
     pub token: u8,
     /// The line that it has read, and later the line that it writes.
-    pub line: Line,
+    pub line: ModelLine,
     /// The end of the log that it has read, and later the position of its next piece.
     pub end: u8,
     /// The author of the newest piece that it has read.
@@ -86,29 +86,29 @@ pub struct Memory {
 
 /// A thread that deletes. It may outlast the term of its process.
 #[derive(Clone, Copy, Hash)]
-pub enum Chore {
-    List(Line),
+pub enum Deleter {
+    List(ModelLine),
     /// The objects that are left, with a byte for each term and a bit in it for each position.
     Remove(u64),
 }
 
 #[derive(Clone, Copy, Default, Hash)]
-pub struct State {
-    pub bucket: Bucket,
-    pub all: [Process; NAMES.len()],
-    pub chores: [Option<Chore>; 2],
+pub struct Ownership {
+    pub bucket: ModelBucket,
+    pub all: [Shipping; NAMES.len()],
+    pub chores: [Option<Deleter>; 2],
     /// A create that is still on its way.
     pub late: Option<Object>,
     pub prunes: u8,
     pub faults: u8,
     /// The commits that were told as shipped.
-    pub told: Commits,
+    pub told: CommitSet,
     /// The commits that standbys have shown.
-    pub shown: Commits,
+    pub shown: CommitSet,
 }
 
 #[derive(Clone, Copy)]
-pub enum Move {
+pub enum Turn {
     /// A process makes its next call.
     Step(u8),
     Commit(u8),
@@ -133,171 +133,171 @@ pub enum Move {
     Delete(u8),
 }
 
-impl Process {
+impl Shipping {
     /// Forgets the term and all that was read.
     pub fn fail(&mut self) {
         if let Some(log) = self.memory.believed {
             (self.log, self.last) = (log, 0);
         }
-        (self.phase, self.memory) = (Phase::Idle, Memory::default());
+        (self.phase, self.memory) = (NextCall::Idle, Memory::default());
     }
 
     /// The object that its next call creates.
     pub fn creates(&self) -> Option<Object> {
         let Memory { term, token, end, before, .. } = self.memory;
         match self.phase {
-            Phase::Claim => Some(Object::Claim { term, token }),
-            Phase::CreateLine => Some(Object::Line(self.memory.line)),
-            Phase::Close => Some(Object::Piece { term: before.0, at: before.1, contents: MARK }),
-            Phase::Own if end < self.log.end() => Some(Object::Piece { term, at: end, contents: self.log.at(end) }),
+            NextCall::Claim => Some(Object::Claim { term, token }),
+            NextCall::CreateLine => Some(Object::Line(self.memory.line)),
+            NextCall::Close => Some(Object::Piece { term: before.0, at: before.1, contents: MARK }),
+            NextCall::Own if end < self.log.end() => Some(Object::Piece { term, at: end, contents: self.log.at(end) }),
             _ => None,
         }
     }
 }
 
-impl State {
-    pub fn new(limits: &Limits) -> State {
-        let mut state = State { prunes: limits.prunes, faults: limits.faults, ..State::default() };
+impl Ownership {
+    pub fn new(limits: &Actors) -> Ownership {
+        let mut state = Ownership { prunes: limits.prunes, faults: limits.faults, ..Ownership::default() };
         let (mut log, end) = (Row::default(), limits.shipped);
         (0..end).for_each(|at| log.set(at, 1));
-        let blank = Process { phase: Phase::Idle, ..Process::default() };
-        state.all[OWNER] = Process { left: limits.owner, log, ..blank };
+        let blank = Shipping { phase: NextCall::Idle, ..Shipping::default() };
+        state.all[OWNER] = Shipping { left: limits.owner, log, ..blank };
         for (who, left) in [(STANDBY, limits.standby), (NEWCOMER, limits.newcomer)] {
-            let standby = |left| Process { left, volume: who as u8, follows: true, ..blank };
+            let standby = |left| Shipping { left, volume: who as u8, follows: true, ..blank };
             state.all[who] = left.map(standby).unwrap_or_default();
         }
         if end > 0 {
-            let line = Line { term: 1, ..Line::default() };
+            let line = ModelLine { term: 1, ..ModelLine::default() };
             (state.bucket.claims[1], state.bucket.lines[1], state.bucket.pieces[1]) = (1, Some(line), log);
             let (memory, owner) = (Memory { line, end, ..Memory::default() }, &mut state.all[OWNER]);
-            (owner.phase, owner.memory, state.told) = (Phase::Own, Memory { term: 1, ..memory }, log.commits());
+            (owner.phase, owner.memory, state.told) = (NextCall::Own, Memory { term: 1, ..memory }, log.commits());
             if limits.standby.is_some() {
-                state.all[STANDBY] = Process { phase: Phase::Poll, log, last: 1, memory, ..state.all[STANDBY] };
+                state.all[STANDBY] = Shipping { phase: NextCall::Poll, log, last: 1, memory, ..state.all[STANDBY] };
                 state.shown = state.told;
             }
         }
         state
     }
 
-    pub fn moves(&self, limits: &Limits, out: &mut Vec<Move>) {
-        for (who, process) in (0..).zip(&self.all).filter(|(_, process)| process.phase != Phase::Absent) {
+    pub fn moves(&self, limits: &Actors, out: &mut Vec<Turn>) {
+        for (who, process) in (0..).zip(&self.all).filter(|(_, process)| process.phase != NextCall::Absent) {
             self.moves_of(who, process, out);
         }
-        if limits.twin.is_some() && self.all[TWIN].phase == Phase::Absent {
-            out.push(Move::Fork);
+        if limits.twin.is_some() && self.all[TWIN].phase == NextCall::Absent {
+            out.push(Turn::Fork);
         }
-        if limits.adopter.is_some() && self.all[ADOPTER].phase == Phase::Absent {
+        if limits.adopter.is_some() && self.all[ADOPTER].phase == NextCall::Absent {
             for of in [OWNER, TWIN] {
-                out.extend((1..=self.all[of].log.end()).map(|end| Move::Copy { of: of as u8, end }));
+                out.extend((1..=self.all[of].log.end()).map(|end| Turn::Copy { of: of as u8, end }));
             }
         }
-        out.extend(self.late.map(|_| Move::Land));
-        out.extend((0..).zip(&self.chores).filter_map(|(n, chore)| chore.map(|_| Move::Delete(n))));
+        out.extend(self.late.map(|_| Turn::Land));
+        out.extend((0..).zip(&self.chores).filter_map(|(n, chore)| chore.map(|_| Turn::Delete(n))));
     }
 
-    fn moves_of(&self, who: u8, process: &Process, out: &mut Vec<Move>) {
-        let (Process { phase, left, log, follows, .. }, creates) = (*process, process.creates().is_some());
-        let rests = matches!(phase, Phase::Idle | Phase::Own | Phase::Poll);
+    fn moves_of(&self, who: u8, process: &Shipping, out: &mut Vec<Turn>) {
+        let (Shipping { phase, left, log, follows, .. }, creates) = (*process, process.creates().is_some());
+        let rests = matches!(phase, NextCall::Idle | NextCall::Own | NextCall::Poll);
         if !rests || follows || creates {
-            out.push(Move::Step(who));
+            out.push(Turn::Step(who));
         }
         // Nobody sees a commit before the next call that uses it, so commits between other calls add nothing.
         if rests && !follows && left.commits > 0 && log.end() < COMMITS {
-            out.push(Move::Commit(who));
+            out.push(Turn::Commit(who));
         }
         if rests && left.claims > 0 && log.end() > 0 && self.bucket.highest_claim() + 1 < TERMS {
-            out.push(Move::Bid(who));
+            out.push(Turn::Bid(who));
         }
-        if phase == Phase::Judge && !follows && self.prunes > 0 {
+        if phase == NextCall::Judge && !follows && self.prunes > 0 {
             self.prunes_of(who, out);
         }
-        if self.faults > 0 && phase != Phase::Idle && (!creates || self.late.is_none()) {
-            out.push(Move::Restart(who));
-            out.extend(creates.then_some(Move::Repeat(who)));
+        if self.faults > 0 && phase != NextCall::Idle && (!creates || self.late.is_none()) {
+            out.push(Turn::Restart(who));
+            out.extend(creates.then_some(Turn::Repeat(who)));
         }
     }
 
-    pub fn apply(&mut self, next: Move, limits: &Limits, rules: Rules) -> Checked {
+    pub fn apply(&mut self, next: Turn, limits: &Actors, rules: Rules) -> Kept {
         let before = (self.bucket, self.told);
         match next {
-            Move::Step(who) => self.step(who.into(), rules)?,
-            Move::Commit(who) => {
+            Turn::Step(who) => self.step(who.into(), rules)?,
+            Turn::Commit(who) => {
                 let process = &mut self.all[usize::from(who)];
                 process.log.set(process.log.end(), who + 1);
                 process.left.commits -= 1;
             }
-            Move::Bid(who) => self.bid(who.into(), rules),
-            Move::Prune { who, branches, horizon } => self.prune(who.into(), branches, horizon, rules),
-            Move::Restart(who) | Move::Repeat(who) => {
+            Turn::Bid(who) => self.bid(who.into(), rules),
+            Turn::Prune { who, branches, horizon } => self.prune(who.into(), branches, horizon, rules),
+            Turn::Restart(who) | Turn::Repeat(who) => {
                 let process = &mut self.all[usize::from(who)];
                 (self.late, self.faults) = (process.creates().or(self.late), self.faults - 1);
-                if matches!(next, Move::Restart(_)) {
+                if matches!(next, Turn::Restart(_)) {
                     process.last = 0;
                     process.fail();
                 } else {
                     self.step(who.into(), rules)?;
                 }
             }
-            Move::Land => {
+            Turn::Land => {
                 if let Some(object) = self.late.take() {
                     self.bucket.create(object, rules);
                 }
             }
-            Move::Fork => self.all[TWIN] = Process { left: limits.twin.unwrap_or_default(), ..self.all[OWNER] },
-            Move::Copy { of, end } => {
+            Turn::Fork => self.all[TWIN] = Shipping { left: limits.twin.unwrap_or_default(), ..self.all[OWNER] },
+            Turn::Copy { of, end } => {
                 let (left, log) = (limits.adopter.unwrap_or_default(), self.all[usize::from(of)].log.below(end));
-                self.all[ADOPTER] = Process { phase: Phase::Idle, left, log, adopts: true, ..Process::default() };
+                self.all[ADOPTER] = Shipping { phase: NextCall::Idle, left, log, adopts: true, ..Shipping::default() };
             }
-            Move::Delete(n) => self.delete(n.into(), rules),
+            Turn::Delete(n) => self.delete(n.into(), rules),
         }
         if before == (self.bucket, self.told) { Ok(()) } else { self.check_bucket() }
     }
 
     /// A move from this state, in words.
-    pub fn describe(&self, next: Move) -> String {
+    pub fn describe(&self, next: Turn) -> String {
         let name = |who: u8| NAMES[usize::from(who)];
         let call = |who: u8| self.all[usize::from(who)].describe();
         match next {
-            Move::Step(who) => format!("{} {}", name(who), call(who)),
-            Move::Commit(who) => format!("{} commits at {}", name(who), self.all[usize::from(who)].log.end()),
-            Move::Bid(who) => format!("{} lists the claims", name(who)),
-            Move::Prune { who, branches, horizon } => {
+            Turn::Step(who) => format!("{} {}", name(who), call(who)),
+            Turn::Commit(who) => format!("{} commits at {}", name(who), self.all[usize::from(who)].log.end()),
+            Turn::Bid(who) => format!("{} lists the claims", name(who)),
+            Turn::Prune { who, branches, horizon } => {
                 format!("{} judges the log, gives up {branches} branches, and takes the horizon {horizon}", name(who))
             }
-            Move::Restart(who) => format!("{} restarts as it {}", name(who), call(who)),
-            Move::Repeat(who) => format!("{} {}, and a first try stays on its way", name(who), call(who)),
-            Move::Land => self.late.map(|object| format!("{object} lands late")).unwrap_or_default(),
-            Move::Fork => "the owner's machine is forked".into(),
-            Move::Copy { of, end } => format!("the adopter opens a copy of {} with {end} commits", name(of)),
-            Move::Delete(n) => match self.chores[usize::from(n)] {
-                Some(Chore::Remove(left)) => format!("a thread deletes {}/{}", left.ilog2() / 8, left.ilog2() % 8),
+            Turn::Restart(who) => format!("{} restarts as it {}", name(who), call(who)),
+            Turn::Repeat(who) => format!("{} {}, and a first try stays on its way", name(who), call(who)),
+            Turn::Land => self.late.map(|object| format!("{object} lands late")).unwrap_or_default(),
+            Turn::Fork => "the owner's machine is forked".into(),
+            Turn::Copy { of, end } => format!("the adopter opens a copy of {} with {end} commits", name(of)),
+            Turn::Delete(n) => match self.chores[usize::from(n)] {
+                Some(Deleter::Remove(left)) => format!("a thread deletes {}/{}", left.ilog2() / 8, left.ilog2() % 8),
                 _ => "a thread lists the pieces to delete".into(),
             },
         }
     }
 }
 
-impl Process {
+impl Shipping {
     /// Its next call, in words.
     fn describe(&self) -> String {
         let (line, at) = (self.memory.line, self.log.end());
         match self.phase {
-            Phase::Claim | Phase::CreateLine | Phase::Close | Phase::Own | Phase::Absent => {
+            NextCall::Claim | NextCall::CreateLine | NextCall::Close | NextCall::Own | NextCall::Absent => {
                 self.creates().map_or("rests".into(), |object| format!("creates {object}"))
             }
-            Phase::Idle | Phase::ListLines => "lists the lines".into(),
-            Phase::ReadLine(term) => format!("reads line {term}"),
-            Phase::ListPieces => format!("lists the pieces of term {}", line.term),
-            Phase::ReadHead => "reads the newest piece".into(),
-            Phase::Judge => "judges the log".into(),
-            Phase::ListOldLines => "lists the old lines".into(),
-            Phase::RemoveLines(_) => "removes the old lines".into(),
-            Phase::Poll | Phase::CatchUp => format!("reads piece {}/{at}", line.term_at(at)),
-            Phase::LookAfterLine
-            | Phase::LookAfterPiece
-            | Phase::LookAfterPoll(_)
-            | Phase::LookAfterLog
-            | Phase::LookInCatchUp(_) => format!("looks for claim {}", line.term.max(self.memory.term) + 1),
+            NextCall::Idle | NextCall::ListLines => "lists the lines".into(),
+            NextCall::ReadLine(term) => format!("reads line {term}"),
+            NextCall::ListPieces => format!("lists the pieces of term {}", line.term),
+            NextCall::ReadHead => "reads the newest piece".into(),
+            NextCall::Judge => "judges the log".into(),
+            NextCall::ListOldLines => "lists the old lines".into(),
+            NextCall::RemoveLines(_) => "removes the old lines".into(),
+            NextCall::Poll | NextCall::CatchUp => format!("reads piece {}/{at}", line.term_at(at)),
+            NextCall::LookAfterLine
+            | NextCall::LookAfterPiece
+            | NextCall::LookAfterPoll(_)
+            | NextCall::LookAfterLog
+            | NextCall::LookInCatchUp(_) => format!("looks for claim {}", line.term.max(self.memory.term) + 1),
         }
     }
 }

@@ -1,8 +1,8 @@
 use super::promises::{CHANGED, DELETED, FORKED, LOST, MIXED};
-use super::state::Move::{self, Bid, Commit, Fork, Restart, Step};
+use super::state::Turn::{self, Bid, Commit, Fork, Restart, Step};
 use super::*;
 
-const BASE: Limits = Limits {
+const BASE: Actors = Actors {
     shipped: 1,
     owner: part(0, 0),
     twin: None,
@@ -13,12 +13,12 @@ const BASE: Limits = Limits {
     faults: 0,
 };
 
-fn some(commits: u8, claims: u8) -> Option<Part> {
+fn some(commits: u8, claims: u8) -> Option<Allowance> {
     Some(part(commits, claims))
 }
 
-fn run(limits: Limits, prefix: &[Move], out: &[Rule]) -> Report {
-    search::search(&Scenario { name: "test", limits }, prefix, Rules::without(out), 3_000_000, None)
+fn run(limits: Actors, prefix: &[Turn], out: &[OwnershipRule]) -> Report {
+    search::search(&BucketScenario { name: "test", limits }, prefix, Rules::without(out), 3_000_000, None)
 }
 
 fn assert_holds(report: &Report) {
@@ -27,7 +27,7 @@ fn assert_holds(report: &Report) {
 }
 
 /// Checks that a scenario keeps every promise with all rules, and breaks this promise without this rule.
-fn assert_needs(rule: Rule, limits: Limits, prefix: &[Move], promise: &str) {
+fn assert_needs(rule: OwnershipRule, limits: Actors, prefix: &[Turn], promise: &str) {
     assert_holds(&run(limits, prefix, &[]));
     let report = run(limits, prefix, &[rule]);
     let Some((trace, broken)) = &report.broken else { panic!("without {rule:?}: {report:#?}") };
@@ -44,18 +44,18 @@ fn the_small_scenarios_keep_every_promise() {
 
 #[test]
 fn a_promise_breaks_without_each_rule() {
-    let (twins, pruning) = (Limits { owner: part(1, 0), twin: some(1, 1), ..BASE }, Limits { prunes: 1, ..BASE });
-    let rivals = Limits { shipped: 2, owner: part(0, 1), adopter: some(0, 1), ..pruning };
+    let (twins, pruning) = (Actors { owner: part(1, 0), twin: some(1, 1), ..BASE }, Actors { prunes: 1, ..BASE });
+    let rivals = Actors { shipped: 2, owner: part(0, 1), adopter: some(0, 1), ..pruning };
     for (rule, limits, promise) in [
-        (Rule::LookAfterPiece, twins, LOST),
-        (Rule::LookAfterLine, rivals, DELETED),
-        (Rule::LookAfterReading, Limits { standby: some(0, 0), ..twins }, CHANGED),
-        (Rule::ClaimBeforeReading, twins, LOST),
-        (Rule::CreateOnly, twins, LOST),
-        (Rule::KeepOwnTerm, Limits { shipped: 2, owner: part(2, 1), ..pruning }, LOST),
-        (Rule::KeepClaims, Limits { twin: some(1, 2), ..twins }, LOST),
-        (Rule::CutAboveHorizon, rivals, DELETED),
-        (Rule::CountBeforeDeleting, rivals, DELETED),
+        (OwnershipRule::LookAfterPiece, twins, LOST),
+        (OwnershipRule::LookAfterLine, rivals, DELETED),
+        (OwnershipRule::LookAfterReading, Actors { standby: some(0, 0), ..twins }, CHANGED),
+        (OwnershipRule::ClaimBeforeReading, twins, LOST),
+        (OwnershipRule::CreateOnly, twins, LOST),
+        (OwnershipRule::KeepOwnTerm, Actors { shipped: 2, owner: part(2, 1), ..pruning }, LOST),
+        (OwnershipRule::KeepClaims, Actors { twin: some(1, 2), ..twins }, LOST),
+        (OwnershipRule::CutAboveHorizon, rivals, DELETED),
+        (OwnershipRule::CountBeforeDeleting, rivals, DELETED),
     ] {
         assert_needs(rule, limits, &[], promise);
     }
@@ -63,25 +63,25 @@ fn a_promise_breaks_without_each_rule() {
 
 #[test]
 fn a_promise_breaks_without_each_rule_for_twins_and_standbys() {
-    let twins = Limits { owner: part(1, 0), twin: some(1, 0), ..BASE };
+    let twins = Actors { owner: part(1, 0), twin: some(1, 0), ..BASE };
     for (rule, limits, promise) in [
-        (Rule::LookAtStart, Limits { twin: some(1, 1), newcomer: some(0, 0), ..twins }, CHANGED),
-        (Rule::AdopterComparesBytes, Limits { owner: part(2, 0), adopter: some(0, 1), ..twins }, FORKED),
+        (OwnershipRule::LookAtStart, Actors { twin: some(1, 1), newcomer: some(0, 0), ..twins }, CHANGED),
+        (OwnershipRule::AdopterComparesBytes, Actors { owner: part(2, 0), adopter: some(0, 1), ..twins }, FORKED),
     ] {
         assert_needs(rule, limits, &[], promise);
     }
     // The twins have parted, and the standby has the owner's piece.
     let prefix = [Fork, Commit(0), Commit(1), Step(0), Step(0), Step(3), Step(3)];
-    let limits = Limits { adopter: some(1, 1), standby: some(0, 0), ..twins };
-    assert_needs(Rule::StandbyComparesBytes, limits, &prefix, MIXED);
+    let limits = Actors { adopter: some(1, 1), standby: some(0, 0), ..twins };
+    assert_needs(OwnershipRule::StandbyComparesBytes, limits, &prefix, MIXED);
     // The twins have parted, and the twin has claimed a term before the owner's piece is there.
     let prefix = [Fork, Commit(0), Commit(1), Bid(1), Step(1)];
-    let limits = Limits { twin: some(1, 2), standby: some(0, 1), ..twins };
-    assert_needs(Rule::ShowAfterLine, limits, &prefix, CHANGED);
+    let limits = Actors { twin: some(1, 2), standby: some(0, 1), ..twins };
+    assert_needs(OwnershipRule::ShowAfterLine, limits, &prefix, CHANGED);
     // The twin sleeps before its first piece, the owner ships two, and the standby has to catch up with them.
     let prefix = [Restart(3), Fork, Commit(1), Commit(0), Step(0), Step(0), Commit(0), Step(0), Step(0)];
-    let limits = Limits { owner: part(2, 1), standby: some(0, 0), prunes: 1, faults: 1, ..twins };
-    assert_needs(Rule::LookInCatchUp, limits, &prefix, CHANGED);
+    let limits = Actors { owner: part(2, 1), standby: some(0, 0), prunes: 1, faults: 1, ..twins };
+    assert_needs(OwnershipRule::LookInCatchUp, limits, &prefix, CHANGED);
 }
 
 #[test]

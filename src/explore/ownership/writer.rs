@@ -1,81 +1,85 @@
 //! The steps of a process that takes a term, ships pieces and deletes. A standby that promotes takes them, too.
 
-use super::bucket::{COMMITS, Line, Row, TERMS, all_below, terms};
-use super::state::{Checked, Chore, Memory, Move, Phase, State, epoch};
-use super::{Rule, Rules};
+use super::bucket::{COMMITS, ModelLine, Row, TERMS, all_below, terms};
+use super::state::{Deleter, Kept, Memory, NextCall, Ownership, Turn, epoch};
+use super::{OwnershipRule, Rules};
 
-impl State {
+impl Ownership {
     pub fn bid(&mut self, who: usize, rules: Rules) {
         let process = &mut self.all[who];
         // No two claims have the same token, unless a machine is forked after it was drawn.
         let (term, token) = (self.bucket.highest_claim() + 1, 8 * process.left.claims + who as u8);
-        let believed = (process.follows && rules.has(Rule::ShowAfterLine)).then_some(process.log);
+        let believed = (process.follows && rules.has(OwnershipRule::ShowAfterLine)).then_some(process.log);
         process.memory = Memory { term, token, believed, ..Memory::default() };
         process.left.claims -= 1;
-        process.phase = if rules.has(Rule::ClaimBeforeReading) { Phase::Claim } else { Phase::ListLines };
+        process.phase =
+            if rules.has(OwnershipRule::ClaimBeforeReading) { NextCall::Claim } else { NextCall::ListLines };
     }
 
     /// Makes the next call of a process.
-    pub fn step(&mut self, who: usize, rules: Rules) -> Checked {
+    pub fn step(&mut self, who: usize, rules: Rules) -> Kept {
         let (bucket, process) = (&mut self.bucket, &mut self.all[who]);
         // The look after a create that has lost changes only the words of the error.
         let is_own = process.creates().is_none_or(|object| bucket.create(object, rules));
         let memory = &mut process.memory;
         match process.phase {
-            Phase::Claim | Phase::CreateLine | Phase::Own if !is_own => process.fail(),
-            Phase::Claim => {
+            NextCall::Claim | NextCall::CreateLine | NextCall::Own if !is_own => process.fail(),
+            NextCall::Claim => {
                 memory.token = 0;
-                process.phase = if memory.has_read { Phase::CreateLine } else { Phase::ListLines };
+                process.phase = if memory.has_read { NextCall::CreateLine } else { NextCall::ListLines };
             }
-            Phase::Idle | Phase::ListLines => match bucket.newest_line() {
-                Some(line) => process.phase = Phase::ReadLine(line.term),
+            NextCall::Idle | NextCall::ListLines => match bucket.newest_line() {
+                Some(line) => process.phase = NextCall::ReadLine(line.term),
                 None if process.follows => process.fail(),
-                None => process.phase = Phase::Judge,
+                None => process.phase = NextCall::Judge,
             },
-            Phase::ReadLine(term) => match bucket.line(term) {
-                Some(line) => (memory.line, process.phase) = (line, Phase::ListPieces),
-                None => process.phase = Phase::ListLines,
+            NextCall::ReadLine(term) => match bucket.line(term) {
+                Some(line) => (memory.line, process.phase) = (line, NextCall::ListPieces),
+                None => process.phase = NextCall::ListLines,
             },
-            Phase::ListPieces => match bucket.end(&memory.line) {
-                Some(end) => (memory.end, process.phase) = (end, Phase::ReadHead),
+            NextCall::ListPieces => match bucket.end(&memory.line) {
+                Some(end) => (memory.end, process.phase) = (end, NextCall::ReadHead),
                 None => process.fail(),
             },
-            Phase::ReadHead => match memory.end.checked_sub(1).map_or(Some(0), |at| bucket.author(&memory.line, at)) {
+            NextCall::ReadHead => match memory.end.checked_sub(1).map_or(Some(0), |at| bucket.author(&memory.line, at))
+            {
                 Some(head) if process.follows => {
                     memory.head = head;
                     return self.has_read_log(who, rules);
                 }
-                Some(head) => (memory.head, process.phase) = (head, Phase::Judge),
+                Some(head) => (memory.head, process.phase) = (head, NextCall::Judge),
                 None => process.fail(),
             },
-            Phase::Judge => self.judge(who, rules),
-            Phase::CreateLine => {
-                process.phase = Phase::LookAfterLine;
-                if !rules.has(Rule::CountBeforeDeleting) {
+            NextCall::Judge => self.judge(who, rules),
+            NextCall::CreateLine => {
+                process.phase = NextCall::LookAfterLine;
+                if !rules.has(OwnershipRule::CountBeforeDeleting) {
                     self.begin_deleting(who);
                 }
             }
-            Phase::LookAfterLine if rules.has(Rule::LookAfterLine) && !bucket.is_newest(memory.term) => process.fail(),
-            Phase::LookAfterLine if memory.before.0 == 0 => return self.own(who),
-            Phase::LookAfterLine => process.phase = Phase::Close,
-            Phase::Close => (memory.before, process.phase) = ((0, 0), Phase::ListOldLines),
-            Phase::ListOldLines => {
-                let old = (1..memory.term).filter(|term| bucket.line(*term).is_some());
-                process.phase = Phase::RemoveLines(old.fold(0, |all, term| all | 1 << term) & !memory.line.branches);
+            NextCall::LookAfterLine if rules.has(OwnershipRule::LookAfterLine) && !bucket.is_newest(memory.term) => {
+                process.fail()
             }
-            Phase::RemoveLines(old) => {
+            NextCall::LookAfterLine if memory.before.0 == 0 => return self.own(who),
+            NextCall::LookAfterLine => process.phase = NextCall::Close,
+            NextCall::Close => (memory.before, process.phase) = ((0, 0), NextCall::ListOldLines),
+            NextCall::ListOldLines => {
+                let old = (1..memory.term).filter(|term| bucket.line(*term).is_some());
+                process.phase = NextCall::RemoveLines(old.fold(0, |all, term| all | 1 << term) & !memory.line.branches);
+            }
+            NextCall::RemoveLines(old) => {
                 terms(old).for_each(|term| bucket.lines[usize::from(term)] = None);
-                if !rules.has(Rule::KeepClaims) {
+                if !rules.has(OwnershipRule::KeepClaims) {
                     bucket.claims[..usize::from(memory.term)].fill(0);
                 }
                 return self.own(who);
             }
-            Phase::Own => process.phase = Phase::LookAfterPiece,
-            Phase::LookAfterPiece if rules.has(Rule::LookAfterPiece) && !bucket.is_newest(memory.term) => {
+            NextCall::Own => process.phase = NextCall::LookAfterPiece,
+            NextCall::LookAfterPiece if rules.has(OwnershipRule::LookAfterPiece) && !bucket.is_newest(memory.term) => {
                 process.fail();
             }
-            Phase::LookAfterPiece => {
-                (memory.end, process.phase) = (memory.end + 1, Phase::Own);
+            NextCall::LookAfterPiece => {
+                (memory.end, process.phase) = (memory.end + 1, NextCall::Own);
                 return self.tell(who);
             }
             _ => return self.follow(who, rules),
@@ -98,13 +102,14 @@ impl State {
         } else if holds(top, head) {
             return Some(end);
         }
-        let horizon = if rules.has(Rule::CutAboveHorizon) { line.horizon } else { 0 };
+        let horizon = if rules.has(OwnershipRule::CutAboveHorizon) { line.horizon } else { 0 };
         let mut first = horizon;
         while first < top && holds(first, self.bucket.author(&line, first)?) {
             first += 1;
         }
-        let is_other =
-            |at: u8| rules.has(Rule::AdopterComparesBytes) && self.bucket.author(&line, at) != Some(log.at(at));
+        let is_other = |at: u8| {
+            rules.has(OwnershipRule::AdopterComparesBytes) && self.bucket.author(&line, at) != Some(log.at(at))
+        };
         Some(if first <= horizon || is_other(first - 1) { 0 } else { first })
     }
 
@@ -114,7 +119,7 @@ impl State {
         let (Some(from), Memory { term, token, line: old, end, believed, .. }) = (footing, process.memory) else {
             return process.fail();
         };
-        let mut line = Line { term, volume: process.volume, spans: Row::default(), ..old };
+        let mut line = ModelLine { term, volume: process.volume, spans: Row::default(), ..old };
         (0..from).for_each(|at| line.spans.set(at, old.term_at(at)));
         line.horizon = if from <= old.horizon { 0 } else { old.horizon };
         if from < end {
@@ -123,17 +128,17 @@ impl State {
                 line.cut |= (self.bucket.commits(&old) | old.given_up) & !all_below(from);
             }
         }
-        let has_read = !rules.has(Rule::ClaimBeforeReading);
+        let has_read = !rules.has(OwnershipRule::ClaimBeforeReading);
         process.memory =
             Memory { term, token, line, end: from, before: (old.term, end), has_read, believed, ..Memory::default() };
-        process.phase = if has_read { Phase::Claim } else { Phase::CreateLine };
+        process.phase = if has_read { NextCall::Claim } else { NextCall::CreateLine };
     }
 
     /// The ways in which a process may prune. Those that its line does not allow come to a plain judgement.
-    pub fn prunes_of(&self, who: u8, out: &mut Vec<Move>) {
+    pub fn prunes_of(&self, who: u8, out: &mut Vec<Turn>) {
         let Memory { line, end, .. } = self.all[usize::from(who)].memory;
         for branches in 0..=line.branches.count_ones() as u8 + u8::from(self.all[usize::from(who)].adopts) {
-            out.extend((line.horizon..end.max(1)).map(|horizon| Move::Prune { who, branches, horizon }));
+            out.extend((line.horizon..end.max(1)).map(|horizon| Turn::Prune { who, branches, horizon }));
         }
     }
 
@@ -159,7 +164,7 @@ impl State {
     }
 
     /// Ends the taking of a term whose line counts.
-    fn own(&mut self, who: usize) -> Checked {
+    fn own(&mut self, who: usize) -> Kept {
         self.begin_deleting(who);
         let process = &mut self.all[who];
         if std::mem::take(&mut process.follows) {
@@ -168,8 +173,8 @@ impl State {
             process.fail();
             return self.show(who);
         }
-        (process.phase, process.adopts) = (Phase::Own, false);
-        process.memory.line = Line { term: process.memory.term, ..Line::default() };
+        (process.phase, process.adopts) = (NextCall::Own, false);
+        process.memory.line = ModelLine { term: process.memory.term, ..ModelLine::default() };
         self.tell(who)
     }
 
@@ -178,26 +183,26 @@ impl State {
         if std::mem::take(&mut memory.deletes)
             && let Some(free) = self.chores.iter_mut().find(|chore| chore.is_none())
         {
-            *free = Some(Chore::List(memory.line));
+            *free = Some(Deleter::List(memory.line));
         }
     }
 
     /// Makes the next call of a thread that deletes.
     pub fn delete(&mut self, n: usize, rules: Rules) {
         let left = match self.chores[n] {
-            Some(Chore::List(line)) => self.unneeded(&line, rules),
-            Some(Chore::Remove(left)) => {
+            Some(Deleter::List(line)) => self.unneeded(&line, rules),
+            Some(Deleter::Remove(left)) => {
                 let top = left.ilog2() as u8;
                 self.bucket.pieces[usize::from(top / 8)].set(top % 8, 0);
                 left & !(1 << top)
             }
             None => 0,
         };
-        self.chores[n] = (left != 0).then_some(Chore::Remove(left));
+        self.chores[n] = (left != 0).then_some(Deleter::Remove(left));
     }
 
-    fn unneeded(&self, line: &Line, rules: Rules) -> u64 {
-        let (above, mut all) = (if rules.has(Rule::KeepOwnTerm) { line.term } else { TERMS }, 0);
+    fn unneeded(&self, line: &ModelLine, rules: Rules) -> u64 {
+        let (above, mut all) = (if rules.has(OwnershipRule::KeepOwnTerm) { line.term } else { TERMS }, 0);
         for (term, at) in (1..above).flat_map(|term| (0..=COMMITS).map(move |at| (term, at))) {
             // A standby may still wait at the mark that closes a term.
             let ends_span = |below: u8| (1..=term).contains(&below) && below != line.spans.at(at);

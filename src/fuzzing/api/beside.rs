@@ -1,12 +1,12 @@
 //! Calls of the script that open the volume from other processes. Whether an open may fail is judged by the stage.
 
-use super::{ApiModel, Done, PageContents, check, check_view};
+use super::{ApiModel, Fallible, PageModel, check, check_view};
 use crate::sim::Others;
 use crate::{PageId, ReadError, View, Volume};
 use arbitrary::Unstructured;
 
 /// A reader shows all acknowledged commits at least, and an outcome that it reports never changes.
-pub fn read_only(others: &Others, model: &mut ApiModel) -> Done<()> {
+pub fn read_only(others: &Others, model: &mut ApiModel) -> Fallible<()> {
     let Ok(reader) = others.open_read_only() else { return Ok(()) };
     assert!(reader.settled() <= reader.visible());
     let mut certain = None;
@@ -34,12 +34,12 @@ pub fn read_only(others: &Others, model: &mut ApiModel) -> Done<()> {
     Ok(())
 }
 
-fn content(view: &View) -> Result<PageContents, ReadError> {
+fn content(view: &View) -> Result<PageModel, ReadError> {
     view.pages()?.into_iter().map(|id| Ok((id, view.read(id)?.to_vec()))).collect()
 }
 
 /// One writer takes over, or two at once. The script goes on with the youngest one, and the others acknowledge nothing.
-pub fn take_over(u: &mut Unstructured<'_>, volume: &mut Volume, others: &Others, model: &mut ApiModel) -> Done<()> {
+pub fn take_over(u: &mut Unstructured<'_>, volume: &mut Volume, others: &Others, model: &mut ApiModel) -> Fallible<()> {
     let races = u.ratio(1, 2)?;
     let mut opened: Vec<Volume> =
         if races { others.race().into_iter().flatten().collect() } else { others.take_over().into_iter().collect() };

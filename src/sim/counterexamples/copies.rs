@@ -1,9 +1,9 @@
 //! How many copies an acknowledgement needs, and how an unavailable slot rejoins.
 
-use crate::sim::scenario::{Checked, Testbed, ensure};
+use crate::sim::scenario::{Passed, Testbed, ensure};
 
 /// x is on A, B and C, and the writer is killed. A reader that reaches D, E and F must not miss an acknowledged x.
-pub fn a_commit_needs_four_copies() -> Checked {
+pub fn a_commit_needs_four_copies() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -14,7 +14,7 @@ pub fn a_commit_needs_four_copies() -> Checked {
 
 /// x is on A, B and C; the write to D fails. D rejoins at the end of the log, above x, so that VCL could pass x with
 /// only three copies. The writer is killed, and a reader reaches D, E and F.
-pub fn a_slot_rejoins_at_vdl() -> Checked {
+pub fn a_slot_rejoins_at_vdl() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -28,7 +28,7 @@ pub fn a_slot_rejoins_at_vdl() -> Checked {
 
 /// A's write of x hangs. A becomes unavailable, rejoins, and gets x again. The writer is killed, an opener counts A's
 /// copy, and a power cut ruins the sectors of the hung write.
-pub fn no_slot_rejoins_while_a_write_to_it_is_outstanding() -> Checked {
+pub fn no_slot_rejoins_while_a_write_to_it_is_outstanding() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -45,7 +45,7 @@ pub fn no_slot_rejoins_while_a_write_to_it_is_outstanding() -> Checked {
 
 /// x is durable on A. A becomes unavailable and rejoins at VDL, below x. If x were written again there, a power cut
 /// could ruin a copy that an opener has counted.
-pub fn a_rejoin_writes_over_no_group_that_verifies() -> Checked {
+pub fn a_rejoin_writes_over_no_group_that_verifies() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;

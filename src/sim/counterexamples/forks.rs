@@ -2,11 +2,11 @@
 
 use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
-use crate::sim::scenario::{Backup, Checked, Opening, ScriptedWriter, Testbed, ensure};
+use crate::sim::scenario::{CopiedSlots, Opening, Passed, ScriptedWriter, Testbed, ensure};
 use std::collections::BTreeSet;
 
 /// Opens over `visible`, commits one MTR on these slots, and closes the volume, or kills the writer.
-fn commit(testbed: &Testbed, visible: &str, page: u64, closes: bool) -> Checked {
+fn commit(testbed: &Testbed, visible: &str, page: u64, closes: bool) -> Passed {
     let w = testbed.open(visible)?;
     // The other slots are away, and their claims with them.
     w.limit_fence_checks(visible);
@@ -18,7 +18,7 @@ fn commit(testbed: &Testbed, visible: &str, page: u64, closes: bool) -> Checked 
     Ok(())
 }
 
-fn commit_by(w: &ScriptedWriter, visible: &str, page: u64) -> Checked {
+fn commit_by(w: &ScriptedWriter, visible: &str, page: u64) -> Passed {
     let x = w.append(&[(page, 7)])?;
     w.land_on(visible)?;
     // The workers may have to answer the fence check.
@@ -28,7 +28,7 @@ fn commit_by(w: &ScriptedWriter, visible: &str, page: u64) -> Checked {
 
 /// x is on all slots, and backed up. Two more writers commit on all slots. Then A to D hold the backup again while E and
 /// F are away, and y is acknowledged on A to D.
-fn restored(closes: bool) -> Checked<(Testbed, Backup)> {
+fn restored(closes: bool) -> Passed<(Testbed, CopiedSlots)> {
     let testbed = Testbed::new();
     testbed.draw_above(0x5000);
     let w = testbed.create()?;
@@ -48,7 +48,7 @@ fn names(testbed: &Testbed, set: &str) -> Vec<BTreeSet<FileName>> {
 }
 
 /// E and F return, and their epochs have the higher numbers. All openers must see y.
-pub fn an_old_disk_does_not_undo_a_restore() -> Checked {
+pub fn an_old_disk_does_not_undo_a_restore() -> Passed {
     for closes in [true, false] {
         for visible in ["ABCDEF", "ABCDE", "BCDAF"] {
             let (testbed, _) = restored(closes)?;
@@ -67,7 +67,7 @@ pub fn an_old_disk_does_not_undo_a_restore() -> Checked {
 
 /// E returns while D is away. Three slots are too few to write, and E may hold the only copy of its commits: the open is
 /// refused, and E stays as it was.
-pub fn a_slot_that_went_on_apart_keeps_its_commits() -> Checked {
+pub fn a_slot_that_went_on_apart_keeps_its_commits() -> Passed {
     let (testbed, _) = restored(true)?;
     let before = names(&testbed, "ABCE");
     match testbed.open_with("ABCE", |_| crate::sim::scenario::Fate::Proceed)? {
@@ -84,7 +84,7 @@ pub fn a_slot_that_went_on_apart_keeps_its_commits() -> Checked {
 
 /// E and F return beside a running writer, which opened without them. Their claims are higher than its own, and must not
 /// stop it.
-pub fn a_slot_that_went_on_apart_does_not_rejoin() -> Checked {
+pub fn a_slot_that_went_on_apart_does_not_rejoin() -> Passed {
     let (testbed, _) = restored(true)?;
     let before = names(&testbed, "EF");
     // The writer opens as often as those of E and F did, and draws a lower number.
@@ -101,7 +101,7 @@ pub fn a_slot_that_went_on_apart_does_not_rejoin() -> Checked {
 
 /// A and B have y. E and F have what came before the restore, and C and D hold the backup again: two slots speak for
 /// each history.
-pub fn nobody_chooses_between_equal_histories() -> Checked {
+pub fn nobody_chooses_between_equal_histories() -> Passed {
     let (testbed, backup) = restored(true)?;
     testbed.put_back("CD", &backup);
     let before = names(&testbed, "ABCDEF");
@@ -116,7 +116,7 @@ pub fn nobody_chooses_between_equal_histories() -> Checked {
 }
 
 /// A to D hold the `backup` again, and a commit is acknowledged on them. E and F went on apart then.
-fn goes_on_without_e_and_f(testbed: &Testbed, backup: &Backup) -> Checked {
+fn goes_on_without_e_and_f(testbed: &Testbed, backup: &CopiedSlots) -> Passed {
     testbed.put_back("ABCD", backup);
     commit(testbed, "ABCD", 4, true)?;
     let before = names(testbed, "EF");
@@ -127,7 +127,7 @@ fn goes_on_without_e_and_f(testbed: &Testbed, backup: &Backup) -> Checked {
 
 /// A copy is made while the first writer runs. It then commits x and a later MTR on all slots. A to D hold the copy
 /// again, and y is acknowledged there. E's newest epoch is in the volume's history, and goes further than that allows.
-pub fn two_histories_may_part_within_an_epoch() -> Checked {
+pub fn two_histories_may_part_within_an_epoch() -> Passed {
     let testbed = Testbed::new();
     testbed.draw_above(0x5000);
     let w = testbed.create()?;
@@ -142,7 +142,7 @@ pub fn two_histories_may_part_within_an_epoch() -> Checked {
 /// E and F are away when the second writer opens, and rejoin in the middle of its epoch. It acknowledges x on all slots,
 /// and is killed before anything is repaired. Of its epoch E and F have only the end. A to D then hold what was there
 /// before, and y is acknowledged on them.
-pub fn a_slot_that_rejoined_late_keeps_its_commits() -> Checked {
+pub fn a_slot_that_rejoined_late_keeps_its_commits() -> Passed {
     let testbed = Testbed::new();
     testbed.draw_above(0x5000);
     let w = testbed.create()?;
@@ -162,7 +162,7 @@ pub fn a_slot_that_rejoined_late_keeps_its_commits() -> Checked {
 
 /// A successor is open on B to E, and has committed. B loses the successor's files. The old writer looks at all slots:
 /// those of the successor have what its own history lacks, and count all the same.
-pub fn a_successors_slots_are_not_passed_over() -> Checked {
+pub fn a_successors_slots_are_not_passed_over() -> Passed {
     let testbed = Testbed::new();
     let old = testbed.create()?;
     old.check_fence_by_workers();

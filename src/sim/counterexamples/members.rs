@@ -7,12 +7,12 @@ use crate::lsn::{Lsn, PageId};
 use crate::members::FollowError;
 use crate::sim::counterexamples::reclaiming::{dead_frames, has_first_frame, old_page_in_a_dead_frame, reclaim};
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
-use crate::sim::scenario::{Checked, Fate, STALL_MAX, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Fate, Passed, STALL_MAX, ScriptedWriter, Testbed, ensure, slot};
 use std::time::Duration;
 
 const ALL: &str = "ABCDEF";
 
-fn followed(by_board: bool) -> Checked<(Testbed, ScriptedWriter, Follower)> {
+fn followed(by_board: bool) -> Passed<(Testbed, ScriptedWriter, Follower)> {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let member = testbed.join_as_member(ALL, by_board.then_some(&w))?;
@@ -20,7 +20,7 @@ fn followed(by_board: bool) -> Checked<(Testbed, ScriptedWriter, Follower)> {
 }
 
 /// A successor has decided without x. Then x lands on all slots, and the old writer makes its fence check.
-pub fn the_board_moves_only_after_a_clear_fence_check() -> Checked {
+pub fn the_board_moves_only_after_a_clear_fence_check() -> Passed {
     let (testbed, w, member) = followed(true)?;
     w.append(&[(1, 1)])?;
     testbed.open_with(ALL, |_| Fate::Proceed)?;
@@ -30,7 +30,7 @@ pub fn the_board_moves_only_after_a_clear_fence_check() -> Checked {
 
 /// The member reads x from A, and the next opener does not reach A. The second time the member gets a board while x is in
 /// flight.
-pub fn a_group_in_the_files_counts_only_with_a_proof() -> Checked {
+pub fn a_group_in_the_files_counts_only_with_a_proof() -> Passed {
     for gets_board in [false, true] {
         let (testbed, w, member) = followed(false)?;
         w.append(&[(1, 1)])?;
@@ -45,7 +45,7 @@ pub fn a_group_in_the_files_counts_only_with_a_proof() -> Checked {
 }
 
 /// x lies in two groups, and the member can read only the first.
-pub fn a_member_shows_whole_mtrs() -> Checked {
+pub fn a_member_shows_whole_mtrs() -> Passed {
     let (testbed, w, member) = followed(true)?;
     w.allocate_ahead(4 << 20)?;
     let x = w.append(&[(1, 1); 300])?;
@@ -56,7 +56,7 @@ pub fn a_member_shows_whole_mtrs() -> Checked {
 }
 
 /// A decision without x is on B alone when the member joins. The next opener passes over it.
-pub fn a_member_follows_only_decisions_that_stand() -> Checked {
+pub fn a_member_follows_only_decisions_that_stand() -> Passed {
     let (testbed, _) = x_on_a()?;
     testbed.open_and_die("BCDE", decides_only_on("B", 2))?;
     let member = testbed.join_as_member("BEF", None)?;
@@ -64,7 +64,7 @@ pub fn a_member_follows_only_decisions_that_stand() -> Checked {
 }
 
 /// x lies between a checkpoint's redo point and its manifest. Later the volume goes back to before y.
-pub fn a_member_takes_up_checkpoints_and_rewinds() -> Checked {
+pub fn a_member_takes_up_checkpoints_and_rewinds() -> Passed {
     let (testbed, w, member) = followed(true)?;
     w.shared.begin_checkpoint();
     w.append(&[(1, 1)])?;
@@ -82,7 +82,7 @@ pub fn a_member_takes_up_checkpoints_and_rewinds() -> Checked {
 }
 
 /// The member keeps a view while its first frame is cleaned. Then it falls silent.
-pub fn nothing_that_a_member_holds_is_punched() -> Checked {
+pub fn nothing_that_a_member_holds_is_punched() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     let member = testbed.join_as_member(ALL, Some(&w))?;
     let view = member.view(Duration::ZERO);
@@ -103,7 +103,7 @@ pub fn nothing_that_a_member_holds_is_punched() -> Checked {
 
 /// x is on A to D, and no record says that it was acknowledged. Two copies are bad, and the heir does not wait for the
 /// other two.
-pub fn an_heir_is_the_witness_of_the_last_commit() -> Checked {
+pub fn an_heir_is_the_witness_of_the_last_commit() -> Passed {
     let (testbed, w, member) = followed(true)?;
     let x = w.append(&[(1, 1)])?;
     w.land_on("ABCD")?;
@@ -116,7 +116,7 @@ pub fn an_heir_is_the_witness_of_the_last_commit() -> Checked {
 }
 
 /// The old writer lives. It commits x after the heir has read the log, and before the heir decides.
-pub fn an_heir_claims_before_it_reads() -> Checked {
+pub fn an_heir_claims_before_it_reads() -> Passed {
     let (testbed, w, member) = followed(true)?;
     let commit = || {
         let x = w.append(&[(1, 1)])?;
@@ -129,7 +129,7 @@ pub fn an_heir_claims_before_it_reads() -> Checked {
 }
 
 /// All copies of x are lost, and a writer without a witness goes on before it.
-pub fn a_member_never_goes_back() -> Checked {
+pub fn a_member_never_goes_back() -> Passed {
     let (testbed, w, member) = followed(true)?;
     let before = testbed.back_up();
     w.append(&[(1, 1)])?;
@@ -145,7 +145,7 @@ pub fn a_member_never_goes_back() -> Checked {
 }
 
 /// The board's copy of x is damaged.
-pub fn a_member_verifies_the_board() -> Checked {
+pub fn a_member_verifies_the_board() -> Passed {
     let (testbed, w, member) = followed(true)?;
     let x = w.append(&[(1, 1)])?;
     w.land_on(ALL)?;
@@ -157,7 +157,7 @@ pub fn a_member_verifies_the_board() -> Checked {
 }
 
 #[test]
-fn a_full_volume_ends_the_holds_of_members() -> Checked {
+fn a_full_volume_ends_the_holds_of_members() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     let _member = testbed.join_as_member(ALL, Some(&w))?;
     w.shared.members.holds.lock().insert(1, Hold { redo: Lsn::NONE, said_at: crate::options::NEVER });
@@ -169,7 +169,7 @@ fn a_full_volume_ends_the_holds_of_members() -> Checked {
 }
 
 #[test]
-fn a_drill_ends_early_only_if_a_commit_waits_for_half_of_stall_max() -> Checked {
+fn a_drill_ends_early_only_if_a_commit_waits_for_half_of_stall_max() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.shared.replicator().set_stall_max(Duration::from_secs(32));

@@ -27,7 +27,7 @@ mod zeroing;
 #[cfg(quorate_bugs)]
 use crate::bugs::{Bug, with};
 #[cfg(quorate_bugs)]
-use crate::sim::scenario::Checked;
+use crate::sim::scenario::Passed;
 
 /// Makes a test of each scenario: its number on the protocol page, its function, and the seeded bugs that it must
 /// notice, each with the promise that breaks.
@@ -43,7 +43,7 @@ macro_rules! counterexamples {
 
         /// Name and function of a scenario, a seeded bug that it must notice, and how the failure begins.
         #[cfg(quorate_bugs)]
-        const SEEDED: &[(&str, fn() -> Checked, Bug, &str)] =
+        const SEEDED: &[(&str, fn() -> Passed, Bug, &str)] =
             &[$($((stringify!($name), $module::$name, Bug::$bug, $promise),)*)*];
     };
 }

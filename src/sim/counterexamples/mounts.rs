@@ -2,13 +2,13 @@
 
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::mounts::SlotMount;
-use crate::sim::scenario::{Checked, ScriptedWriter, Testbed, ensure};
+use crate::sim::scenario::{Passed, ScriptedWriter, Testbed, ensure};
 
 const DISK: SlotMount = SlotMount { own: true, depth: 1, file_system: 7 };
 const PLAIN: SlotMount = SlotMount { own: false, depth: 3, file_system: 8 };
 
 /// A new volume, of which E and F lie on a disk, and the others in plain directories.
-fn volume_with_a_disk() -> Checked<(Testbed, ScriptedWriter)> {
+fn volume_with_a_disk() -> Passed<(Testbed, ScriptedWriter)> {
     let testbed = Testbed::new();
     testbed.mount("ABCD", PLAIN);
     testbed.mount("EF", DISK);
@@ -22,13 +22,13 @@ fn unmount(testbed: &Testbed) {
     testbed.mount("EF", PLAIN);
 }
 
-fn nothing_is_made_there(testbed: &Testbed, epoch: u64) -> Checked {
+fn nothing_is_made_there(testbed: &Testbed, epoch: u64) -> Passed {
     let is_formatted = |name| testbed.has(name, FileName::Epoch(epoch)) || testbed.has(name, FileName::Claim(epoch));
     ensure(!is_formatted("E") && !is_formatted("F"), "W1: a copy is made at the mount point of a disk")
 }
 
 /// The disk of E and F is unmounted, and F is to rejoin. The disk is mounted again later.
-pub fn a_disk_that_is_not_mounted_is_not_blank() -> Checked {
+pub fn a_disk_that_is_not_mounted_is_not_blank() -> Passed {
     let (testbed, w) = volume_with_a_disk()?;
     let (e, f) = (testbed.copy_files("E"), testbed.copy_files("F"));
     unmount(&testbed);
@@ -48,7 +48,7 @@ pub fn a_disk_that_is_not_mounted_is_not_blank() -> Checked {
 }
 
 /// The disk of E and F is missing at one open, and unmounted at the next. Only A to D remember that it was a disk.
-pub fn the_mount_of_an_absent_slot_is_remembered() -> Checked {
+pub fn the_mount_of_an_absent_slot_is_remembered() -> Passed {
     let (testbed, w) = volume_with_a_disk()?;
     w.kill();
     testbed.open("ABCD")?.kill();

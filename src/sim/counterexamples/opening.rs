@@ -3,12 +3,12 @@
 use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
 use crate::lsn::{Lsn, format};
-use crate::sim::scenario::{Appended, Checked, Fate, Op, Opening, ScriptedWriter, Testbed, ensure};
+use crate::sim::scenario::{Appended, Fate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// x is on A. An opener that reaches B to E ends the epoch before x. A later one that reaches A must not bring x back.
-pub fn groups_behind_an_epochs_end_do_not_come_back() -> Checked {
+pub fn groups_behind_an_epochs_end_do_not_come_back() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -19,7 +19,7 @@ pub fn groups_behind_an_epochs_end_do_not_come_back() -> Checked {
 }
 
 /// The first group of an MTR is on all slots, and the second on none.
-pub fn the_log_ends_behind_a_whole_mtr() -> Checked {
+pub fn the_log_ends_behind_a_whole_mtr() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1); 300])?;
@@ -33,7 +33,7 @@ pub fn the_log_ends_behind_a_whole_mtr() -> Checked {
 
 /// x is on A to D, acknowledged. y, whose record proves that x was durable, is on A. x is damaged on A, and a reader
 /// reaches A, E and F: it must report a loss.
-pub fn a_lost_record_is_not_the_end_of_the_log() -> Checked {
+pub fn a_lost_record_is_not_the_end_of_the_log() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;
@@ -49,7 +49,7 @@ pub fn a_lost_record_is_not_the_end_of_the_log() -> Checked {
 }
 
 /// x is torn on A and B, and on no other slot.
-pub fn a_torn_write_at_the_end_refuses_no_open() -> Checked {
+pub fn a_torn_write_at_the_end_refuses_no_open() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -61,7 +61,7 @@ pub fn a_torn_write_at_the_end_refuses_no_open() -> Checked {
 
 /// x is on A. An opener that reaches A to D decides that x is in the log, and dies before it copies x. The next opener
 /// reaches B to E.
-pub fn the_end_of_the_log_is_copied_before_the_decision() -> Checked {
+pub fn the_end_of_the_log_is_copied_before_the_decision() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -75,7 +75,7 @@ pub fn the_end_of_the_log_is_copied_before_the_decision() -> Checked {
 
 /// x is on A. An opener dies before or during each of its calls in turn, and later openers and readers reach other
 /// slots. A dead opener's files are adopted or overruled, never undone.
-pub fn an_opener_may_die_at_any_of_its_calls() -> Checked {
+pub fn an_opener_may_die_at_any_of_its_calls() -> Passed {
     for death in [Fate::DieBefore, Fate::DieDuring] {
         for at in 0.. {
             let testbed = Testbed::new();
@@ -104,7 +104,7 @@ pub fn an_opener_may_die_at_any_of_its_calls() -> Checked {
 
 /// A release that knows only format 1 has written the volume. An opener dies before or during each of its calls in turn,
 /// and later ones go on. The testbed checks at the end of each open that the older release would refuse the volume.
-pub fn an_older_release_refuses_a_newer_log() -> Checked {
+pub fn an_older_release_refuses_a_newer_log() -> Passed {
     for death in [Fate::DieBefore, Fate::DieDuring] {
         for at in 0.. {
             let testbed = Testbed::new();
@@ -136,7 +136,7 @@ pub fn an_older_release_refuses_a_newer_log() -> Checked {
 
 /// x is on A. While an opener works, A fails for good at each of its calls in turn; the next opener cannot reach A. The
 /// opener copies the groups as it read them for its decision, so it does not need A again.
-pub fn a_slot_may_fail_at_any_of_an_openers_calls() -> Checked {
+pub fn a_slot_may_fail_at_any_of_an_openers_calls() -> Passed {
     for at in 0.. {
         let testbed = Testbed::new();
         let w = testbed.create()?;
@@ -168,7 +168,7 @@ pub fn a_slot_may_fail_at_any_of_an_openers_calls() -> Checked {
 
 /// An epoch's only write, y, is in flight to A, and its writer is killed. The next opener finds that epoch empty. Its z
 /// is on A to D, acknowledged; then y lands on A, and must not hit z.
-pub fn an_empty_epoch_has_addresses_of_its_own() -> Checked {
+pub fn an_empty_epoch_has_addresses_of_its_own() -> Passed {
     let testbed = Testbed::new();
     testbed.create()?.kill();
     let w = testbed.open("ABCDEF")?;
@@ -180,7 +180,7 @@ pub fn an_empty_epoch_has_addresses_of_its_own() -> Checked {
 
 /// The next writer opens over the slots in `visible`. Its z is acknowledged with A to D; then the writes that `old` has
 /// in flight to A land, and a reader reaches A, E and F.
-fn acknowledged_below_a_late_write(testbed: &Testbed, visible: &str, old: &ScriptedWriter) -> Checked {
+fn acknowledged_below_a_late_write(testbed: &Testbed, visible: &str, old: &ScriptedWriter) -> Passed {
     let w = testbed.open(visible)?;
     w.tick(200)?;
     ensure(w.is_live("A"), "script: A did not rejoin")?;
@@ -194,7 +194,7 @@ fn acknowledged_below_a_late_write(testbed: &Testbed, visible: &str, old: &Scrip
 
 /// The old writer may write up to 64 MiB exactly, and its write of the last block below is in flight to A. It lands
 /// after the next epoch has records.
-pub fn an_epoch_begins_beyond_all_writes_in_flight() -> Checked {
+pub fn an_epoch_begins_beyond_all_writes_in_flight() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create_with(Lsn(format::EXTENT - format::LAL))?;
     (0..5).try_for_each(|_| w.append(&[(1, 1); 450]).map(drop))?;
@@ -205,7 +205,7 @@ pub fn an_epoch_begins_beyond_all_writes_in_flight() -> Checked {
 }
 
 /// Lets writes to A land until the one that ends at `until` is next. That one stays in flight.
-fn run_ahead(w: &ScriptedWriter, until: u64) -> Checked {
+fn run_ahead(w: &ScriptedWriter, until: u64) -> Passed {
     for _ in 0..20 {
         match w.in_flight("A") {
             Some((_, end)) if end % format::EXTENT == until % format::EXTENT => return Ok(()),
@@ -219,7 +219,7 @@ fn run_ahead(w: &ScriptedWriter, until: u64) -> Checked {
 
 /// During a long MTR VCL moves and VDL does not. A's copy is 8 MiB ahead of VCL, because the writer's limit follows
 /// VCL.
-pub fn the_next_epochs_begin_is_measured_from_vcl() -> Checked {
+pub fn the_next_epochs_begin_is_measured_from_vcl() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create_with(Lsn(55 << 20))?;
     let y: Appended = w.append(&[(1, 1); 1900])?;
@@ -238,7 +238,7 @@ pub fn the_next_epochs_begin_is_measured_from_vcl() -> Checked {
 
 /// 600 writers open and close at once, so that none does any background work. Each adds an epoch, and a superblock has
 /// room for a limited number.
-pub fn many_short_epochs_leave_a_short_history() -> Checked {
+pub fn many_short_epochs_leave_a_short_history() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -255,7 +255,7 @@ pub fn many_short_epochs_leave_a_short_history() -> Checked {
 
 /// x is acknowledged, and damaged on the only two slots in reach that have it. An open is refused, and takes its claims
 /// back: otherwise each attempt would take space, until nobody can open a volume on full disks.
-pub fn a_refused_open_takes_its_claims_back() -> Checked {
+pub fn a_refused_open_takes_its_claims_back() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;

@@ -5,10 +5,10 @@ use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
 use crate::lsn::{Lsn, format};
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
-use crate::sim::scenario::{Call, Checked, Fate, Op, Opening, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, Fate, Op, Opening, Passed, Testbed, ensure, slot};
 
 /// A successor has opened the volume, and the old writer completes x on A to D.
-pub fn an_overtaken_writer_acknowledges_nothing() -> Checked {
+pub fn an_overtaken_writer_acknowledges_nothing() -> Passed {
     let testbed = Testbed::new();
     let old_writer = testbed.create()?;
     testbed.open("ABCDEF")?;
@@ -18,7 +18,7 @@ pub fn an_overtaken_writer_acknowledges_nothing() -> Checked {
 
 /// An opener reads C to F without x. The old writer completes x on A to D, checks the fence, and acknowledges x. Then
 /// the opener decides without x, unless its claim came before the reading.
-pub fn an_opener_claims_before_it_reads() -> Checked {
+pub fn an_opener_claims_before_it_reads() -> Passed {
     // Once just before the claim, when x is in the log, and once after the reading, when x must not be acknowledged.
     for at in [(Op::Create, FileName::Claim(2)), (Op::Write, FileName::Epoch(2))] {
         let testbed = Testbed::new();
@@ -38,7 +38,7 @@ pub fn an_opener_claims_before_it_reads() -> Checked {
 
 /// If the old writer checked the fence only before acknowledgements, its VCL would move on, and with it the limit up to
 /// which it may write: into the addresses of its successor, over z.
-pub fn vcl_and_vdl_wait_for_the_fence_check() -> Checked {
+pub fn vcl_and_vdl_wait_for_the_fence_check() -> Passed {
     let testbed = Testbed::new();
     let old_writer = testbed.create_with(Lsn(format::EXTENT - format::LAL))?;
     let w = testbed.open("ABCDEF")?;
@@ -54,7 +54,7 @@ pub fn vcl_and_vdl_wait_for_the_fence_check() -> Checked {
 
 /// x is on A. An opener that reaches B to E pauses between reading and decision. Another one opens over A, D, E and F,
 /// and finds x. Then the first one decides that x is absent.
-pub fn an_opener_checks_the_fence_after_its_decision() -> Checked {
+pub fn an_opener_checks_the_fence_after_its_decision() -> Passed {
     let (testbed, _) = x_on_a()?;
     let (inner, mut paused) = (testbed.clone(), false);
     let opening = testbed.open_with("BCDE", move |call| {
@@ -67,7 +67,7 @@ pub fn an_opener_checks_the_fence_after_its_decision() -> Checked {
 }
 
 /// The opener was refused because another one has overtaken it.
-fn outbid(opening: Opening) -> Checked {
+fn outbid(opening: Opening) -> Passed {
     match opening {
         Opening::Refused(OpenError::Outbid { .. }) => Ok(()),
         Opening::Refused(e) => Err(format!("script: the opener was refused for another reason: {e}")),
@@ -77,7 +77,7 @@ fn outbid(opening: Opening) -> Checked {
 
 /// x is on A. An opener that reaches A, D, E and F is about to claim epoch 2 when another one claims it on B to E,
 /// decides on B only that x is absent, and dies.
-pub fn a_number_is_claimed_by_one_opener_only() -> Checked {
+pub fn a_number_is_claimed_by_one_opener_only() -> Passed {
     let (testbed, _) = x_on_a()?;
     let (inner, mut met) = (testbed.clone(), false);
     let opening = testbed.open_with("ADEF", move |call| {
@@ -101,7 +101,7 @@ pub fn a_number_is_claimed_by_one_opener_only() -> Checked {
 
 /// An opener dies with its decision in flight to B. Its successor has an acknowledged z when the late superblock lands.
 /// It harms nothing because each epoch has a file of its own, so there is no seeded bug for this rule.
-pub fn a_late_superblock_replaces_no_newer_one() -> Checked {
+pub fn a_late_superblock_replaces_no_newer_one() -> Passed {
     let (testbed, _) = x_on_a()?;
     let in_flight = |c: Call| match c.is(Op::Write, FileName::Epoch(2)) && c.slot == slot("B") {
         true => Fate::DieDuring,
@@ -121,7 +121,7 @@ pub fn a_late_superblock_replaces_no_newer_one() -> Checked {
 
 /// An opener has claimed epoch 2 on A to D, has read, and pauses. A is replaced. If the old writer formatted A and let
 /// it rejoin, the claim on A would be lost, and its next fence check would be clear.
-pub fn a_slot_rejoins_only_after_a_fence_check() -> Checked {
+pub fn a_slot_rejoins_only_after_a_fence_check() -> Passed {
     let testbed = Testbed::new();
     let old_writer = testbed.create()?;
     old_writer.append(&[(1, 1)])?;
@@ -144,7 +144,7 @@ pub fn a_slot_rejoins_only_after_a_fence_check() -> Checked {
 
 /// The slots' workers read the claims. D has read its claims for the first fence check, and answers during the second
 /// one. Meanwhile D, E and F are claimed.
-pub fn an_answer_to_an_earlier_fence_check_does_not_count() -> Checked {
+pub fn an_answer_to_an_earlier_fence_check_does_not_count() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -175,7 +175,7 @@ pub fn an_answer_to_an_earlier_fence_check_does_not_count() -> Checked {
 }
 
 /// Without inotify the slots' workers answer each fence check. Commits follow each other without a pause all the same.
-pub fn fence_checks_by_workers_need_no_pause() -> Checked {
+pub fn fence_checks_by_workers_need_no_pause() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.check_fence_by_workers();

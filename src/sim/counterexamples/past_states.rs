@@ -5,12 +5,12 @@ use crate::error::OpenError;
 use crate::sim::counterexamples::reclaiming::{
     TURNS, dead_frames, has_first_frame, named_next, old_page_in_a_dead_frame, reclaim,
 };
-use crate::sim::scenario::{Checked, Fate, Opening, ScriptedWriter, Testbed, ensure};
+use crate::sim::scenario::{Fate, Opening, Passed, ScriptedWriter, Testbed, ensure};
 use crate::states::time_of;
 use crate::volume::history::Point;
 
 /// Page 1 holds x at the snapshot "x", and y afterwards.
-fn x_then_y(testbed: &Testbed) -> Checked<ScriptedWriter> {
+fn x_then_y(testbed: &Testbed) -> Passed<ScriptedWriter> {
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
     w.land_on("ABCDEF")?;
@@ -21,7 +21,7 @@ fn x_then_y(testbed: &Testbed) -> Checked<ScriptedWriter> {
 }
 
 /// Everything else in the frame of x is dead, and only the snapshot needs x.
-pub fn a_snapshot_keeps_its_page_table() -> Checked {
+pub fn a_snapshot_keeps_its_page_table() -> Passed {
     let testbed = Testbed::reclaiming();
     let w = x_then_y(&testbed)?;
     dead_frames(&w, 3)?;
@@ -35,7 +35,7 @@ pub fn a_snapshot_keeps_its_page_table() -> Checked {
 
 /// The frame of x was emptied while y was the newest state. A rewind makes x the newest state again, and the snapshot
 /// is deleted, so nothing but the newest state needs the frame.
-pub fn an_old_extent_may_hold_the_newest_state() -> Checked {
+pub fn an_old_extent_may_hold_the_newest_state() -> Passed {
     let testbed = Testbed::reclaiming();
     let w = x_then_y(&testbed)?;
     dead_frames(&w, 3)?;
@@ -56,7 +56,7 @@ pub fn an_old_extent_may_hold_the_newest_state() -> Checked {
 }
 
 /// The writer dies before a superblock names the manifest of its rewind to x.
-pub fn an_opener_replays_a_rewind() -> Checked {
+pub fn an_opener_replays_a_rewind() -> Passed {
     let testbed = Testbed::new();
     let w = x_then_y(&testbed)?;
     w.allocate_ahead(1 << 20)?;
@@ -69,7 +69,7 @@ pub fn an_opener_replays_a_rewind() -> Checked {
 }
 
 /// The writer dies before a superblock names the manifest of its rewind, and the next one closes at once.
-pub fn a_clean_close_names_the_rewind_in_the_log() -> Checked {
+pub fn a_clean_close_names_the_rewind_in_the_log() -> Passed {
     let testbed = Testbed::new();
     let w = x_then_y(&testbed)?;
     w.allocate_ahead(1 << 20)?;
@@ -82,7 +82,7 @@ pub fn a_clean_close_names_the_rewind_in_the_log() -> Checked {
 
 /// A rewind is in the log and no superblock names it yet. The next rewind begins and is given up; then the volume is
 /// closed.
-pub fn giving_up_a_rewind_keeps_the_one_before() -> Checked {
+pub fn giving_up_a_rewind_keeps_the_one_before() -> Passed {
     let testbed = Testbed::new();
     let w = x_then_y(&testbed)?;
     w.allocate_ahead(1 << 20)?;
@@ -100,7 +100,7 @@ pub fn giving_up_a_rewind_keeps_the_one_before() -> Checked {
 
 /// The writer dies before a superblock names the manifest that has the snapshot "y". The next opener sees the snapshot,
 /// so every later one must see it, too.
-pub fn a_snapshot_survives_before_a_superblock_names_it() -> Checked {
+pub fn a_snapshot_survives_before_a_superblock_names_it() -> Passed {
     let testbed = Testbed::new();
     let w = x_then_y(&testbed)?;
     w.allocate_ahead(1 << 20)?;
@@ -116,7 +116,7 @@ pub fn a_snapshot_survives_before_a_superblock_names_it() -> Checked {
 
 /// A manifest that frees a frame is in the log, and its writer dies before a superblock names it. The next opener goes
 /// on from this manifest but punches nothing by it, because a later opener may read the older one again.
-pub fn an_opener_frees_nothing_by_an_unnamed_manifest() -> Checked {
+pub fn an_opener_frees_nothing_by_an_unnamed_manifest() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     named_next(&w)?;
     w.kill();
@@ -138,7 +138,7 @@ pub fn an_opener_frees_nothing_by_an_unnamed_manifest() -> Checked {
 
 /// A clone has begun. Before its segments are shared, its origin would punch a frame that the clone's manifest leads
 /// to.
-pub fn nothing_is_punched_while_a_clone_shares_segments() -> Checked {
+pub fn nothing_is_punched_while_a_clone_shares_segments() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     w.checkpoint("ABCDEF")?;
     let beginning = w.shared.beginning(uuid::Uuid::nil(), w.view().0.lsn()).ok_or("script: no slot is complete")?;
@@ -152,7 +152,7 @@ pub fn nothing_is_punched_while_a_clone_shares_segments() -> Checked {
 }
 
 /// A clone of the newest state begins before that state is durable. The segments that it would share end before it.
-pub fn a_clone_by_reflink_waits_until_its_state_is_durable() -> Checked {
+pub fn a_clone_by_reflink_waits_until_its_state_is_durable() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -167,7 +167,7 @@ pub fn a_clone_by_reflink_waits_until_its_state_is_durable() -> Checked {
 }
 
 /// Three commits with time between them. The time after the second one must give the second one.
-pub fn a_point_in_time_means_the_last_commit_before_it() -> Checked {
+pub fn a_point_in_time_means_the_last_commit_before_it() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -185,7 +185,7 @@ pub fn a_point_in_time_means_the_last_commit_before_it() -> Checked {
 }
 
 /// The volume goes back to x, and the frames of x and y die. The state before the rewind, y, can still be restored.
-pub fn a_rewind_can_be_undone() -> Checked {
+pub fn a_rewind_can_be_undone() -> Passed {
     let testbed = Testbed::reclaiming();
     let w = x_then_y(&testbed)?;
     let undo = w.rewind(&Point::from("x"))?;
@@ -204,7 +204,7 @@ pub fn a_rewind_can_be_undone() -> Checked {
 
 /// The process that makes a clone dies, first before the clone is whole, then after its last step, which two slots
 /// missed.
-pub fn an_unfinished_clone_is_no_volume() -> Checked {
+pub fn an_unfinished_clone_is_no_volume() -> Passed {
     let refused = |opening| match opening {
         Opening::Refused(OpenError::UnfinishedClone(_)) => Ok(()),
         Opening::Refused(e) => Err(format!("A1: an unfinished clone is refused for another reason: {e}")),

@@ -2,11 +2,11 @@
 
 use crate::engine::format::file_name::FileName;
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
-use crate::sim::scenario::{Call, Checked, Fate, Op, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, Fate, Op, Passed, Testbed, ensure, slot};
 
 /// x is on A. An opener that reaches B to E decides that x is absent, writes this to B only, and dies. A reader reaches
 /// B, E and F. The next opener reaches A, C, D and F, and finds x.
-pub fn a_decision_on_too_few_slots_is_not_settled() -> Checked {
+pub fn a_decision_on_too_few_slots_is_not_settled() -> Passed {
     let (testbed, _) = x_on_a()?;
     testbed.open_and_die("BCDE", decides_only_on("B", 2))?;
     testbed.read_only("BEF")?;
@@ -15,7 +15,7 @@ pub fn a_decision_on_too_few_slots_is_not_settled() -> Checked {
 
 /// An opener has claimed, and has read C to F without x. Then x arrives on A to D, and a reader finds these four
 /// copies. The opener decides without x.
-pub fn nothing_is_settled_under_a_higher_claim() -> Checked {
+pub fn nothing_is_settled_under_a_higher_claim() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -32,7 +32,7 @@ pub fn nothing_is_settled_under_a_higher_claim() -> Checked {
 
 /// x and y are on A and B. On C and D only y arrived. A reader finds four copies of y; the next opener reaches C to F,
 /// finds no x, and ends the log before it.
-pub fn nothing_is_settled_behind_a_gap() -> Checked {
+pub fn nothing_is_settled_behind_a_gap() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append_open(&[(1, 1)])?;
@@ -51,7 +51,7 @@ pub fn nothing_is_settled_behind_a_gap() -> Checked {
 
 /// The writer is killed, and its writes of x land in the caches of A to D. A reader counts four copies; then a power
 /// cut takes what was not flushed.
-pub fn a_reader_flushes_copies_before_it_counts_them() -> Checked {
+pub fn a_reader_flushes_copies_before_it_counts_them() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;
@@ -65,7 +65,7 @@ pub fn a_reader_flushes_copies_before_it_counts_them() -> Checked {
 }
 
 /// As for a reader: an opener counts four copies that nobody has flushed, so it copies nothing.
-pub fn an_opener_flushes_copies_before_it_counts_them() -> Checked {
+pub fn an_opener_flushes_copies_before_it_counts_them() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -79,7 +79,7 @@ pub fn an_opener_flushes_copies_before_it_counts_them() -> Checked {
 
 /// x is on A. An opener copies it to B and C, and dies while it writes D's tail file, which lands in D's cache. The
 /// next opener counts four copies, and a power cut takes the one on D.
-pub fn an_opener_flushes_tail_files_before_it_counts_them() -> Checked {
+pub fn an_opener_flushes_tail_files_before_it_counts_them() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -97,7 +97,7 @@ pub fn an_opener_flushes_tail_files_before_it_counts_them() -> Checked {
 
 /// x is shorter than a block, and y follows it. The first block of y cannot be read, which must not keep x from being
 /// read.
-pub fn a_record_is_read_beside_a_bad_sector() -> Checked {
+pub fn a_record_is_read_beside_a_bad_sector() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append_zeros(1)?;

@@ -3,7 +3,7 @@
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::format::file_name::FileName;
 use crate::lsn::{Lsn, Slot, format};
-use crate::sim::scenario::{Checked, Fate, Op, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Fate, Op, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub const TURNS: usize = 60;
 
 /// Page 1, then three frames of versions of page 2: of the first frame only page 1 is live.
-pub fn old_page_in_a_dead_frame() -> Checked<(Testbed, ScriptedWriter)> {
+pub fn old_page_in_a_dead_frame() -> Passed<(Testbed, ScriptedWriter)> {
     let testbed = Testbed::reclaiming();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -21,12 +21,12 @@ pub fn old_page_in_a_dead_frame() -> Checked<(Testbed, ScriptedWriter)> {
 }
 
 /// Fills `frames` frames with versions of page 2, of which only the last one is live.
-pub fn dead_frames(w: &ScriptedWriter, frames: u64) -> Checked {
+pub fn dead_frames(w: &ScriptedWriter, frames: u64) -> Passed {
     dead_frames_on(w, frames, "ABCDEF")
 }
 
 /// As `dead_frames`, while writes land on the slots in `lands`.
-fn dead_frames_on(w: &ScriptedWriter, frames: u64, lands: &str) -> Checked {
+fn dead_frames_on(w: &ScriptedWriter, frames: u64, lands: &str) -> Passed {
     let end = w.shared.front.tail() + frames * format::FRAME;
     let mut byte = 0;
     while w.shared.front.tail() < end {
@@ -38,7 +38,7 @@ fn dead_frames_on(w: &ScriptedWriter, frames: u64, lands: &str) -> Checked {
 }
 
 /// Reclaims all that can be reclaimed, while writes land on the slots in `lands`, or until `enough` returns true.
-pub fn reclaim(w: &ScriptedWriter, lands: &str, mut enough: impl FnMut() -> bool) -> Checked {
+pub fn reclaim(w: &ScriptedWriter, lands: &str, mut enough: impl FnMut() -> bool) -> Passed {
     w.checkpoint(lands)?;
     w.shared.ask_for_space();
     for _ in 0..TURNS {
@@ -69,7 +69,7 @@ fn punches(w: &ScriptedWriter) -> impl Fn() -> bool {
 
 /// The live page is relocated, the frame is punched on all slots, and the page is still there, also for the next
 /// opener.
-pub fn a_dead_frame_is_punched() -> Checked {
+pub fn a_dead_frame_is_punched() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     reclaim(&w, "ABCDEF", || false)?;
     for name in ["A", "B", "C", "D", "E", "F"] {
@@ -82,7 +82,7 @@ pub fn a_dead_frame_is_punched() -> Checked {
 }
 
 /// None of the relocated records becomes durable, so the old ones must stay.
-pub fn nothing_is_punched_before_a_manifest_frees_it() -> Checked {
+pub fn nothing_is_punched_before_a_manifest_frees_it() -> Passed {
     let testbed = Testbed::reclaiming();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -100,7 +100,7 @@ pub fn nothing_is_punched_before_a_manifest_frees_it() -> Checked {
 }
 
 /// Another writer opens the volume when the manifest is named, before the first writer has checked the fence.
-pub fn an_overtaken_writer_punches_nothing() -> Checked {
+pub fn an_overtaken_writer_punches_nothing() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     w.checkpoint("ABCDEF")?;
     w.shared.ask_for_space();
@@ -126,7 +126,7 @@ pub fn an_overtaken_writer_punches_nothing() -> Checked {
 
 /// A fence check for earlier ranges is under way when superblocks name the next manifest. It may have missed an opener
 /// that came in between, so the new range waits for the next check.
-pub fn a_range_freed_during_a_fence_check_waits_for_the_next() -> Checked {
+pub fn a_range_freed_during_a_fence_check_waits_for_the_next() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     reclaim(&w, "ABCDEF", || !has_first_frame(&testbed, "A"))?;
     dead_frames(&w, 3)?;
@@ -154,7 +154,7 @@ pub fn a_range_freed_during_a_fence_check_waits_for_the_next() -> Checked {
 
 /// Four superblocks name a manifest, but D's was written to a directory that has been replaced meanwhile. The second
 /// time it is still in a worker's queue at that moment.
-pub fn a_replaced_slot_does_not_count_as_naming_a_manifest() -> Checked {
+pub fn a_replaced_slot_does_not_count_as_naming_a_manifest() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -185,7 +185,7 @@ pub fn a_replaced_slot_does_not_count_as_naming_a_manifest() -> Checked {
 }
 
 /// Returns a range that the next manifest frees. This manifest is in the log, and no superblock names it yet.
-pub fn named_next(w: &ScriptedWriter) -> Checked<LogRange> {
+pub fn named_next(w: &ScriptedWriter) -> Passed<LogRange> {
     w.checkpoint("ABCDEF")?;
     w.shared.ask_for_space();
     let emptied = || w.shared.cleaner.state.lock().ready(Lsn::MAX).first().copied();
@@ -207,7 +207,7 @@ pub fn named_next(w: &ScriptedWriter) -> Checked<LogRange> {
 }
 
 /// A view is open that reads from the frame.
-pub fn nothing_that_a_view_reads_is_punched() -> Checked {
+pub fn nothing_that_a_view_reads_is_punched() -> Passed {
     let (_testbed, w) = old_page_in_a_dead_frame()?;
     let view = w.view();
     dead_frames(&w, 2)?;
@@ -222,7 +222,7 @@ pub fn nothing_that_a_view_reads_is_punched() -> Checked {
 }
 
 /// F's writes are late, and the ring still holds them. The others punch the frame; then F's writes land there.
-pub fn a_slow_slot_punches_after_its_late_writes() -> Checked {
+pub fn a_slow_slot_punches_after_its_late_writes() -> Passed {
     let testbed = Testbed::reclaiming();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -240,7 +240,7 @@ pub fn a_slow_slot_punches_after_its_late_writes() -> Checked {
 }
 
 /// The page's image lies in the dead frame, and a delta of it in another one.
-pub fn a_page_is_relocated_with_its_whole_chain() -> Checked {
+pub fn a_page_is_relocated_with_its_whole_chain() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     w.patch(1, 7, 9)?;
     w.land_on("ABCDEF")?;
@@ -252,7 +252,7 @@ pub fn a_page_is_relocated_with_its_whole_chain() -> Checked {
 }
 
 /// The cache is dropped after the relocation, so the page can be found through the page table only.
-pub fn the_page_table_learns_of_relocated_pages() -> Checked {
+pub fn the_page_table_learns_of_relocated_pages() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     reclaim(&w, "ABCDEF", || false)?;
     ensure(!has_first_frame(&testbed, "A"), "script: nothing is punched")?;
@@ -261,7 +261,7 @@ pub fn the_page_table_learns_of_relocated_pages() -> Checked {
 }
 
 /// A leaf of the page table lies in a frame that is freed.
-pub fn nodes_of_the_page_table_are_relocated() -> Checked {
+pub fn nodes_of_the_page_table_are_relocated() -> Passed {
     let testbed = Testbed::reclaiming();
     let w = testbed.create()?;
     // Pages of a leaf that no later checkpoint writes.
@@ -290,7 +290,7 @@ pub fn nodes_of_the_page_table_are_relocated() -> Checked {
 
 /// F's worker is stuck while the others punch a frame and delete a protection group's file. The writer dies, and the
 /// next one reaches F.
-pub fn a_slot_that_was_unavailable_punches_later() -> Checked {
+pub fn a_slot_that_was_unavailable_punches_later() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     w.kill();
     // The second epoch begins in another protection group, so the first one is free once x is relocated.
@@ -312,7 +312,7 @@ pub fn a_slot_that_was_unavailable_punches_later() -> Checked {
 }
 
 /// F has lost its disk, and with it the file of the protection group that is being written.
-pub fn a_lost_segment_is_allocated_before_it_is_written() -> Checked {
+pub fn a_lost_segment_is_allocated_before_it_is_written() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -343,7 +343,7 @@ pub fn a_lost_segment_is_allocated_before_it_is_written() -> Checked {
 }
 
 /// A sample of a frame finds nothing live although a live page is there.
-pub fn a_sample_never_decides_that_an_extent_is_dead() -> Checked {
+pub fn a_sample_never_decides_that_an_extent_is_dead() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     reclaim(&w, "ABCDEF", || false)?;
     ensure(!has_first_frame(&testbed, "A"), "script: nothing is punched")?;
@@ -352,7 +352,7 @@ pub fn a_sample_never_decides_that_an_extent_is_dead() -> Checked {
 }
 
 /// The page changes after reclaiming has read it and before the relocated version is appended.
-pub fn a_commit_wins_over_a_relocation() -> Checked {
+pub fn a_commit_wins_over_a_relocation() -> Passed {
     let (_testbed, w) = old_page_in_a_dead_frame()?;
     w.checkpoint("ABCDEF")?;
     w.shared.ask_for_space();
@@ -376,7 +376,7 @@ pub fn a_commit_wins_over_a_relocation() -> Checked {
 }
 
 /// The log grows by a frame for each sample that is taken. Extents are chosen by the samples that exist.
-pub fn a_log_that_grows_faster_than_it_is_sampled_is_reclaimed() -> Checked {
+pub fn a_log_that_grows_faster_than_it_is_sampled_is_reclaimed() -> Passed {
     let (_testbed, w) = old_page_in_a_dead_frame()?;
     for turn in 1..TURNS {
         dead_frames(&w, 1)?;

@@ -5,20 +5,20 @@ use crate::engine::quorum::vote::Join;
 use crate::engine::repair::scheduler::IDLE_FRAMES;
 use crate::engine::writer::close::Closing;
 use crate::lsn::{Lsn, format};
-use crate::sim::scenario::{Appended, Call, Checked, Fate, Op, Opening, PG, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Appended, Call, Fate, Op, Opening, PG, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Appends x, and a record behind it, because repair leaves the group that holds VDL to the writer.
-fn append_x(w: &ScriptedWriter) -> Checked<Appended> {
+fn append_x(w: &ScriptedWriter) -> Passed<Appended> {
     let x = w.append(&[(1, 1)])?;
     w.append(&[(9, 9)])?;
     Ok(x)
 }
 
 /// x is on A to F, acknowledged.
-fn x_on_all() -> Checked<(Testbed, ScriptedWriter, Appended)> {
+fn x_on_all() -> Passed<(Testbed, ScriptedWriter, Appended)> {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = append_x(&w)?;
@@ -28,7 +28,7 @@ fn x_on_all() -> Checked<(Testbed, ScriptedWriter, Appended)> {
 }
 
 /// Repairs until the writer reports that everything is complete. Then x must verify on the slots in `set`.
-fn repair_and_check(testbed: &Testbed, w: &ScriptedWriter, set: &str, x: Appended) -> Checked {
+fn repair_and_check(testbed: &Testbed, w: &ScriptedWriter, set: &str, x: Appended) -> Passed {
     ensure(w.repair()?, "R1: the writer reports that x has no good copy")?;
     for name in set.chars().map(String::from) {
         ensure(
@@ -40,7 +40,7 @@ fn repair_and_check(testbed: &Testbed, w: &ScriptedWriter, set: &str, x: Appende
 }
 
 /// F gets a blank disk, and rejoins.
-fn replace_f(testbed: &Testbed, w: &ScriptedWriter) -> Checked {
+fn replace_f(testbed: &Testbed, w: &ScriptedWriter) -> Passed {
     testbed.blank("F");
     w.make_unavailable("F")?;
     w.tick(200)?;
@@ -72,7 +72,7 @@ fn before_repair_of(w: &ScriptedWriter, name: &'static str, act: impl FnOnce() +
 }
 
 /// A's copy of x is damaged, and a scrub runs.
-pub fn repair_copies_from_no_bad_copy() -> Checked {
+pub fn repair_copies_from_no_bad_copy() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     testbed.corrupt_log("A", x.begin + 1000);
     w.scrub();
@@ -80,7 +80,7 @@ pub fn repair_copies_from_no_bad_copy() -> Checked {
 }
 
 /// A's copy of x is damaged. F is replaced, and A is read for it, because A has no listed gap.
-pub fn repair_verifies_every_record_that_it_copies() -> Checked {
+pub fn repair_verifies_every_record_that_it_copies() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     testbed.corrupt_log("A", x.begin + 1000);
     replace_f(&testbed, &w)?;
@@ -88,7 +88,7 @@ pub fn repair_verifies_every_record_that_it_copies() -> Checked {
 }
 
 /// A has y where x belongs. F is replaced, and A is read for it.
-pub fn a_group_at_a_wrong_address_is_not_copied() -> Checked {
+pub fn a_group_at_a_wrong_address_is_not_copied() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     let y = append_x(&w)?;
     w.land_on("ABCDEF")?;
@@ -99,7 +99,7 @@ pub fn a_group_at_a_wrong_address_is_not_copied() -> Checked {
 
 /// y is on A only, and the next opener, which does not reach A, ends the epoch before y. A rejoins, and a scrub runs
 /// before the unused addresses are punched.
-pub fn a_group_behind_an_epochs_end_is_not_copied() -> Checked {
+pub fn a_group_behind_an_epochs_end_is_not_copied() -> Passed {
     let (testbed, old, _) = x_on_all()?;
     let y = old.append(&[(2, 2)])?;
     old.land_without_completion("A");
@@ -117,7 +117,7 @@ pub fn a_group_behind_an_epochs_end_is_not_copied() -> Checked {
 }
 
 /// x verifies on all six slots, and a scrub runs.
-pub fn repair_writes_over_no_group_that_verifies() -> Checked {
+pub fn repair_writes_over_no_group_that_verifies() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     let repaired = writes_into_segments(&w, "ABCDEF");
     w.scrub();
@@ -127,7 +127,7 @@ pub fn repair_writes_over_no_group_that_verifies() -> Checked {
 
 /// F has other bytes at x, with the same address and epoch, and they verify as well. A scrub leaves both copies, and
 /// reports one difference.
-pub fn valid_copies_that_differ_stay_as_they_are() -> Checked {
+pub fn valid_copies_that_differ_stay_as_they_are() -> Passed {
     let (other, w) = {
         let testbed = Testbed::new();
         let w = testbed.create()?;
@@ -150,7 +150,7 @@ pub fn valid_copies_that_differ_stay_as_they_are() -> Checked {
 }
 
 /// A successor has opened the volume. A's copy of x is damaged, and the old writer scrubs.
-pub fn an_overtaken_writer_repairs_nothing() -> Checked {
+pub fn an_overtaken_writer_repairs_nothing() -> Passed {
     let (testbed, old_writer, x) = x_on_all()?;
     testbed.open("ABCDEF")?;
     testbed.corrupt_log("A", x.begin + 1000);
@@ -164,7 +164,7 @@ pub fn an_overtaken_writer_repairs_nothing() -> Checked {
 }
 
 /// F's write of x hangs, the others have it, and a scrub runs. Data that the writer has still to write is no gap.
-pub fn repair_writes_nothing_above_a_slots_cursor() -> Checked {
+pub fn repair_writes_nothing_above_a_slots_cursor() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = append_x(&w)?;
@@ -182,7 +182,7 @@ pub fn repair_writes_nothing_above_a_slots_cursor() -> Checked {
 
 /// x is damaged on E and F. While E is repaired, F gets a blank disk. With a segment and without a superblock it would
 /// no longer be taken for blank.
-pub fn repair_writes_nothing_into_a_blank_directory() -> Checked {
+pub fn repair_writes_nothing_into_a_blank_directory() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     ["E", "F"].iter().for_each(|name| testbed.corrupt_log(name, x.begin + 1000));
     let (inner, mut blank) = (testbed.clone(), false);
@@ -209,7 +209,7 @@ pub fn repair_writes_nothing_into_a_blank_directory() -> Checked {
 }
 
 /// x is on A to D, acknowledged. The disks of E and F were full, and both have rejoined.
-fn x_missed_by_e_and_f() -> Checked<(Testbed, ScriptedWriter, Appended)> {
+fn x_missed_by_e_and_f() -> Passed<(Testbed, ScriptedWriter, Appended)> {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = append_x(&w)?;
@@ -224,7 +224,7 @@ fn x_missed_by_e_and_f() -> Checked<(Testbed, ScriptedWriter, Appended)> {
 
 /// E and F lack x. After a checkpoint the redo point lies behind x, and the writer is killed. Only the superblocks
 /// still know of the gap.
-pub fn a_gap_survives_a_crash() -> Checked {
+pub fn a_gap_survives_a_crash() -> Passed {
     let (testbed, w, x) = x_missed_by_e_and_f()?;
     // A newer version of the page, so that no reader notices that x is missing, and a redo point in another frame.
     (0..2).try_for_each(|_| w.append(&[(1, 2); 200]).map(drop))?;
@@ -237,7 +237,7 @@ pub fn a_gap_survives_a_crash() -> Checked {
 
 /// x is on A to E, and in flight to F, which is slow but live. After a checkpoint the redo point lies behind x, and the
 /// writer is killed.
-pub fn the_gap_of_a_slow_slot_survives_a_crash() -> Checked {
+pub fn the_gap_of_a_slow_slot_survives_a_crash() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = append_x(&w)?;
@@ -254,13 +254,13 @@ pub fn the_gap_of_a_slow_slot_survives_a_crash() -> Checked {
 }
 
 /// The disks of E and F are full while x is written, and both rejoin.
-pub fn writes_that_an_unavailable_slot_missed_are_a_gap() -> Checked {
+pub fn writes_that_an_unavailable_slot_missed_are_a_gap() -> Passed {
     let (testbed, w, x) = x_missed_by_e_and_f()?;
     repair_and_check(&testbed, &w, "EF", x)
 }
 
 /// E and F have rejoined twice, without y and without x, which lie too far apart to be repaired together.
-fn x_and_y_missed_by_e_and_f() -> Checked<(Testbed, ScriptedWriter, [Appended; 2])> {
+fn x_and_y_missed_by_e_and_f() -> Passed<(Testbed, ScriptedWriter, [Appended; 2])> {
     let (testbed, w, y) = x_missed_by_e_and_f()?;
     while w.shared.appender.appended() < y.end + (IDLE_FRAMES + 1) * format::FRAME {
         w.append(&[(1, 2); 200])?;
@@ -281,7 +281,7 @@ fn on_e_and_f(testbed: &Testbed, made: Appended) -> bool {
 }
 
 /// The volume is closed: E and F get x and y before the clean mark is written.
-pub fn a_close_waits_for_slots_that_lack_something() -> Checked {
+pub fn a_close_waits_for_slots_that_lack_something() -> Passed {
     let (testbed, w, missed) = x_and_y_missed_by_e_and_f()?;
     w.allow_repair(true);
     w.close("ABCDEF")?;
@@ -291,7 +291,7 @@ pub fn a_close_waits_for_slots_that_lack_something() -> Checked {
 
 /// The disks of E and F take nothing for the first second of a close. A close that may wait for half a second ends
 /// without them, and the next writer repairs them. A close that may wait for longer leaves them whole.
-pub fn a_close_waits_for_slots_no_longer_than_it_may() -> Checked {
+pub fn a_close_waits_for_slots_no_longer_than_it_may() -> Passed {
     for (whole_max, waits) in [(500, false), (10_000, true)] {
         let (testbed, mut w, missed) = x_and_y_missed_by_e_and_f()?;
         w.set_whole_max(Duration::from_millis(whole_max))?;
@@ -323,7 +323,7 @@ pub fn a_close_waits_for_slots_no_longer_than_it_may() -> Checked {
 
 /// x is on A to D, acknowledged, and the writer is killed. The next one cannot know which writes have landed, so it
 /// checks all slots.
-pub fn the_last_epoch_is_checked_after_a_kill() -> Checked {
+pub fn the_last_epoch_is_checked_after_a_kill() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = append_x(&w)?;
@@ -335,7 +335,7 @@ pub fn the_last_epoch_is_checked_after_a_kill() -> Checked {
 }
 
 /// An image of F from before x is put in F's place. Its superblock says that it lacks nothing.
-pub fn an_old_image_is_repaired() -> Checked {
+pub fn an_old_image_is_repaired() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let image = testbed.copy_files("F");
@@ -347,7 +347,7 @@ pub fn an_old_image_is_repaired() -> Checked {
 }
 
 /// The volume is closed clean, and loses F's segment. The next writer fills it without a scrub.
-pub fn a_segment_that_vanished_is_a_gap() -> Checked {
+pub fn a_segment_that_vanished_is_a_gap() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     w.close("ABCDEF")?;
     let mut files = testbed.copy_files("F");
@@ -360,7 +360,7 @@ pub fn a_segment_that_vanished_is_a_gap() -> Checked {
 
 /// x is on A to E, and in flight to F when its writer is killed. The next writer repairs x on F; then a power cut ruins
 /// the late write's sectors. A repaired stretch counts only when nothing of an earlier process can land on it.
-pub fn a_group_that_a_late_write_ruined_is_repaired_again() -> Checked {
+pub fn a_group_that_a_late_write_ruined_is_repaired_again() -> Passed {
     let testbed = Testbed::new();
     let old = testbed.create()?;
     let x = append_x(&old)?;
@@ -379,7 +379,7 @@ pub fn a_group_that_a_late_write_ruined_is_repaired_again() -> Checked {
 
 /// x is on A to E, and in flight to F when its writer is killed. F joins the next writer later. That one waits until x
 /// has landed, and checks it; then the power is cut.
-pub fn a_late_write_is_flushed_before_it_counts() -> Checked {
+pub fn a_late_write_is_flushed_before_it_counts() -> Passed {
     let (testbed, x, w) = x_landed_late_on_f()?;
     repair_and_check(&testbed, &w, "F", x)?;
     testbed.power_cut();
@@ -387,7 +387,7 @@ pub fn a_late_write_is_flushed_before_it_counts() -> Checked {
 }
 
 /// x has landed late on F, in the cache of its disk only, and F has rejoined.
-fn x_landed_late_on_f() -> Checked<(Testbed, Appended, ScriptedWriter)> {
+fn x_landed_late_on_f() -> Passed<(Testbed, Appended, ScriptedWriter)> {
     // The data that F still lacks lies in the next segment, so its repair does not flush the segment with x.
     let (testbed, x) = x_in_flight_to_f(Lsn(PG - (16 << 10)), 0)?;
     let w = testbed.open("ABCDE")?;
@@ -400,7 +400,7 @@ fn x_landed_late_on_f() -> Checked<(Testbed, Appended, ScriptedWriter)> {
 
 /// x is on A to E, and in flight to F. Its writer goes on in the next segment, and is killed there. The next one
 /// repairs F; then the power is cut.
-pub fn repair_waits_for_late_writes_in_every_segment() -> Checked {
+pub fn repair_waits_for_late_writes_in_every_segment() -> Passed {
     let (testbed, x) = x_in_flight_to_f(Lsn(PG - (1 << 20)), 4)?;
     let w = testbed.open("ABCDEF")?;
     ensure(
@@ -414,7 +414,7 @@ pub fn repair_waits_for_late_writes_in_every_segment() -> Checked {
 
 /// x is on A to E, and in flight to F when its writer is killed. The next one does not reach F, and closes clean before
 /// it has waited for late writes. The one after it repairs F; then the power is cut.
-pub fn repair_waits_for_late_writes_after_a_clean_end() -> Checked {
+pub fn repair_waits_for_late_writes_after_a_clean_end() -> Passed {
     let (testbed, x) = x_in_flight_to_f(Lsn(4096), 4)?;
     let w = testbed.open("ABCDE")?;
     w.close("ABCDE")?;
@@ -426,7 +426,7 @@ pub fn repair_waits_for_late_writes_after_a_clean_end() -> Checked {
 
 /// The write of x to F fails, F rejoins, and the volume is closed. Then the failed write lands in F's cache after all,
 /// and is read there for a reader that met a bad copy. Nobody has flushed it when the power is cut.
-pub fn a_copy_read_for_a_reader_closes_no_gap() -> Checked {
+pub fn a_copy_read_for_a_reader_closes_no_gap() -> Passed {
     let (testbed, x, w) = x_failed_on_f()?;
     testbed.land_unflushed("F", x.begin, &testbed.log("A", x.begin, x.end.ceil(4096) - x.begin));
     (0..20).try_for_each(|_| w.run_background(100))?;
@@ -440,7 +440,7 @@ pub fn a_copy_read_for_a_reader_closes_no_gap() -> Checked {
 
 /// The write of x to F fails, F rejoins, and the volume is closed. The failed write lands in F's cache after the next
 /// writer has read F for repair. Repair finds x in place, and must flush it before it counts.
-pub fn a_group_that_repair_finds_in_place_is_flushed() -> Checked {
+pub fn a_group_that_repair_finds_in_place_is_flushed() -> Passed {
     let (testbed, x, w) = x_failed_on_f()?;
     w.pause_workers("F");
     w.allow_repair(true);
@@ -459,7 +459,7 @@ pub fn a_group_that_repair_finds_in_place_is_flushed() -> Checked {
 }
 
 /// x is on A to E. The write to F failed, F has rejoined, the volume was closed, and the next writer is open.
-fn x_failed_on_f() -> Checked<(Testbed, Appended, ScriptedWriter)> {
+fn x_failed_on_f() -> Passed<(Testbed, Appended, ScriptedWriter)> {
     let testbed = Testbed::new();
     let old = testbed.create()?;
     let x = append_x(&old)?;
@@ -474,7 +474,7 @@ fn x_failed_on_f() -> Checked<(Testbed, Appended, ScriptedWriter)> {
 
 /// x is on A to E, acknowledged, and in flight to F. The log begins at `begin`. The writer appends `more` times half a
 /// MiB behind x, and is killed.
-fn x_in_flight_to_f(begin: Lsn, more: usize) -> Checked<(Testbed, Appended)> {
+fn x_in_flight_to_f(begin: Lsn, more: usize) -> Passed<(Testbed, Appended)> {
     let testbed = Testbed::new();
     let old = testbed.create_at(begin)?;
     let x = append_x(&old)?;
@@ -490,7 +490,7 @@ fn x_in_flight_to_f(begin: Lsn, more: usize) -> Checked<(Testbed, Appended)> {
 
 /// x is on all slots, and the writer is killed, so the next one checks everything. x is damaged on E. While E is
 /// repaired, F gets a blank disk and rejoins. What was read of F's old disk must not count.
-pub fn a_replaced_slot_does_not_count_by_its_old_data() -> Checked {
+pub fn a_replaced_slot_does_not_count_by_its_old_data() -> Passed {
     let testbed = Testbed::new();
     let old = testbed.create()?;
     let x = append_x(&old)?;
@@ -510,7 +510,7 @@ pub fn a_replaced_slot_does_not_count_by_its_old_data() -> Checked {
 }
 
 /// x is on F only when F's disk is replaced. While the blank disk is read back, x arrives on A to E and VDL passes it.
-pub fn acknowledged_writes_that_a_slot_lost_are_a_gap() -> Checked {
+pub fn acknowledged_writes_that_a_slot_lost_are_a_gap() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = append_x(&w)?;
@@ -537,7 +537,7 @@ pub fn acknowledged_writes_that_a_slot_lost_are_a_gap() -> Checked {
 
 /// x is damaged on E. While the scrub repairs E it has already read F, where x is damaged now, and another scrub is
 /// requested.
-pub fn a_new_scrub_starts_from_the_beginning() -> Checked {
+pub fn a_new_scrub_starts_from_the_beginning() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     testbed.corrupt_log("E", x.begin + 1000);
     let (inner, writer) = (testbed.clone(), w.clone());
@@ -551,7 +551,7 @@ pub fn a_new_scrub_starts_from_the_beginning() -> Checked {
 }
 
 /// x is damaged on F. F does not answer while the scrub reads the frames before x, so it is not asked for x either.
-pub fn a_scrub_returns_to_a_busy_slot() -> Checked {
+pub fn a_scrub_returns_to_a_busy_slot() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     for _ in 0..11 {
@@ -571,7 +571,7 @@ pub fn a_scrub_returns_to_a_busy_slot() -> Checked {
 }
 
 /// x is damaged on F, whose disk is full while the scrub reads x. Then F rejoins.
-pub fn a_scrub_returns_to_an_unavailable_slot() -> Checked {
+pub fn a_scrub_returns_to_an_unavailable_slot() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     // The writes that F misses lie in another frame, because that frame is read when F rejoins.
     (0..2).try_for_each(|_| w.append(&[(2, 2); 200]).map(drop))?;
@@ -588,7 +588,7 @@ pub fn a_scrub_returns_to_an_unavailable_slot() -> Checked {
 }
 
 /// E and F lack x, and a reader has met that. No slot answers when they are read for x; later all do.
-pub fn a_slot_that_does_not_answer_may_have_a_good_copy() -> Checked {
+pub fn a_slot_that_does_not_answer_may_have_a_good_copy() -> Passed {
     let (testbed, w, x) = x_missed_by_e_and_f()?;
     w.pause_workers("ABCDEF");
     w.shared.replicator().report_bad_copy(x.begin);
@@ -600,7 +600,7 @@ pub fn a_slot_that_does_not_answer_may_have_a_good_copy() -> Checked {
 }
 
 /// E and F lack x. E is repaired, and F does not answer.
-pub fn a_slot_that_does_not_answer_does_not_count_as_repaired() -> Checked {
+pub fn a_slot_that_does_not_answer_does_not_count_as_repaired() -> Passed {
     let (testbed, w, x) = x_missed_by_e_and_f()?;
     let inner = w.clone();
     before_repair_of(&w, "E", move || inner.pause_workers("F"));
@@ -616,7 +616,7 @@ pub fn a_slot_that_does_not_answer_does_not_count_as_repaired() -> Checked {
 
 /// x has landed late on F, and the flush before the check fails. The page cache still shows x, and a power cut takes
 /// it.
-pub fn repair_reads_past_the_page_cache_after_a_failed_flush() -> Checked {
+pub fn repair_reads_past_the_page_cache_after_a_failed_flush() -> Passed {
     let (testbed, x, w) = x_landed_late_on_f()?;
     let (hook, failed) = fails_a_flush("F");
     w.hook(hook);
@@ -627,7 +627,7 @@ pub fn repair_reads_past_the_page_cache_after_a_failed_flush() -> Checked {
 }
 
 /// x has landed late on F and is not flushed. The next opener's flush fails on F; then the power is cut.
-pub fn an_opener_reads_past_the_page_cache_after_a_failed_flush() -> Checked {
+pub fn an_opener_reads_past_the_page_cache_after_a_failed_flush() -> Passed {
     let (testbed, x) = x_in_flight_to_f(Lsn(4096), 4)?;
     testbed.land_all_late_writes();
     let (hook, failed) = fails_a_flush("F");
@@ -652,7 +652,7 @@ fn fails_a_flush(name: &'static str) -> (impl FnMut(Call) -> Fate + Send, Arc<At
 }
 
 /// The log has nothing to compare yet. One of the two places of F's superblock is damaged.
-pub fn a_scrub_ends_only_after_it_checked_superblocks() -> Checked {
+pub fn a_scrub_ends_only_after_it_checked_superblocks() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.land_on("ABCDEF")?;
@@ -673,7 +673,7 @@ pub fn a_scrub_ends_only_after_it_checked_superblocks() -> Checked {
 }
 
 /// F is replaced and not yet repaired. Without a join point its silence would deny x.
-pub fn a_slot_keeps_its_join_point_while_it_has_a_gap() -> Checked {
+pub fn a_slot_keeps_its_join_point_while_it_has_a_gap() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     replace_f(&testbed, &w)?;
     for _ in 0..20 {
@@ -686,7 +686,7 @@ pub fn a_slot_keeps_its_join_point_while_it_has_a_gap() -> Checked {
 }
 
 /// x is damaged on A to E, and F is replaced. The group is reported, and left alone until another slot is back.
-pub fn repair_gives_up_on_a_group_without_a_good_copy() -> Checked {
+pub fn repair_gives_up_on_a_group_without_a_good_copy() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     ["A", "B", "C", "D", "E"].iter().for_each(|name| testbed.corrupt_log(name, x.begin + 1000));
     replace_f(&testbed, &w)?;
@@ -697,7 +697,7 @@ pub fn repair_gives_up_on_a_group_without_a_good_copy() -> Checked {
 
 /// x is on all slots, and the volume is closed. F's disk is replaced when the clean mark is to be written there; F is
 /// formatted, and the close succeeds. The next writer must know that F lacks the log.
-pub fn a_slot_replaced_during_a_close_has_a_gap() -> Checked {
+pub fn a_slot_replaced_during_a_close_has_a_gap() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     let mut closing = Closing::begin(&w.shared, Duration::from_secs(1));
     for _ in 0..20 {
@@ -730,7 +730,7 @@ pub fn a_slot_replaced_during_a_close_has_a_gap() -> Checked {
 }
 
 /// A block of x cannot be read on F. Zeros may be its right contents, so they must not stand for it.
-pub fn an_unreadable_block_does_not_count_as_zeros() -> Checked {
+pub fn an_unreadable_block_does_not_count_as_zeros() -> Passed {
     let (testbed, w, x) = x_on_all()?;
     let (name, offset) = FileName::segment_of(x.begin, PG);
     testbed.make_unreadable("F", x.begin);
@@ -745,7 +745,7 @@ pub fn an_unreadable_block_does_not_count_as_zeros() -> Checked {
 
 /// x is on A to D. An opener writes it into tail files on E and F, and dies. A power cut leaves only the tail file and
 /// the claims on F.
-pub fn a_tail_file_proves_that_a_slot_belongs_to_the_volume() -> Checked {
+pub fn a_tail_file_proves_that_a_slot_belongs_to_the_volume() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = append_x(&w)?;
@@ -768,7 +768,7 @@ pub fn a_tail_file_proves_that_a_slot_belongs_to_the_volume() -> Checked {
 }
 
 /// The superblock of an earlier epoch cannot be removed from F at first. Otherwise each epoch would leave more of them.
-pub fn old_superblocks_are_removed_by_a_later_attempt() -> Checked {
+pub fn old_superblocks_are_removed_by_a_later_attempt() -> Passed {
     let (testbed, w, _) = x_on_all()?;
     w.kill();
     let next = testbed.open("ABCDEF")?;

@@ -3,7 +3,7 @@
 #[cfg(quorate_bugs)]
 use crate::bugs::Bug;
 use crate::sim::Stage;
-use crate::sim::scenario::Checked;
+use crate::sim::scenario::Passed;
 use crate::{Store, StoreError, Table};
 use std::ops::RangeInclusive;
 
@@ -19,7 +19,7 @@ macro_rules! scenarios {
 
         /// As in the list of the other counterexample tests. Any failure counts.
         #[cfg(quorate_bugs)]
-        pub const SEEDED: &[(&str, fn() -> Checked, Bug, &str)] = &[$((stringify!($name), $name, Bug::$bug, ""),)*];
+        pub const SEEDED: &[(&str, fn() -> Passed, Bug, &str)] = &[$((stringify!($name), $name, Bug::$bug, ""),)*];
     };
 }
 
@@ -37,7 +37,7 @@ scenarios! {
 const TABLE: Table<'static, u32, &[u8]> = Table::new("table");
 
 /// Plays a scenario on a store without tables.
-fn play(scenario: impl Fn(&Store) -> Result<(), StoreError>) -> Checked {
+fn play(scenario: impl Fn(&Store) -> Result<(), StoreError>) -> Passed {
     let played = Stage::new(1).steps(0).play(|volume| {
         let store = Store::over(volume)?;
         store.update(|txn| txn.remove_table("table"))?.1.wait()?;
@@ -64,7 +64,7 @@ fn keys_from_behind(store: &Store) -> Result<Vec<u32>, StoreError> {
     read.table(TABLE)?.range(..=150).rev().map(|entry| entry.map(|(key, _)| key.value())).collect()
 }
 
-pub fn a_page_that_is_split_off_is_named_above() -> Checked {
+pub fn a_page_that_is_split_off_is_named_above() -> Passed {
     play(|store| {
         fill(store)?;
         let read = store.read()?.table(TABLE)?;
@@ -75,7 +75,7 @@ pub fn a_page_that_is_split_off_is_named_above() -> Checked {
     })
 }
 
-pub fn a_commit_changes_the_newest_pages() -> Checked {
+pub fn a_commit_changes_the_newest_pages() -> Passed {
     play(|store| {
         // The later ones come before the first one is durable.
         let commits = (0..20).map(|key| store.insert(TABLE, key, &[1][..])).collect::<Result<Vec<_>, _>>()?;
@@ -86,7 +86,7 @@ pub fn a_commit_changes_the_newest_pages() -> Checked {
 }
 
 /// A transaction that reads some keys must conflict with a change.
-fn conflicts(keys: RangeInclusive<u32>, change: impl Fn(&Store) -> Result<(), StoreError>) -> Checked {
+fn conflicts(keys: RangeInclusive<u32>, change: impl Fn(&Store) -> Result<(), StoreError>) -> Passed {
     play(|store| {
         // Between some of the commits detached pages are freed, which would be a conflict, too.
         for _ in 0..4 {
@@ -109,16 +109,16 @@ fn conflicts(keys: RangeInclusive<u32>, change: impl Fn(&Store) -> Result<(), St
     })
 }
 
-pub fn each_leaf_of_a_range_that_was_read_is_checked() -> Checked {
+pub fn each_leaf_of_a_range_that_was_read_is_checked() -> Passed {
     conflicts(0..=199, |store| store.insert(TABLE, 199, &[8][..]).map(drop))
 }
 
-pub fn a_removed_range_conflicts_with_its_readers() -> Checked {
+pub fn a_removed_range_conflicts_with_its_readers() -> Passed {
     // The leaf that holds the key stays as it is.
     conflicts(100..=100, |store| store.update(|txn| txn.table(TABLE)?.remove_range(20..180)).map(drop))
 }
 
-pub fn all_pages_of_a_long_value_are_freed() -> Checked {
+pub fn all_pages_of_a_long_value_are_freed() -> Passed {
     play(|store| {
         // More than one step frees.
         store.update(|txn| txn.table(TABLE)?.load([(1, &vec![1; 3_000_000][..])]))?.1.wait()?;
@@ -127,12 +127,12 @@ pub fn all_pages_of_a_long_value_are_freed() -> Checked {
     })
 }
 
-pub fn parts_are_freed_once() -> Checked {
+pub fn parts_are_freed_once() -> Passed {
     crate::store::free::tests::parts_are_freed_once();
     Ok(())
 }
 
-pub fn a_removed_table_has_no_entry_in_the_catalogue() -> Checked {
+pub fn a_removed_table_has_no_entry_in_the_catalogue() -> Passed {
     play(|store| {
         fill(store)?;
         store.update(|txn| txn.remove_table("table"))?.1.wait()?;
@@ -141,7 +141,7 @@ pub fn a_removed_table_has_no_entry_in_the_catalogue() -> Checked {
     })
 }
 
-pub fn a_range_is_read_whole_from_behind() -> Checked {
+pub fn a_range_is_read_whole_from_behind() -> Passed {
     play(|store| {
         fill(store)?;
         assert!(keys_from_behind(store)?.into_iter().eq((0..=150).rev()), "entries are missing");

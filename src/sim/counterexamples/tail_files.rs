@@ -3,12 +3,12 @@
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::vote::Join;
 use crate::lsn::{Lsn, format};
-use crate::sim::scenario::{Call, Checked, Fate, Op, Opening, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, Fate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// x is on A and in flight to B, and the writer is killed.
-fn x_on_a_and_in_flight_to_b() -> Checked<(Testbed, ScriptedWriter)> {
+fn x_on_a_and_in_flight_to_b() -> Passed<(Testbed, ScriptedWriter)> {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -20,7 +20,7 @@ fn x_on_a_and_in_flight_to_b() -> Checked<(Testbed, ScriptedWriter)> {
 
 /// An opener reaches A to D and copies x to B, C and D. A power cut ruins the old write that is still in flight to B.
 /// If x had been copied into B's segment, B's copy would be gone.
-pub fn an_opener_copies_into_tail_files_only() -> Checked {
+pub fn an_opener_copies_into_tail_files_only() -> Passed {
     let (testbed, _) = x_on_a_and_in_flight_to_b()?;
     testbed.open("ABCD")?;
     testbed.power_cut();
@@ -30,7 +30,7 @@ pub fn an_opener_copies_into_tail_files_only() -> Checked {
 /// The first group holds x and the beginning of y, the second the end of y. The first is on A and E, the second on A.
 /// An opener that reaches B to E ends the log behind x, and dies after it copied the first group to B. The next opener
 /// reaches A, B, C and E and finds y whole. Both count the same copy on B, so it must also have the part behind x.
-pub fn groups_are_copied_whole_as_they_were_sealed() -> Checked {
+pub fn groups_are_copied_whole_as_they_were_sealed() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.allocate_ahead(4 << 20)?;
@@ -54,7 +54,7 @@ pub fn groups_are_copied_whole_as_they_were_sealed() -> Checked {
 
 /// An opener copies x into tail files and merges the one on B, while the old writer's write of x is still in flight to
 /// B's segment. A power cut ruins what was not waited for.
-pub fn a_merge_waits_for_writes_in_flight() -> Checked {
+pub fn a_merge_waits_for_writes_in_flight() -> Passed {
     let (testbed, _) = x_on_a_and_in_flight_to_b()?;
     let w = testbed.open("ABCD")?;
     ensure(testbed.has("B", FileName::Tail(2)), "script: B has no tail file")?;
@@ -67,7 +67,7 @@ pub fn a_merge_waits_for_writes_in_flight() -> Checked {
 
 /// The same, but right after the kill: the old writer's write of x has not yet reached B's segment, so that waiting for
 /// I/O in flight to the file does not end it.
-pub fn a_merge_waits_for_writes_that_no_file_knows_yet() -> Checked {
+pub fn a_merge_waits_for_writes_that_no_file_knows_yet() -> Passed {
     let (testbed, _) = x_on_a_and_in_flight_to_b()?;
     let w = testbed.open("ABCD")?;
     w.run_background(100)?;
@@ -77,7 +77,7 @@ pub fn a_merge_waits_for_writes_that_no_file_knows_yet() -> Checked {
 
 /// The old writer lives, and has not yet sent x to B. Waiting for writes in flight does not help against it: it may
 /// send x after the successor has merged B's tail file, and a power cut ruins that write.
-pub fn a_merge_waits_until_earlier_writers_are_gone() -> Checked {
+pub fn a_merge_waits_until_earlier_writers_are_gone() -> Passed {
     let testbed = Testbed::new();
     let old_writer = testbed.create()?;
     old_writer.append(&[(1, 1)])?;
@@ -95,7 +95,7 @@ pub fn a_merge_waits_until_earlier_writers_are_gone() -> Checked {
 }
 
 /// x is copied to B's tail file, and then the old writer's own write of x lands in B's segment.
-pub fn a_merge_writes_over_no_group_that_verifies() -> Checked {
+pub fn a_merge_writes_over_no_group_that_verifies() -> Passed {
     let (testbed, old) = x_on_a_and_in_flight_to_b()?;
     let w = testbed.open("ABCD")?;
     testbed.land_late_writes(&old, "B");
@@ -115,7 +115,7 @@ pub fn a_merge_writes_over_no_group_that_verifies() -> Checked {
 
 /// B's tail file cannot be removed after its merge, and F's disk is replaced. B becomes unavailable, and F is repaired
 /// all the same.
-pub fn a_slot_that_cannot_merge_does_not_delay_the_others() -> Checked {
+pub fn a_slot_that_cannot_merge_does_not_delay_the_others() -> Passed {
     let testbed = Testbed::new();
     let old = testbed.create()?;
     let x = old.append(&[(1, 1)])?;
@@ -144,7 +144,7 @@ pub fn a_slot_that_cannot_merge_does_not_delay_the_others() -> Checked {
 
 /// F's worker has still to merge when another opener copies the log's end to F, and dies before it decides. A writer
 /// merges tail files of its own epoch and earlier ones only.
-pub fn a_successors_tail_file_is_not_merged() -> Checked {
+pub fn a_successors_tail_file_is_not_merged() -> Passed {
     let testbed = Testbed::new();
     let old = testbed.create()?;
     old.append(&[(1, 1)])?;
@@ -168,7 +168,7 @@ pub fn a_successors_tail_file_is_not_merged() -> Checked {
 /// x is on A, and y, which follows it, on F, where x is damaged. An opener that reaches A to D copies x to B and C, and
 /// gives up because D fails. The next one also finds y, and copies it to B and C. If it took the same number its tail
 /// files would replace those with x.
-pub fn a_claim_stays_where_its_tail_file_does() -> Checked {
+pub fn a_claim_stays_where_its_tail_file_does() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;
@@ -193,7 +193,7 @@ pub fn a_claim_stays_where_its_tail_file_does() -> Checked {
 
 /// A writer has zeroed space ahead of its log and is killed, and the next one soon after its open. The one after that
 /// gives the space of both back.
-pub fn short_lives_leave_no_unused_space() -> Checked {
+pub fn short_lives_leave_no_unused_space() -> Passed {
     let testbed = Testbed::new();
     testbed.create()?.kill();
     let ahead = Lsn(2 * format::FRAME);

@@ -3,7 +3,7 @@
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock;
 use crate::error::OpenError;
-use crate::sim::scenario::{Call, Checked, Fate, Op, Opening, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, Fate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,7 +16,7 @@ pub fn decides_only_on(name: &'static str, number: u64) -> impl FnMut(Call) -> F
 }
 
 /// x is on A only, and the writer is dead.
-pub fn x_on_a() -> Checked<(Testbed, ScriptedWriter)> {
+pub fn x_on_a() -> Passed<(Testbed, ScriptedWriter)> {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -27,7 +27,7 @@ pub fn x_on_a() -> Checked<(Testbed, ScriptedWriter)> {
 }
 
 /// x is on A to D, acknowledged, and the writer is dead.
-fn x_on_abcd() -> Checked<Testbed> {
+fn x_on_abcd() -> Passed<Testbed> {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;
@@ -41,7 +41,7 @@ fn x_on_abcd() -> Checked<Testbed> {
 /// x is on A. An opener that reaches B to E decides that x is absent, writes this to B only, and dies. Another one
 /// reaches A, D, E and F, and decides that x is there. Without claims both decisions would have the same number, and a
 /// reader of A, B and C could follow either.
-pub fn an_opener_decides_only_under_a_claimed_number() -> Checked {
+pub fn an_opener_decides_only_under_a_claimed_number() -> Passed {
     let (testbed, _) = x_on_a()?;
     testbed.open_and_die("BCDE", decides_only_on("B", 2))?;
     let w = testbed.open("ADEF")?;
@@ -53,12 +53,12 @@ pub fn an_opener_decides_only_under_a_claimed_number() -> Checked {
 
 /// Decision 2 and an acknowledged z of its epoch are on A to D. A reader reaches A, E and F, so only A has the
 /// decision.
-pub fn the_highest_decision_counts_even_on_one_slot() -> Checked {
+pub fn the_highest_decision_counts_even_on_one_slot() -> Passed {
     second_epoch()?.read_only("AEF").map(drop)
 }
 
 /// Decision 2 and z, a commit of its epoch, are on A to D, and the writer is dead.
-fn second_epoch() -> Checked<Testbed> {
+fn second_epoch() -> Passed<Testbed> {
     let testbed = Testbed::new();
     testbed.create()?.kill();
     let w = testbed.open("ABCD")?;
@@ -71,7 +71,7 @@ fn second_epoch() -> Checked<Testbed> {
 
 /// Decision 2 is damaged on A in both places. A reader of A, E and F finds two old superblocks and a group of an epoch
 /// that none of them knows.
-pub fn a_group_of_an_unknown_epoch_refuses_the_open() -> Checked {
+pub fn a_group_of_an_unknown_epoch_refuses_the_open() -> Passed {
     let testbed = second_epoch()?;
     testbed.corrupt("A", FileName::Epoch(2), 100);
     testbed.corrupt("A", FileName::Epoch(2), superblock::PLACE as u64 + 100);
@@ -83,7 +83,7 @@ pub fn a_group_of_an_unknown_epoch_refuses_the_open() -> Checked {
 
 /// The first epoch ended clean. The second one has an acknowledged z, and its decision is lost on all slots. Also
 /// behind a clean end a reader must look for groups of a higher epoch.
-pub fn a_group_of_an_unknown_epoch_behind_a_clean_end_refuses_the_open() -> Checked {
+pub fn a_group_of_an_unknown_epoch_behind_a_clean_end_refuses_the_open() -> Passed {
     let testbed = Testbed::new();
     testbed.create()?.close("ABCDEF")?;
     let w = testbed.open("ABCDEF")?;
@@ -103,7 +103,7 @@ pub fn a_group_of_an_unknown_epoch_behind_a_clean_end_refuses_the_open() -> Chec
 
 /// x is on A. An opener that reaches B to E decides that x is absent. One sector of this decision goes bad on B and on
 /// C, and the next opener reaches A, B, C and F.
-pub fn a_superblock_survives_one_bad_sector() -> Checked {
+pub fn a_superblock_survives_one_bad_sector() -> Passed {
     let (testbed, _) = x_on_a()?;
     testbed.open("BCDE")?.kill();
     testbed.corrupt("B", FileName::Epoch(2), 100);
@@ -112,14 +112,14 @@ pub fn a_superblock_survives_one_bad_sector() -> Checked {
 }
 
 /// x is on A to D, acknowledged. A and B are replaced by blank disks, and a reader reaches A, B, E and F.
-pub fn blank_slots_have_no_vote() -> Checked {
+pub fn blank_slots_have_no_vote() -> Passed {
     let testbed = x_on_abcd()?;
     testbed.blank("AB");
     refused(&testbed, "ABEF")
 }
 
 /// As with blank slots, but an opener has formatted A and B before it died.
-pub fn formatted_slots_have_no_vote_before_a_decision() -> Checked {
+pub fn formatted_slots_have_no_vote_before_a_decision() -> Passed {
     let testbed = x_on_abcd()?;
     testbed.blank("AB");
     let dies_at_c = |c: Call| if c.op == Op::Create && c.slot == slot("C") { Fate::DieBefore } else { Fate::Proceed };
@@ -135,7 +135,7 @@ pub fn formatted_slots_have_no_vote_before_a_decision() -> Checked {
 }
 
 /// A reader of the slots in `visible` is refused, because too few have a vote.
-fn refused(testbed: &Testbed, visible: &str) -> Checked {
+fn refused(testbed: &Testbed, visible: &str) -> Passed {
     match testbed.try_read_only(visible)? {
         Err(OpenError::Quorum { .. }) => Ok(()),
         other => Err(format!("script: expected too few votes: {other:?}")),
@@ -145,7 +145,7 @@ fn refused(testbed: &Testbed, visible: &str) -> Checked {
 /// Decisions 2 and 3 reach B only. A is replaced, and the opener of epoch 4 formats it; decision 4 reaches A only, with
 /// a join point at the begin of epoch 3. The next opener does not see decision 4, and A's join point must not refuse
 /// the one after it.
-pub fn a_join_point_counts_only_with_its_decision() -> Checked {
+pub fn a_join_point_counts_only_with_its_decision() -> Passed {
     let testbed = Testbed::new();
     testbed.create()?.kill();
     testbed.open_and_die("BCDE", decides_only_on("B", 2))?;
@@ -160,14 +160,14 @@ pub fn a_join_point_counts_only_with_its_decision() -> Checked {
 /// An opener has claimed epoch 2 on A to D, has read, and pauses. A is replaced, and a second opener formats it and
 /// dies before its own claim. The old writer checks the fence by A, E and F, and completes x; then the first opener
 /// decides. Without the claim on A the old writer would acknowledge x.
-pub fn a_formatted_slot_gets_the_highest_claim() -> Checked {
+pub fn a_formatted_slot_gets_the_highest_claim() -> Passed {
     let dies = |c: Call| if c.is(Op::Create, FileName::Claim(3)) { Fate::DieBefore } else { Fate::Proceed };
     ensure(formatted_by_another(dies)?, "script: the second opener did not die")
 }
 
 /// As before, but the second opener dies before or during each of its calls in turn. With a superblock and without the
 /// claim, A would count in the old writer's fence check.
-pub fn a_formatted_slot_gets_its_claim_before_its_superblock() -> Checked {
+pub fn a_formatted_slot_gets_its_claim_before_its_superblock() -> Passed {
     for death in [Fate::DieBefore, Fate::DieDuring] {
         for at in 0.. {
             let mut calls = 0;
@@ -185,7 +185,7 @@ pub fn a_formatted_slot_gets_its_claim_before_its_superblock() -> Checked {
 }
 
 /// Plays both of the above; `hook` kills the second opener. Returns whether it died.
-fn formatted_by_another(hook: impl FnMut(Call) -> Fate + Send + 'static) -> Checked<bool> {
+fn formatted_by_another(hook: impl FnMut(Call) -> Fate + Send + 'static) -> Passed<bool> {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -209,7 +209,7 @@ fn formatted_by_another(hook: impl FnMut(Call) -> Fate + Send + 'static) -> Chec
 }
 
 /// x is on A to D, acknowledged. A and B are replaced, and D is unavailable: C's copy is enough.
-pub fn two_slots_may_be_replaced_at_once() -> Checked {
+pub fn two_slots_may_be_replaced_at_once() -> Passed {
     let testbed = x_on_abcd()?;
     testbed.blank("AB");
     let w = testbed.open("ABCEF")?;
@@ -222,7 +222,7 @@ pub fn two_slots_may_be_replaced_at_once() -> Checked {
 
 /// Two openers die after they have claimed epochs 2 and 3 on A only. Then A and B are swapped. The next opener's number
 /// must be higher than every claim that its fence check reads, also those on misplaced slots.
-pub fn claims_in_swapped_slots_refuse_no_open() -> Checked {
+pub fn claims_in_swapped_slots_refuse_no_open() -> Passed {
     let testbed = Testbed::new();
     testbed.create()?.kill();
     for number in [2, 3] {
@@ -238,7 +238,7 @@ pub fn claims_in_swapped_slots_refuse_no_open() -> Checked {
 }
 
 /// A slot of another volume, which has had more epochs, is in F's place.
-pub fn claims_of_another_volume_do_not_count() -> Checked {
+pub fn claims_of_another_volume_do_not_count() -> Passed {
     let other = Testbed::of_volume(0x52);
     other.create()?.kill();
     (0..8).try_for_each(|_| other.open("ABCDEF").map(|w| w.kill()))?;

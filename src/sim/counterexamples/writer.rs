@@ -4,11 +4,11 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::writer::close::Closing;
 use crate::error::{CloseError, ReadError};
 use crate::lsn::PageId;
-use crate::sim::scenario::{Checked, STALL_MAX, ScriptedWriter, Testbed, ensure};
+use crate::sim::scenario::{Passed, STALL_MAX, ScriptedWriter, Testbed, ensure};
 use std::time::Duration;
 
 /// x is on all slots, acknowledged. A byte of it is damaged on A, B and C.
-pub fn a_record_with_a_wrong_checksum_does_not_count() -> Checked {
+pub fn a_record_with_a_wrong_checksum_does_not_count() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;
@@ -20,7 +20,7 @@ pub fn a_record_with_a_wrong_checksum_does_not_count() -> Checked {
 
 /// x and y are in one group on A to D, acknowledged. y is damaged on A. An opener that counted A's group as whole would
 /// copy the damage.
-pub fn a_group_with_a_bad_record_does_not_count() -> Checked {
+pub fn a_group_with_a_bad_record_does_not_count() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append_open(&[(1, 1)])?;
@@ -34,7 +34,7 @@ pub fn a_group_with_a_bad_record_does_not_count() -> Checked {
 }
 
 /// F's write of x hangs while the log goes once around the ring; then it lands.
-pub fn a_frame_under_a_hung_write_is_not_reused() -> Checked {
+pub fn a_frame_under_a_hung_write_is_not_reused() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;
@@ -50,7 +50,7 @@ pub fn a_frame_under_a_hung_write_is_not_reused() -> Checked {
 }
 
 /// x has its addresses and is not filled yet. y behind it is filled.
-pub fn records_are_published_in_order() -> Checked {
+pub fn records_are_published_in_order() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let (unfilled, _) = w.reserve(&[(1, 1)])?;
@@ -67,7 +67,7 @@ fn step(w: &ScriptedWriter, closing: &mut Closing) -> Option<Result<(), CloseErr
 }
 
 /// F is unavailable and a write to it is still outstanding when the volume is closed.
-pub fn the_clean_mark_waits_for_outstanding_writes() -> Checked {
+pub fn the_clean_mark_waits_for_outstanding_writes() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -94,7 +94,7 @@ pub fn the_clean_mark_waits_for_outstanding_writes() -> Checked {
 
 /// While the clean mark is being written, an idle filler would follow it. It is in flight to A when the process ends,
 /// and lands where the next epoch has an acknowledged z.
-pub fn nothing_is_appended_behind_the_clean_mark() -> Checked {
+pub fn nothing_is_appended_behind_the_clean_mark() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -128,7 +128,7 @@ pub fn nothing_is_appended_behind_the_clean_mark() -> Checked {
 }
 
 /// A checkpoint's manifest is appended and on no slot when the writer is killed.
-pub fn superblocks_name_no_manifest_above_vdl() -> Checked {
+pub fn superblocks_name_no_manifest_above_vdl() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -140,7 +140,7 @@ pub fn superblocks_name_no_manifest_above_vdl() -> Checked {
 }
 
 /// A page changes twice under a view. Then the writer is overtaken, while the page's last change is not durable.
-pub fn page_versions_stay_while_a_view_or_vdl_needs_them() -> Checked {
+pub fn page_versions_stay_while_a_view_or_vdl_needs_them() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -159,7 +159,7 @@ pub fn page_versions_stay_while_a_view_or_vdl_needs_them() -> Checked {
 
 /// A view shows 2, which is appended and on no slot, and does not change when 3 is appended. The writer is overtaken
 /// before 2 is durable: a later recovery may drop it, so the view ends.
-pub fn a_view_of_the_newest_state_ends_with_the_volume() -> Checked {
+pub fn a_view_of_the_newest_state_ends_with_the_volume() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -180,7 +180,7 @@ pub fn a_view_of_the_newest_state_ends_with_the_volume() -> Checked {
 }
 
 /// A checkpoint begins while a group is open. A scan can begin only at the start of a group.
-pub fn the_redo_point_is_the_start_of_a_group() -> Checked {
+pub fn the_redo_point_is_the_start_of_a_group() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append_open(&[(1, 1)])?;
@@ -194,7 +194,7 @@ pub fn the_redo_point_is_the_start_of_a_group() -> Checked {
 
 /// x is in flight while the process is stopped for longer than a stall may last. Then it goes on, and x lands. Only
 /// time during which the process ran counts.
-pub fn a_stopped_process_does_not_count_as_stalled() -> Checked {
+pub fn a_stopped_process_does_not_count_as_stalled() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;
@@ -213,7 +213,7 @@ pub fn a_stopped_process_does_not_count_as_stalled() -> Checked {
 
 /// While a writer of epoch 2 works, an image of F from epoch 1 is put in F's place. Removing old superblocks would take
 /// its only one.
-pub fn an_old_image_keeps_its_only_superblock() -> Checked {
+pub fn an_old_image_keeps_its_only_superblock() -> Passed {
     let testbed = Testbed::new();
     let first = testbed.create()?;
     first.append(&[(1, 1)])?;
@@ -230,7 +230,7 @@ pub fn an_old_image_keeps_its_only_superblock() -> Checked {
 }
 
 /// Two threads publish their records, the later one first. `sync` must wait for the higher end.
-pub fn sync_waits_for_the_highest_end() -> Checked {
+pub fn sync_waits_for_the_highest_end() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let (x, _) = w.reserve(&[(1, 1)])?;
@@ -241,7 +241,7 @@ pub fn sync_waits_for_the_highest_end() -> Checked {
 }
 
 /// A record is reserved and its group is sealed, but it is not filled. It would land where the next epoch begins.
-pub fn the_clean_mark_waits_for_reserved_records() -> Checked {
+pub fn the_clean_mark_waits_for_reserved_records() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;

@@ -3,11 +3,11 @@
 use crate::engine::writer::close::Closing;
 use crate::error::CloseError;
 use crate::lsn::{Lsn, format};
-use crate::sim::scenario::{Appended, Checked, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Appended, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::time::Duration;
 
 /// A writer that is to zero space on F, and the address from which on. F's worker is paused before it does.
-fn zeroing(testbed: &Testbed) -> Checked<(ScriptedWriter, Lsn)> {
+fn zeroing(testbed: &Testbed) -> Passed<(ScriptedWriter, Lsn)> {
     let w = testbed.create()?;
     w.allocate_ahead(1 << 20)?;
     // A log that grows slowly.
@@ -21,7 +21,7 @@ fn zeroing(testbed: &Testbed) -> Checked<(ScriptedWriter, Lsn)> {
 }
 
 /// Appends groups of one page each, until one lies at or behind `from`.
-fn append_beyond(w: &ScriptedWriter, from: Lsn, lands: &str) -> Checked<Appended> {
+fn append_beyond(w: &ScriptedWriter, from: Lsn, lands: &str) -> Passed<Appended> {
     for n in 0..64 {
         let made = w.append(&[(3, n)])?;
         w.land_on(lands)?;
@@ -34,7 +34,7 @@ fn append_beyond(w: &ScriptedWriter, from: Lsn, lands: &str) -> Checked<Appended
 
 /// F is being zeroed where x is appended. x is on C to F when the zeros land on F. Then C and D are unreachable, and x
 /// is damaged on E.
-pub fn no_block_is_written_while_it_is_zeroed() -> Checked {
+pub fn no_block_is_written_while_it_is_zeroed() -> Passed {
     let testbed = Testbed::zeroing();
     let (w, from) = zeroing(&testbed)?;
     w.hang("AB");
@@ -51,7 +51,7 @@ pub fn no_block_is_written_while_it_is_zeroed() -> Checked {
 
 /// F becomes unavailable while it is being zeroed, and the volume is closed. The next epoch would begin where the zeros
 /// land.
-pub fn the_clean_mark_waits_for_zeroing() -> Checked {
+pub fn the_clean_mark_waits_for_zeroing() -> Passed {
     let testbed = Testbed::zeroing();
     let (w, _) = zeroing(&testbed)?;
     w.append(&[(1, 2)])?;
@@ -73,7 +73,7 @@ pub fn the_clean_mark_waits_for_zeroing() -> Checked {
 }
 
 /// VCL stands still, and the log has come as far as it may.
-pub fn nothing_is_zeroed_beyond_the_write_limit() -> Checked {
+pub fn nothing_is_zeroed_beyond_the_write_limit() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let mut engine = w.shared.replicator();
@@ -92,7 +92,7 @@ pub fn nothing_is_zeroed_beyond_the_write_limit() -> Checked {
 
 /// F is being zeroed when its writer is stopped. x is on A to D, acknowledged. A successor repairs x on F; then the old
 /// writer goes on.
-pub fn nothing_is_zeroed_on_a_slot_that_a_successor_claimed() -> Checked {
+pub fn nothing_is_zeroed_on_a_slot_that_a_successor_claimed() -> Passed {
     let testbed = Testbed::zeroing();
     let (w, from) = zeroing(&testbed)?;
     let x = append_beyond(&w, from, "ABCDE")?;
@@ -110,7 +110,7 @@ pub fn nothing_is_zeroed_on_a_slot_that_a_successor_claimed() -> Checked {
 }
 
 /// F is slow to give back the space ahead of the log when the volume is closed. The next epoch would begin there.
-pub fn the_clean_mark_waits_for_space_that_is_given_back() -> Checked {
+pub fn the_clean_mark_waits_for_space_that_is_given_back() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.allocate_ahead(8 << 20)?;
@@ -132,7 +132,7 @@ pub fn the_clean_mark_waits_for_space_that_is_given_back() -> Checked {
 
 /// F rejoins while E gives back the space ahead of the log, and is sent what it lacks. The next epoch would begin where
 /// that lands.
-pub fn the_clean_mark_waits_for_a_slot_that_has_rejoined() -> Checked {
+pub fn the_clean_mark_waits_for_a_slot_that_has_rejoined() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.allocate_ahead(8 << 20)?;

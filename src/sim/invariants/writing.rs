@@ -12,7 +12,7 @@ use crate::engine::repair::copies::RepairPiece;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::sim::file::block_hash;
-use crate::sim::world::{Bytes, Disks, InFlight};
+use crate::sim::world::{Disks, InFlight, WrittenBytes};
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
@@ -191,8 +191,8 @@ impl Disks {
     }
 
     /// The process will learn that its write is durable.
-    pub(in crate::sim) fn write_acknowledged(&mut self, p: usize, slot: Slot, bytes: &Bytes) {
-        if let Bytes::Frame { from, len, .. } = bytes {
+    pub(in crate::sim) fn write_acknowledged(&mut self, p: usize, slot: Slot, bytes: &WrittenBytes) {
+        if let WrittenBytes::Frame { from, len, .. } = bytes {
             let run = &mut self.invariants.records[p].acknowledged[slot.index()];
             if *from == run.1 {
                 run.1 = *from + *len as u64;

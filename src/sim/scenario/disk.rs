@@ -9,8 +9,8 @@ use crate::engine::slot::job::Job;
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::engine::writer::clock::VolumeClock;
 use crate::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
-use crate::sim::file::{BLOCK, File};
-use crate::sim::scenario::{Bytes, Call, Fate, Op, PG, Testbed, WriteInFlight};
+use crate::sim::file::{BLOCK, SimFile};
+use crate::sim::scenario::{Call, Content, Fate, Op, PG, Testbed, WriteInFlight};
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -78,7 +78,7 @@ pub struct TestbedDir {
 
 impl TestbedDir {
     /// The slot's files, unless the process is dead or the slot fails.
-    fn files<T>(&self, f: impl FnOnce(&mut BTreeMap<FileName, File>) -> io::Result<T>) -> io::Result<T> {
+    fn files<T>(&self, f: impl FnOnce(&mut BTreeMap<FileName, SimFile>) -> io::Result<T>) -> io::Result<T> {
         let mut disks = self.testbed.0.disks.lock();
         if !disks.alive[self.process] {
             return Err(io::Error::other("the process was killed"));
@@ -89,7 +89,7 @@ impl TestbedDir {
         f(&mut disks.files[self.slot.index()])
     }
 
-    fn file<T>(&self, name: FileName, f: impl FnOnce(&mut File) -> T) -> io::Result<T> {
+    fn file<T>(&self, name: FileName, f: impl FnOnce(&mut SimFile) -> T) -> io::Result<T> {
         self.files(|files| files.get_mut(&name).map(f).ok_or_else(|| io::ErrorKind::NotFound.into()))
     }
 
@@ -133,7 +133,7 @@ impl TestbedDir {
             Fate::Proceed | Fate::FailFlush => (),
             Fate::DieBefore => self.testbed.kill(process),
             Fate::DieDuring => {
-                let bytes = Bytes::Own(bytes.clone());
+                let bytes = Content::Own(bytes.clone());
                 let flight = WriteInFlight {
                     process,
                     slot,
@@ -170,7 +170,7 @@ impl SlotDir for TestbedDir {
             self.files(|files| match files.contains_key(&name) {
                 true => Err(io::ErrorKind::AlreadyExists.into()),
                 false => {
-                    files.insert(name, File::default());
+                    files.insert(name, SimFile::default());
                     Ok(())
                 }
             })
@@ -205,7 +205,7 @@ impl SlotDir for TestbedDir {
     }
 
     fn flush(&self, name: FileName) -> io::Result<()> {
-        self.make(Op::Flush, Some(name), || self.file(name, File::flush))
+        self.make(Op::Flush, Some(name), || self.file(name, SimFile::flush))
     }
 
     /// Lets the writes of dead processes to this file land. Fails if a living process has one in flight, because
@@ -265,7 +265,7 @@ impl WriterDisk for TestbedDisk {
     fn write(&mut self, write: LogWrite) {
         let LogWrite { slot, from, to, frame } = write;
         let (name, offset) = FileName::segment_of(from, PG);
-        let bytes = Bytes::Frame { address: frame.pointer(from).addr(), len: (to - from) as usize, _held: frame };
+        let bytes = Content::Frame { address: frame.pointer(from).addr(), len: (to - from) as usize, _held: frame };
         let flight = WriteInFlight {
             process: self.process,
             slot,

@@ -1,7 +1,7 @@
 //! A member under the control of a script.
 
 use super::disk::TestbedFleet;
-use super::{Checked, ScriptedWriter, Testbed, slots};
+use super::{Passed, ScriptedWriter, Testbed, slots};
 use crate::engine::follower::Follower;
 use crate::engine::recovery::open::{LockStep, open_warm, recover};
 use crate::error::OpenError;
@@ -15,7 +15,7 @@ impl Testbed {
     }
 
     /// Joins with the slots in `visible`, and with the board of `writer`.
-    pub fn join_as_member(&self, visible: &str, writer: Option<&ScriptedWriter>) -> Checked<Follower> {
+    pub fn join_as_member(&self, visible: &str, writer: Option<&ScriptedWriter>) -> Passed<Follower> {
         let fleet = self.fleet(visible);
         let join = || Follower::new(&fleet, &recover(&fleet)?, &Sim::options(false, false));
         let follower = join().map_err(|e| format!("A1: {e}"))?;
@@ -23,7 +23,7 @@ impl Testbed {
     }
 
     /// The member goes on, with another writer if one is given. All that it shows is checked.
-    pub fn follow(&self, follower: &Follower, writer: Option<&ScriptedWriter>) -> Checked {
+    pub fn follow(&self, follower: &Follower, writer: Option<&ScriptedWriter>) -> Passed {
         let attached = writer.map(|w| attach(follower, &w.shared)).transpose();
         attached.and_then(|_| catch_up(follower)).map_err(|e| format!("A1: {e}"))?;
         let (view, state) = (follower.view(Duration::ZERO), expected(follower, &mut self.0.model.lock())?);
@@ -31,7 +31,7 @@ impl Testbed {
     }
 
     /// The member opens the volume for writing.
-    pub fn promote(&self, follower: &Follower, visible: &str) -> Checked<Result<ScriptedWriter, OpenError>> {
+    pub fn promote(&self, follower: &Follower, visible: &str) -> Passed<Result<ScriptedWriter, OpenError>> {
         self.promote_with(follower, visible, || ())
     }
 
@@ -41,7 +41,7 @@ impl Testbed {
         follower: &Follower,
         visible: &str,
         before_decision: impl Fn(),
-    ) -> Checked<Result<ScriptedWriter, OpenError>> {
+    ) -> Passed<Result<ScriptedWriter, OpenError>> {
         let fleet = self.fleet(visible);
         let at_step = |step| {
             matches!(step, LockStep::Decide { .. }).then(&before_decision);

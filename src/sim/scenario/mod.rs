@@ -38,9 +38,10 @@ use crate::engine::writer::open::build;
 use crate::error::{OpenError, ReadError};
 use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use crate::options::Options;
-use crate::sim::file::{BLOCK, File};
+use crate::sim::file::{BLOCK, SimFile};
 use crate::sim::model::{Model, ModelMtr, PageImages};
 use crate::sim::run::EPOCHS_TOLD;
+pub use crate::sim::run::Passed;
 use crate::sim::scenario::disk::{TestbedClock, TestbedDir, TestbedDisk, TestbedFleet};
 use crate::sim::world::newest_superblock;
 use parking_lot::Mutex;
@@ -53,9 +54,6 @@ pub const PAGE: usize = 4096;
 pub const PG: u64 = 64 << 20;
 /// No scenario uses more pages than these. Pages that the model does not know must not exist.
 const PAGES: u64 = 10;
-
-/// An error is a broken promise, in words.
-pub type Checked<T = ()> = Result<T, String>;
 
 /// How long a stall may last: longer than any script lets time jump.
 pub const STALL_MAX: Duration = Duration::from_secs(1 << 20);
@@ -71,7 +69,7 @@ pub fn slot(name: &str) -> Slot {
 }
 
 /// An error with the text `otherwise`, unless `holds` is true.
-pub fn ensure(holds: bool, otherwise: &str) -> Checked {
+pub fn ensure(holds: bool, otherwise: &str) -> Passed {
     if holds { Ok(()) } else { Err(otherwise.into()) }
 }
 
@@ -123,7 +121,7 @@ struct WriteInFlight {
     slot: Slot,
     name: FileName,
     offset: u64,
-    bytes: Bytes,
+    bytes: Content,
     /// The process that made it will get a completion.
     reports: bool,
     /// The write does not land before somebody waits for it.
@@ -132,7 +130,7 @@ struct WriteInFlight {
     on_its_way_until: Duration,
 }
 
-enum Bytes {
+enum Content {
     /// Read from the log's ring when the write lands, as a device would. A frame that was reused under the write would
     /// show.
     Frame {
@@ -143,13 +141,13 @@ enum Bytes {
     Own(Vec<u8>),
 }
 
-impl Bytes {
+impl Content {
     fn get(&self) -> &[u8] {
         match self {
-            Bytes::Own(bytes) => bytes,
+            Content::Own(bytes) => bytes,
             // SAFETY: the range was published before it was handed out, and the frame, whose memory it is, is held.
             #[allow(unsafe_code)]
-            Bytes::Frame { address, len, .. } => unsafe { std::slice::from_raw_parts(*address as *const u8, *len) },
+            Content::Frame { address, len, .. } => unsafe { std::slice::from_raw_parts(*address as *const u8, *len) },
         }
     }
 }
@@ -173,7 +171,7 @@ struct ProcessIo {
 /// The slots' files, and which processes live.
 #[derive(Default)]
 struct ScenarioDisks {
-    files: [BTreeMap<FileName, File>; SLOTS],
+    files: [BTreeMap<FileName, SimFile>; SLOTS],
     /// By process.
     alive: Vec<bool>,
     /// Slots on which every call fails.
@@ -224,8 +222,8 @@ impl EarlierWriters for TestbedEarlier {
 pub struct Testbed(Arc<TestbedState>);
 
 /// All slots' files at one moment.
-pub struct Backup {
-    files: [BTreeMap<FileName, File>; SLOTS],
+pub struct CopiedSlots {
+    files: [BTreeMap<FileName, SimFile>; SLOTS],
     /// The MTRs that were appended before.
     mtrs: usize,
 }
@@ -283,25 +281,25 @@ impl Testbed {
     }
 
     /// A new volume with its root page on all six slots, and its writer.
-    pub fn create(&self) -> Checked<ScriptedWriter> {
+    pub fn create(&self) -> Passed<ScriptedWriter> {
         self.create_at(Lsn(4096))
     }
 
     /// As `create`, with a log that begins so that VCL is now at `vcl`. Near an extent's end epochs follow each other
     /// at short distances.
-    pub fn create_with(&self, vcl: Lsn) -> Checked<ScriptedWriter> {
+    pub fn create_with(&self, vcl: Lsn) -> Passed<ScriptedWriter> {
         let writer = self.create_at(Lsn(vcl.0 - 2 * 4096))?;
         ensure(writer.shared.replicator().quorum().vcl() == vcl, "script: the root page takes more than two blocks")?;
         Ok(writer)
     }
 
     /// As `create`, with a log that begins at `begin`.
-    pub fn create_at(&self, begin: Lsn) -> Checked<ScriptedWriter> {
+    pub fn create_at(&self, begin: Lsn) -> Passed<ScriptedWriter> {
         self.create_by(begin, open::create)
     }
 
     /// The volume of a clone, marked as unfinished.
-    pub fn create_clone(&self) -> Checked<ScriptedWriter> {
+    pub fn create_clone(&self) -> Passed<ScriptedWriter> {
         self.create_by(Lsn(4096), open::create_clone)
     }
 
@@ -309,7 +307,7 @@ impl Testbed {
         &self,
         begin: Lsn,
         create: fn(&TestbedFleet, Geometry, Durability) -> Result<Opened, OpenError>,
-    ) -> Checked<ScriptedWriter> {
+    ) -> Passed<ScriptedWriter> {
         let process = self.start();
         let fleet = TestbedFleet { testbed: self.clone(), process, visible: SlotSet::ALL };
         let created = create(&fleet, self.0.geometry, Durability::Dsync);
@@ -352,7 +350,7 @@ impl Testbed {
     }
 
     /// Opens for writing with the slots in `visible`. It is an error if the open is refused.
-    pub fn open(&self, visible: &str) -> Checked<ScriptedWriter> {
+    pub fn open(&self, visible: &str) -> Passed<ScriptedWriter> {
         match self.open_with(visible, |_| Fate::Proceed)? {
             Opening::Open(writer) => Ok(writer),
             Opening::Refused(e) => Err(format!("A1: an open over {visible} is refused: {e}")),
@@ -361,7 +359,7 @@ impl Testbed {
     }
 
     /// As `open`, and `hook` decides what happens to each call of the opener. A refused open is no error.
-    pub fn open_with(&self, visible: &str, hook: impl FnMut(Call) -> Fate + Send + 'static) -> Checked<Opening> {
+    pub fn open_with(&self, visible: &str, hook: impl FnMut(Call) -> Fate + Send + 'static) -> Passed<Opening> {
         let process = self.start();
         self.0.hooks.lock().insert(process, Box::new(hook));
         let fleet = TestbedFleet { testbed: self.clone(), process, visible: slots(visible) };
@@ -386,7 +384,7 @@ impl Testbed {
     }
 
     /// An open that dies at a call for which `hook` says so.
-    pub fn open_and_die(&self, visible: &str, hook: impl FnMut(Call) -> Fate + Send + 'static) -> Checked {
+    pub fn open_and_die(&self, visible: &str, hook: impl FnMut(Call) -> Fate + Send + 'static) -> Passed {
         match self.open_with(visible, hook)? {
             Opening::Died => Ok(()),
             Opening::Open(_) => Err("script: the opener did not die".into()),
@@ -395,18 +393,18 @@ impl Testbed {
     }
 
     /// Keeps an error from within a hook, for the open that the hook belongs to.
-    pub fn note_failure(&self, result: Checked) {
+    pub fn note_failure(&self, result: Passed) {
         if let Err(what) = result {
             self.0.failure.lock().get_or_insert(what);
         }
     }
 
     /// The first error from within a hook.
-    pub fn take_failure(&self) -> Checked {
+    pub fn take_failure(&self) -> Passed {
         self.0.failure.lock().take().map_or(Ok(()), Err)
     }
 
-    fn start_writer(&self, opened: Opened, process: usize) -> Checked<ScriptedWriter> {
+    fn start_writer(&self, opened: Opened, process: usize) -> Passed<ScriptedWriter> {
         let (number, history) = (opened.number, opened.history.clone());
         let obsolete = opened.obsolete_below();
         let base = self.0.model.lock().expose(&history, false)?;
@@ -438,7 +436,7 @@ impl Testbed {
         state: &PageImages,
         reader: &str,
         read: impl Fn(PageId) -> Result<crate::Page, ReadError>,
-    ) -> Checked {
+    ) -> Passed {
         let all: BTreeSet<PageId> = state.keys().copied().chain((0..PAGES).map(PageId)).collect();
         for page in all {
             match (read(page), state.get(&page)) {
@@ -454,12 +452,12 @@ impl Testbed {
 
     /// Opens for reading with the slots in `visible`, and compares all pages with the model. Returns the settled end of
     /// the log.
-    pub fn read_only(&self, visible: &str) -> Checked<Lsn> {
+    pub fn read_only(&self, visible: &str) -> Passed<Lsn> {
         self.try_read_only(visible)?.map_err(|e| format!("A1: a read-only open over {visible} is refused: {e}"))
     }
 
     /// As `read_only`, and a refused open is no error.
-    pub fn try_read_only(&self, visible: &str) -> Checked<Result<Lsn, OpenError>> {
+    pub fn try_read_only(&self, visible: &str) -> Passed<Result<Lsn, OpenError>> {
         self.read_only_with(visible, |_| Fate::Proceed)
     }
 
@@ -467,7 +465,7 @@ impl Testbed {
         &self,
         visible: &str,
         hook: impl FnMut(Call) -> Fate + Send + 'static,
-    ) -> Checked<Result<Lsn, OpenError>> {
+    ) -> Passed<Result<Lsn, OpenError>> {
         let process = self.start();
         self.0.hooks.lock().insert(process, Box::new(hook));
         let fleet = TestbedFleet { testbed: self.clone(), process, visible: slots(visible) };
@@ -481,7 +479,7 @@ impl Testbed {
         result
     }
 
-    fn check_reader(&self, fleet: &TestbedFleet, recovered: &Recovered) -> Checked<Lsn> {
+    fn check_reader(&self, fleet: &TestbedFleet, recovered: &Recovered) -> Passed<Lsn> {
         let (settled, decided) = reader::settled(fleet, recovered);
         let visible = recovered.log_end.end;
         let history = &self.0.model.lock().complete(&recovered.history);
@@ -651,7 +649,7 @@ impl Testbed {
     }
 
     /// Gives the superblocks format 1, as an earlier release wrote them.
-    pub fn become_format_1(&self) -> Checked {
+    pub fn become_format_1(&self) -> Passed {
         let process = self.start();
         for slot in Slot::ALL {
             let newest = newest_superblock(&self.0.disks.lock().files[slot.index()]).cloned();
@@ -701,11 +699,11 @@ impl Testbed {
     }
 
     /// An image of a slot, for `replace_files`.
-    pub fn copy_files(&self, name: &str) -> BTreeMap<FileName, File> {
+    pub fn copy_files(&self, name: &str) -> BTreeMap<FileName, SimFile> {
         self.0.disks.lock().files[slot(name).index()].clone()
     }
 
-    pub fn replace_files(&self, name: &str, image: BTreeMap<FileName, File>) {
+    pub fn replace_files(&self, name: &str, image: BTreeMap<FileName, SimFile>) {
         self.0.disks.lock().files[slot(name).index()] = image;
     }
 
@@ -715,13 +713,13 @@ impl Testbed {
     }
 
     /// A copy of all slots, for `put_back`.
-    pub fn back_up(&self) -> Backup {
+    pub fn back_up(&self) -> CopiedSlots {
         let files = self.0.disks.lock().files.clone();
-        Backup { files, mtrs: self.0.model.lock().mtrs.len() }
+        CopiedSlots { files, mtrs: self.0.model.lock().mtrs.len() }
     }
 
     /// These slots hold older copies again. What was committed since then must stay away.
-    pub fn put_back(&self, set: &str, backup: &Backup) {
+    pub fn put_back(&self, set: &str, backup: &CopiedSlots) {
         let mut disks = self.0.disks.lock();
         slots(set).iter().for_each(|s| disks.files[s.index()].clone_from(&backup.files[s.index()]));
         let mut model = self.0.model.lock();
@@ -732,7 +730,7 @@ impl Testbed {
     }
 
     /// The slots hold a finished clone from now on, which has only the segments of its origin.
-    pub fn become_clone(&self, superblocks: &[Superblock]) -> Checked {
+    pub fn become_clone(&self, superblocks: &[Superblock]) -> Passed {
         let process = self.start();
         let make = |s: &Superblock| -> io::Result<()> {
             self.0.disks.lock().files[s.slot.index()].retain(|name, _| matches!(name, FileName::Segment(_)));

@@ -13,8 +13,8 @@ use crate::engine::writer::rewind::{RetentionChange, Rewind};
 use crate::engine::writer::tickets::EndReason;
 use crate::lsn::{Lsn, PageId, SlotSet};
 use crate::sim::model::{Effect, ModelMtr, PageImages};
-use crate::sim::scenario::{Appended, Call, Checked, Fate, PAGE, Testbed, WriteInFlight, ensure, slot, slots};
-use crate::volume::history::{Point, found};
+use crate::sim::scenario::{Appended, Call, Fate, PAGE, Passed, Testbed, WriteInFlight, ensure, slot, slots};
+use crate::volume::history::{Point, find_state};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub struct ScriptedWriter {
 
 impl ScriptedWriter {
     /// Appends an MTR that fills each of these pages with one byte, as a group of its own, and submits the writes.
-    pub fn append(&self, pages: &[(u64, u8)]) -> Checked<Appended> {
+    pub fn append(&self, pages: &[(u64, u8)]) -> Passed<Appended> {
         let made = self.append_open(pages)?;
         self.shared.front.seal();
         self.shared.pump();
@@ -45,14 +45,14 @@ impl ScriptedWriter {
     }
 
     /// As `append`, but the group stays open, and nothing is submitted.
-    pub fn append_open(&self, pages: &[(u64, u8)]) -> Checked<Appended> {
+    pub fn append_open(&self, pages: &[(u64, u8)]) -> Passed<Appended> {
         let (prepared, made) = self.reserve(pages)?;
         self.shared.finish(prepared);
         Ok(made)
     }
 
     /// As `append`, with one page of zeros. The record takes less than a block.
-    pub fn append_zeros(&self, page: u64) -> Checked<Appended> {
+    pub fn append_zeros(&self, page: u64) -> Passed<Appended> {
         let mut content = MtrContent::default();
         content.changes.push(MtrChange { page: PageId(page), what: ChangeKind::Zero, fresh: true });
         let (prepared, made) = self.reserve_content(&content, vec![Effect::Put(PageId(page), vec![0; PAGE].into())])?;
@@ -63,7 +63,7 @@ impl ScriptedWriter {
     }
 
     /// Reserves addresses for an MTR without filling them.
-    pub fn reserve(&self, pages: &[(u64, u8)]) -> Checked<(PreparedMtr, Appended)> {
+    pub fn reserve(&self, pages: &[(u64, u8)]) -> Passed<(PreparedMtr, Appended)> {
         let mut content = MtrContent::default();
         let image = |byte: u8| vec![byte; PAGE];
         for (page, byte) in pages {
@@ -76,7 +76,7 @@ impl ScriptedWriter {
         self.reserve_content(&content, pages.iter().map(|(p, b)| Effect::Put(PageId(*p), image(*b).into())).collect())
     }
 
-    fn reserve_content(&self, content: &MtrContent, effects: Vec<Effect>) -> Checked<(PreparedMtr, Appended)> {
+    fn reserve_content(&self, content: &MtrContent, effects: Vec<Effect>) -> Passed<(PreparedMtr, Appended)> {
         let content = &MtrContent { timeline: self.shared.timeline.timeline(), ..content.clone() };
         for _ in 0..50 {
             let begin = self.shared.front.tail();
@@ -97,7 +97,7 @@ impl ScriptedWriter {
     }
 
     /// Allocates space for `bytes` more of log. Otherwise waiting for space would submit what is appended.
-    pub fn allocate_ahead(&self, bytes: u64) -> Checked {
+    pub fn allocate_ahead(&self, bytes: u64) -> Passed {
         let end = self.shared.front.tail() + bytes;
         let now = self.shared.clock.now();
         self.shared.replicator().want_space(end, false, now);
@@ -109,14 +109,14 @@ impl ScriptedWriter {
     }
 
     /// Lets everything land on these slots that is in flight or will be submitted meanwhile.
-    pub fn land(&self, set: SlotSet) -> Checked {
+    pub fn land(&self, set: SlotSet) -> Passed {
         while set.iter().any(|slot| self.testbed.land_one(self.process, slot)) {
             self.shared.pump();
         }
         self.take_completions()
     }
 
-    pub fn land_on(&self, set: &str) -> Checked {
+    pub fn land_on(&self, set: &str) -> Passed {
         self.land(slots(set))
     }
 
@@ -128,16 +128,16 @@ impl ScriptedWriter {
     }
 
     /// The write in flight to each of these slots fails, and nothing of it lands.
-    pub fn fail_writes(&self, set: &str) -> Checked {
+    pub fn fail_writes(&self, set: &str) -> Passed {
         self.fail_with(set, 5)
     }
 
     /// As `fail_writes`, because the disk is full.
-    pub fn fail_writes_as_full(&self, set: &str) -> Checked {
+    pub fn fail_writes_as_full(&self, set: &str) -> Passed {
         self.fail_with(set, 28)
     }
 
-    fn fail_with(&self, set: &str, errno: i32) -> Checked {
+    fn fail_with(&self, set: &str, errno: i32) -> Passed {
         for slot in slots(set).iter() {
             let Some(f) = self.testbed.take_flight(self.process, slot) else {
                 return Err(format!("script: nothing is in flight to slot {slot}"));
@@ -168,7 +168,7 @@ impl ScriptedWriter {
     }
 
     /// Makes the slot unavailable, because its superblock cannot be written. A write in flight stays in flight.
-    pub fn make_unavailable(&self, name: &str) -> Checked {
+    pub fn make_unavailable(&self, name: &str) -> Passed {
         self.testbed.0.disks.lock().failing = slots(name);
         self.shared.replicator().begin_round(None, None);
         self.run_jobs()?;
@@ -187,7 +187,7 @@ impl ScriptedWriter {
     }
 
     /// Runs the jobs of the slots' workers until none is left.
-    pub fn run_jobs(&self) -> Checked {
+    pub fn run_jobs(&self) -> Passed {
         self.shared.pump();
         for n in 0.. {
             ensure(n < JOBS_MAX, "L1: the workers' jobs do not end")?;
@@ -225,7 +225,7 @@ impl ScriptedWriter {
     }
 
     /// The slot's worker reads the claims for a fence check. The result is not reported yet.
-    pub fn read_claims_on(&self, name: &str) -> Checked<Completion> {
+    pub fn read_claims_on(&self, name: &str) -> Passed<Completion> {
         let next = self.testbed.process_io(self.process, |h| {
             let asked =
                 |(s, job): &(crate::lsn::Slot, job::Job)| *s == slot(name) && job.kind() == job::JobKind::ReadClaims;
@@ -259,7 +259,7 @@ impl ScriptedWriter {
     }
 
     /// Lets time pass. The engine's timer and the workers run.
-    pub fn tick(&self, ms: u64) -> Checked {
+    pub fn tick(&self, ms: u64) -> Passed {
         self.testbed.0.disks.lock().now += Duration::from_millis(ms);
         let now = self.shared.clock.now();
         self.shared.replicator().tick(now);
@@ -267,7 +267,7 @@ impl ScriptedWriter {
     }
 
     /// As `tick`, with the background thread's work: merging, fillers, reclaiming.
-    pub fn run_background(&self, ms: u64) -> Checked {
+    pub fn run_background(&self, ms: u64) -> Passed {
         self.testbed.0.disks.lock().now += Duration::from_millis(ms);
         self.shared.housekeep();
         self.run_jobs()
@@ -286,7 +286,7 @@ impl ScriptedWriter {
     }
 
     /// Repairs until nothing is left to do, and turns repair off again. False if a group has no good copy.
-    pub fn repair(&self) -> Checked<bool> {
+    pub fn repair(&self) -> Passed<bool> {
         self.allow_repair(true);
         for _ in 0..HEALED_WITHIN {
             // Before anything runs in the background, because a copy is also repaired when it is read there.
@@ -308,7 +308,7 @@ impl ScriptedWriter {
     }
 
     /// Takes a checkpoint as far as it gets while writes land on the slots in `lands`.
-    pub fn checkpoint(&self, lands: &str) -> Checked {
+    pub fn checkpoint(&self, lands: &str) -> Passed {
         self.shared.begin_checkpoint();
         for _ in 0..20 {
             self.shared.drive_checkpoint();
@@ -319,14 +319,14 @@ impl ScriptedWriter {
     }
 
     /// Sets how long a close waits for slots that lack something.
-    pub fn set_whole_max(&mut self, time: Duration) -> Checked {
+    pub fn set_whole_max(&mut self, time: Duration) -> Passed {
         let shared = Arc::get_mut(&mut self.shared).ok_or("script: the writer is in use")?;
         shared.options.whole_max = time;
         Ok(())
     }
 
     /// Closes the volume clean while writes land on the slots in `lands`.
-    pub fn close(&self, lands: &str) -> Checked {
+    pub fn close(&self, lands: &str) -> Passed {
         let mut closing = Closing::begin(&self.shared, Duration::from_secs(1));
         for _ in 0..20 {
             if let Some(ended) = closing.step(&self.shared) {
@@ -340,7 +340,7 @@ impl ScriptedWriter {
     }
 
     /// The writer handles its completions, and the model notes what it acknowledges.
-    pub fn take_completions(&self) -> Checked {
+    pub fn take_completions(&self) -> Passed {
         if !self.testbed.is_alive(self.process) {
             return Ok(());
         }
@@ -361,13 +361,13 @@ impl ScriptedWriter {
     }
 
     /// Compares every page with the model's newest acknowledged state.
-    pub fn check_newest(&self) -> Checked {
+    pub fn check_newest(&self) -> Passed {
         let view = self.view();
         self.check_view(&view)
     }
 
     /// Appends an MTR that changes one byte of a page.
-    pub fn patch(&self, page: u64, at: u32, byte: u8) -> Checked<Appended> {
+    pub fn patch(&self, page: u64, at: u32, byte: u8) -> Passed<Appended> {
         let mut content = MtrContent::default();
         let what = ChangeKind::Patch { patch: Patch::one(at, &[byte]), after: None };
         content.changes.push(MtrChange { page: PageId(page), what, fresh: false });
@@ -389,7 +389,7 @@ impl ScriptedWriter {
         self.shared.replicator().quorum().live().contains(slot(name))
     }
 
-    fn change_retention(&self, ask: RetentionChange) -> Checked {
+    fn change_retention(&self, ask: RetentionChange) -> Passed {
         let begun = Checkpoint::begin_with(&self.shared, ask).map_err(|e| format!("script: {e}"))?;
         ensure(begun.is_some(), "script: a checkpoint is under way")?;
         *self.shared.checkpointer.running.lock() = begun;
@@ -398,18 +398,18 @@ impl ScriptedWriter {
     }
 
     /// Takes a snapshot of the newest state.
-    pub fn snapshot(&self, name: &str) -> Checked {
+    pub fn snapshot(&self, name: &str) -> Passed {
         self.change_retention(RetentionChange::Snapshot(name.into()))
     }
 
     /// Takes a snapshot, and no superblock names its manifest.
-    pub fn snapshot_unnamed(&self, name: &str) -> Checked {
+    pub fn snapshot_unnamed(&self, name: &str) -> Passed {
         self.pause_workers("ABCDEF");
         let asked = self.change_retention(RetentionChange::Snapshot(name.into()));
         ensure(asked.is_err(), "script: a checkpoint was named")
     }
 
-    pub fn delete_snapshot(&self, name: &str) -> Checked {
+    pub fn delete_snapshot(&self, name: &str) -> Passed {
         self.change_retention(RetentionChange::Forget(name.into()))
     }
 
@@ -423,8 +423,8 @@ impl ScriptedWriter {
     }
 
     /// Reads a past state, and compares it with the model if all MTRs are this writer's.
-    pub fn check_state(&self, point: &Point) -> Checked {
-        let found = self.shared.view_of(|finder| found(finder, point));
+    pub fn check_state(&self, point: &Point) -> Passed {
+        let found = self.shared.view_of(|finder| find_state(finder, point));
         let (view, moment) = found.map_err(|e| format!("S1: {e}"))?;
         let all = self.testbed.0.model.lock().mtrs.len();
         if self.mine.lock().len() < all {
@@ -438,12 +438,12 @@ impl ScriptedWriter {
     }
 
     /// Goes back to a past state. Returns the address of the state before the rewind.
-    pub fn rewind(&self, to: &Point) -> Checked<Lsn> {
+    pub fn rewind(&self, to: &Point) -> Passed<Lsn> {
         self.rewind_while(to, || ())
     }
 
     /// As `rewind`, and no superblock names its manifest.
-    pub fn rewind_unnamed(&self, to: &Point) -> Checked<Lsn> {
+    pub fn rewind_unnamed(&self, to: &Point) -> Passed<Lsn> {
         self.rewind_while(to, || {
             if self.shared.checkpointer.running.lock().as_ref().is_some_and(Checkpoint::rewinds) {
                 self.pause_workers("ABCDEF");
@@ -452,7 +452,7 @@ impl ScriptedWriter {
     }
 
     /// As `rewind`, and no slot has been asked yet to name its manifest, because all are busy with another round.
-    pub fn rewind_before_superblocks(&self, to: &Point) -> Checked<Lsn> {
+    pub fn rewind_before_superblocks(&self, to: &Point) -> Passed<Lsn> {
         let mut busy = false;
         self.rewind_while(to, || {
             let rewinds = self.shared.checkpointer.running.lock().as_ref().is_some_and(Checkpoint::rewinds);
@@ -463,8 +463,8 @@ impl ScriptedWriter {
         })
     }
 
-    fn rewind_while(&self, to: &Point, mut each: impl FnMut()) -> Checked<Lsn> {
-        let found = self.shared.view_of(|finder| found(finder, to));
+    fn rewind_while(&self, to: &Point, mut each: impl FnMut()) -> Passed<Lsn> {
+        let found = self.shared.view_of(|finder| find_state(finder, to));
         let (view, moment) = found.map_err(|e| format!("S1: {e}"))?;
         let state = Arc::new(self.state_at(moment.lsn));
         let mut rewind = Rewind::begin(&self.shared, view, moment.lsn).map_err(|e| format!("script: {e}"))?;
@@ -507,7 +507,7 @@ impl ScriptedWriter {
         (view, state)
     }
 
-    pub fn check_view(&self, (view, state): &(ReadPoint, PageImages)) -> Checked {
+    pub fn check_view(&self, (view, state): &(ReadPoint, PageImages)) -> Passed {
         self.testbed.check_pages(state, "a view", |page| view.read(page))
     }
 }

@@ -21,7 +21,7 @@ pub(in crate::sim) struct InFlight {
     pub directory: u64,
     pub name: FileName,
     pub offset: u64,
-    pub bytes: Bytes,
+    pub bytes: WrittenBytes,
     /// Its process waits for it. A dead process does not, and its writes are late.
     pub awaited: bool,
     /// It lands at this time at the earliest.
@@ -32,7 +32,7 @@ pub(in crate::sim) struct InFlight {
     pub writes_before: u64,
 }
 
-pub(in crate::sim) enum Bytes {
+pub(in crate::sim) enum WrittenBytes {
     /// Bytes of the log's ring. They are read when the write lands, so that a frame that was reused too early shows.
     Frame {
         frame: Arc<Frame>,
@@ -42,13 +42,13 @@ pub(in crate::sim) enum Bytes {
     Own(Vec<u8>),
 }
 
-impl Bytes {
+impl WrittenBytes {
     pub fn with<R>(&self, f: impl FnOnce(&[u8]) -> R) -> R {
         match self {
-            Bytes::Own(bytes) => f(bytes),
+            WrittenBytes::Own(bytes) => f(bytes),
             // SAFETY: the range was sealed and published before the writer handed it out, and the frame is held.
             #[allow(unsafe_code)]
-            Bytes::Frame { frame, from, len } => unsafe { frame.read(*from, *len, f) },
+            WrittenBytes::Frame { frame, from, len } => unsafe { frame.read(*from, *len, f) },
         }
     }
 }
@@ -57,7 +57,7 @@ impl Disks {
     /// The slot on which a write in flight will land. None if its directory or file is gone.
     fn target_slot(&self, f: &InFlight) -> Option<Slot> {
         let place = self.slot_holding(f.directory)?;
-        let known = self.files[place].contains_key(&f.name) || !matches!(f.bytes, Bytes::Frame { .. });
+        let known = self.files[place].contains_key(&f.name) || !matches!(f.bytes, WrittenBytes::Frame { .. });
         known.then_some(Slot(place as u8))
     }
 
@@ -72,7 +72,7 @@ impl Disks {
         slot: Slot,
         name: FileName,
         offset: u64,
-        bytes: Bytes,
+        bytes: WrittenBytes,
         awaited: bool,
     ) {
         let id = self.next_id;
@@ -166,7 +166,7 @@ impl Disks {
         }
         f.bytes.with(|bytes| file.land(offset, bytes, true, |_| true));
         self.landed(&f, target);
-        if let Bytes::Frame { from, .. } = &f.bytes {
+        if let WrittenBytes::Frame { from, .. } = &f.bytes {
             f.bytes.with(|bytes| self.judge_landing(process, *from, bytes));
         }
         self.counts.landed += 1;

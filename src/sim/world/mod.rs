@@ -14,7 +14,7 @@ use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::options::EPOCHS_LISTED;
 use crate::sim::atlas::{Atlas, Mode};
 use crate::sim::faults::{Fault, Faults};
-use crate::sim::file::File;
+use crate::sim::file::SimFile;
 use crate::sim::invariants::Invariants;
 use crate::sim::memo::GroupMemo;
 use crate::sim::random::Random;
@@ -30,9 +30,9 @@ use uuid::Uuid;
 
 mod in_flight;
 
-pub(super) use in_flight::{Bytes, InFlight};
+pub(super) use in_flight::{InFlight, WrittenBytes};
 
-pub type Files = BTreeMap<FileName, File>;
+pub type Files = BTreeMap<FileName, SimFile>;
 
 /// A slot's condition, as the fault injection has set it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -130,7 +130,7 @@ pub struct Disks {
     /// Directories that are no slot's any more, but may be held open.
     detached: BTreeMap<u64, Files>,
     /// Segments that were removed, each with its directory. A power cut may bring them back.
-    pub(super) removed: Vec<(u64, FileName, File)>,
+    pub(super) removed: Vec<(u64, FileName, SimFile)>,
     pub conditions: [SlotCondition; SLOTS],
     /// Slots that were replaced by a blank directory in this run.
     pub blank: SlotSet,
@@ -252,7 +252,7 @@ impl Disks {
 
     /// Slots that have the directory of another volume or slot.
     pub fn foreign_slots(&self, volume: uuid::Uuid) -> SlotSet {
-        let begins_in_garbage = |(name, file): (&FileName, &File)| {
+        let begins_in_garbage = |(name, file): (&FileName, &SimFile)| {
             let (FileName::Segment(pg), Some(g)) = (*name, self.invariants.geometry) else { return false };
             let frames = (0..g.pg_size).step_by(format::FRAME as usize);
             // An epoch may begin within a frame.
@@ -264,7 +264,7 @@ impl Disks {
                     .is_some_and(|b| b.iter().any(|b| *b > 0) && group::decode_header(b, begin, g.seed()).is_err())
             })
         };
-        let is_torn_tail = |(name, file): (&FileName, &File)| {
+        let is_torn_tail = |(name, file): (&FileName, &SimFile)| {
             matches!(name, FileName::Tail(_))
                 && file.read(0, tail_file::BYTES_MAX).is_none_or(|bytes| tail_file::decode(&bytes, volume).is_none())
         };

@@ -8,7 +8,7 @@ use crate::bench::pages::{self, PatchTarget};
 use crate::bench::timings::{Timings, run_threads};
 use crate::cli_error::CliError;
 use crate::context::{Context, close};
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::scratch::ScratchVolume;
 use crate::volume_path::VolumePath;
 use parking_lot::Mutex;
@@ -130,7 +130,7 @@ fn run_round(target: &PatchTarget<'_>, threads: u64, time: Duration) -> Result<T
         });
         let until = Instant::now() + time;
         let result = run_threads(threads, &mut between, |thread, between| {
-            let (mut random, mut own_during) = (Random::new(seed ^ (thread + 1)), Timings::new()?);
+            let (mut random, mut own_during) = (Xorshift::new(seed ^ (thread + 1)), Timings::new()?);
             while Instant::now() < until {
                 let (start, at_start) = (Instant::now(), in_checkpoint.load(Ordering::Relaxed));
                 target.patch(&mut random)?.wait()?;

@@ -3,7 +3,7 @@
 use crate::bench::pages::{self, PatchTarget};
 use crate::cli_error::CliError;
 use crate::context::Context;
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::store;
 use crate::volume_path::VolumePath;
 use quorate::{ReadTxn, Volume};
@@ -30,7 +30,7 @@ pub fn run(ctx: &Context, path: &VolumePath, fill_mib: Option<u64>) -> Result<()
 
 fn write_random_pages(volume: &Volume, bytes: u64) -> Result<(), CliError> {
     let page_size = volume.health().page_size as usize;
-    let mut random = Random::new(9);
+    let mut random = Xorshift::new(9);
     pages::make(volume, bytes / page_size as u64, PAGES_PER_MTR, |_| Some(random.bytes(page_size)))?;
     Ok(())
 }
@@ -39,7 +39,7 @@ fn commit_until_killed(ctx: &Context, volume: &Volume) -> Result<(), CliError> {
     let file = ReadTxn::of(volume.view())?.file(store::BENCH_FILE);
     let pages = file.map_err(|_| CliError::new("only `quorate bench` can run this verb"))?.pages()?;
     let target = PatchTarget { volume, pages: &pages, page_size: volume.health().page_size as usize };
-    let mut random = Random::new(u64::from(std::process::id()));
+    let mut random = Xorshift::new(u64::from(std::process::id()));
     let start = Instant::now();
     for commit in 0.. {
         target.patch(&mut random)?.wait()?;

@@ -11,7 +11,7 @@ use crate::bench::pages;
 use crate::bench::timings::{Timings, join};
 use crate::cli_error::CliError;
 use crate::context::{Context, close};
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::scratch::ScratchVolume;
 use crate::volume_path::VolumePath;
 use parking_lot::Mutex;
@@ -152,7 +152,7 @@ fn read_random_pages(
     reads: &Mutex<Timings>,
     is_over: &AtomicBool,
 ) -> Result<(), CliError> {
-    let mut random = Random::new(2);
+    let mut random = Xorshift::new(2);
     while !is_over.load(Ordering::Relaxed) {
         let page = pages[random.index(pages.len())];
         let start = Instant::now();
@@ -167,7 +167,7 @@ fn read_random_pages(
 struct ChurnPages {
     expected: Vec<(PageId, Vec<u8>)>,
     page_size: usize,
-    random: Random,
+    random: Xorshift,
     writes: u64,
 }
 
@@ -180,7 +180,7 @@ impl ChurnPages {
             expected.push((page, image.clone()));
             Some(image)
         })?;
-        Ok(ChurnPages { expected, page_size, random: Random::new(1), writes: 0 })
+        Ok(ChurnPages { expected, page_size, random: Xorshift::new(1), writes: 0 })
     }
 
     /// Writes some pages in one commit. Returns it, and the number of bytes that it was asked to change.

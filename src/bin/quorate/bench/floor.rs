@@ -11,7 +11,7 @@
 #![allow(unsafe_code)]
 
 use crate::cli_error::CliError;
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::volume_path::VolumePath;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use memmap2::MmapMut;
@@ -305,7 +305,7 @@ impl Drop for Floor {
 /// The bytes that every write takes.
 fn random_buffer() -> io::Result<MmapMut> {
     let mut buffer = MmapMut::map_anon(WRITE_MAX as usize)?;
-    Random::new(5).fill(&mut buffer);
+    Xorshift::new(5).fill(&mut buffer);
     Ok(buffer)
 }
 

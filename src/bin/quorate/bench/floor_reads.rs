@@ -1,7 +1,7 @@
 //! The baseline for page reads: reads the same bytes directly from the segment files, without the engine.
 
 use crate::cli_error::CliError;
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::volume_path::VolumePath;
 use memmap2::MmapMut;
 use quorate::{Health, Lsn};
@@ -53,7 +53,7 @@ impl FloorReads {
     }
 
     /// Reads one of the pages from one of the slots.
-    pub fn read(&mut self, random: &mut Random) -> Result<(), CliError> {
+    pub fn read(&mut self, random: &mut Xorshift) -> Result<(), CliError> {
         let segments = &self.slots[random.index(self.slots.len())];
         let (segment, offset) = self.locations[random.index(self.locations.len())];
         match rustix::io::pread(&segments[segment], &mut self.buffer[..], offset) {

@@ -20,7 +20,7 @@ use crate::bench::timings::{Timings, median, run_threads};
 use crate::bench::{child, volume::commit_patches};
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, close};
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::scratch::ScratchVolume;
 use crate::volume_path::VolumePath;
 use memmap2::MmapMut;
@@ -260,7 +260,7 @@ impl RepairBench<'_> {
         let (target, start) = (&self.target, Instant::now());
         let until = start + self.commit_time;
         run_threads(COMMIT_THREADS, &mut timings, |thread, timings| {
-            commit_patches(target, &mut Random::new(thread + 1), until, timings)
+            commit_patches(target, &mut Xorshift::new(thread + 1), until, timings)
         })?;
         timings.elapsed = start.elapsed();
         Ok(timings)

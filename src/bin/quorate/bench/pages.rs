@@ -1,19 +1,19 @@
 //! The pages that a benchmark works on: how they are made, and how one of them is patched.
 
 use crate::cli_error::CliError;
-use crate::random::Random;
+use crate::random::Xorshift;
 use quorate::{Commit, PageId, Volume};
 
 /// Bytes that a small commit changes.
 pub const PATCH: usize = 100;
 
 /// Bytes that do not pack.
-pub fn noise(random: &mut Random, len: usize) -> Vec<u8> {
+pub fn noise(random: &mut Xorshift, len: usize) -> Vec<u8> {
     std::iter::repeat_with(|| random.next().to_le_bytes()).flatten().take(len).collect()
 }
 
 /// Made-up orders as lines of JSON, which pack to about half.
-pub fn json(random: &mut Random, len: usize) -> Vec<u8> {
+pub fn json(random: &mut Xorshift, len: usize) -> Vec<u8> {
     let line = || {
         let (id, customer, second) = (random.next(), random.index(1 << 24), random.index(1 << 25));
         let (state, cents) = (["open", "paid", "shipped", "returned"][random.index(4)], random.index(100_000));
@@ -57,7 +57,7 @@ pub struct PatchTarget<'a> {
 
 impl PatchTarget<'_> {
     /// Changes [`PATCH`] bytes somewhere in one of the pages.
-    pub fn patch(&self, random: &mut Random) -> Result<Commit, CliError> {
+    pub fn patch(&self, random: &mut Xorshift) -> Result<Commit, CliError> {
         let page = self.pages[random.index(self.pages.len())];
         let offset = random.index(self.page_size - PATCH);
         let mut mtr = self.volume.begin();

@@ -8,7 +8,7 @@ use crate::bench::pages::{self, PATCH};
 use crate::bench::timings::{Timings, median, process_cpu_time, run_threads};
 use crate::cli_error::CliError;
 use crate::context::{Context, close};
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::scratch::ScratchVolume;
 use crate::volume_path::VolumePath;
 use quorate::{PageId, Volume};
@@ -67,7 +67,7 @@ pub fn run(ctx: &Context, parents: &VolumePath, time: Duration) -> Result<(), Cl
 
 fn measure(volume: &Volume, setup: &Setup, time: Duration) -> Result<Vec<Timings>, CliError> {
     let page_size = volume.health().page_size as usize;
-    let mut random = Random::new(5);
+    let mut random = Xorshift::new(5);
     let pages = pages::make(volume, setup.pages, PAGES_PER_MTR, |_| Some(random.bytes(page_size)))?;
     // The first round only warms up.
     run_round(volume, &pages, setup, time)?;
@@ -80,7 +80,7 @@ fn run_round(volume: &Volume, pages: &[PageId], setup: &Setup, time: Duration) -
     let (mut timings, start, cpu) = (Timings::new()?, Instant::now(), process_cpu_time());
     let until = start + time;
     run_threads(setup.threads, &mut timings, |thread, timings| {
-        let mut random = Random::new(seed ^ (thread + 1));
+        let mut random = Xorshift::new(seed ^ (thread + 1));
         let image = bytes::Bytes::from(vec![thread as u8; page_size]);
         while Instant::now() < until {
             let start = Instant::now();

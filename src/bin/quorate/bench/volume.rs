@@ -12,7 +12,7 @@ use crate::bench::timings::{Timings, process_cpu_time, run_threads};
 use crate::bench::{child, group_commit};
 use crate::cli_error::CliError;
 use crate::context::Context;
-use crate::random::Random;
+use crate::random::Xorshift;
 use crate::store::{self, BENCH_FILE};
 use crate::volume_path::VolumePath;
 use quorate::{Lsn, PageId, ReadTxn, Volume};
@@ -143,7 +143,7 @@ pub fn run(ctx: &Context, path: &VolumePath, time: Duration, only: &[String]) ->
 fn store_file(volume: &Volume) -> Result<Vec<PageId>, CliError> {
     let store = store::open(volume)?;
     // Random bytes, because reads of compressed blocks would cost something else.
-    store::put(&store, BENCH_FILE, Random::new(3).take(PAGES as u64 * u64::from(volume.health().page_size)))?;
+    store::put(&store, BENCH_FILE, Xorshift::new(3).take(PAGES as u64 * u64::from(volume.health().page_size)))?;
     store.wait_freed()?;
     Ok(ReadTxn::of(volume.view())?.file(BENCH_FILE)?.pages()?)
 }
@@ -155,7 +155,7 @@ struct VolumeBench<'a> {
     target: PatchTarget<'a>,
     /// The LSN of each page's image.
     records: Vec<Lsn>,
-    random: Random,
+    random: Xorshift,
     floor: Floor,
 }
 
@@ -170,7 +170,7 @@ impl<'a> VolumeBench<'a> {
         let floor = Floor::create(path, health.block_size, health.io == "io_uring")?;
         let records = pages.iter().map(|page| Ok(volume.read(*page)?.lsn())).collect::<Result<_, CliError>>()?;
         let target = PatchTarget { volume, pages, page_size: health.page_size as usize };
-        Ok(VolumeBench { ctx, path, target, records, random: Random::new(1), floor })
+        Ok(VolumeBench { ctx, path, target, records, random: Xorshift::new(1), floor })
     }
 
     fn measure(&mut self, name: &str, time: Duration) -> Result<Measurement, CliError> {
@@ -212,7 +212,7 @@ impl<'a> VolumeBench<'a> {
 
     /// One thread commits one patch after the other. Floor: one group after the other.
     fn commit_1(&mut self, time: Duration) -> Result<Measurement, CliError> {
-        let mut random = Random::new(self.random.next());
+        let mut random = Xorshift::new(self.random.next());
         let volume = |target: &PatchTarget<'_>, until, timings: &mut Timings| {
             commit_patches(target, &mut random, until, timings)
         };
@@ -221,11 +221,11 @@ impl<'a> VolumeBench<'a> {
 
     /// Sixteen threads, each of which commits one patch after the other. Floor: as many threads with a group commit.
     fn commit_16(&mut self, time: Duration) -> Result<Measurement, CliError> {
-        let mut seeds = Random::new(self.random.next());
+        let mut seeds = Xorshift::new(self.random.next());
         let volume = |target: &PatchTarget<'_>, until, timings: &mut Timings| {
             let seed = seeds.next();
             run_threads(COMMIT_THREADS, timings, |thread, timings| {
-                commit_patches(target, &mut Random::new(seed ^ thread), until, timings)
+                commit_patches(target, &mut Xorshift::new(seed ^ thread), until, timings)
             })
         };
         self.measure_writes(time, volume, |floor, until, timings| {
@@ -235,7 +235,7 @@ impl<'a> VolumeBench<'a> {
 
     /// One thread with 64 commits in flight. Floor: 64 payloads in flight, written in groups.
     fn commit_pipelined(&mut self, time: Duration) -> Result<Measurement, CliError> {
-        let mut random = Random::new(self.random.next());
+        let mut random = Xorshift::new(self.random.next());
         let volume = |target: &PatchTarget<'_>, until, timings: &mut Timings| {
             let mut in_flight = VecDeque::new();
             loop {
@@ -260,11 +260,11 @@ impl<'a> VolumeBench<'a> {
         &mut self,
         time: Duration,
         count: usize,
-        contents: fn(&mut Random, usize) -> Vec<u8>,
+        contents: fn(&mut Xorshift, usize) -> Vec<u8>,
     ) -> Result<Measurement, CliError> {
         let page_size = self.target.page_size;
         let images: Vec<bytes::Bytes> = (0..count).map(|_| contents(&mut self.random, page_size).into()).collect();
-        let mut random = Random::new(self.random.next());
+        let mut random = Xorshift::new(self.random.next());
         let volume = |target: &PatchTarget<'_>, until, timings: &mut Timings| {
             while Instant::now() < until {
                 let start = Instant::now();
@@ -306,7 +306,7 @@ impl<'a> VolumeBench<'a> {
         let floor = |until: Instant, timings: &mut Timings| {
             run_threads(threads, timings, |thread, timings| {
                 let mut reads = FloorReads::open(self.path, &health, &self.records)?;
-                bare_reads(&mut reads, &mut Random::new(thread + 11), until, timings)
+                bare_reads(&mut reads, &mut Xorshift::new(thread + 11), until, timings)
             })
         };
         let (volume, floor) = alternate(time, hot, floor)?;
@@ -319,7 +319,7 @@ impl<'a> VolumeBench<'a> {
     fn read_cold(&self, time: Duration) -> Result<Measurement, CliError> {
         let reader = Volume::open_read_only(self.path.0.clone(), &self.ctx.options.clone().cache_bytes(0))?;
         let (view, pages) = (reader.view(), self.target.pages);
-        let mut random = Random::new(7);
+        let mut random = Xorshift::new(7);
         let cold = |until: Instant, timings: &mut Timings| {
             while Instant::now() < until {
                 let page = pages[random.index(pages.len())];
@@ -330,7 +330,7 @@ impl<'a> VolumeBench<'a> {
             Ok(())
         };
         let mut reads = FloorReads::open(self.path, &self.target.volume.health(), &self.records)?;
-        let mut floor_random = Random::new(16);
+        let mut floor_random = Xorshift::new(16);
         let floor = |until, timings: &mut Timings| bare_reads(&mut reads, &mut floor_random, until, timings);
         let (volume, floor) = alternate(time, cold, floor)?;
         Ok(Measurement::of_reads(volume, floor))
@@ -368,7 +368,7 @@ fn alternate(
 /// Commits one patch after the other.
 pub fn commit_patches(
     target: &PatchTarget<'_>,
-    random: &mut Random,
+    random: &mut Xorshift,
     until: Instant,
     timings: &mut Timings,
 ) -> Result<(), CliError> {
@@ -396,7 +396,7 @@ fn one_by_one(floor: &mut Floor, bytes: u64, until: Instant, timings: &mut Timin
 
 fn bare_reads(
     reads: &mut FloorReads,
-    random: &mut Random,
+    random: &mut Xorshift,
     until: Instant,
     timings: &mut Timings,
 ) -> Result<(), CliError> {

@@ -68,7 +68,7 @@ pub fn run(ctx: &Context, arguments: &DrillArguments) -> Result<(), CliError> {
     let took = wait(REPAIR_MAX + arguments.time, &mut is_whole);
     let after = meter.read()?;
     let whole = after.get("slots_whole") as u8;
-    let text = format!("after     {whole} of 6 slots are whole after {}", render::seconds(took));
+    let text = format!("after     {whole} of 6 slots are whole after {}", render::elapsed(took));
     ctx.print(json!({ "slots_whole": whole, "repair_seconds": took.as_secs_f64() }), text)?;
     if after.get("writer") == 0.0 {
         Err(CliError::new("the volume takes no more writes: see `quorate info`"))
@@ -100,8 +100,8 @@ fn stop_writer(
     wait(arguments.time.saturating_sub(took), &mut || false);
     send(Signal::CONT)?;
     if !is_replaced() {
-        return Err(CliError::new(format!("no heir took over in {}: drill for longer", render::seconds(took))));
+        return Err(CliError::new(format!("no heir took over in {}: drill for longer", render::elapsed(took))));
     }
-    let text = format!("fail-over an heir was the writer after {}", render::seconds(took));
+    let text = format!("fail-over an heir was the writer after {}", render::elapsed(took));
     ctx.print(json!({ "fail_over_seconds": took.as_secs_f64() }), text)
 }

@@ -69,7 +69,7 @@ pub const MARIADB: ServerKind = ServerKind {
 };
 
 /// The options as arguments.
-pub fn fill(options: &str, data: &Path, port: u16) -> impl Iterator<Item = String> {
+pub fn arguments(options: &str, data: &Path, port: u16) -> impl Iterator<Item = String> {
     let (data, port) = (data.display().to_string(), port.to_string());
     options.split(' ').map(move |word| word.replace("PORT", &port).replace("DATA", &data))
 }

@@ -179,7 +179,7 @@ impl Shipper<'_> {
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
             let is_rivals = |term| self.term.own_up_to.is_some_and(|own| term > own);
             let is_pending = highest > written && self.term.own_up_to != Some(highest);
-            let claim = if is_rivals(written) || is_pending { owner::claim_of(&self.calls, highest)? } else { None };
+            let claim = if is_rivals(written) || is_pending { owner::read_claim(&self.calls, highest)? } else { None };
             // A writer that was overtaken may still have claimed the backup.
             let (volume, epoch) = (self.origin.reader().volume(), self.origin.reader().history().last().epoch);
             let is_stale = |claim: &Claim| claim.volume == volume && claim.epoch < epoch && !claim.promotes;

@@ -155,7 +155,7 @@ impl Replicator {
             is_full_copy && is_written && is_merged && replicas.unchecked.is_empty()
         };
         let scrub = self.repair.scrub_mark();
-        let superblock = |slot| reflink::superblock(&replicas.superblock(slot, scrub), volume, vdl);
+        let superblock = |slot| reflink::first_superblock(&replicas.superblock(slot, scrub), volume, vdl);
         (vdl, Slot::ALL.into_iter().filter(has_all).map(superblock).collect())
     }
 }
