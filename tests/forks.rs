@@ -2,7 +2,7 @@
 #![allow(unsafe_code, reason = "the standard library cannot fork")]
 
 use crate::common::{Child, dir, in_own_process, patch, say};
-use quorate::{Commit, OpenError, Options, PageId, Point, Reader, Slot, Volume};
+use quorate::{Commit, OpenError, Options, PageId, Point, Reader, Slot, Store, Table, Volume};
 use std::io::{PipeWriter, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -126,6 +126,40 @@ fn each_call_in_a_forked_child_fails_at_once_and_the_parent_goes_on() {
         other => panic!("the children must leave the lock alone: {other:?}"),
     }
     volume.close().unwrap();
+}
+
+#[test]
+fn a_store_in_a_forked_child_fails_at_once() {
+    const TABLE: Table<u64, u64> = Table::new("t");
+    if !in_own_process(a_store_in_a_forked_child_fails_at_once) {
+        return;
+    }
+    let (temp, stop) = (dir(), AtomicBool::new(false));
+    let store = Store::create(temp.path(), &Options::default()).unwrap();
+    store.insert(TABLE, 0, 0).unwrap().wait().unwrap();
+    std::thread::scope(|scope| {
+        let _stop = crate::common::Raise(&stop);
+        // This thread holds the store's lock at the moment of most forks.
+        scope.spawn(|| {
+            while !stop.load(Ordering::Relaxed) {
+                drop(store.insert(TABLE, 1, 1).unwrap());
+            }
+        });
+        for _ in 0..8 {
+            let txn = store.write().unwrap();
+            txn.table(TABLE).unwrap().insert(2, 2).unwrap();
+            let (_, said) = in_child(|out| {
+                let (read, write) = (store.read().map(drop), store.write().map(drop));
+                for result in
+                    [txn.commit().map(drop), store.insert(TABLE, 3, 3).map(drop), store.wait_freed(), read, write]
+                {
+                    writeln!(out, "{}", result.unwrap_err()).unwrap();
+                }
+            });
+            let said = said.expect("a call in the child succeeds, or does not return");
+            assert_eq!(said.matches("open the volume after the fork").count(), 5, "{said}");
+        }
+    });
 }
 
 #[test]

@@ -473,7 +473,10 @@ impl ReadOnlyVolume {
     /// The good slots, and up to where commits were acknowledged.
     fn rescue(&self) -> Rescue {
         let (survey, log_end) = (&self.recovered.survey, &self.recovered.log_end);
-        Rescue { slots: survey.ours().iter().collect(), acknowledged: log_end.vdl_floor }
+        // The mark of a clean close also covers the padding behind the last commit.
+        let is_all_here = log_end.vdl_floor <= log_end.vcl;
+        let acknowledged = if is_all_here { log_end.vdl_floor.min(log_end.end) } else { log_end.vdl_floor };
+        Rescue { slots: survey.ours().iter().collect(), acknowledged }
     }
 
     /// The volume's health, as far as the superblocks and the log's end tell it.

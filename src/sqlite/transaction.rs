@@ -82,7 +82,7 @@ impl Transaction {
     pub fn write_at(&mut self, file: &DatabaseFile, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         if self.changes.memory(self.state.page_size()) >= MEMORY_MAX {
             self.changes.spill(|| {
-                let _writing = file.store.inner.writing.lock();
+                let _writing = file.store.inner.lock_writing()?;
                 Draft::begin(&file.store.inner, file.catalogue, file.opened.again())
             })?;
         }

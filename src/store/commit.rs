@@ -63,7 +63,7 @@ impl Inner {
     ) -> Result<Commit, StoreError> {
         loop {
             let steps = self.freeing.steps();
-            let mut writing = self.writing.lock();
+            let mut writing = self.lock_writing()?;
             let mut applied = Applied::default();
             let apply = |edit: &mut Edit| {
                 applied = apply(&writing, edit)?;

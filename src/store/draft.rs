@@ -164,7 +164,9 @@ impl std::fmt::Debug for Ahead {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        self.inner.drafts.lock().remove(&self.first);
-        self.inner.free_soon();
+        if self.inner.volume.is_here() {
+            self.inner.drafts.lock().remove(&self.first);
+            self.inner.free_soon();
+        }
     }
 }

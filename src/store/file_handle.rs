@@ -71,7 +71,7 @@ impl Store {
         let inner = &self.inner;
         let catalogue = inner.catalogue()?;
         let mut draft = {
-            let _writing = inner.writing.lock();
+            let _writing = inner.lock_writing()?;
             Draft::begin(inner, catalogue, inner.volume.begin())?
         };
         let contents = draft.contents(begin.as_slice().chain(from))?;

@@ -105,6 +105,7 @@ impl Inner {
 
     /// Frees some pages of unused parts. Returns whether there were any.
     pub fn free_some(&self) -> Result<bool, StoreError> {
+        self.check_here()?;
         let _alone = self.freeing.turn.lock();
         let mtr = self.volume.begin();
         match self.next_step() {
@@ -126,7 +127,7 @@ impl Inner {
     }
 
     fn free(&self, Ready { mtr, catalogue, step, at }: Ready) -> Result<(), StoreError> {
-        let writing = self.writing.lock();
+        let writing = self.lock_writing()?;
         // A commit on a full volume has freed the same parts, and their ids may be others' by now.
         let are_gone = self.freeing.at_once.load(Ordering::SeqCst) > at.0;
         seeded_bug!(FreedTwice: are_gone = false);
@@ -250,7 +251,7 @@ impl Handles {
 
 impl Drop for Handles {
     fn drop(&mut self) {
-        let Some(inner) = self.0.upgrade() else { return };
+        let Some(inner) = self.0.upgrade().filter(|inner| inner.volume.is_here()) else { return };
         let ended = inner.freeing.ended.lock().take();
         let _ = ended.map(|ended| ended.recv_timeout(END_MAX));
     }

@@ -40,6 +40,7 @@ pub(crate) mod types;
 pub(crate) mod verify;
 pub(crate) mod write;
 
+use crate::error::WriteError;
 use crate::lsn::{Lsn, PageId};
 use crate::options::Options;
 use crate::placement::Placement;
@@ -57,6 +58,7 @@ use crate::volume::Volume;
 use crate::volume::commit::Commit;
 use crate::volume::history::Point;
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::any::Any;
 use std::borrow::Borrow;
@@ -121,7 +123,7 @@ impl WeakStore {
 pub(crate) struct Inner {
     pub volume: Volume,
     /// The newest state is changed under this lock.
-    pub writing: Mutex<Writing>,
+    writing: Mutex<Writing>,
     turns: RwLock<()>,
     /// The first list pages of pages that are being written ahead of a commit.
     pub drafts: Mutex<BTreeSet<PageId>>,
@@ -165,13 +167,22 @@ impl Inner {
         }
     }
 
+    fn check_here(&self) -> Result<(), StoreError> {
+        if self.volume.is_here() { Ok(()) } else { Err(WriteError::Forked.into()) }
+    }
+
+    /// Takes the lock under which changes are made.
+    pub fn lock_writing(&self) -> Result<MutexGuard<'_, Writing>, StoreError> {
+        self.check_here().map(|()| self.writing.lock())
+    }
+
     /// The catalogue of the newest state. It is made if the volume is blank, or has files that are not in tables yet.
     pub fn catalogue(&self) -> Result<Catalogue, StoreError> {
         let find = || Catalogue::find(&Edit::new(&self.volume, self.volume.begin()));
         if let Some(catalogue) = find()? {
             return Ok(catalogue);
         }
-        let _writing = self.writing.lock();
+        let _writing = self.lock_writing()?;
         if let Some(catalogue) = find()? {
             return Ok(catalogue);
         }
@@ -251,6 +262,11 @@ impl Store {
     /// The volume, for its snapshots, past states, health and repair.
     pub fn volume(&self) -> &Volume {
         &self.inner.volume
+    }
+
+    /// The length of the longest key in bytes: 32 less than a quarter of a page.
+    pub fn key_max(&self) -> usize {
+        node::key_max(self.volume().page_size())
     }
 
     /// Reads the newest durable state. See [`Commit::wait`](crate::Commit::wait).

@@ -295,7 +295,7 @@ impl WriteTxn {
     /// A number for a table that the transaction makes.
     fn new_table_number(&self) -> Result<u32, StoreError> {
         let inner = &self.store.inner;
-        let _writing = inner.writing.lock();
+        let _writing = inner.lock_writing()?;
         let mut edit = Edit::new(&inner.volume, self.mtr.again());
         let number = self.catalogue.new_number(&mut edit)?;
         drop(edit.finish().commit().map_err(of_commit)?);
@@ -307,7 +307,7 @@ impl WriteTxn {
     fn check_conflicts(&self) -> Result<(), StoreError> {
         let (began, tables, whole) = (self.snapshot.view.lsn(), self.tables.lock(), self.whole.lock());
         {
-            let writing = self.store.inner.writing.lock();
+            let writing = self.store.inner.lock_writing()?;
             let mut before = tables.values().filter_map(|table| table.before.as_ref());
             if writing.has_changed(began, &whole) || writing.has_removed(began, &mut before) {
                 return Err(StoreError::Conflict);
@@ -326,7 +326,7 @@ impl WriteTxn {
 
     /// Begins to write pages ahead of the commit. They are freed again unless the transaction keeps them.
     pub(super) fn begin_draft(&self) -> Result<Draft, StoreError> {
-        let _writing = self.store.inner.writing.lock();
+        let _writing = self.store.inner.lock_writing()?;
         Draft::begin(&self.store.inner, self.catalogue, self.mtr.again())
     }
 

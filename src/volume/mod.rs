@@ -231,6 +231,11 @@ impl Volume {
         }
     }
 
+    /// False in a forked child, where a thread of the parent may have held any lock.
+    pub(crate) fn is_here(&self) -> bool {
+        self.handle.writer.reads.is_here()
+    }
+
     /// Waits until there is nothing left to repair, check or scrub, but at most `most`. Returns whether every reachable
     /// slot has everything. Data without a good copy on a reachable slot is not waited for: see
     /// [`RepairHealth::unmendable`](crate::RepairHealth::unmendable).

@@ -89,7 +89,9 @@ fn a_text_is_loaded_whole_or_not_at_all() {
     assert_eq!(loaded.out, "loaded users 2\n", "{}", loaded.err);
     assert!(loaded.err.contains("read as Windows-1252"), "{}", loaded.err);
     assert_eq!(json(&ok(&["get", v, "users", "007"]))["name"], "Zoë");
+    let long_key = format!("id,name\n9,Eve\n{},Dan\n", "k".repeat(5000));
     for (content, line, why) in [
+        (&*long_key, 3, "a key has 5000 bytes"),
         ("id,name\n9,Eve\n10\n", 3, "the row has 1 columns"),
         ("id,name\n9,Eve\n10,Dan\n9,Eva\n", 4, "its key is in line 2, too"),
     ] {
@@ -105,4 +107,48 @@ fn a_text_is_loaded_whole_or_not_at_all() {
     let refused = with_input(&["load", v, "users", "-"], b"id,name\n9,Eve\n10,Dan\n9,Eva\n");
     assert!(refused.err.contains("several entries have the key 9: leave one"), "{}", refused.err);
     assert_eq!(ok(&["scan", v, "users"]).lines().count(), 2);
+}
+
+#[test]
+fn a_key_of_bytes_is_named_as_it_is_listed() {
+    let dir = common::dir();
+    let (v, store) = (text(dir.path()), Store::create(dir.path(), &Options::default()).unwrap());
+    for (key, value) in [(&[0, 255][..], "bytes"), (b"00ff", "text")] {
+        store.insert(Table::<&[u8], &str>::new("t"), key, value).unwrap().wait().unwrap();
+    }
+    store.close().unwrap();
+    assert_eq!(ok(&["scan", v, "t"]), "hex:00ff\tbytes\n00ff\ttext\n");
+    assert_eq!(ok(&["get", v, "t", "hex:00ff"]), "bytes");
+    ok(&["delete", v, "t", "hex:00ff"]);
+    assert_eq!(ok(&["scan", v, "t"]), "00ff\ttext\n");
+
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let cut = ran(command(&["scan", v, "t"]).stdout(writer).output().unwrap());
+    assert_eq!(cut.err, "");
+}
+
+#[test]
+fn a_rescue_tells_of_no_loss_after_an_open_that_committed_nothing() {
+    let dir = common::dir();
+    let v = text(dir.path());
+    ok(&["create", v]);
+    ok(&["put", v, "t", "a", "1"]);
+    fails(&["delete", v, "t", "b"], 1, &["has no key"]);
+    ["az-0", "az-1"].into_iter().for_each(|az| fs::remove_dir_all(dir.path().join(az)).unwrap());
+    let rescued = run(&["get", v, "t", "a", "--rescue"]);
+    assert!(rescued.out == "1" && !rescued.err.contains("were acknowledged"), "{}", rescued.err);
+}
+
+#[test]
+fn two_files_of_one_name_are_refused_before_either_is_stored() {
+    let dir = common::dir();
+    let v = text(dir.path());
+    ok(&["create", v]);
+    let files = ["a", "b"].map(|parent| dir.path().join(parent).join("x"));
+    for file in &files {
+        fs::create_dir(file.parent().unwrap()).and_then(|()| fs::write(file, "1")).unwrap();
+    }
+    fails(&["import", v, text(&files[0]), text(&files[1])], 2, &["would both be \"x\"", "--name"]);
+    assert_eq!(ok(&["ls", v]), "");
 }

@@ -8,6 +8,7 @@ use crate::{parse, render};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate::Volume;
 use serde_json::json;
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::stdin;
 use std::os::fd::AsFd;
@@ -32,12 +33,16 @@ pub fn run(ctx: &Context, volume: &VolumePath, files: &[PathBuf], name: Option<S
         return Err(CliError::usage("--name needs exactly one file: import the others without it"));
     }
     // All files are opened first, so that a wrong name or path is reported before anything is stored.
-    let mut inputs = Vec::new();
+    let (mut inputs, mut names) = (Vec::new(), HashMap::new());
     for path in files {
         let name = match &name {
             Some(name) => name.clone(),
             None => default_name(path)?,
         };
+        if let Some(other) = names.insert(name.clone(), path).filter(|other| *other != path) {
+            let [other, path] = [other, path].map(|path| path.display());
+            return Err(CliError::usage(format!("{other} and {path} would both be {name:?}: import one with --name")));
+        }
         let file = open(path)?;
         let is_regular = file.metadata().map_err(at_path(path))?.is_file();
         inputs.push(ImportedFile { open: (!is_regular).then_some(file), path, name });

@@ -7,7 +7,7 @@ use crate::tables::{AnyTable, TEXT};
 use crate::text::{TextEntries, TextEntry};
 use crate::volume_path::VolumePath;
 use encoding_rs::Encoding;
-use quorate::{Store, Table};
+use quorate::{Store, StoreError, Table};
 use serde_json::json;
 use std::fs::File;
 use std::path::Path;
@@ -62,18 +62,23 @@ enum LoadOutcome {
     Repeated(Vec<u8>),
 }
 
-/// The key and the value that the table stores for an entry.
-fn stored(any: &AnyTable, entries: &TextEntries<File>, entry: TextEntry) -> Result<(Vec<u8>, Vec<u8>), CliError> {
-    let TextEntry { line, key, value } = entry;
-    let stored = any.key.store(key).and_then(|key| Ok((key, any.value.store(value)?)));
-    stored.map_err(|what| entries.error(line, &what))
+/// The key and the value that the table stores for an entry. A key has `most` bytes at most.
+fn stored(any: &AnyTable, most: usize, entry: TextEntry) -> Result<(Vec<u8>, Vec<u8>), String> {
+    let key = any.key.store(entry.key)?;
+    if key.len() > most {
+        return Err(StoreError::KeyTooLong { len: key.len(), most }.to_string());
+    }
+    Ok((key, any.value.store(entry.value)?))
 }
 
 /// Writes the entries in one transaction.
 fn write(store: &Store, any: &AnyTable, entries: &mut TextEntries<File>) -> Result<LoadOutcome, CliError> {
     let (mut count, mut failure) = (0, None);
     let all = std::iter::from_fn(|| {
-        let entry = entries.next()?.and_then(|entry| stored(any, entries, entry));
+        let entry = entries.next()?.and_then(|entry| {
+            let line = entry.line;
+            stored(any, store.key_max(), entry).map_err(|what| entries.error(line, &what))
+        });
         count += 1;
         entry.map_err(|e| failure = Some(e)).ok()
     });

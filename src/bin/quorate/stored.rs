@@ -37,7 +37,10 @@ impl StoredType {
             (None, Field::Stored(bytes)) => Ok(bytes),
             (None, _) => Err("only the program that defines this type can write it".into()),
             (Some(_), Field::Text(text)) if self.is_plain() => Ok(text.into()),
-            (Some(_), Field::Json(json)) if self.is_plain() => Ok(unquoted(json).into()),
+            (Some(_), Field::Json(json)) if self.is_plain() && json.starts_with('"') => {
+                serde_json::from_str::<String>(&json).map(Into::into).map_err(|e| format!("this is no text: {e}"))
+            }
+            (Some(_), Field::Json(json)) if self.is_plain() => Ok(json.into()),
             (Some(named), Field::Text(text)) if named.is_single() => {
                 named.from_json(&Value::from(text).to_string(), self.is_key)
             }
@@ -49,7 +52,10 @@ impl StoredType {
     pub fn show(&self, bytes: &[u8]) -> Field {
         let shown = match &self.named {
             Some(_) if self.is_plain() => str::from_utf8(bytes).ok().map(|text| Field::Text(text.into())),
-            Some(named) => named.to_json(bytes, self.is_key).ok().map(|json| Field::Json(json.to_string())),
+            // JSON has one `null` for both `None` and `Some(None)`.
+            Some(named) => (named.to_json(bytes, self.is_key).ok().map(|json| json.to_string()))
+                .filter(|json| named.from_json(json, self.is_key).is_ok_and(|again| again == bytes))
+                .map(Field::Json),
             None => None,
         };
         shown.unwrap_or_else(|| Field::Stored(bytes.into()))
@@ -84,6 +90,7 @@ mod tests {
             ("u16", text("7"), b"\0\x07", json("7")),
             ("u16", json(r#""7""#), b"\0\x07", json("7")),
             ("(str, u8)", text(r#"["a",7]"#), b"a\0\x07", json(r#"["a",7]"#)),
+            ("Option<Option<u8>>", Field::Stored(vec![1, 0]), &[1, 0], Field::Stored(vec![1, 0])),
             ("my-program::Version", Field::Stored(vec![7]), &[7], Field::Stored(vec![7])),
         ] {
             let stored_type = StoredType::new(name, true);
@@ -102,6 +109,8 @@ mod tests {
                 Field::Stored(vec![1, 2]),
                 "the table's keys have the type `u8`, and these bytes are none: bytes are left over",
             ),
+            ("str", json(r#""x\ud83d""#), "the table's keys have the type `str`, and this is no text"),
+            ("f32", text("1e300"), "the table's keys have the type `f32`, and \"1e300\" does not fit"),
             ("Version", text("1"), "the table's keys have the type `Version`, and only the program"),
         ] {
             let found = StoredType::new(name, true).store(field).unwrap_err();

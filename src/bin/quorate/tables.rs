@@ -5,6 +5,7 @@ use crate::context::Context;
 use crate::stored::{StoredType, unquoted};
 use crate::text::{Field, to_line, types_line};
 use crate::volume_path::VolumePath;
+use quorate::named::{from_hex, to_hex};
 use quorate::{HeldEntry, ReadTxn, Store, Table, TableInfo};
 use serde_json::json;
 use std::io::{self, BufWriter, IsTerminal, Write, stdout};
@@ -12,6 +13,9 @@ use std::ops::Bound;
 
 /// The type of keys and of values in a table that is made here.
 pub const TEXT: &str = "str";
+
+/// Stands before the digits of bytes that are no text.
+const HEX: &str = "hex:";
 
 /// Keys and values as they are stored.
 pub type RawBytes = &'static [u8];
@@ -42,7 +46,8 @@ impl AnyTable {
 
     /// The stored bytes of a key that was typed on the command line.
     fn key(&self, text: &str) -> Result<Vec<u8>, CliError> {
-        self.key.store(Field::Text(text.into())).map_err(CliError::usage)
+        let bytes = text.strip_prefix(HEX).filter(|_| self.types[0] != TEXT).and_then(from_hex);
+        self.key.store(bytes.map_or_else(|| Field::Text(text.into()), Field::Stored)).map_err(CliError::usage)
     }
 
     /// The line of an entry in JSON.
@@ -72,7 +77,7 @@ fn readable(field: Field) -> String {
     let text = match field {
         Field::Text(text) => text,
         Field::Json(json) => unquoted(json),
-        Field::Stored(bytes) => return bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+        Field::Stored(bytes) => return format!("{HEX}{}", to_hex(&bytes)),
     };
     text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.into() }).collect()
 }
@@ -89,7 +94,11 @@ fn with_reader(
 }
 
 fn not_printed(e: io::Error) -> CliError {
-    CliError::new(format!("cannot write to stdout: {e}"))
+    match e.kind() {
+        // The reader has enough, as `head` has. The status is that of SIGPIPE.
+        io::ErrorKind::BrokenPipe => CliError::printed(141),
+        _ => CliError::new(format!("cannot write to stdout: {e}")),
+    }
 }
 
 /// `quorate tables`: the name and the types of each table.

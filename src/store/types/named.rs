@@ -50,6 +50,11 @@ macro_rules! single {
     };
 }
 
+/// The number in a text. None if it is too large, and would become infinity.
+fn float<T: std::str::FromStr + Into<f64> + Copy>(text: &str) -> Option<T> {
+    text.parse().ok().filter(|number: &T| (*number).into().is_finite() || !text.contains(char::is_numeric))
+}
+
 fn single(name: &str) -> Option<Single> {
     Some(match name {
         "bool" => single!(bool, Json::from),
@@ -64,8 +69,8 @@ fn single(name: &str) -> Option<Single> {
         "i64" => single!(i64, Json::from),
         "i128" => single!(i128, text),
         // JSON has no infinity.
-        "f32" => single!(f32, |number| if number.is_finite() { number.into() } else { text(number) }),
-        "f64" => single!(f64, |number| if number.is_finite() { number.into() } else { text(number) }),
+        "f32" => single!(f32, |number| if number.is_finite() { number.into() } else { text(number) }, float),
+        "f64" => single!(f64, |number| if number.is_finite() { number.into() } else { text(number) }, float),
         "char" => single!(char, text),
         "Uuid" => single!(Uuid, text),
         "SystemTime" => single!(

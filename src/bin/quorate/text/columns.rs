@@ -4,6 +4,7 @@ use super::lines::Lines;
 use super::{Field, KeyAndValue, LINE_MAX, LineFault};
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 use serde_json::{Map, Value};
+use std::collections::HashSet;
 use std::io::Read;
 
 /// The columns of a table.
@@ -20,7 +21,8 @@ impl Columns {
     pub fn new<R: Read>(mut line: u64, mut text: String, lines: &mut Lines<R>) -> Result<Columns, LineFault> {
         // Excel writes and reads such a first line.
         let given = text.trim_matches(['"', '\r', '\n']).strip_prefix("sep=").map(str::to_string);
-        while given.is_some() && (text.contains("sep=") || text.trim().is_empty()) {
+        let first = line;
+        while given.is_some() && (line == first || text.trim().is_empty()) {
             (line, text) = lines.next()?.ok_or(LineFault::new(line, "no line follows"))?;
         }
         let separator = match given.as_deref().map(str::as_bytes) {
@@ -36,10 +38,9 @@ impl Columns {
         if names.len() < 2 {
             return Err(LineFault::new(line, ONE_COLUMN));
         }
-        for (n, name) in names.iter().enumerate().skip(1) {
-            if !name.is_empty() && names[1..n].contains(name) {
-                return Err(LineFault::new(line, format!("two columns are named {name:?}: rename one")));
-            }
+        let mut seen = HashSet::new();
+        if let Some(name) = names[1..].iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
+            return Err(LineFault::new(line, format!("two columns are named {name:?}: rename one")));
         }
         Ok(Columns { rows, line, names })
     }
@@ -92,10 +93,37 @@ fn find_separator(names: &str) -> Result<u8, String> {
     match [count('\t'), count(';'), count(',')] {
         [0, 0, 0] => Err(ONE_COLUMN.into()),
         [(1..), ..] => Ok(b'\t'),
-        [0, semicolons, commas] if semicolons == commas => {
+        // Names between semicolons often have commas, so more commas prove nothing.
+        [0, semicolons @ (1..), commas] if semicolons <= commas => {
             Err("commas or semicolons may separate the columns: write `sep=,` or `sep=;` in a line above".into())
         }
-        [0, semicolons, commas] => Ok(if semicolons > commas { b';' } else { b',' }),
+        [0, 0, _] => Ok(b','),
+        [0, ..] => Ok(b';'),
+    }
+}
+
+/// A place in a row. The reader accepts text behind a closing quote, and so would join two rows if one lacks a quote.
+#[derive(Clone, Copy)]
+enum Quoting {
+    ColumnStart,
+    Plain,
+    Inside,
+    /// Behind a quote that ends the text, unless another one follows.
+    Quote,
+    Closed,
+}
+
+impl Quoting {
+    /// The place behind `byte`; none if no row has that byte here.
+    fn after(self, byte: u8, separator: u8) -> Option<Quoting> {
+        use Quoting::{Closed, ColumnStart, Inside, Plain, Quote};
+        match (self, byte) {
+            (Inside, b'"') => Some(Quote),
+            (Inside, _) | (ColumnStart | Quote, b'"') => Some(Inside),
+            _ if [separator, b'\r', b'\n'].contains(&byte) => Some(ColumnStart),
+            (ColumnStart | Plain, _) => Some(Plain),
+            (Quote | Closed, _) => (byte == b' ').then_some(Closed),
+        }
     }
 }
 
@@ -110,6 +138,7 @@ impl Rows {
     fn read<R: Read>(&mut self, line: u64, mut text: String, lines: &mut Lines<R>) -> Result<Vec<String>, LineFault> {
         let (mut output, mut ends) = (Vec::new(), Vec::new());
         let (mut output_len, mut ends_len, mut input_len) = (0, 0, 0);
+        let mut quoting = Quoting::ColumnStart;
         loop {
             if !text.ends_with(['\r', '\n']) {
                 text.push('\n');
@@ -119,6 +148,9 @@ impl Rows {
                 let what = format!("the row is longer than {} MiB: is a quote missing?", LINE_MAX >> 20);
                 return Err(LineFault::new(line, what));
             }
+            let after = text.bytes().try_fold(quoting, |quoting, byte| quoting.after(byte, self.separator));
+            let what = "text follows a closing quote in the row that begins here: is a quote missing, or not doubled?";
+            quoting = after.ok_or_else(|| LineFault::new(line, what))?;
             // The output is never longer than the input. Each column but the last ends with a separator.
             output.resize(output_len + text.len(), 0);
             ends.resize(ends_len + text.bytes().filter(|&byte| byte == self.separator).count() + 1, 0);

@@ -46,6 +46,7 @@ fn tables_are_read_as_people_save_them() {
         assert_eq!(read(bytes).as_deref(), Ok(&USERS.map(String::from)[..]), "{saved}");
     }
     assert_eq!(read("sep=|\r\n\r\nid|a,b;c\r\n7|x\r\n"), Ok(vec![r#"4 7 {"a,b;c":"x"}"#.into()]));
+    assert_eq!(read("sep=;\nid;sep=\n7;\"x\" \n"), Ok(vec![r#"3 7 {"sep=":"x "}"#.into()]));
     let quoted = "id;text\r\n1;\"a \"\"b\"\"; c\r\nd\"\r\n\r\n2;5\" pipe\r\n";
     assert_eq!(read(quoted), Ok(vec![r#"2 1 {"text":"a \"b\"; c\r\nd"}"#.into(), r#"5 2 {"text":"5\" pipe"}"#.into()]));
     assert_eq!(read(""), Ok(vec![]));
@@ -118,6 +119,9 @@ fn an_error_names_the_line_and_the_fault() {
         ("id,,age\n1,Ada,36\n", "line 2: \"Ada\" is in column 2, which line 1 does not name"),
         ("id,name\n,Ada\n", "line 2: the first column is empty, and it is the key"),
         ("id,name\n1,\"Ada\n2,Bob\n", "line 2: a text that begins with a quote here does not end with one"),
+        ("id,name\n1,\"Ada\n2,\"Bob\"\n3,\"Cy\"\n", "line 2: text follows a closing quote"),
+        ("id,name\n1,Ada\n2,\"say \"hi\" now\"\n", "line 3: text follows a closing quote"),
+        ("id;name, first, last\n1;a, b, c\n", "line 1: commas or semicolons may separate the columns"),
         ("PK\u{3}\u{4}\0\n", "line 1: the line has a zero byte, so this is no text"),
         (&long, "line 1: the line is longer than 1 MiB"),
         (&quote, "line 2: the row is longer than 1 MiB: is a quote missing?"),
