@@ -33,7 +33,10 @@ fn a_command_runs_wherever_the_writer_is() {
     ok(&["create", at]);
     fails(&["who", at], 1, &["no process writes"]);
     fails(&["run", at, "--heir", "--", "sh", "-c", "exit 7"], 7, &["sh has ended"]);
-    let script = r#"echo "$0 $$" > "$1.new" && mv "$1.new" "$1"; exec sleep 600"#;
+    fails(&["run", at, "--", "sh", "-c", "kill -s USR1 $$"], 138, &["sh has ended"]);
+    fails(&["run", at, "--silent-after", "off"], 2, &["write a length of time"]);
+    // The process that is watched is a child of the command.
+    let script = r#"sleep 600 & echo "$0 $!" > "$1.new" && mv "$1.new" "$1"; wait"#;
     let heir = |name| {
         Running::start(&[
             "run",

@@ -103,6 +103,14 @@ fn news_wakes_a_task_in_each_role_and_when_the_member_leaves() {
         }
     };
     assert_eq!(awaited(&|| _ = write(&volume, 1).unwrap()).unwrap(), volume.view().lsn());
+    let news = member.news(member.view().lsn());
+    assert!(matches!(member.news(Lsn::MAX).wait_for(Duration::from_millis(1)), Err(FollowError::Late { .. })));
+    std::thread::scope(|scope| {
+        scope.spawn(|| write(&volume, 1).unwrap());
+        let seen = news.wait().unwrap();
+        assert!(member.view().lsn() >= seen);
+    });
+    until(|| member.view().lsn() == volume.view().lsn());
     let own = member.promote().unwrap();
     assert_eq!(awaited(&|| _ = write(&own, 2).unwrap()).unwrap(), own.view().lsn());
     let Err(WriteError::Unknown { unknown, .. }) = write(&volume, 3) else { panic!("the old writer goes on") };

@@ -5,7 +5,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -23,6 +23,15 @@ pub fn stop_signals(more: &[i32]) -> Result<Signals, CliError> {
 pub fn tie(command: &mut Command) -> &mut Command {
     // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
     unsafe { command.process_group(0).pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?)) }
+}
+
+/// Starts a process in the group of `leader` that kills the group when this process dies. [`tie`] alone would leave the
+/// children of a script running.
+pub fn guard_group(leader: u32) -> std::io::Result<Child> {
+    // It reads from a pipe to which nobody writes.
+    let mut guard = Command::new("/bin/sh");
+    guard.args(["-c", "trap '' TERM HUP INT; read -r _; kill -s KILL 0"]).process_group(leader as i32);
+    guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 
 /// Returns a function that tells whether the command was asked to stop. A second signal ends it at once.

@@ -31,7 +31,7 @@ pub struct DrillArguments {
     #[arg(long, group = "victim")]
     writer: bool,
     /// The length of the drill; Ctrl-C ends it early
-    #[arg(long = "for", value_name = "TIME", default_value = "10s", value_parser = parse::window)]
+    #[arg(long = "for", value_name = "TIME", default_value = "10s", value_parser = parse::time)]
     time: Duration,
 }
 

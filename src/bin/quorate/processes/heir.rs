@@ -3,7 +3,7 @@
 use crate::args::VOLUME;
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, note, warn};
-use crate::signals::{stop_signals, tie};
+use crate::signals::{guard_group, stop_signals, tie};
 use crate::volume_path::VolumePath;
 use crate::{misnamed, parse};
 use quorate::{EpochNumber, Member, Volume};
@@ -11,6 +11,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, wa
 use serde_json::json;
 use signal_hook::iterator::Signals;
 use std::ffi::OsString;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -31,7 +32,7 @@ pub struct RunArguments {
     #[arg(long, default_value = "", hide_default_value = true)]
     address: String,
     /// Take over from a writer that does not answer for this time
-    #[arg(long, value_name = "TIME", default_value = "300ms", value_parser = parse::window)]
+    #[arg(long, value_name = "TIME", default_value = "300ms", value_parser = parse::time)]
     silent_after: Duration,
     /// Mount the volume's files there while the command runs. Each heir needs a directory of its own
     #[arg(long, value_name = "DIR")]
@@ -62,11 +63,16 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
         if member.writer().is_err() {
             ctx.print(json!({ "role": "heir" }), "following")?;
         }
+        let mut told = None;
         let volume = loop {
             match member.wait_writer(TURN) {
                 _ if signals.pending().next().is_some() => return Ok(()),
                 Ok(volume) => break volume,
-                Err(_) => (),
+                Err(_) => {
+                    let trouble = member.health().trouble;
+                    trouble.iter().filter(|_| trouble != told).for_each(warn);
+                    told = trouble;
+                }
             }
         };
         #[cfg(feature = "mount")]
@@ -110,6 +116,8 @@ fn supervise(
     let (mut command, failed) = (Command::new(program), at_path(Path::new(program)));
     tie(&mut command).args(arguments).env("QUORATE_EPOCH", epoch.to_string()).stdin(Stdio::null());
     let mut child = command.spawn().map_err(&failed)?;
+    let guard =
+        guard_group(child.id()).inspect_err(|e| warn(format!("a kill would leave the command's children: {e}")));
     // The child is reaped last, so that its number names no other group.
     let (pid, peek) = (Pid::from_child(&child), WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT);
     let runs = || matches!(waitid(WaitId::Pid(pid), peek), Ok(None));
@@ -122,12 +130,16 @@ fn supervise(
         std::thread::sleep(TURN);
     }
     kill_process_group(pid, Signal::KILL).unwrap_or_else(warn);
+    if let Ok(mut guard) = guard {
+        guard.wait().map_err(&failed)?;
+    }
     match child.wait().map_err(&failed)? {
         _ if is_stopped || !is_writer() => Ok(!is_stopped),
         status if status.success() => Ok(false),
         status => {
             let message = format!("{} has ended with {status}", program.display());
-            Err(CliError { exit_status: status.code().unwrap_or(1) as u8, message })
+            let code = status.code().or(status.signal().map(|signal| 128 + signal));
+            Err(CliError { exit_status: code.unwrap_or(1) as u8, message })
         }
     }
 }
