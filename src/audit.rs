@@ -54,14 +54,19 @@ pub enum Action {
 pub struct Audit(Arc<(PathBuf, Mutex<File>)>);
 
 impl Audit {
-    /// Opens the file, or creates it with mode 0600.
+    /// Opens the file, or creates it with mode 0600. A file that root creates belongs to the owner of its directory.
     ///
     /// # Errors
     /// Those of the file system.
     #[cfg(feature = "backup")]
     pub fn open(path: impl AsRef<std::path::Path>) -> io::Result<Audit> {
         use std::os::unix::fs::OpenOptionsExt;
-        let file = File::options().read(true).append(true).create(true).mode(0o600).open(&path)?;
+        let open = |new| File::options().read(true).append(true).create_new(new).mode(0o600).open(&path);
+        let inherit = |new: &File| crate::bucket::directory::inherit(new, &path.as_ref().with_file_name("."));
+        let file = match open(true) {
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => open(false)?,
+            new => new.and_then(|new| inherit(&new).map(|()| new))?,
+        };
         Ok(Audit(Arc::new((path.as_ref().into(), Mutex::new(file)))))
     }
 

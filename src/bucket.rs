@@ -2,7 +2,7 @@
 
 #[cfg(any(feature = "backup-s3", feature = "backup-gcs", feature = "backup-azure"))]
 mod cloud;
-mod directory;
+pub(crate) mod directory;
 mod ssh;
 pub(crate) mod stream;
 

@@ -29,7 +29,7 @@ pub enum SlotFault {
     #[error("it did not answer within {0:?}: the disk hangs")]
     TimedOut(Duration),
     /// The operating system refused.
-    #[error("{0}")]
+    #[error("{0}{hint}", hint = files_hint(.0))]
     Io(#[source] io::Error),
     /// Its directory is empty. The next open for writing formats it.
     #[error("it is blank")]
@@ -129,7 +129,7 @@ pub enum OpenError {
     #[error("{path}: holds no volume; create one first, or check the path", path = .0.display())]
     NoVolume(PathBuf),
     /// A clone was begun there, and did not get to its end. What is there is no copy of anything.
-    #[error("{path}: holds a clone that was not finished, so it is no copy: run the same clone again, which begins anew, or delete it", path = .0.display())]
+    #[error("{path}: holds a clone or restore that was not finished, so it is no copy: run the same clone again, or the same restore, which begins anew, or delete it", path = .0.display())]
     UnfinishedClone(PathBuf),
     /// The file system cannot keep the promises.
     #[error("{path}: {kind} is refused: {why}", path = path.display())]
@@ -142,7 +142,7 @@ pub enum OpenError {
         why: &'static str,
     },
     /// Another process has the volume open for writing.
-    #[error("{} has the volume open for writing (epoch {}); close it there, or call `take_over`", describe_holder(*.pid), EpochNumber(*.epoch))]
+    #[error("{} has the volume open for writing (epoch {}); close it there, or take it over with `quorate promote --force` or `take_over`", describe_holder(*.pid), EpochNumber(*.epoch))]
     Locked {
         /// The process; 0 if it cannot be told here, because it runs in another container or on another machine.
         pid: u32,
@@ -231,6 +231,11 @@ pub enum OpenError {
     /// The keys do not fit the volume. Nothing was claimed or written.
     #[error(transparent)]
     Key(#[from] KeyError),
+}
+
+/// Names the limit if no file descriptor was free, which is no fault of a slot.
+fn files_hint(e: &io::Error) -> &'static str {
+    if matches!(e.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) { "; raise `ulimit -n`" } else { "" }
 }
 
 /// Names the process that has a volume open.
@@ -508,7 +513,7 @@ pub enum ReplaceError {
         path: PathBuf,
     },
     /// Fewer than four other slots are live, so no commit would be possible meanwhile.
-    #[error("slot {slot} was not replaced: only {} of the other slots can be written, and four are needed; repair one of them first", .live.len())]
+    #[error("slot {slot} was not replaced or left out: only {} of the other slots can be written, and four are needed; repair one of them first", .live.len())]
     TooFew {
         /// The slot.
         slot: Slot,

@@ -285,3 +285,18 @@ fn more_files_are_imported_than_can_be_open_at_once() {
     assert!(output.status.success(), "{err}");
     assert_eq!(out.lines().filter(|line| line.starts_with("stored file-")).count(), 300, "{out}");
 }
+
+#[cfg(feature = "cli")]
+#[test]
+fn a_reader_with_too_few_descriptors_ends_and_names_the_limit() {
+    let temp = dir();
+    let volume = Volume::create(temp.path(), &Options::default()).unwrap();
+    patch(&volume, PageId::ROOT, 0, b"page");
+    volume.close().unwrap();
+    for most in ["12", "16"] {
+        let script = ["-c", "ulimit -n $1; exec timeout 120 $0 verify .", env!("CARGO_BIN_EXE_quorate"), most];
+        let output = Command::new("sh").args(script).current_dir(temp.path()).output().unwrap();
+        let said = [output.stdout, output.stderr].map(|said| String::from_utf8(said).unwrap()).concat();
+        assert!(output.status.success() || said.contains("ulimit -n") && !said.contains("hangs"), "{most}: {said}");
+    }
+}

@@ -151,7 +151,7 @@ fn make_one(path: &Path) -> io::Result<()> {
 }
 
 /// A file that root makes belongs to the owner of its directory, who could not read it otherwise.
-fn inherit(new: &File, directory: &Path) -> io::Result<()> {
+pub(crate) fn inherit(new: &File, directory: &Path) -> io::Result<()> {
     if rustix::process::geteuid().is_root() {
         let owner = fs::metadata(directory)?;
         // In a container, and on a network file system, root may lack that right.

@@ -60,3 +60,25 @@ fn what_root_makes_belongs_to_the_owner_of_the_volume() {
     volume.close().unwrap();
     [&at, &clone, &given, &apart].into_iter().for_each(|below| check(below));
 }
+
+#[cfg(feature = "backup")]
+#[test]
+#[ignore = "needs root: makes files for another user"]
+fn an_audit_file_and_a_bucket_that_root_makes_belong_to_the_owner_of_their_directory() {
+    use quorate::backup::{Audit, Backup, Bucket};
+    let temp = dir();
+    let at = temp.path().join("volume");
+    std::fs::create_dir(&at).unwrap();
+    [temp.path(), &at]
+        .map(|dir| std::os::unix::fs::chown(dir, Some(SERVICE.0), Some(SERVICE.1)))
+        .into_iter()
+        .for_each(Result::unwrap);
+    let bucket = Bucket::url(&format!("file://{}/bucket", temp.path().display())).unwrap();
+    let options = Options::default().audit(Audit::open(temp.path().join("audit")).unwrap()).backup(Backup::to(bucket));
+    let volume = Volume::create(at.as_path(), &options).unwrap();
+    patch(&volume, PageId::ROOT, 0, b"root's");
+    volume.close().unwrap();
+    for path in all_below(temp.path()) {
+        assert_eq!(path.symlink_metadata().unwrap().uid(), SERVICE.0, "{}", path.display());
+    }
+}

@@ -45,6 +45,8 @@ pub struct FileDir {
     reads: TimedReads,
     /// The volume is open: jobs wait for a file descriptor for as long as it takes.
     pub patient: AtomicBool,
+    /// The last time at which a wait for a descriptor was in vain.
+    starved_at: Mutex<Option<Instant>>,
     /// Nanoseconds that a page read takes: a moving average to which each read adds one eighth.
     pace: AtomicU64,
     /// Shared by the volume's slots, which punch by turns, because an append needs four of them.
@@ -143,6 +145,7 @@ impl FileDir {
             meter: IoMeter::default(),
             reads,
             patient: AtomicBool::new(false),
+            starved_at: Mutex::default(),
             punching: Arc::default(),
             mode: AtomicU32::new(0o600),
         }
@@ -194,6 +197,7 @@ impl FileDir {
         while result.as_ref().is_err_and(is_out_of_files) {
             if !self.files.lock().close_one() {
                 if begun.elapsed() >= most.min(self.patience()) {
+                    *self.starved_at.lock() = Some(Instant::now());
                     break;
                 }
                 std::thread::sleep(limits::PAUSE);
@@ -203,9 +207,14 @@ impl FileDir {
         result
     }
 
-    /// How long the slot's worker waits for a descriptor: as long as it takes while the volume is open.
+    /// How long the slot's worker waits for a descriptor: as long as it takes while a writer has the volume open.
+    /// Otherwise only the first of several calls waits, or their sum would look like a disk that hangs.
     fn patience(&self) -> Duration {
-        if self.patient.load(Ordering::Relaxed) { NEVER } else { limits::PATIENCE }
+        if self.patient.load(Ordering::Relaxed) {
+            return NEVER;
+        }
+        let is_starved = self.starved_at.lock().is_some_and(|at| at.elapsed() < super::ANSWER_MAX);
+        if is_starved { Duration::ZERO } else { limits::PATIENCE }
     }
 
     fn open_file(&self, name: FileName, create: bool) -> io::Result<OwnedFd> {

@@ -4,8 +4,10 @@ use crate::engine::seal::cipher;
 use crate::keys::{KeyError, KeyFault, KeyProvider, KeyUse, Keys};
 use crate::secret::{Secret, without_traces};
 use argon2::{Algorithm, Argon2, Params, Version};
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -48,9 +50,10 @@ impl Keys {
     /// A key as the command names it: `env:VARIABLE`, `passphrase:FILE` for the first line of a file, or a key's file.
     pub fn named(name: impl Into<PathBuf>) -> Keys {
         let name = name.into();
-        match name.to_str().and_then(|name| name.split_once(':')) {
-            Some(("env", variable)) => Keys::env(variable),
-            Some(("passphrase", path)) => Keys::in_file(path.into(), |text| {
+        let behind = |kind: &[u8]| name.as_os_str().as_bytes().strip_prefix(kind).map(OsStr::from_bytes);
+        match (behind(b"env:").and_then(OsStr::to_str), behind(b"passphrase:")) {
+            (Some(variable), _) => Keys::env(variable),
+            (_, Some(path)) => Keys::in_file(path.into(), |text| {
                 Passphrase::parse(without_mark(text).split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default())
             }),
             _ => Keys::file(name),

@@ -105,6 +105,11 @@ impl Workers {
     /// The volume is open: slots that answer again are asked again.
     pub fn finish_open(&self) {
         self.opened.store(true, Ordering::SeqCst);
+    }
+
+    /// From now on slots wait for a file descriptor as long as it takes. Only a writer may: it tells of the limit by an
+    /// event, and a slot that failed would be a copy less.
+    pub fn wait_for_descriptors(&self) {
         self.slots.iter().for_each(|slot| slot.dir.patient.store(true, Ordering::Relaxed));
     }
 

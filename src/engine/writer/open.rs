@@ -355,6 +355,7 @@ impl OpenVolume {
         };
         let _ = workers.completions.hook.set(Box::new(hook));
         workers.finish_open();
+        workers.wait_for_descriptors();
         writer.replicator().remove_old_epochs(obsolete);
         {
             let locks = az_files.locks.lock();
