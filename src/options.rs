@@ -301,6 +301,8 @@ impl Options {
     /// Lets [`Volume::open_read_only`](crate::Volume::open_read_only) read what is left of a volume of which fewer slots are
     /// good than an open needs: one is enough. Nothing is written. [`Health::rescue`](crate::Health::rescue) tells what is
     /// certain. A page without a good copy gives an error, and the others can be read.
+    ///
+    /// It also opens a backup whose newest pieces are lost, at the state before them.
     pub fn rescue(mut self, allow: bool) -> Options {
         self.rescue = allow;
         self

@@ -13,13 +13,15 @@ pub struct Backup {
     pub(crate) bucket: Bucket,
     pub(crate) rpo: Duration,
     pub(crate) late: Late,
-    pub(crate) keep: Duration,
+    pub(crate) keep: Option<Duration>,
     pub(crate) hold: u64,
     pub(crate) drill: Duration,
     pub(crate) claim_wait: Duration,
     pub(crate) plain: bool,
     pub(crate) adopt: bool,
     pub(crate) anew: bool,
+    /// The process ends when all is shipped.
+    pub(crate) is_brief: bool,
 }
 
 /// The effect of a commit that is older than the [`rpo`](Backup::rpo), and not in the bucket.
@@ -40,13 +42,14 @@ impl Backup {
             bucket,
             rpo: Duration::from_secs(10),
             late: Late::Tell,
-            keep: 7 * DAY,
+            keep: None,
             hold: 10 << 30,
             drill: 7 * DAY,
             claim_wait: Duration::from_secs(60),
             plain: false,
             adopt: false,
             anew: false,
+            is_brief: false,
         }
     }
 
@@ -60,9 +63,10 @@ impl Backup {
         Backup { late, ..self }
     }
 
-    /// Every state of this time can be restored: 7 days by default. The newest state and its snapshots always can.
+    /// Every state of this time can be restored. The newest state and its snapshots always can. The bucket remembers the
+    /// time, so it is by default that of the last run, and 7 days at first.
     pub fn keep(self, time: Duration) -> Backup {
-        Backup { keep: time.min(NEVER), ..self }
+        Backup { keep: Some(time.min(NEVER)), ..self }
     }
 
     /// The most log that the volume keeps only because it is not shipped yet, in bytes of one copy: 10 GiB by default.
@@ -119,7 +123,7 @@ pub struct BackupHealth {
     pub bytes_left: u64,
     /// The time of the last drill that passed.
     pub proved: Option<SystemTime>,
-    /// The last error, until a call succeeds again.
+    /// The last error, until a call succeeds again. That of a drill stays until a drill passes.
     pub trouble: Option<String>,
 }
 
@@ -136,6 +140,9 @@ pub struct Upstream {
     /// The term whose line has the log.
     pub(crate) term: u64,
 }
+
+const MEND: &str =
+    "put it back, ship the volume again with `backup run --anew`, or read earlier states with `--rescue`";
 
 /// Why a bucket could not be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -155,10 +162,10 @@ pub enum RemoteError {
     #[error("{bucket}: the first upload has not ended, so no state can be restored yet; let the backup go on")]
     Seeding { bucket: String },
     /// An object that was written is not there.
-    #[error("{bucket} has lost the object {object}; put it back, or ship the volume again with `backup run --anew`")]
+    #[error("{bucket} has lost the object {object}; {MEND}")]
     Lost { bucket: String, object: String },
     /// An object is not as it was written.
-    #[error("{bucket}: the object {object} is damaged: {why}; put it back, or ship again with `backup run --anew`")]
+    #[error("{bucket}: the object {object} is damaged: {why}; {MEND}")]
     Damaged { bucket: String, object: String, why: String },
     /// The store does not keep the promises that a backup needs.
     #[error("{bucket} cannot hold a backup: {why}; use another store")]
@@ -179,7 +186,9 @@ pub enum RemoteError {
     )]
     Diverged { bucket: String, shipped: Lsn },
     /// A volume that was told to follow has commits of its own.
-    #[error("the volume has commits above LSN {common} that {bucket} lacks; follow into empty directories")]
+    #[error(
+        "the volume has commits above LSN {common} that {bucket} lacks; follow into empty directories, or after a `switch` that was cut short run that again"
+    )]
     Ahead { bucket: String, common: Lsn },
     /// Another process has claimed the backup.
     #[error("{bucket}: {by} has claimed the backup (term {term}); run only one backup of a volume")]
@@ -199,6 +208,13 @@ pub enum RemoteError {
     /// The bucket lacks commits, and the time for the wait is over.
     #[error("{bucket} has the log only up to LSN {shipped}: {why}")]
     Late { bucket: String, shipped: Lsn, why: String },
+}
+
+impl RemoteError {
+    /// An object is lost or damaged.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, RemoteError::Lost { .. } | RemoteError::Damaged { .. })
+    }
 }
 
 /// The usual reasons why a bucket cannot be used.

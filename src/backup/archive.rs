@@ -2,7 +2,8 @@
 
 use crate::bucket::Bucket;
 use crate::engine::remote::calls::Calls;
-use crate::engine::remote::log::RemoteLog;
+use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::remote::objects::Line;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::states::{OpenState, StoredState, StoredStates};
@@ -10,6 +11,7 @@ use crate::engine::snapshots::find::FoundState;
 use crate::engine::snapshots::report;
 use crate::error::HistoryError;
 use crate::options::Options;
+use crate::remote::RemoteError;
 use crate::states::{Moment, Snapshot, micros_of, utc};
 use crate::volume::history::{Point, find_state};
 use crate::volume::view::View;
@@ -18,6 +20,7 @@ use crate::volume::view::View;
 pub struct Archive {
     pub(super) states: StoredStates,
     pub(super) options: Options,
+    damage: Option<RemoteError>,
 }
 
 /// The way to a state.
@@ -31,10 +34,15 @@ pub(super) enum Way {
 impl Archive {
     /// Reads the newest line of a bucket. `options` has the keys, and is used for the volumes that are restored.
     ///
+    /// With [`Options::rescue`] a backup whose newest pieces are lost or damaged opens, too. It ends before them: see
+    /// [`Archive::damage`].
+    ///
     /// # Errors
-    /// [`RemoteError::NoBackup`](crate::RemoteError::NoBackup), and the other errors of a bucket.
+    /// [`RemoteError::NoBackup`], and the other errors of a bucket.
     pub fn open(bucket: Bucket, options: &Options) -> Result<Archive, BackupError> {
-        Archive::of(RemoteLog::open(&Calls(bucket))?, options)
+        let calls = Calls(bucket);
+        let line = log::newest_line(&calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
+        Archive::of(&calls, line, options)
     }
 
     /// Opens a branch that another copy of the volume has cut off: see [`ArchiveStatus::branches`](super::ArchiveStatus).
@@ -48,11 +56,24 @@ impl Archive {
                 "there is no branch of term {term}: `quorate backup status` lists them"
             )));
         }
-        Archive::of(RemoteLog::with_term(&calls, term)?, options)
+        Archive::of(&calls, log::line_with_term(&calls, term)?, options)
     }
 
-    fn of(log: RemoteLog, options: &Options) -> Outcome<Archive> {
-        Ok(Archive { states: StoredStates::new(log, options, None)?, options: options.clone() })
+    fn of(calls: &Calls, line: Line, options: &Options) -> Outcome<Archive> {
+        let (log, damage) = match options.rescue {
+            true => RemoteLog::rescue(calls, line)?,
+            false => (RemoteLog::of(calls, line)?, None),
+        };
+        if let Some(damage) = damage.as_ref().filter(|_| log.head.is_none()) {
+            return Err(damage.clone().into());
+        }
+        let options = options.clone().rescue(false);
+        Ok(Archive { states: StoredStates::new(log, &options, None)?, options, damage })
+    }
+
+    /// The object before which a rescued backup ends. States that were shipped later are missing.
+    pub fn damage(&self) -> Option<&RemoteError> {
+        self.damage.as_ref()
     }
 
     /// The snapshots of the newest state.
@@ -129,7 +150,7 @@ impl Archive {
 }
 
 fn has_branch(calls: &Calls, term: u64) -> Outcome<bool> {
-    let newest = crate::engine::remote::log::newest_line(calls)?;
+    let newest = log::newest_line(calls)?;
     Ok(newest.is_some_and(|line| line.term == term || line.branches.iter().any(|(kept, _)| *kept == term)))
 }
 

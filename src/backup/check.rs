@@ -109,6 +109,7 @@ impl Archive {
     /// [`RemoteError::Lost`](crate::RemoteError::Lost) or [`Damaged`](crate::RemoteError::Damaged) names the first bad
     /// object.
     pub fn verify(&self, all: bool) -> Result<Checked, BackupError> {
+        self.damage().map_or(Ok(()), |damage| Err(damage.clone()))?;
         let (log, mut checked, mut at) = (&self.states.log, Checked::default(), Lsn::NONE);
         for range in Needed::at(log, StoredState::oldest(log)?.1)?.ranges() {
             at = at.max(range.begin);

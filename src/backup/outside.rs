@@ -33,7 +33,7 @@ pub fn ship(
     options: &Options,
     is_done: impl Fn() -> bool,
 ) -> Result<Lsn, BackupError> {
-    ship_up_to(at.into(), backup, options, &is_done, Lsn::NONE)
+    ship_up_to(at.into(), &Backup { is_brief: is_done(), ..backup.clone() }, options, &is_done, Lsn::NONE)
 }
 
 fn azs_of(at: &Placement, options: &Options) -> Outcome<Azs> {
@@ -91,8 +91,8 @@ pub fn switch_over(at: impl Into<Placement>, backup: &Backup, options: &Options)
         ship_up_to(at.clone(), backup, options, &|| true, end.unwrap_or(Lsn::NONE))
     };
     // An open that began before the fence was there has its lock by the second round.
-    let switched =
-        backup_files::write(&azs, &fence).map_err(Into::into).map(|()| shipped).and_then(last_ship).and_then(last_ship);
+    let begun = backup_files::write(&azs, &BackupNote { is_paused: true, ..fence.clone() });
+    let switched = begun.map_err(Into::into).map(|()| shipped).and_then(last_ship).and_then(last_ship);
     match switched {
         Ok(shipped) => backup_files::write(&azs, &BackupNote { shipped, ..fence })?,
         Err(_) if azs.backup.fence.is_none() => backup_files::remove_fence(&azs)?,

@@ -160,8 +160,7 @@ impl Standby {
     /// when it next ships. `end` is the state that [`switch_over`](super::switch_over) has returned, if there was a
     /// switch.
     ///
-    /// The volume goes on with the backup, by [`Options::backup`]. Without that it has the default settings, and deletes
-    /// nothing.
+    /// The volume goes on with the backup, by [`Options::backup`]. Without that it has the default settings.
     ///
     /// # Errors
     /// Those of the bucket and of [`Volume::open`]. Follow and promote again then.
@@ -171,8 +170,7 @@ impl Standby {
         let options = Options { upstream: Some(self.bucket.clone()), caretaker: false, ..self.options.clone() };
         // A wrong key must not fence the old writer.
         let is_plain = Volume::open_read_only(self.at.clone(), &options)?.health().sealing.is_none();
-        let backup =
-            options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain).keep(NEVER));
+        let backup = options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain));
         let options = options.backup(backup);
         Volume::check_backup(&options, !is_plain)?;
         let is_outbid = |claimed: &Outcome<()>| matches!(claimed, Err(BackupError::Remote(RemoteError::Outbid { .. })));

@@ -100,6 +100,8 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
         self.wait(async move {
             match store.get_opts(&path, GetOptions { range: Some(range.into()), ..GetOptions::default() }).await {
                 Err(Error::NotFound { .. }) => Ok(None),
+                // The object ends before the range: it is empty, or was cut.
+                Err(e) if e.to_string().contains("status code: 416") => Ok(Some(Vec::new())),
                 other => Ok(Some(other?.bytes().await?.into())),
             }
         })
@@ -145,7 +147,7 @@ fn without_secrets(error: &Error) -> io::Error {
     let (status, code) = (word("status code: "), word("<Code>"));
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |e| e.source());
     let system = causes.filter_map(|e| e.downcast_ref::<io::Error>()).last().map(|e| e.kind().to_string());
-    let timed_out = text.contains("timed out").then(|| "timed out".into());
+    let timed_out = text.contains("timed out").then(|| "timed out; a slow link needs AWS_TIMEOUT or the like".into());
     let kind = match status.as_deref() {
         Some("401" | "403") => ErrorKind::PermissionDenied,
         Some("404") => ErrorKind::NotFound,
@@ -153,7 +155,7 @@ fn without_secrets(error: &Error) -> io::Error {
         _ if text.contains("redirect") => return io::Error::new(ErrorKind::InvalidInput, "it lies in another region"),
         _ => ErrorKind::Other,
     };
-    let parts = [status.map(|status| format!("status {status}")), code, system.or(timed_out)];
+    let parts = [status.map(|status| format!("status {status}")), code, timed_out.or(system)];
     let why = parts.into_iter().flatten().reduce(|a, b| format!("{a}, {b}"));
     io::Error::new(kind, why.unwrap_or_else(|| "no answer of the store or of its source of credentials".into()))
 }

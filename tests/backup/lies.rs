@@ -103,3 +103,66 @@ fn an_owner_notices_that_its_bucket_was_emptied() {
     assert!(matches!(volume.close(), Err(quorate::CloseError::NotShipped(RemoteError::Lost { .. }))));
     assert!(matches!(remote(Archive::open(site.store.bucket(), &site.options())), RemoteError::Lost { .. }));
 }
+
+#[test]
+fn states_before_the_loss_of_the_newest_pieces_are_rescued_and_outlive_a_new_upload() {
+    for with in [None, Some(&b"not a piece"[..])] {
+        let site = backed_up();
+        let rescue = site.options().rescue(true);
+        let open = || Archive::open(site.store.bucket(), &rescue).unwrap();
+        assert!(open().damage().is_none());
+        // All of the second term goes, and the last commit of the first.
+        while number(&open().view(None).unwrap()) > 2 {
+            let name = site.store.with_objects(|all| {
+                let is_whole = |(name, bytes): &(&String, &Vec<u8>)| name.starts_with("log/") && bytes.len() > 20;
+                let name = all.iter().find(is_whole).unwrap().0.clone();
+                all.remove(&name);
+                all.extend(with.map(|bytes| (name.clone(), bytes.to_vec())));
+                name
+            });
+            assert!(Archive::open(site.store.bucket(), &site.options()).is_err(), "{name}");
+            assert!(open().damage().is_some() && open().verify(false).is_err(), "{name}");
+        }
+        let restored = open().restore(None, site.dir("b")).unwrap();
+        assert!(restored.wait_repaired(PATIENCE));
+        assert_eq!(number(&restored.view()), 2);
+        restored.close().unwrap();
+        check_whole(site.dir("b"));
+
+        site.ship("a", &site.backup().anew(true)).unwrap();
+        read_all(&site).unwrap();
+        let [term] = site.archive().status().unwrap().branches[..] else { panic!("the old states are gone") };
+        assert_eq!(number(&Archive::open_branch(site.store.bucket(), term, &rescue).unwrap().view(None).unwrap()), 2);
+    }
+}
+
+#[test]
+fn a_new_upload_replaces_lost_claims_and_takes_no_backup_of_another_volume() {
+    let site = backed_up();
+    site.store.with_objects(|all| {
+        all.remove(&format!("claim/{:016x}", !1u64)).unwrap();
+        all.iter_mut().filter(|(name, _)| name.starts_with("line/")).for_each(|(_, line)| line.truncate(30));
+    });
+    Volume::create(site.dir("other"), &site.options()).unwrap().close().unwrap();
+    assert!(matches!(remote(site.ship("other", &site.backup().anew(true))), RemoteError::OtherVolume { .. }));
+    site.ship("a", &site.backup().anew(true)).unwrap();
+    read_all(&site).unwrap();
+}
+
+#[test]
+fn a_drill_finds_a_loss_by_itself_and_later_uploads_do_not_hide_it() {
+    let site = backed_up();
+    site.store.with_objects(|all| {
+        let largest = all.iter().max_by_key(|(_, bytes)| bytes.len()).unwrap().0.clone();
+        all.remove(&largest)
+    });
+    let volume = site.open("a", site.backup().drill(SECOND));
+    let trouble = || volume.health().backup.unwrap().trouble;
+    until(|| {
+        write_shipped(&volume, 7);
+        trouble().is_some()
+    });
+    assert!(site.has_event(|event| matches!(event, Event::BackupDrilled { passed: false, .. })));
+    write_shipped(&volume, 8);
+    assert!(trouble().is_some_and(|trouble| trouble.contains("has lost the object")), "{:?}", trouble());
+}

@@ -178,3 +178,84 @@ fn a_claim_whose_process_has_died_is_overruled_after_a_wait() {
     let lsn = write_shipped(&volume, 2);
     assert_eq!((site.number_at(lsn).unwrap(), site.archive().status().unwrap().term), (2, 3));
 }
+
+#[test]
+fn a_backup_goes_on_after_one_that_ran_once_beside_it() {
+    let site = Site::new(41);
+    let volume = Volume::create(site.dir("a"), &site.options().backup(site.backup().rpo(4 * SECOND))).unwrap();
+    write_shipped(&volume, 1);
+    // The run takes a term only if it finds log that is not shipped.
+    until(|| {
+        write(&volume, 2);
+        site.ship("a", &site.backup()).is_ok() && site.archive().status().unwrap().term > 1
+    });
+    write(&volume, 3);
+    volume.close().unwrap();
+    assert_eq!(number(&site.archive().view(None).unwrap()), 3);
+}
+
+#[test]
+fn a_close_tells_of_commits_that_nobody_has_shipped() {
+    let (site, is_done) = (Site::new(42), AtomicBool::new(false));
+    let volume = Volume::create(site.dir("a"), &site.options().backup(site.backup().rpo(3600 * SECOND))).unwrap();
+    write_shipped(&volume, 1);
+    write(&volume, 2);
+    std::thread::scope(|scope| {
+        let _done = common::Raise(&is_done);
+        let is_done = || is_done.load(Ordering::SeqCst);
+        let site = &site;
+        scope.spawn(move || quorate::backup::ship(site.dir("a"), &site.backup(), &site.options(), is_done).unwrap());
+        until(|| site.archive().status().unwrap().term > 1);
+    });
+    write(&volume, 3);
+    assert!(matches!(volume.close(), Err(quorate::CloseError::NotShipped(RemoteError::Outbid { .. }))));
+}
+
+#[test]
+fn a_later_run_keeps_states_as_long_as_the_last_one_did() {
+    let site = Site::new(43);
+    let volume = Volume::create(site.dir("a"), &site.options()).unwrap();
+    let ship = |round, backup: Backup| {
+        let lsn = fill(&volume, 3, round);
+        site.ship("a", &backup).unwrap();
+        lsn
+    };
+    let first = ship(0, site.backup().keep(3600 * SECOND));
+    (1..3).for_each(|round| _ = ship(round, site.backup()));
+    std::thread::sleep(3 * SECOND);
+    ship(3, site.backup());
+    check_filled(&site.archive().view(Some(first.into())).unwrap(), 3, 0);
+    let later = ship(4, site.backup().keep(SECOND));
+    (5..7).for_each(|round| _ = ship(round, site.backup()));
+    std::thread::sleep(3 * SECOND);
+    ship(7, site.backup());
+    assert!(site.archive().status().unwrap().oldest.lsn > later);
+}
+
+#[test]
+fn a_volume_that_has_shipped_to_another_bucket_meanwhile_is_fenced_all_the_same() {
+    let site = Site::new(44);
+    site.create("a").close().unwrap();
+    site.ship(
+        "a",
+        &Backup::to(quorate::backup::Bucket::url(&format!("file://{}", site.dir("usb").display())).unwrap()),
+    )
+    .unwrap();
+    Volume::follow(site.dir("b"), site.store.bucket(), &site.options())
+        .unwrap()
+        .promote(None)
+        .unwrap()
+        .close()
+        .unwrap();
+    assert!(matches!(remote(site.ship("a", &site.backup())), RemoteError::Fenced { .. }));
+    assert!(Volume::open(site.dir("a"), &site.options()).is_err());
+}
+
+#[test]
+fn a_standby_tells_of_a_claim_whose_process_has_died() {
+    let site = Site::new(45);
+    site.create("a").close().unwrap();
+    site.store.with_objects(|all| all.insert(format!("claim/{:016x}", !2u64), b"half a claim".into()));
+    let standby = Volume::follow(site.dir("b"), site.store.bucket(), &site.options().stall_max(SECOND)).unwrap();
+    assert!(standby.wait(PATIENCE, |health| health.trouble.as_ref().is_some_and(|t| t.contains("has not begun"))));
+}

@@ -49,6 +49,10 @@ fn any_state_is_restored_or_read_from_the_bucket() {
     assert_eq!(ok(&["get", &url, "t", "k", "--at", "monday"]).trim(), "old");
     fails(&["restore", &url, &a], 1, &[&a]);
     fails(&["restore", &url, &at(&dir, "b"), "--at", "2001-01-01 12:00"], 1, &["it has the states from"]);
+    for (moment, what) in [("2001-01-01 12:00", "12:00:00"), ("2200-01-01 12:00", "the states are from")] {
+        let refused = ran(command(&["ls", &url, "--at", moment]).env("TZ", "<+09>-9").output().unwrap());
+        assert!(refused.err.contains(what) && !refused.err.contains("Z)"), "{}", refused.err);
+    }
     assert!(!dir.path().join("b").exists());
     assert_eq!(facts("backup stop", &["backup", "stop", &a])["stopped"], true);
 
@@ -84,6 +88,10 @@ fn a_url_never_shows_a_password() {
     {
         let ran = run(&["backup", "run", &a, url, "--once", "--plain"]);
         assert!(ran.code == 2 && !(ran.out + &ran.err).contains("hunter2"), "{url}: {}", ran.err);
+        for verb in ["info", "create"].into_iter().filter(|_| url.contains(':')) {
+            let ran = run(&[verb, url]);
+            assert!(ran.code != 0 && !(ran.out + &ran.err).contains("hunter2"), "{verb} {url}: {}", ran.err);
+        }
     }
 }
 
@@ -100,6 +108,8 @@ fn a_standby_takes_over_and_the_old_side_follows_it() {
     ok(&["put", &a, "t", "k", "2"]);
     let end = facts("switch", &["switch", &a])["switched"].to_string();
     fails(&["put", &a, "t", "k", "3"], 1, &["follow"]);
+    fails(&["promote", &b, "--end", "99999999999"], 1, &["check --end"]);
+    assert!(standby.0.try_wait().unwrap().is_none(), "a promotion that was refused has stopped the standby");
     ok(&["promote", &b, "--end", &end]);
     assert!(standby.0.wait().unwrap().success());
     assert_eq!(ok(&["get", &b, "t", "k"]).trim(), "2");
@@ -180,4 +190,69 @@ fn the_audit_trail_is_checked_against_the_backup() {
     assert!(ok(&["backup", "verify", &url, "--audit", &trail]).contains("the audit trail has"));
     fs::write(&trail, "").unwrap();
     fails(&["backup", "verify", &url, "--audit", &trail], 1, &["lacks a line"]);
+}
+
+#[test]
+fn a_switch_that_is_killed_loses_no_commit() {
+    let (dir, a, url) = site();
+    let (store, mut last) = (Store::open(a.as_str(), &Options::default()).unwrap(), 0);
+    ok(&["backup", "run", &a, &url, "--once"]);
+    let mut switch = command(&["switch", &a]).stdout(Stdio::null()).spawn().unwrap();
+    let is_fenced = || (0..3).filter(|az| dir.path().join(format!("a/az-{az}/fenced")).exists()).count() > 1;
+    let put = |n: u64| store.insert(Table::<&str, u64>::new("t"), "k", n).is_ok_and(|commit| commit.wait().is_ok());
+    until(|| {
+        last += u64::from(put(last + 1));
+        is_fenced()
+    });
+    switch.kill().unwrap();
+    switch.wait().unwrap();
+    last += u64::from(put(last + 1));
+    drop(store);
+    let followed = run(&["follow", &a, "--from", &url, "--once"]);
+    if followed.code != 0 {
+        assert!(followed.err.contains("run that again"), "{}", followed.err);
+        ok(&["switch", &a]);
+        ok(&["follow", &a, "--from", &url, "--once"]);
+    }
+    assert!(ok(&["get", &a, "t", "k"]).parse::<u64>().unwrap() >= last);
+}
+
+#[test]
+fn a_backup_without_its_newest_piece_is_rescued() {
+    let (dir, a, url) = site();
+    for value in ["old", "new"] {
+        ok(&["put", &a, "t", "k", value]);
+        ok(&["backup", "run", &a, &url, "--once"]);
+    }
+    let term = dir.path().join(format!("bucket/log/{:016x}", !2u64));
+    let objects = fs::read_dir(term).unwrap().map(|object| object.unwrap().path());
+    objects.filter(|path| path.extension().is_none()).for_each(|piece| fs::remove_file(piece).unwrap());
+    let b = at(&dir, "b");
+    fails(&["restore", &url, &b], 1, &["has lost the object", "--rescue"]);
+    let restored = run(&["restore", &url, &b, "--rescue", "--wait"]);
+    assert!(restored.code == 0 && restored.err.contains("the newest states are missing"), "{}", restored.err);
+    assert_eq!(ok(&["get", &b, "t", "k"]), "old");
+}
+
+#[test]
+fn a_restore_that_is_killed_begins_anew_also_with_a_relative_path() {
+    let (dir, a, _) = site();
+    let url = format!("file://{}", at(&dir, "with,comma"));
+    ok(&["put", &a, "t", "k", "1"]);
+    ok(&["backup", "run", &a, &url, "--once"]);
+    ok(&["backup", "verify", &url]);
+    let restore = || {
+        let mut restore = command(&["restore", &url, "b"]);
+        restore.current_dir(dir.path()).stdout(Stdio::null()).spawn().unwrap()
+    };
+    let b = at(&dir, "b");
+    until(|| {
+        drop(fs::remove_dir_all(&b));
+        let mut killed = restore();
+        while killed.try_wait().unwrap().is_none() && !dir.path().join("b/az-2/slot-5/seg-00000000").exists() {}
+        killed.kill().and_then(|()| killed.wait()).unwrap();
+        run(&["info", &b]).err.contains("was not finished")
+    });
+    assert!(restore().wait().unwrap().success());
+    assert_eq!(ok(&["get", &b, "t", "k"]), "1");
 }

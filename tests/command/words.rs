@@ -43,6 +43,8 @@ fn a_volume_that_was_named_wrongly_is_named_rightly_in_the_error() {
     ok(&["create", &right]);
     fails(&["info", b], 1, &["second of a volume's three directories", &format!("quorate info {right}")]);
     fails(&["ls", &format!("{c},{a},{b}")], 1, &["wrong order", &format!("quorate ls {right}")]);
+    fails(&["branches", &format!("{c},{b},{a}")], 1, &["wrong order"]);
+    fails(&["choose", a, "1"], 1, &["first of a volume's three directories"]);
 }
 
 #[test]

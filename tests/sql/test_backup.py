@@ -93,6 +93,9 @@ class Backups(Case):
         objects = b"".join(urllib.request.urlopen(request, timeout=PATIENCE).read() for request in requests)
         self.assertTrue(b"QGRP" in objects and b"confidential" not in objects)
 
+        run(QUORATE, "restore", URL, self.dir / "restored", "--key", key)
+        self.assertEqual(sql(self.dir / "restored", "SELECT count(*) FROM t"), "2")
+
         run(QUORATE, "promote", far, "--key", key)
         self.assertEqual(standby.wait(PATIENCE), 0, standby.log())
         sql(volume, "DELETE FROM t")

@@ -135,6 +135,8 @@ impl Verb {
                 | Get { .. }
                 | Scan { .. }
                 | Dump { .. }
+                | Verb::Sqlite(SqliteArguments { export: Some(_), .. })
+                | Verb::Bucket(crate::backup::BucketVerb::Restore { .. })
         )
     }
 }
@@ -279,6 +281,8 @@ pub enum Verb {
         key: String,
     },
     /// Print the entries of a table in order of their keys, a line each
+    ///
+    /// Bytes that are no text are shown as hex:00ff. The other verbs take a key in that form, too.
     Scan {
         #[arg(help = SOURCE)]
         volume: VolumePath,
@@ -304,6 +308,7 @@ pub enum Verb {
     ///
     /// FILE holds JSON Lines, {"key": ..., "value": ...}, or a table of text (CSV) whose first line names the columns. Its
     /// first column is the key, and the others become a JSON object. Commas, semicolons or tabs separate the columns.
+    /// A line has 64 MiB at most.
     Load {
         #[arg(help = VOLUME)]
         volume: VolumePath,

@@ -108,9 +108,9 @@ pub struct ShipArguments {
     /// The effect of a commit that is older than that, and not in the bucket
     #[arg(long, value_enum, default_value = "tell", conflicts_with = "once")]
     late: WhenLate,
-    /// Every state of this time can be restored
-    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse::time)]
-    keep: Duration,
+    /// Every state of this time can be restored [default: as in the last run; at first 7d]
+    #[arg(long, value_name = "TIME", value_parser = parse::time)]
+    keep: Option<Duration>,
     /// The most log that the volume keeps only because it is not shipped, counted in one copy
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size)]
     hold: u64,
@@ -178,10 +178,13 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     let ShipArguments { volume, url, once, rpo, late, keep, hold, drill, plain, adopt, anew } = arguments;
     let late = if matches!(late, WhenLate::Hold) { Late::Hold } else { Late::Tell };
     let bucket = bucket(url)?;
-    let backup = Backup::to(bucket.clone()).rpo(*rpo).late(late).keep(*keep).hold(*hold).drill(*drill);
+    let backup = Backup::to(bucket.clone()).rpo(*rpo).late(late).hold(*hold).drill(*drill);
+    let backup = keep.iter().fold(backup, |backup, keep| backup.keep(*keep));
     let backup = backup.plain(*plain).adopt(*adopt).anew(*anew);
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
-    ctx.open_reader(volume)?;
+    if let Some(other) = ctx.open_reader(volume)?.health().backup.filter(|other| other.bucket != bucket.name()) {
+        warn(format!("the volume keeps log for one bucket, so the backup in {} may get a gap", other.bucket));
+    }
     let shipped =
         backup::ship(volume.0.clone(), &backup, &telling(ctx, *once), || is_stopped.as_ref().is_none_or(|is| is()))?;
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());
@@ -192,8 +195,7 @@ fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) 
     let own = ctx.open_reader(volume)?.health().backup.map(|backup| backup.bucket);
     let bucket = bucket(&url.or(own.clone()).ok_or_else(|| no_backup(volume))?)?;
     let is_own = own.as_deref() == Some(bucket.name());
-    // The time to keep is not known here, so nothing is deleted.
-    let backup = Backup::to(bucket).plain(plain || is_own).keep(Duration::MAX).drill(Duration::MAX);
+    let backup = Backup::to(bucket).plain(plain || is_own).drill(Duration::MAX);
     let end = backup::switch_over(volume.0.clone(), &backup, &telling(ctx, true))?;
     let text = format!("the volume has ended at LSN {end}; on the standby run `quorate promote DIR --end {end}`");
     ctx.print(json!({ "switched": end.0 }), text)

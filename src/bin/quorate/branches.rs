@@ -2,13 +2,14 @@
 
 use crate::cli_error::CliError;
 use crate::context::Context;
-use crate::render;
 use crate::volume_path::VolumePath;
+use crate::{misnamed, render};
 use quorate::{Branch, EpochNumber, Options, Slot, Volume};
 use serde_json::json;
 
 /// `quorate branches`: each branch with its slots and its last commit.
 pub fn list(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+    misnamed::check(path)?;
     for branch in Volume::branches(path.0.clone(), &ctx.options)? {
         let name = EpochNumber(branch.epoch).to_string();
         let state = if branch.in_work { "in work" } else { "apart" };
@@ -40,6 +41,7 @@ pub fn choose(ctx: &Context, path: &VolumePath, name: &str) -> Result<(), CliErr
 /// The branch whose name begins with `name`. Otherwise the one that alone has an epoch of that name: a branch was called
 /// by that epoch until the volume was opened again.
 pub fn find(path: &VolumePath, options: &Options, name: &str) -> Result<Branch, CliError> {
+    misnamed::check(path)?;
     let all = Volume::branches(path.0.clone(), options)?;
     let names: Vec<String> = all.iter().map(|b| EpochNumber(b.epoch).to_string()).collect();
     let is_called = |epoch: &u64| EpochNumber(*epoch).to_string().starts_with(name);

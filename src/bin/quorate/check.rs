@@ -53,6 +53,9 @@ fn judge(health: &Health) -> Finding {
     if let Some(backup) = health.backup.as_ref().filter(|backup| backup.lag > backup.rpo) {
         return Finding::Warning(format!("the backup is late: {}", crate::backup::line(backup)));
     }
+    if let Some(backup) = health.backup.as_ref().filter(|backup| backup.trouble.is_some()) {
+        return Finding::Warning(format!("the backup has failed: {}", crate::backup::line(backup)));
+    }
     let repair = &health.repair;
     match health.whole() {
         6 if repair.bytes_left == 0 && repair.unchecked.is_empty() => Finding::Well,

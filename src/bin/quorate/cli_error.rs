@@ -21,6 +21,17 @@ impl CliError {
         CliError { exit_status: 2, message: message.to_string() }
     }
 
+    /// An error of the library, whose times are in UTC. The user gets them in the local zone.
+    pub fn of_library(e: impl Display) -> CliError {
+        let local = |word: &str| {
+            let time = word.trim_matches(|c: char| !c.is_ascii_alphanumeric());
+            let parsed = time.parse::<jiff::Timestamp>().ok().filter(|_| time.ends_with('Z'));
+            let parsed = parsed.and_then(|parsed| std::time::SystemTime::try_from(parsed).ok());
+            parsed.map_or(word.into(), |parsed| word.replace(time, &crate::render::local(parsed)))
+        };
+        CliError::new(e.to_string().split(' ').map(local).collect::<Vec<_>>().join(" "))
+    }
+
     /// Everything was printed already, and only the exit status is left.
     pub fn printed(exit_status: u8) -> CliError {
         CliError { exit_status, message: String::new() }
@@ -37,7 +48,7 @@ macro_rules! from_library_errors {
     ($($error:ty),*) => {
         $(impl From<$error> for CliError {
             fn from(e: $error) -> CliError {
-                CliError::new(e)
+                CliError::of_library(e)
             }
         })*
     };

@@ -177,9 +177,22 @@ pub fn print_json_to_stderr() {
     JSON_ON_STDERR.store(true, Ordering::Relaxed);
 }
 
+/// A message may repeat a URL that stood in the place of a path.
+fn without_passwords(text: &str) -> String {
+    let hide = |word: &str| {
+        let (scheme, rest) = word.split_once("://").filter(|(scheme, _)| !scheme.ends_with("file"))?;
+        let (_, place) = rest
+            .rsplit_once('@')
+            .filter(|(login, _)| login.split('/').next().is_some_and(|user| user.contains(':')))?;
+        Some(format!("{scheme}://…@{place}"))
+    };
+    text.split(' ').map(|word| hide(word).unwrap_or_else(|| word.into())).collect::<Vec<_>>().join(" ")
+}
+
 /// Prints one line to stderr after `label`, which is coloured on a terminal. With `--json` it is an object whose key is
 /// the label.
 pub fn print_to_stderr(label: &str, color: anstyle::AnsiColor, text: &str) {
+    let text = without_passwords(text);
     if JSON_ON_STDERR.load(Ordering::Relaxed) {
         let _ = writeln!(io::stderr(), "{}", serde_json::json!({ label: text }));
         return;

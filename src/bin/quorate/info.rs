@@ -15,6 +15,7 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     match Volume::open_read_only(path.0.clone(), &ctx.options) {
         Ok(reader) if ctx.json => ctx.print(facts(&reader, &reader.health()), ""),
         Ok(reader) => print_as_text(ctx, &reader, &reader.health()),
+        Err(e) if path.url().is_some() => Err(misnamed::explain(path, e)),
         Err(e) => {
             print_slots_of_unreadable_volume(ctx, path, &e)?;
             Err(misnamed::explain(path, e))

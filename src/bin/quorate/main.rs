@@ -70,7 +70,8 @@ const AUDIT: &str = "QUORATE_AUDIT_FILE";
 
 fn main() -> ExitCode {
     // Also for an error in the command line itself.
-    if std::env::args_os().any(|arg| arg == "--json") {
+    let is_json = std::env::args_os().any(|arg| arg == "--json");
+    if is_json {
         context::print_json_to_stderr();
     }
     let result = match Cli::try_parse() {
@@ -79,6 +80,9 @@ fn main() -> ExitCode {
         Err(e) if !e.use_stderr() => {
             let _ = e.print();
             return ExitCode::SUCCESS;
+        }
+        Err(e) if e.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand && is_json => {
+            Err(CliError::usage("a verb or an argument is missing; see `quorate --help`"))
         }
         Err(e) if e.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let _ = e.print();
@@ -122,7 +126,9 @@ fn run(cli: Cli) -> Result<(), CliError> {
     }
     if cli.global.rescue {
         if !cli.verb.only_reads() {
-            return Err(CliError::usage("--rescue writes nothing: use it with ls, export, info, verify or clone"));
+            return Err(CliError::usage(
+                "--rescue writes nothing: use it with ls, export, info, verify, clone or restore",
+            ));
         }
         ctx.rescue();
     }

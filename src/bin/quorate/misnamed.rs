@@ -14,6 +14,8 @@ const SEARCHED_MAX: usize = 200;
 /// An open's error, with what the user may have meant.
 pub fn explain(path: &VolumePath, e: OpenError) -> CliError {
     let misnamed = match &e {
+        // The URL is not repeated, because it may have a password.
+        _ if path.url().is_some() => Some("this verb needs a volume's directories, and not a bucket's URL".into()),
         OpenError::Locked { .. } | OpenError::Outbid { .. } | OpenError::UnfinishedClone(_) => None,
         _ => rightly_named(path),
     };
@@ -32,9 +34,14 @@ pub fn explain(path: &VolumePath, e: OpenError) -> CliError {
                     volume.to_string_lossy()
                 ))
             }
-            _ => CliError::new(e),
+            _ => CliError::of_library(e),
         },
     }
+}
+
+/// Fails if a directory is left out, or the order is wrong. An open would not succeed then, but a survey does.
+pub fn check(path: &VolumePath) -> Result<(), CliError> {
+    rightly_named(path).map_or(Ok(()), |misnamed| Err(CliError::new(misnamed)))
 }
 
 fn is_denied(fault: &SlotFault) -> bool {
@@ -111,7 +118,7 @@ fn command(path: &VolumePath, right: &OsStr) -> String {
 
 /// A word as a shell reads it.
 pub fn quoted(word: &OsStr) -> String {
-    let word = word.to_string_lossy();
+    let Some(word) = word.to_str() else { return format!("$'{}'", word.as_encoded_bytes().escape_ascii()) };
     let is_plain = word.bytes().all(|b| b.is_ascii_alphanumeric() || b"/.,-_:=+@%".contains(&b));
-    if is_plain && !word.is_empty() { word.into_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    if is_plain && !word.is_empty() { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -29,11 +29,14 @@ impl VolumePath {
     /// Commas separate directories. `\,` is a comma in a name. A directory that exists under the whole text is meant by
     /// it, unless the text also names three directories.
     pub fn parse(text: &OsStr) -> Result<VolumePath, String> {
-        let paths = split(text);
+        let (paths, whole) = (split(text), VolumePath(Placement::new([text])));
+        if paths.len() > 1 && whole.url().is_some() {
+            return Ok(whole);
+        }
         let hint = "name one directory, or three separated by commas, best on three disks";
         let are_directories = paths.len() == 3 && paths.iter().all(|path| path.is_dir());
         if paths.len() > 1 && !are_directories && Path::new(text).is_dir() {
-            return Ok(VolumePath(Placement::new([text])));
+            return Ok(whole);
         }
         if paths.iter().any(|path| path.as_os_str().is_empty()) {
             return Err(format!("the name of a directory is missing: {hint}"));

@@ -19,7 +19,7 @@ pub struct BackupNote {
     pub rpo: Duration,
     pub hold: u64,
     pub late: Late,
-    /// A standby has claimed the backup for a promotion, so commits wait.
+    /// A standby has claimed the backup for a promotion, so commits wait. In a fence: the switch has not shipped all.
     pub is_paused: bool,
     /// The volume was given up for a standby.
     pub is_fenced: bool,

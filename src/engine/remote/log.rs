@@ -26,6 +26,8 @@ const NAMES_MAX: usize = 128 << 10;
 const HEADERS_MAX: usize = 256;
 /// The newest line is looked for this often, because a new owner removes the one before.
 const TRIES: usize = 8;
+/// The most damaged pieces that a rescue passes over.
+const DAMAGED_MAX: usize = 1024;
 
 type Fetch = Arc<OnceLock<Remote<Arc<Piece>>>>;
 
@@ -78,11 +80,30 @@ fn read_line(calls: &Calls, term: u64) -> Remote<Option<Line>> {
     if line.term == term { Ok(Some(line)) } else { Err(calls.damaged(&name, "it is another line")) }
 }
 
+/// The term of the newest piece, or 0.
+pub fn shipped_term(calls: &Calls) -> Remote<u64> {
+    Ok(calls.list(PIECES, "", 4)?.iter().find_map(|(name, _)| PieceName::parse(name)).map_or(0, |(name, _)| name.term))
+}
+
+/// The line that has all of `term`. A line is removed only for a later one that has its log.
+pub fn line_with_term(calls: &Calls, term: u64) -> Remote<Line> {
+    for _ in 0..TRIES {
+        let mut oldest = None;
+        calls.list_on(LINES, "", |name, _| {
+            oldest = objects::number_of(LINES, name).filter(|found| *found >= term).or(oldest);
+            Ok(true)
+        })?;
+        if let Some(line) = read_line(calls, oldest.unwrap_or(term))? {
+            return Ok(line);
+        }
+    }
+    Err(calls.lost(&numbered(LINES, term)))
+}
+
 /// The newest line; none in a bucket without a backup.
 pub fn newest_line(calls: &Calls) -> Remote<Option<Line>> {
     // The pieces come first: a term has its line before its first piece.
-    let shipped = calls.list(PIECES, "", 4)?.iter().find_map(|(name, _)| PieceName::parse(name));
-    let (shipped, mut term) = (shipped.map_or(0, |(name, _)| name.term), 0);
+    let (shipped, mut term) = (shipped_term(calls)?, 0);
     for _ in 0..TRIES {
         term = highest(calls, LINES)?;
         if term < shipped || term == 0 {
@@ -105,25 +126,42 @@ impl RemoteLog {
         RemoteLog::of(calls, newest_line(calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?)
     }
 
-    /// The log that has all of `term`. A line is removed only for a later one that has its log.
-    pub fn with_term(calls: &Calls, term: u64) -> Remote<RemoteLog> {
-        for _ in 0..TRIES {
-            let mut oldest = None;
-            calls.list_on(LINES, "", |name, _| {
-                oldest = objects::number_of(LINES, name).filter(|found| *found >= term).or(oldest);
-                Ok(true)
-            })?;
-            if let Some(line) = read_line(calls, oldest.unwrap_or(term))? {
-                return RemoteLog::of(calls, line);
-            }
+    /// The log of the earlier terms alone, without a head.
+    fn before_term(calls: &Calls, line: Line) -> RemoteLog {
+        let (spans, (listed, headers, pieces)) = (line.spans.clone(), Default::default());
+        RemoteLog { calls: calls.clone(), line, spans, head: None, listed, headers, pieces }
+    }
+
+    /// The line's log up to the last piece that can be read, and the error if later ones cannot.
+    pub fn rescue(calls: &Calls, line: Line) -> Remote<(RemoteLog, Option<RemoteError>)> {
+        let damage = match RemoteLog::of(calls, line.clone()) {
+            Err(e) if e.is_damage() => e,
+            log => return Ok((log?, None)),
+        };
+        let (first, mut log) = (line.first(), RemoteLog::before_term(calls, line));
+        let listed = calls.list(&PieceName::prefix(first.term), "", 8)?;
+        let newest = listed.iter().find_map(|(text, _)| PieceName::parse(text)).filter(|(n, _)| n.from >= first.from);
+        log.spans.extend(newest.map(|(name, _)| Span { term: first.term, from: first.from, to: name.from + 1 }));
+        for _ in 0..DAMAGED_MAX {
+            let Some(span) = log.spans.last().copied().filter(|_| log.head.is_none()) else {
+                return Ok((log, Some(damage)));
+            };
+            let last = log.locate(Lsn(span.to.0 - 1), span.to).map(|listed| listed.name);
+            let from = last.as_ref().map_or(span.from, |name| name.from);
+            log.head = match last.and_then(|name| log.header(name)) {
+                Err(e) if e.is_damage() => None,
+                header => Some(header?),
+            };
+            let to = log.head.as_ref().map_or(from, |head| head.position.end);
+            log.spans.pop();
+            log.spans.extend((to > span.from).then_some(Span { to, ..span }));
+            log.listed.get_mut().clear();
         }
-        Err(calls.lost(&numbered(LINES, term)))
+        Err(damage)
     }
 
     pub fn of(calls: &Calls, line: Line) -> Remote<RemoteLog> {
-        let (first, spans) = (line.first(), line.spans.clone());
-        let (listed, headers, pieces) = Default::default();
-        let mut log = RemoteLog { calls: calls.clone(), line, spans, head: None, listed, headers, pieces };
+        let (first, mut log) = (line.first(), RemoteLog::before_term(calls, line));
         let mut reached = first.from;
         for (text, len) in calls.list(&PieceName::prefix(first.term), "", 8)? {
             let Some((name, is_witness)) = PieceName::parse(&text) else { continue };

@@ -89,6 +89,16 @@ fn uuid(bytes: &mut &[u8]) -> Option<Uuid> {
     Uuid::from_slice(bytes.split_off(..16)?).ok()
 }
 
+/// The reason for a claim.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Purpose {
+    Ship = 0,
+    /// The last owner must stop its commits as well.
+    Promote = 1,
+    /// The process ends soon, so the last owner goes on afterwards.
+    ShipOnce = 2,
+}
+
 /// The word of a process that it takes the next term.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
@@ -97,8 +107,7 @@ pub struct Claim {
     pub volume: Uuid,
     /// The newest epoch that the process knows.
     pub epoch: u64,
-    /// It promotes a standby, so the last owner must stop its commits as well.
-    pub promotes: bool,
+    pub purpose: Purpose,
     /// The process and its machine, for people.
     pub by: String,
 }
@@ -106,18 +115,23 @@ pub struct Claim {
 impl Claim {
     const MAGIC: &[u8; 8] = b"QUORCLAM";
 
+    pub fn promotes(&self) -> bool {
+        self.purpose == Purpose::Promote
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let mut out = [self.token, self.volume].map(Uuid::into_bytes).concat();
-        put_numbers(&mut out, &[self.epoch, self.promotes.into()]);
+        put_numbers(&mut out, &[self.epoch, self.purpose as u64]);
         out.put_slice(self.by.as_bytes());
         framed(Claim::MAGIC, &out)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Claim, &'static str> {
         let fields = |mut rest: &[u8]| {
-            let (token, volume, [epoch, promotes]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
+            let (token, volume, [epoch, purpose]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
             let by = str::from_utf8(rest).ok().filter(|by| by.len() < 256 && !by.contains(char::is_control))?;
-            Some(Claim { token, volume, epoch, promotes: promotes == 1, by: by.into() })
+            let purpose = *[Purpose::Ship, Purpose::Promote, Purpose::ShipOnce].get(purpose as usize)?;
+            Some(Claim { token, volume, epoch, purpose, by: by.into() })
         };
         fields(unframed(Claim::MAGIC, bytes)?).ok_or("it is no claim")
     }
@@ -155,6 +169,8 @@ pub struct Line {
     pub spans: Vec<Span>,
     /// The terms of lines that were cut and still stay, each with the backup's age at the cut.
     pub branches: Vec<(u64, u64)>,
+    /// The seconds for which states are kept, if a user has named them.
+    pub keep: Option<u64>,
 }
 
 impl Line {
@@ -173,6 +189,7 @@ impl Line {
         put_numbers(&mut out, &[self.spans.len() as u64, self.branches.len() as u64]);
         self.spans.iter().for_each(|span| put_numbers(&mut out, &[span.term, span.from.0, span.to.0]));
         self.branches.iter().for_each(|(term, age)| put_numbers(&mut out, &[*term, *age]));
+        put_numbers(&mut out, self.keep.as_slice());
         framed(Line::MAGIC, &out)
     }
 
@@ -188,9 +205,10 @@ impl Line {
         let span = |[term, from, to]: [u64; 3]| Span { term, from: Lsn(from), to: Lsn(to) };
         let spans: Vec<Span> = (0..spans).map(|_| take_numbers(&mut rest).map(span)).collect::<Option<_>>()?;
         let branches = (0..branches).map(|_| take_numbers(&mut rest).map(<(u64, u64)>::from)).collect::<Option<_>>()?;
+        let keep = if rest.is_empty() { None } else { Some(take_numbers::<1>(&mut rest)?[0]) };
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);
-        let line = Line { term, geometry, promoted, horizon: Lsn(horizon), pruned, begun, spans, branches };
+        let line = Line { term, geometry, promoted, horizon: Lsn(horizon), pruned, begun, spans, branches, keep };
         (is_ordered && rest.is_empty() && geometry_is_sane(&geometry)).then_some(line)
     }
 }

@@ -4,21 +4,27 @@
 use crate::engine::remote::Remote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{self, CLAIMS, Claim, LINES, Line, MARK, OBJECT_MAX, PieceName, Span, numbered};
+use crate::engine::remote::objects::{
+    self, CLAIMS, Claim, LINES, Line, MARK, OBJECT_MAX, PieceName, Purpose, Span, numbered,
+};
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::lsn::Lsn;
 use crate::remote::RemoteError;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
 /// The most lines that were cut and stay.
 const BRANCHES_MAX: usize = 64;
+/// The most claims that are read below a promotion, and the most that one run replaces.
+const DEAD_CLAIMS_MAX: usize = 8;
+const LOST_CLAIMS_MAX: usize = 10_000;
 
 /// A term that is claimed, and has no line yet.
 pub struct Claimed {
     calls: Calls,
     term: u64,
-    promotes: bool,
+    purpose: Purpose,
 }
 
 pub struct Owner {
@@ -29,8 +35,29 @@ pub struct Owner {
 /// The claim of a term. A damaged one counts as a claim of somebody unknown.
 pub fn read_claim(calls: &Calls, term: u64) -> Remote<Option<Claim>> {
     let (token, volume, by) = (Uuid::nil(), Uuid::nil(), "another process".into());
-    let unknown = Claim { token, volume, epoch: u64::MAX, promotes: false, by };
+    let unknown = Claim { token, volume, epoch: u64::MAX, purpose: Purpose::Ship, by };
     Ok(calls.read(&numbered(CLAIMS, term), 0..OBJECT_MAX)?.map(|bytes| Claim::decode(&bytes).unwrap_or(unknown)))
+}
+
+/// Whether the line's last promotion took the backup from this volume. Some claims in between may have died.
+pub fn has_replaced(calls: &Calls, line: &Line, volume: Uuid) -> Remote<bool> {
+    for term in (1..line.promoted).rev().take(DEAD_CLAIMS_MAX) {
+        if read_claim(calls, term)?.is_some_and(|claim| claim.volume == volume) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Puts a mark in the place of each claim up to `last` that is lost. It stops an earlier owner as the claim would.
+pub fn replace_lost_claims(calls: &Calls, last: u64) -> Remote<()> {
+    let mut there = BTreeSet::new();
+    calls.list_on(CLAIMS, "", |name, _| {
+        there.extend(objects::number_of(CLAIMS, name));
+        Ok(true)
+    })?;
+    let mut lost = (1..=last).rev().filter(|term| !there.contains(term)).take(LOST_CLAIMS_MAX);
+    lost.try_for_each(|term| calls.create(&numbered(CLAIMS, term), MARK).map(drop))
 }
 
 fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
@@ -40,12 +67,12 @@ fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
 
 impl Claimed {
     /// Claims the term after `last`.
-    pub fn after(calls: &Calls, last: u64, volume: Uuid, epoch: u64, promotes: bool) -> Remote<Claimed> {
+    pub fn after(calls: &Calls, last: u64, volume: Uuid, epoch: u64, purpose: Purpose) -> Remote<Claimed> {
         let mut token = [0; 16];
         getrandom::fill(&mut token).map_err(|_| calls.unfit("this machine has no random numbers"))?;
         let host = rustix::system::uname().nodename().to_string_lossy().replace(char::is_control, "");
         let by = format!("process {} on {host}", std::process::id());
-        let claim = Claim { token: Uuid::from_bytes(token), volume, epoch, promotes, by }.encode();
+        let claim = Claim { token: Uuid::from_bytes(token), volume, epoch, purpose, by }.encode();
         let (term, name) = (last + 1, numbered(CLAIMS, last + 1));
         if !calls.create(&name, &claim)? {
             return Err(outbid(calls, term, read_claim(calls, term)?));
@@ -54,7 +81,7 @@ impl Claimed {
         } else if log::highest(calls, CLAIMS)? < term {
             return Err(calls.unfit("it does not list an object that it has taken"));
         }
-        Ok(Claimed { calls: calls.clone(), term, promotes })
+        Ok(Claimed { calls: calls.clone(), term, purpose })
     }
 
     /// The line that goes on behind the piece `last` of a log that was read after the claim. Without such a piece the
@@ -72,7 +99,11 @@ impl Claimed {
             line.branches.extend(cut.map(|head| (log.line.term, age(head.position))));
             line.branches.drain(..line.branches.len().saturating_sub(BRANCHES_MAX));
         }
-        Line { term: self.term, promoted: if self.promotes { self.term } else { line.promoted }, ..line }
+        Line {
+            term: self.term,
+            promoted: if self.purpose == Purpose::Promote { self.term } else { line.promoted },
+            ..line
+        }
     }
 
     /// Writes the line, and looks. Then it closes the term before, so that its standbys find this one.

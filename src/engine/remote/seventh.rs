@@ -4,7 +4,7 @@
 use crate::bucket::Bucket;
 use crate::engine::remote::Remote;
 use crate::engine::remote::calls::Calls;
-use crate::engine::remote::log::RemoteLog;
+use crate::engine::remote::log::{self, RemoteLog};
 use crate::lsn::Lsn;
 use crate::options::Options;
 use crate::remote::{RemoteError, Upstream};
@@ -57,7 +57,12 @@ impl SeventhCopy {
             *log = match (which, upstream, &self.backup) {
                 (0, Some(upstream), _) => {
                     let bucket = self.given.clone().or(known).map_or_else(|| bucket_of(&upstream), Ok)?;
-                    Some(Arc::new(RemoteLog::with_term(&Calls(bucket), upstream.term)?))
+                    let calls = Calls(bucket);
+                    // The loss of later log does not concern a volume that was restored to an earlier state.
+                    match RemoteLog::rescue(&calls, log::line_with_term(&calls, upstream.term)?)? {
+                        (log, Some(damage)) if log.end() <= at => return Err(damage),
+                        (log, _) => Some(Arc::new(log)),
+                    }
                 }
                 (1, _, Some(backup)) => Some(Arc::new(RemoteLog::open(&Calls(backup.clone()))?)),
                 _ => None,

@@ -57,7 +57,7 @@ pub struct Mirror {
     /// The slots that take writes.
     live: SlotSet,
     gaps: [Gaps; SLOTS],
-    options: Options,
+    pub options: Options,
 }
 
 impl Mirror {

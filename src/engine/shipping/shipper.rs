@@ -57,6 +57,8 @@ pub struct Shipper<'a> {
     /// No drill begins before this time, in seconds since 1970.
     next_drill: u64,
     chores: Vec<JoinHandle<Chore>>,
+    /// The errors of the last deleting and of the last drill. An upload that succeeds does not end them.
+    chore_troubles: [Option<String>; 2],
 }
 
 /// The age of the oldest commit at which an upload begins.
@@ -83,6 +85,7 @@ impl<'a> Shipper<'a> {
             since_manifest: 0,
             next_drill: u64::MAX,
             chores: Vec::new(),
+            chore_troubles: Default::default(),
         }
     }
 
@@ -209,10 +212,14 @@ impl<'a> Shipper<'a> {
         }
         self.since_manifest = if position.base > before.base { 0 } else { self.since_manifest + 1 };
         self.note.wants_checkpoint = self.since_manifest % PIECES_MAX == PIECES_MAX - 1;
-        self.note.trouble = None;
+        self.note.trouble = self.chore_trouble();
         self.tell();
         self.note.wants_checkpoint = false;
         Ok(true)
+    }
+
+    fn chore_trouble(&self) -> Option<String> {
+        self.chore_troubles.iter().flatten().last().cloned()
     }
 
     fn age(&self) -> u64 {
@@ -274,8 +281,10 @@ impl<'a> Shipper<'a> {
             if let Some(lsn) = drilled {
                 self.origin.report(Event::BackupDrilled { lsn, passed: result.is_ok() });
             }
+            self.chore_troubles[usize::from(drilled.is_some())] = result.as_ref().err().map(BackupError::to_string);
             match result {
                 Ok(()) if drilled.is_some() => {
+                    self.note.trouble = self.chore_trouble();
                     self.note.proved = wall_seconds();
                     self.next_drill = self.note.proved + self.backup.drill.as_secs();
                 }

@@ -8,7 +8,7 @@ use crate::engine::recovery::recover::recover;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, MARK, PieceName, end_of_term};
+use crate::engine::remote::objects::{CLAIMS, MARK, PieceName, Purpose, end_of_term};
 use crate::engine::remote::owner::{self, Claimed};
 use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
 use crate::engine::shipping::mirror::{Mirror, Target};
@@ -24,6 +24,7 @@ use crate::options::Options;
 use crate::placement::Placement;
 use crate::remote::{RemoteError, Upstream};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// One poll in this many that find nothing also looks for a new term. The mark that closes a term may be deleted.
 const LOOK_EVERY: u64 = 60;
@@ -36,6 +37,8 @@ pub struct Following {
     /// The name under which the next piece will come; none if the line must be read again.
     next: Option<PieceName>,
     misses: u64,
+    /// The term of a claim that has no line yet, and the time since which it is known.
+    claimed: Option<(u64, Instant)>,
     /// Commits that this volume had, and the bucket's log has not.
     pub dropped: Option<(Lsn, Lsn)>,
 }
@@ -113,7 +116,7 @@ impl Following {
         let mut mirror = Mirror::new(azs, geometry, upstream, &options)?;
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
-        let mut following = Following { mirror, log, last: None, next: None, misses: 0, dropped: None };
+        let mut following = Following { mirror, log, last: None, next: None, misses: 0, claimed: None, dropped: None };
         // A writer may have come and gone before the locks were taken.
         match local.map(|_| Local::read(&following.mirror.azs, &options)).transpose()?.flatten() {
             Some(local) => following.take_up(local)?,
@@ -135,11 +138,13 @@ impl Following {
             return self.mirror.show(local.state, common, false, &self.log);
         } else if local.followed.is_none() {
             let (files, line) = (&self.mirror.azs.backup, &self.log.line);
-            let is_replaced = files.note.as_ref().is_some_and(|note| note.term > 0 && line.promoted > note.term);
-            if (has_more || !local.is_recovered) && files.fence.is_none() && !is_replaced {
+            let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
+            let is_replaced = note.is_some_and(|note| line.promoted > note.term);
+            // After a switch that was cut short the volume has the only copy of its last commits.
+            let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
+            if (has_more || !local.is_recovered) && !is_given_up && !is_replaced {
                 return Err(RemoteError::Ahead { bucket, common }.into());
             }
-            let note = files.note.as_ref().filter(|note| note.term > 0);
             self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
             // From here on the volume cannot be a writer again by accident.
             let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };
@@ -203,8 +208,25 @@ impl Following {
             self.log = log;
             let is_level = self.catch_up(self.log.line.term)?;
             self.next = is_level.then(|| PieceName { term: self.log.line.term, from: self.log.end() });
+        } else {
+            self.wait_for_claim(log.line.term + 1)?;
         }
         Ok(false)
+    }
+
+    /// Nothing can be believed between a claim and its line. Fails once that has lasted for `stall_max`.
+    fn wait_for_claim(&mut self, term: u64) -> Outcome<()> {
+        let known = self.claimed.filter(|(known, _)| *known == term);
+        let (_, since) = *self.claimed.insert(known.unwrap_or((term, Instant::now())));
+        if since.elapsed() < self.mirror.options.stall_max {
+            return Ok(());
+        }
+        let by = owner::read_claim(&self.log.calls, term)?.map_or("a process".into(), |claim| claim.by);
+        let why = format!(
+            "{by} has claimed the backup (term {term}), and has not begun; if it has died, the standby goes on with the \
+             volume's next upload, or with `quorate promote`"
+        );
+        Err(RemoteError::Late { bucket: self.log.calls.name(), shipped: self.mirror.end, why }.into())
     }
 
     /// False if log before the piece was left out.
@@ -285,14 +307,20 @@ impl Following {
     /// Takes the backup over: from then on nothing more of the last owner counts. `end` is a state that must be there.
     pub fn claim(&mut self, end: Option<Lsn>) -> Outcome<()> {
         let calls = self.log.calls.clone();
-        let shipped = RemoteLog::open(&calls)?.head.map_or(Lsn::NONE, |head| head.position.whole);
+        let log = RemoteLog::open(&calls)?;
+        let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
         if let Some(end) = end.filter(|end| *end > shipped) {
             let why = format!("the switch has ended at LSN {end}; check that this is its bucket");
             return Err(RemoteError::Late { bucket: calls.name(), shipped, why }.into());
         }
+        // A claim stops the owner's commits and all standbys, so what can fail without it comes first.
+        if log::is_newest(&calls, log.line.term)? {
+            (self.log, self.next) = (log, None);
+            self.catch_up(self.log.line.term)?;
+        }
         let (geometry, epoch) = (self.mirror.shown.geometry, self.mirror.shown.number);
         let highest = log::highest(&calls, CLAIMS)?.max(self.log.line.term);
-        let claimed = Claimed::after(&calls, highest, geometry.volume, epoch, true)?;
+        let claimed = Claimed::after(&calls, highest, geometry.volume, epoch, Purpose::Promote)?;
         self.log = RemoteLog::open(&calls)?;
         self.mirror.check_slots()?;
         self.catch_up(highest + 1)?;

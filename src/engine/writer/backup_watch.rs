@@ -188,13 +188,16 @@ impl BackupWatch {
         })
     }
 
-    /// Has the shipper of this process ship the rest, and end. A shipper that was outbid has left that to another one.
+    /// Has the shipper of this process ship the rest, and end. If it was outbid, another one must have shipped all.
     pub fn finish(&self, w: &Writer, most: Duration) -> Result<(), RemoteError> {
         self.is_closing.store(true, Ordering::SeqCst);
         self.bell.moved();
         w.progress.moved();
+        let history = w.reads.pages.reader.history();
+        let is_shipped = |note: &BackupNote| bytes_in(history.entries(), note.position, w.tickets.vdl()) == 0;
         self.wait(w, most, |state| match &state.shipper {
-            None | Some(Some(Err(RemoteError::Outbid { .. }))) => Some(Ok(())),
+            None => Some(Ok(())),
+            Some(Some(Err(RemoteError::Outbid { .. }))) if state.note.as_ref().is_some_and(is_shipped) => Some(Ok(())),
             Some(result) => result.clone(),
         })
     }

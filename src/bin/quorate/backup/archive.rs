@@ -40,9 +40,15 @@ impl Named {
 }
 
 fn open(ctx: &Context, url: &str, options: &Options) -> Result<Archive, CliError> {
-    let Some(branch) = ctx.branch() else { return Ok(Archive::open(bucket(url)?, options)?) };
     let no_term = |_| CliError::usage("a branch of a backup is named by its term: `quorate backup status` lists them");
-    Ok(Archive::open_branch(bucket(url)?, branch.parse().map_err(no_term)?, options)?)
+    let archive = match ctx.branch() {
+        Some(branch) => Archive::open_branch(bucket(url)?, branch.parse().map_err(no_term)?, options)?,
+        None => Archive::open(bucket(url)?, options)?,
+    };
+    if let Some(damage) = archive.damage() {
+        warn(format!("rescue: the newest states are missing, and an earlier one counts as the newest: {damage}"));
+    }
+    Ok(archive)
 }
 
 /// The state that `text` names.
@@ -53,7 +59,13 @@ fn point(archive: &Archive, text: Option<&str>) -> Result<Option<Point>, CliErro
     let parsed = restore_point::parse(text, snapshots.as_deref().unwrap_or_default());
     let (point, description) = parsed.map_err(|e| snapshots.map_or_else(CliError::from, |_| CliError::usage(e)))?;
     if matches!(point, Point::Time(time) if time > SystemTime::now()) {
-        return Err(CliError::new(format!("{description} is in the future: leave out --at for the newest state")));
+        let [oldest, newest] =
+            archive.status().map(|kept| [kept.oldest, kept.newest].map(|m| render::local(m.time)))?;
+        return Err(CliError::new(format!("{description} is in the future: the states are from {oldest} to {newest}")));
+    }
+    if let Clock::WentBack { by, .. } = archive.find(Some(point.clone()))?.clock {
+        let by = render::duration(by);
+        warn(format!("the system clock was set back by {by}: check that this is the state you mean"));
     }
     Ok(Some(point))
 }
@@ -67,13 +79,7 @@ pub fn view(ctx: &Context, url: &str, at: Option<&str>) -> Result<View, CliError
 pub fn restore(ctx: &Context, url: &str, target: &VolumePath, at: Option<&str>, wait: bool) -> Result<(), CliError> {
     let archive = open(ctx, url, &ctx.options.clone().whole_max(COPIES_MAX))?;
     let point = point(&archive, at)?;
-    let Moment { lsn, time, clock, .. } = archive.find(point.clone())?;
-    if let Clock::WentBack { by, .. } = clock {
-        warn(format!(
-            "the system clock was set back by {}: check that this is the state you mean",
-            render::duration(by)
-        ));
-    }
+    let Moment { lsn, time, .. } = archive.find(point.clone())?;
     let volume = in_new_directory(target, || Ok(archive.restore(point, target.0.clone())?))?;
     let waited = wait.then(|| wait_until_repaired(ctx, &volume, "restore", Duration::MAX)).transpose();
     let health = volume.health();

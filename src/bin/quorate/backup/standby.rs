@@ -7,7 +7,7 @@ use crate::context::{Context, close, note, warn};
 use crate::create::in_new_directory;
 use crate::volume_path::VolumePath;
 use crate::{parse, signals};
-use quorate::backup::StandbyHealth;
+use quorate::backup::{Archive, StandbyHealth};
 use quorate::{EpochNumber, Lsn, Volume};
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -69,6 +69,12 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     // A missing key must not stop the standby.
     let reader = Volume::open_read_only(path.0.clone(), &options)?;
     if let Some(following) = reader.running_writer() {
+        // Nor must a bucket that is out of reach, or lacks the state.
+        let newest = (!alone).then(|| Archive::open(bucket(url)?, &options)?.find(None).map_err(CliError::from));
+        if let Some((newest, end)) = newest.transpose()?.zip(end).filter(|(newest, end)| newest.lsn < *end) {
+            let (name, lsn) = (bucket(url)?.name().to_string(), newest.lsn);
+            return Err(CliError::new(format!("{name} ends at LSN {lsn}, below {end}: check --end, and the bucket")));
+        }
         following.stop_following()?;
         let begun = Instant::now();
         while reader.health().holder.is_some() && begun.elapsed() < STOP_MAX {
@@ -79,11 +85,11 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         true => Volume::promote_alone(path.0.clone(), &options)?,
         false => Volume::follow(path.0.clone(), bucket(url)?, &options)?.promote(end)?,
     };
-    let epoch = volume.health().epoch;
+    let (epoch, plain) = (volume.health().epoch, if volume.health().sealing.is_none() { " --plain" } else { "" });
     close(volume);
     note(match alone {
         true => "nothing fences the old writer: see to it that it takes no more commits".into(),
-        false => format!("go on with the backup: quorate backup run {} {url}", path.to_argument().display()),
+        false => format!("go on with the backup: quorate backup run {} {url}{plain}", path.to_argument().display()),
     });
     ctx.print(
         json!({ "promoted": epoch }),

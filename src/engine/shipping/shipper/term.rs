@@ -4,7 +4,7 @@
 use super::{RETRY, SECOND, Shipper};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, Claim, DRILLS, Line};
+use crate::engine::remote::objects::{CLAIMS, Claim, DRILLS, LINES, Line, Purpose};
 use crate::engine::remote::owner::{self, Claimed};
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::engine::remote::prune;
@@ -18,6 +18,8 @@ use std::time::Instant;
 
 /// The horizon moves once in this many seconds, or four times within the time to keep if that is shorter.
 const PRUNE_EVERY: u64 = 24 * 3600;
+/// The seconds for which states are kept if no user has named a time.
+const KEEP: u64 = 7 * 24 * 3600;
 
 /// A shipper's knowledge of other processes that want the backup.
 #[derive(Default)]
@@ -41,8 +43,13 @@ type Footing = (Option<RemoteLog>, Option<Arc<PieceHeader>>);
 
 /// The line of a new backup.
 pub fn first_line(geometry: Geometry) -> Line {
-    let (spans, branches) = Default::default();
-    Line { term: 0, geometry, promoted: 0, horizon: Lsn::NONE, pruned: 0, begun: wall_seconds(), spans, branches }
+    let (spans, branches, keep) = Default::default();
+    Line { term: 0, geometry, promoted: 0, horizon: Lsn::NONE, pruned: 0, begun: wall_seconds(), spans, branches, keep }
+}
+
+/// The part of the time since an upload that counts towards `keep`. A clock that is far ahead must not delete all states.
+fn counted_pause(uploaded: u64, now: u64, keep: u64) -> u64 {
+    now.saturating_sub(uploaded).min((keep / 2).max(PRUNE_EVERY))
 }
 
 impl Shipper<'_> {
@@ -69,10 +76,11 @@ impl Shipper<'_> {
     }
 
     fn stand_on(&mut self, log: Option<&RemoteLog>, last: Option<&PieceHeader>) -> Position {
-        if let Some(head) = log.and_then(|log| log.head.as_ref()).map(|head| head.position) {
+        if let Some((log, head)) = log.and_then(|log| Some((log, log.head.as_ref()?.position))) {
             // This process's own count knows no jumps of the clock.
             if head.age > self.age() || self.position.is_none() {
-                self.age = (head.age + wall_seconds().saturating_sub(head.uploaded), Instant::now());
+                self.age =
+                    (head.age + counted_pause(head.uploaded, wall_seconds(), self.keep(&log.line)), Instant::now());
             }
         }
         let position = last.map_or_else(Position::default, |last| last.position);
@@ -83,9 +91,8 @@ impl Shipper<'_> {
     /// Reads the newest line, and judges whether this volume may go on with it.
     fn footing(&self) -> Outcome<Footing> {
         let (bucket, reader) = (self.calls.name(), self.origin.reader());
-        let is_damage = |e: &RemoteError| matches!(e, RemoteError::Lost { .. } | RemoteError::Damaged { .. });
         let line = match log::newest_line(&self.calls) {
-            Err(e) if self.backup.anew && is_damage(&e) => None,
+            Err(e) if self.backup.anew && e.is_damage() => self.check_last_claim().map(|()| None)?,
             line => line?,
         };
         let Some(line) = line else { return Ok((None, None)) };
@@ -93,13 +100,22 @@ impl Shipper<'_> {
         if line.geometry.log != own.log {
             return Err(RemoteError::OtherVolume { bucket, volume: line.geometry.volume }.into());
         }
-        let is_replaced = !is_mine && self.note.term > 0 && line.promoted > self.note.term;
+        let is_replaced = match self.note.term {
+            _ if is_mine => false,
+            // The volume's note is gone, or is that of another bucket.
+            0 => owner::has_replaced(&self.calls, &line, reader.volume())?,
+            term => line.promoted > term,
+        };
         if is_replaced && !self.backup.adopt {
             return Err(RemoteError::Fenced { bucket, shipped: self.note.shipped }.into());
         }
-        let log = match RemoteLog::of(&self.calls, line) {
-            Err(e) if self.backup.anew && is_damage(&e) && (is_mine || self.backup.adopt) => return Ok((None, None)),
-            log => log?,
+        let log = match self.backup.anew && (is_mine || self.backup.adopt) {
+            // The states before the damage stay, as a branch.
+            true => match RemoteLog::rescue(&self.calls, line)? {
+                (log, Some(_)) => return Ok((Some(log), None)),
+                (log, None) => log,
+            },
+            false => RemoteLog::of(&self.calls, line)?,
         };
         let Some(head) = log.head.clone() else { return Ok((Some(log), None)) };
         let (durable, history, shipped) = (self.origin.durable()?, reader.history(), head.position.state);
@@ -120,6 +136,16 @@ impl Shipper<'_> {
         Ok((Some(log), last))
     }
 
+    /// Fails if the line that cannot be read was another volume's.
+    fn check_last_claim(&self) -> Outcome<()> {
+        let term = log::highest(&self.calls, LINES)?.max(log::shipped_term(&self.calls)?);
+        let owner = owner::read_claim(&self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
+        match owner.filter(|owner| *owner != self.origin.reader().volume() && !self.backup.adopt) {
+            Some(volume) => Err(RemoteError::OtherVolume { bucket: self.calls.name(), volume }.into()),
+            None => Ok(()),
+        }
+    }
+
     /// Whether the piece's last group is this volume's byte for byte. It is not in a machine that was forked. None
     /// if the volume has freed the group.
     fn has_last_group(&self, log: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>> {
@@ -134,8 +160,13 @@ impl Shipper<'_> {
         }
     }
 
+    /// The seconds for which states are kept.
+    fn keep(&self, line: &Line) -> u64 {
+        self.backup.keep.map(|keep| keep.as_secs()).or(line.keep).unwrap_or(KEEP)
+    }
+
     pub(super) fn is_time_to_prune(&self, line: &Line) -> bool {
-        let keep = self.backup.keep.as_secs();
+        let keep = self.keep(line);
         self.age() > keep && self.age() >= line.pruned + (keep / 4).clamp(1, PRUNE_EVERY)
     }
 
@@ -144,23 +175,28 @@ impl Shipper<'_> {
         let last_term = self.give_way()?;
         let (reader, calls) = (self.origin.reader(), self.calls.clone());
         (self.owner, self.pending, self.term.own_up_to) = (None, None, Some(last_term + 1));
-        let claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, false)?;
+        let purpose = if self.backup.is_brief { Purpose::ShipOnce } else { Purpose::Ship };
+        let claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
         let (log, last) = self.footing()?;
         self.stand_on(log.as_ref(), last.as_deref());
         let (mut line, mut needed) = (claimed.line(log.as_ref(), last.as_deref(), first_line(reader.geometry())), None);
+        line.keep = self.backup.keep.map(|keep| keep.as_secs()).or(line.keep);
         if let Some(log) = log.as_ref().filter(|_| self.is_time_to_prune(&line)) {
             line.pruned = self.age();
             // Ages are whole seconds, so one more is kept.
-            let cutoff = line.pruned - self.backup.keep.as_secs() - 1;
+            let cutoff = line.pruned - self.keep(&line) - 1;
             match prune::move_horizon(log, &mut line, cutoff) {
                 // Damage to old objects must not keep new commits out of the bucket.
-                Err(e @ (RemoteError::Lost { .. } | RemoteError::Damaged { .. })) => {
+                Err(e) if e.is_damage() => {
                     self.beside("quorate-prune", move || (None, Err(e.into())));
                 }
                 moved => needed = moved?,
             }
         }
         self.owner = Some(claimed.own(line.clone(), log.as_ref())?);
+        if self.backup.anew {
+            owner::replace_lost_claims(&calls, last_term)?;
+        }
         (self.note.term, self.note.is_paused, self.backup.anew, self.backup.adopt) = (line.term, false, false, false);
         self.tell();
         if let Some(needed) = needed {
@@ -175,47 +211,64 @@ impl Shipper<'_> {
     fn give_way(&mut self) -> Outcome<u64> {
         let (mut waited, mut pause) = (None::<(u64, Instant)>, RETRY.0);
         loop {
-            let written = log::highest(&self.calls, crate::engine::remote::objects::LINES)?;
+            let written = log::highest(&self.calls, LINES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
             let is_rivals = |term| self.term.own_up_to.is_some_and(|own| term > own);
             let is_pending = highest > written && self.term.own_up_to != Some(highest);
             let claim = if is_rivals(written) || is_pending { owner::read_claim(&self.calls, highest)? } else { None };
             // A writer that was overtaken may still have claimed the backup.
             let (volume, epoch) = (self.origin.reader().volume(), self.origin.reader().history().last().epoch);
-            let is_stale = |claim: &Claim| claim.volume == volume && claim.epoch < epoch && !claim.promotes;
+            let is_stale = |claim: &Claim| claim.volume == volume && claim.epoch < epoch && !claim.promotes();
             let claim = claim.filter(|claim| !is_stale(claim));
+            // A backup that goes on must outlast one that is run once beside it.
+            let is_passing =
+                |claim: &Claim| claim.purpose == Purpose::ShipOnce && claim.volume == volume && !self.backup.is_brief;
             let judged = self.footing();
-            if let Some(claim) = claim.as_ref().filter(|_| is_rivals(written))
+            if let Some(claim) = claim.as_ref().filter(|claim| is_rivals(written) && !is_passing(claim))
                 && !matches!(
                     &judged,
                     Err(super::BackupError::Remote(RemoteError::Fenced { .. } | RemoteError::Unavailable { .. }))
                 )
-                && !claim.promotes
+                && !claim.promotes()
             {
                 self.term.has_lost = true;
                 return Err(
                     RemoteError::Outbid { bucket: self.calls.name(), term: highest, by: claim.by.clone() }.into()
                 );
-            } else if !is_pending || !claim.as_ref().is_some_and(|claim| claim.promotes) {
+            } else if !is_pending || !claim.as_ref().is_some_and(|claim| claim.promotes()) {
                 judged?;
             } else if let Err(e @ super::BackupError::Remote(RemoteError::Fenced { .. })) = judged {
                 return Err(e);
             }
-            let Some(claim) = claim.filter(|claim| is_pending && (claim.promotes || is_rivals(highest))) else {
+            let Some(claim) = claim.filter(|claim| is_pending && claim.promotes() || is_rivals(highest)) else {
                 return Ok(highest);
             };
             let (_, since) =
                 *waited.insert(waited.filter(|(term, _)| *term == highest).unwrap_or((highest, Instant::now())));
-            if since.elapsed() >= self.backup.claim_wait {
+            let most = if is_passing(&claim) { self.backup.rpo / 2 } else { self.backup.claim_wait };
+            if since.elapsed() >= most || !is_pending && !is_passing(&claim) {
                 return Ok(highest);
             } else if self.origin.order() == Order::Quit {
                 return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by: claim.by }.into());
             }
-            if claim.promotes && !std::mem::replace(&mut self.note.is_paused, true) {
+            if claim.promotes() && !std::mem::replace(&mut self.note.is_paused, true) {
                 self.tell();
             }
             std::thread::sleep(pause);
             pause = (pause * 2).min(2 * SECOND);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_is_far_ahead_ages_a_backup_by_half_of_keep_at_most() {
+        const DAY: u64 = 24 * 3600;
+        for (now, keep, pause) in [(0, KEEP, 0), (160, 10, 60), (3650 * DAY, 90 * DAY, 45 * DAY), (9 * DAY, 10, DAY)] {
+            assert_eq!(counted_pause(100, now, keep), pause);
         }
     }
 }
