@@ -150,6 +150,7 @@ impl Database {
     }
 
     pub fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<(), SqliteError> {
+        self.check_locked()?;
         // The backup API copies the header of a database in WAL mode. SQLite must read it again.
         self.is_cache_stale |= says_wal(offset, bytes);
         let written = self.with(|transaction, file| transaction.write_at(file, offset, bytes));
@@ -160,7 +161,13 @@ impl Database {
     }
 
     pub fn set_len(&mut self, len: u64) -> Result<(), SqliteError> {
+        self.check_locked()?;
         self.with(|transaction, _| transaction.set_len(len))
+    }
+
+    /// A transaction lasts as long as the lock, so a change without one would be dropped.
+    fn check_locked(&self) -> Result<(), SqliteError> {
+        if self.level == ffi::SQLITE_LOCK_NONE { Err(SqliteError::NoLock) } else { Ok(()) }
     }
 
     /// Commits the changes, and waits until they are durable.

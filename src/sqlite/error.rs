@@ -27,7 +27,9 @@ pub enum SqliteError {
     #[error("the name of the database is not UTF-8: choose another")]
     Name,
     /// The store has a journal of the database as a file. The database may be incomplete without it.
-    #[error("{0:?} may hold changes of the database: export both files, and load them with `quorate sqlite --import`")]
+    #[error(
+        "{0:?} may hold changes of the database: `quorate export` both files, remove the journal here, and load them with `quorate sqlite --import`"
+    )]
     Journal(String),
     /// SQLite has asked for a write-ahead log.
     #[error("a database in a store has no write-ahead log, and needs none: leave its journal mode as it is")]
@@ -38,6 +40,9 @@ pub enum SqliteError {
     /// A member that is not the writer has tried to write.
     #[error("another process writes the volume, so this one can only read: send the statement there")]
     NotWriter,
+    /// SQLite has written without a lock.
+    #[error("a database in a store cannot be written without locks: remove `nolock` from its URI")]
+    NoLock,
     /// A write has failed, and the transaction went on.
     #[error("an earlier write of the transaction has failed: run the transaction again")]
     Aborted,
@@ -53,7 +58,7 @@ impl SqliteError {
             SqliteError::Store(e) if is_full(e) => Some(ffi::SQLITE_FULL),
             SqliteError::Store(StoreError::Open(OpenError::Locked { .. })) => Some(ffi::SQLITE_BUSY),
             SqliteError::Temporary(e) if e.kind() == std::io::ErrorKind::StorageFull => Some(ffi::SQLITE_FULL),
-            SqliteError::NotWriter => Some(ffi::SQLITE_READONLY),
+            SqliteError::NotWriter | SqliteError::NoLock => Some(ffi::SQLITE_READONLY),
             _ => None,
         }
     }

@@ -93,6 +93,16 @@ fn commits_are_durable_with_any_pragmas() {
 }
 
 #[test]
+fn a_write_without_locks_is_refused() {
+    let (_dir, store) = store();
+    open(&store, "CREATE TABLE t(n); INSERT INTO t VALUES (0)");
+    let db = try_open(&store, "file:db?nolock=1").unwrap();
+    let refused = db.execute_batch("DELETE FROM t").unwrap_err();
+    assert_eq!(refused.sqlite_error_code(), Some(ErrorCode::ReadOnly));
+    assert_eq!(number(&open(&store, ""), "SELECT count(*) FROM t"), 1);
+}
+
+#[test]
 fn large_transactions_savepoints_and_vacuum() {
     let (_dir, store) = store();
     let db = open(&store, &format!("PRAGMA cache_size = 10; CREATE TABLE t(n, x); {}", fill(500)));

@@ -38,4 +38,7 @@ fn a_database_is_imported_with_its_wal_and_exported() {
     fails(&["sqlite", v, "db", "--export", text(&source)], 1, &["source-wal"]);
     ok(&["sqlite", v, "db", "--export", text(&target)]);
     assert_eq!(Connection::open(target).unwrap().query_row("SELECT n FROM t", [], |row| row.get(0)), Ok(8));
+    // The table of this copy is only in its WAL.
+    ok(&["import", v, text(&source), &format!("{}-wal", text(&source))]);
+    fails(&["sqlite", v, "source", "--export", text(&dir.path().join("half"))], 1, &["\"source-wal\" may hold"]);
 }

@@ -61,6 +61,8 @@ class Servers(Case):
         self.assertEqual(psql(server, "SHOW full_page_writes"), "off")
         psql(server, "CREATE EXTENSION amcheck; CREATE TABLE t(n serial PRIMARY KEY, x text)")
         self.assertEqual(rust_driver(server), 3)
+        with open(Path(server.facts["data"]) / "postgresql.conf", "a") as settings:
+            settings.write("data_directory = '/nowhere'\n")
 
         for _ in range(2):
             keys = self.insert_until_killed(server)
@@ -85,6 +87,11 @@ class Servers(Case):
         self.assertIn(b"ready", replica.stdout.readline())
         self.assertEqual(int(psql(replica, "SELECT count(*) FROM t")), int(count) + 1)
         self.stop(replica)
+        link = Path(server.facts["data"]) / "pg_tblspc/1"
+        link.symlink_to(self.dir)
+        psql(server, "INSERT INTO t(x) VALUES ('makes the link durable')")
+        self.assertIn("outside of the clone", run(QUORATE, "postgres", volume, "--replica", "--port", free_port(), status=1))
+        link.unlink()
         self.assertEqual([path.name for path in disks[0].iterdir()], ["volume"])
 
         (self.dir / "backup").mkdir()

@@ -115,6 +115,17 @@ fn output(command: &mut Command) -> Result<String, CliError> {
     if ran.status.success() { Ok(out) } else { Err(CliError::new(format!("{} failed: {said}", program.display()))) }
 }
 
+/// Fails if a clone has a tablespace or a log elsewhere: its server would write to the files of the origin's.
+fn check_self_contained(data: &Path) -> Result<(), CliError> {
+    let links = "-maxdepth 2 ( -lname /* ( -path */pg_tblspc/* -o -name pg_wal ) -o -name *.isl ) -print -quit";
+    match output(Command::new("find").arg(data).args(links.split(' ')))?.as_str() {
+        "" => Ok(()),
+        link => {
+            Err(CliError::new(format!("{link}: leads to files outside of the clone; keep all tables in the volume")))
+        }
+    }
+}
+
 impl Server<'_> {
     fn serve(&self, ctx: &Context, store: &Store, at: &Path, signals: &mut Signals) -> Result<(), CliError> {
         let (kind, port) = (self.kind, self.port);
@@ -123,6 +134,10 @@ impl Server<'_> {
             Ok(owner) => owner,
             Err(_) => self.create(&data)?,
         };
+        let is_clone = self.arguments.at.is_some() || self.arguments.replica;
+        if is_clone {
+            check_self_contained(&data)?;
+        }
         if owner != self.account.owner() {
             output(Command::new("chown").arg("-hR").arg(self.account.owner()).arg(&data))?;
         }
@@ -134,6 +149,7 @@ impl Server<'_> {
         ping.args(kinds::arguments(kind.ping.1, &data, port));
         start
             .args(kinds::arguments(kind.options, &data, port))
+            .args(kind.in_clone.iter().filter(|_| is_clone))
             .args(self.arguments.replica.then_some(kind.read_only))
             .args(&self.arguments.options);
         let mut child = start.spawn().map_err(at_path(Path::new(kind.server)))?;

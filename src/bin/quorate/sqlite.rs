@@ -6,8 +6,10 @@ use crate::args::SqliteArguments;
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, note, warn};
 use crate::files;
+use crate::volume_path::VolumePath;
 use connection::{Connection, RowValue};
 use quorate::Store;
+use quorate::{ReadTxn, StoreError};
 use serde_json::{Map, Value, json};
 use std::io::{self, BufRead, IsTerminal, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -22,6 +24,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     let SqliteArguments { volume, database, sql, import, export } = arguments;
     if let Some(file) = export {
         check_no_journal(file)?;
+        check_no_stored_journal(ctx, volume, database)?;
         // Each state of the volume has a whole database.
         return files::export(ctx, volume, database, file, false, None);
     }
@@ -76,6 +79,21 @@ fn check_no_journal(file: &Path) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Fails if a journal was imported with the database, or left through a mount. The database is not whole without it.
+fn check_no_stored_journal(ctx: &Context, volume: &VolumePath, database: &str) -> Result<(), CliError> {
+    let (view, _reader) = files::view(ctx, volume, false, None)?;
+    let txn = ReadTxn::of(view)?;
+    for journal in ["journal", "wal"].map(|kind| format!("{database}-{kind}")) {
+        let mut first = [0];
+        match txn.file(&journal).and_then(|file| file.read_at(0, &mut first)) {
+            Ok(_) if first != [0] => return Err(CliError::new(quorate::sqlite::SqliteError::Journal(journal))),
+            Ok(_) | Err(StoreError::NoSuchFile(_)) => (),
+            Err(e) => return Err(e.into()),
+        }
+    }
+    Ok(())
+}
+
 /// Replaces this process by SQLite's own shell, if that is installed and the extension lies beside this program.
 fn become_sqlite3(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     let beside = |name| Some(std::env::current_exe().ok()?.with_file_name(name)).filter(|file| file.is_file());
@@ -105,6 +123,7 @@ fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(),
         let is_over = read.map_err(at_path(Path::new("standard input")))? == 0;
         let done = match sql.trim_ascii() {
             _ if sql.len() == STATEMENT_MAX => Err(CliError::new("a statement has 1 GB or more: split it")),
+            comment if comment.starts_with(b"--") && !comment.contains(&b'\n') => Ok(()),
             b".quit" | b".exit" => break,
             b".tables" => {
                 execute(ctx, db, b"SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') ORDER BY 1")

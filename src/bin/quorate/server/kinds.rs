@@ -22,6 +22,8 @@ pub struct ServerKind {
     pub read_only: &'static str,
     /// The program that succeeds once the server answers, and its options.
     pub ping: (&'static str, &'static str),
+    /// The options that keep a clone away from the origin's archive and replication.
+    pub in_clone: &'static [&'static str],
     /// The files that name a running server.
     pub locks: &'static [&'static str],
     /// The signal for a clean shutdown that does not wait for clients.
@@ -38,8 +40,10 @@ pub const POSTGRES: ServerKind = ServerKind {
     // A crash leaves a prefix of all calls, so the files are whole once they have their name.
     create: ("initdb", "-D DATA --username=postgres --auth=trust --encoding=UTF8 --locale=C.UTF-8 --no-sync"),
     server: "postgres",
-    options: "-D DATA -p PORT -h 127.0.0.1 -c unix_socket_directories= -c full_page_writes=off \
+    // A configuration file that was copied in may name another directory.
+    options: "-D DATA -c data_directory=DATA -p PORT -h 127.0.0.1 -c unix_socket_directories= -c full_page_writes=off \
               -c wal_sync_method=open_datasync -c wal_init_zero=off -c wal_recycle=off",
+    in_clone: &["--archive_mode=off", "--max_logical_replication_workers=0"],
     read_only: "--default_transaction_read_only=on",
     ping: ("pg_isready", "-h 127.0.0.1 -p PORT -U postgres"),
     locks: &["postmaster.pid"],
@@ -62,6 +66,7 @@ pub const MARIADB: ServerKind = ServerKind {
     options: "--no-defaults --datadir=DATA --port=PORT --bind-address=127.0.0.1 --socket=DATA/mariadb.sock \
               --pid-file=DATA/mariadb.pid --character-set-server=utf8mb4 --innodb-doublewrite=0 \
               --innodb-flush-method=O_DSYNC --innodb-flush-neighbors=0 --innodb-use-native-aio=0",
+    in_clone: &["--skip-slave-start"],
     read_only: "--transaction-read-only",
     ping: ("mariadb-admin", "--no-defaults --socket=DATA/mariadb.sock --connect-timeout=3 --user=root ping"),
     locks: &["mariadb.pid", "mariadb.sock"],
@@ -84,10 +89,12 @@ impl ServerKind {
     /// Finds a program in PATH, or where distributions keep it. Of several PostgreSQLs it takes `version`, or the newest.
     pub fn find(&self, program: &str, version: Option<&str>) -> Result<PathBuf, CliError> {
         let of = |version| [format!("/usr/lib/postgresql/{version}/bin"), format!("/usr/pgsql-{version}/bin")];
-        let versions = version.map(String::from).into_iter().chain((12..40).rev().map(|version| version.to_string()));
+        let needed = version.map(String::from).into_iter().flat_map(of).map(PathBuf::from);
+        let versions = (12..40).rev().map(|version| version.to_string());
         let usual = versions.flat_map(of).chain(["/usr/sbin".into(), "/usr/libexec".into()]).map(PathBuf::from);
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let directories = std::env::split_paths(&path).filter(|directory| directory.is_absolute()).chain(usual);
+        let directories =
+            needed.chain(std::env::split_paths(&path).filter(|directory| directory.is_absolute())).chain(usual);
         directories.map(|directory| directory.join(program)).find(|file| file.is_file()).ok_or_else(|| {
             CliError::new(format!("{program} was not found: install the package {}, or add it to PATH", self.package))
         })
