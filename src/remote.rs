@@ -142,7 +142,7 @@ pub struct Upstream {
 }
 
 const MEND: &str =
-    "put it back, ship the volume again with `backup run --anew`, or read earlier states with `--rescue`";
+    "put it back, ship the volume again with `backup run --anew`, or try an earlier state with `--at` or `--rescue`";
 
 /// Why a bucket could not be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -106,22 +106,30 @@ fn an_owner_notices_that_its_bucket_was_emptied() {
 
 #[test]
 fn states_before_the_loss_of_the_newest_pieces_are_rescued_and_outlive_a_new_upload() {
-    for with in [None, Some(&b"not a piece"[..])] {
+    for how in ["lost", "replaced", "cut"] {
         let site = backed_up();
         let rescue = site.options().rescue(true);
         let open = || Archive::open(site.store.bucket(), &rescue).unwrap();
         assert!(open().damage().is_none());
         // All of the second term goes, and the last commit of the first.
+        let mut spoiled = Vec::new();
         while number(&open().view(None).unwrap()) > 2 {
             let name = site.store.with_objects(|all| {
-                let is_whole = |(name, bytes): &(&String, &Vec<u8>)| name.starts_with("log/") && bytes.len() > 20;
+                let is_whole = |(name, bytes): &(&String, &Vec<u8>)| {
+                    name.starts_with("log/") && bytes.len() > 8 && !spoiled.contains(*name)
+                };
                 let name = all.iter().find(is_whole).unwrap().0.clone();
-                all.remove(&name);
-                all.extend(with.map(|bytes| (name.clone(), bytes.to_vec())));
+                let bytes = all.remove(&name).unwrap();
+                match how {
+                    "replaced" => _ = all.insert(name.clone(), b"not a piece".into()),
+                    "cut" => _ = all.insert(name.clone(), bytes[..bytes.len() - 1].into()),
+                    _ => (),
+                }
                 name
             });
-            assert!(Archive::open(site.store.bucket(), &site.options()).is_err(), "{name}");
+            assert!(read_all(&site).is_err(), "{name}");
             assert!(open().damage().is_some() && open().verify(false).is_err(), "{name}");
+            spoiled.push(name);
         }
         let restored = open().restore(None, site.dir("b")).unwrap();
         assert!(restored.wait_repaired(PATIENCE));
@@ -162,7 +170,7 @@ fn a_drill_finds_a_loss_by_itself_and_later_uploads_do_not_hide_it() {
         write_shipped(&volume, 7);
         trouble().is_some()
     });
-    assert!(site.has_event(|event| matches!(event, Event::BackupDrilled { passed: false, .. })));
+    until(|| site.has_event(|event| matches!(event, Event::BackupDrilled { passed: false, .. })));
     write_shipped(&volume, 8);
     assert!(trouble().is_some_and(|trouble| trouble.contains("has lost the object")), "{:?}", trouble());
 }

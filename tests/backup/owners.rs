@@ -220,7 +220,9 @@ fn a_later_run_keeps_states_as_long_as_the_last_one_did() {
         site.ship("a", &backup).unwrap();
         lsn
     };
-    let first = ship(0, site.backup().keep(3600 * SECOND));
+    let first = ship(0, site.backup().keep(SECOND));
+    // This run has nothing to ship.
+    site.ship("a", &site.backup().keep(3600 * SECOND)).unwrap();
     (1..3).for_each(|round| _ = ship(round, site.backup()));
     std::thread::sleep(3 * SECOND);
     ship(3, site.backup());

@@ -134,7 +134,9 @@ impl RemoteLog {
 
     /// The line's log up to the last piece that can be read, and the error if later ones cannot.
     pub fn rescue(calls: &Calls, line: Line) -> Remote<(RemoteLog, Option<RemoteError>)> {
-        let damage = match RemoteLog::of(calls, line.clone()) {
+        let verified =
+            |log: RemoteLog| log.head.iter().try_for_each(|head| log.verified(head.name).map(drop)).map(|()| log);
+        let damage = match RemoteLog::of(calls, line.clone()).and_then(verified) {
             Err(e) if e.is_damage() => e,
             log => return Ok((log?, None)),
         };
@@ -148,7 +150,7 @@ impl RemoteLog {
             };
             let last = log.locate(Lsn(span.to.0 - 1), span.to).map(|listed| listed.name);
             let from = last.as_ref().map_or(span.from, |name| name.from);
-            log.head = match last.and_then(|name| log.header(name)) {
+            log.head = match last.and_then(|name| log.verified(name)) {
                 Err(e) if e.is_damage() => None,
                 header => Some(header?),
             };
@@ -181,6 +183,15 @@ impl RemoteLog {
             log.head = Some(log.header_at(Lsn(end.0 - 1))?);
         }
         Ok(log)
+    }
+
+    /// The header of a piece whose groups all verify.
+    fn verified(&self, name: PieceName) -> Remote<Arc<PieceHeader>> {
+        let piece = read_piece(&self.calls, name)?;
+        for group in &piece.header.groups {
+            self.verify(&piece.header, group.at, &piece.group(group), |_| ())?;
+        }
+        Ok(piece.header.clone())
     }
 
     /// The position of the next piece.

@@ -59,10 +59,12 @@ impl SeventhCopy {
                     let bucket = self.given.clone().or(known).map_or_else(|| bucket_of(&upstream), Ok)?;
                     let calls = Calls(bucket);
                     // The loss of later log does not concern a volume that was restored to an earlier state.
-                    match RemoteLog::rescue(&calls, log::line_with_term(&calls, upstream.term)?)? {
-                        (log, Some(damage)) if log.end() <= at => return Err(damage),
-                        (log, _) => Some(Arc::new(log)),
-                    }
+                    let line = log::line_with_term(&calls, upstream.term)?;
+                    let log = RemoteLog::of(&calls, line.clone()).or_else(|e| {
+                        let rescued = e.is_damage().then(|| RemoteLog::rescue(&calls, line)).transpose()?;
+                        rescued.map(|(log, _)| log).filter(|log| at < log.end()).ok_or(e)
+                    });
+                    Some(Arc::new(log?))
                 }
                 (1, _, Some(backup)) => Some(Arc::new(RemoteLog::open(&Calls(backup.clone()))?)),
                 _ => None,

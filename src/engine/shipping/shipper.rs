@@ -261,7 +261,7 @@ impl<'a> Shipper<'a> {
         self.position = self.position.filter(|_| !self.term.has_lost);
         (self.note.is_fenced, self.note.is_paused) =
             (matches!(error, BackupError::Remote(Fenced { .. })), self.note.is_paused && goes_on);
-        if self.note.trouble.replace(error.to_string()).is_none() {
+        if self.note.trouble.replace(error.to_string()) == self.chore_trouble() {
             self.origin.report(Event::BackupFailed);
         }
         self.tell();

@@ -14,10 +14,12 @@ use crate::engine::shipping::{Outcome, judge, wall_seconds};
 use crate::lsn::Lsn;
 use crate::remote::RemoteError;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The horizon moves once in this many seconds, or four times within the time to keep if that is shorter.
 const PRUNE_EVERY: u64 = 24 * 3600;
+/// The longest wait for a backup that is run once, before this one takes the term back.
+const PASSING_MAX: Duration = Duration::from_secs(2);
 /// The seconds for which states are kept if no user has named a time.
 const KEEP: u64 = 7 * 24 * 3600;
 
@@ -64,8 +66,9 @@ impl Shipper<'_> {
         self.next_drill = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.line.geometry.volume == self.origin.reader().volume());
         let position = self.stand_on(log.as_ref(), last.as_deref());
-        // A volume that adopts the backup does so at once, also without new log.
-        let must_take = log.is_some() && (!is_own || log.as_ref().is_some_and(|log| log.end() != position.end));
+        // A volume adopts the backup at once, also without new log. So it stores another time to keep.
+        let is_changed = |log: &RemoteLog| self.keep(&log.line) != log.line.keep.unwrap_or(KEEP);
+        let must_take = log.as_ref().is_some_and(|log| !is_own || log.end() != position.end || is_changed(log));
         self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
         self.note.trouble = None;
         if must_take {
@@ -180,6 +183,7 @@ impl Shipper<'_> {
         let (log, last) = self.footing()?;
         self.stand_on(log.as_ref(), last.as_deref());
         let (mut line, mut needed) = (claimed.line(log.as_ref(), last.as_deref(), first_line(reader.geometry())), None);
+        line.branches.iter_mut().for_each(|(_, cut_at)| *cut_at = self.age().min(*cut_at));
         line.keep = self.backup.keep.map(|keep| keep.as_secs()).or(line.keep);
         if let Some(log) = log.as_ref().filter(|_| self.is_time_to_prune(&line)) {
             line.pruned = self.age();
@@ -193,10 +197,10 @@ impl Shipper<'_> {
                 moved => needed = moved?,
             }
         }
-        self.owner = Some(claimed.own(line.clone(), log.as_ref())?);
         if self.backup.anew {
             owner::replace_lost_claims(&calls, last_term)?;
         }
+        self.owner = Some(claimed.own(line.clone(), log.as_ref())?);
         (self.note.term, self.note.is_paused, self.backup.anew, self.backup.adopt) = (line.term, false, false, false);
         self.tell();
         if let Some(needed) = needed {
@@ -245,7 +249,7 @@ impl Shipper<'_> {
             };
             let (_, since) =
                 *waited.insert(waited.filter(|(term, _)| *term == highest).unwrap_or((highest, Instant::now())));
-            let most = if is_passing(&claim) { self.backup.rpo / 2 } else { self.backup.claim_wait };
+            let most = if is_passing(&claim) { PASSING_MAX.min(self.backup.rpo / 2) } else { self.backup.claim_wait };
             if since.elapsed() >= most || !is_pending && !is_passing(&claim) {
                 return Ok(highest);
             } else if self.origin.order() == Order::Quit {
