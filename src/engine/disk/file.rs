@@ -836,18 +836,19 @@ mod tests {
             FileDir::new(temp.path().to_path_buf(), 4096, true, TimedReads::new(&timed_reads::ReadPool::new(true)));
         let name = FileName::Segment(0);
         dir.write_at(name, 0, &[7; 64 << 10]).unwrap();
-        // A read that may not wait succeeds only if the page cache has the data.
+        // A read cannot tell: even one that may not wait fills the cache, and a fast disk answers before it returns.
+        #[allow(unsafe_code, reason = "the standard library cannot ask the page cache")]
         let is_cached = || {
-            let (fd, mut block) = (dir.open(name, false).unwrap(), [0; 4096]);
-            let slices = &mut [io::IoSliceMut::new(&mut block)];
-            match rustix::io::preadv2(&fd, slices, 0, ReadWriteFlags::NOWAIT) {
-                Err(Errno::AGAIN) => false,
-                read => read.unwrap() == 4096,
-            }
+            let (fd, mut is_there) = (dir.open(name, false).unwrap(), 0);
+            let map = memmap2::MmapOptions::new().len(1).map_raw_read_only(&*fd).unwrap();
+            // SAFETY: the mapping has one page, and the answer has one byte for it.
+            assert_eq!(unsafe { libc::mincore(map.as_mut_ptr().cast(), 1, &mut is_there) }, 0);
+            is_there & 1 == 1
         };
         assert!(is_cached(), "data that was just written is in the page cache");
         // The kernel keeps a page that it is using just then.
         let is_dropped = || {
+            std::thread::sleep(Duration::from_millis(10));
             dir.read_anew();
             !is_cached()
         };
