@@ -371,7 +371,10 @@ fn reaches_quotas(stall_max: Duration) -> bool {
     let mut puts = |volume: &Volume, most: u64| {
         for _ in 0..most {
             let mut mtr = volume.begin();
-            let page = mtr.alloc().unwrap();
+            let page = match mtr.alloc() {
+                Ok(page) => page,
+                Err(e) => return (n, Some(e)),
+            };
             mtr.put(page, vec![page.0 as u8; PAGE]);
             match mtr.commit().map(|ticket| ticket.wait()) {
                 Ok(Ok(())) => (),
