@@ -196,10 +196,14 @@ impl Drop for Database {
     }
 }
 
-pub(super) fn check_no_journal(newest: &ReadTxn, path: &str) -> Result<(), SqliteError> {
+/// Checks that the stored database at `path` is whole by itself, as it must be before it is copied out.
+///
+/// # Errors
+/// [`SqliteError::Journal`] if a journal or a WAL was imported with it, or left through a mount.
+pub fn check_no_journal(txn: &ReadTxn, path: &str) -> Result<(), SqliteError> {
     for journal in [format!("{path}-journal"), format!("{path}-wal")] {
         let mut first = [0];
-        match newest.file(&journal).and_then(|file| file.read_at(0, &mut first)) {
+        match txn.file(&journal).and_then(|file| file.read_at(0, &mut first)) {
             Ok(_) if first != [0] => return Err(SqliteError::Journal(journal)),
             Ok(_) | Err(StoreError::NoSuchFile(_)) => (),
             Err(e) => return Err(e.into()),

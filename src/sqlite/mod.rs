@@ -35,6 +35,7 @@ use crate::store::Store;
 use crate::store::member::StoreMember;
 use source::Source;
 
+pub use database::check_no_journal;
 pub use error::{SqliteError, last_error};
 #[doc(hidden)]
 pub use extension::init_extension;

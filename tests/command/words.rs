@@ -48,6 +48,14 @@ fn a_volume_that_was_named_wrongly_is_named_rightly_in_the_error() {
 }
 
 #[test]
+fn a_name_that_looks_like_a_time_stays_as_it_is_in_an_error() {
+    let (dir, name) = (common::dir(), "2026-01-01T00:00:00Z");
+    let output = command(&["ls", name]).current_dir(dir.path()).env("TZ", "<+09>-9").output().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert!(said.contains(name), "{said}");
+}
+
+#[test]
 fn a_lack_of_permission_is_called_that() {
     let dir = common::dir();
     let at = dir.path().join("v");

@@ -1,10 +1,12 @@
 //! The error with which a verb ends: one line of text and an exit status.
 
+use quorate::backup::BackupError;
 use quorate::{AskError, HistoryError, OpenError, ReadError, ReplaceError, StoreError, WriteError};
 use rustix::io::Errno;
 use std::fmt::Display;
 use std::io;
 use std::path::Path;
+use std::time::SystemTime;
 
 /// Why a verb failed.
 #[derive(Debug)]
@@ -21,13 +23,12 @@ impl CliError {
         CliError { exit_status: 2, message: message.to_string() }
     }
 
-    /// An error of the library, whose times are in UTC. The user gets them in the local zone.
-    pub fn of_library(e: impl Display) -> CliError {
+    /// An error in which the library tells times in UTC. The user gets them in the local zone. Quoted names stay.
+    fn with_local_times(e: impl Display) -> CliError {
         let local = |word: &str| {
-            let time = word.trim_matches(|c: char| !c.is_ascii_alphanumeric());
-            let parsed = time.parse::<jiff::Timestamp>().ok().filter(|_| time.ends_with('Z'));
-            let parsed = parsed.and_then(|parsed| std::time::SystemTime::try_from(parsed).ok());
-            parsed.map_or(word.into(), |parsed| word.replace(time, &crate::render::local(parsed)))
+            let text = word.trim_matches(['(', ')', ':', ',', ';', '.']);
+            let time = text.parse::<jiff::Timestamp>().ok().and_then(|time| SystemTime::try_from(time).ok());
+            time.map_or(word.into(), |time| word.replace(text, &crate::render::local(time)))
         };
         CliError::new(e.to_string().split(' ').map(local).collect::<Vec<_>>().join(" "))
     }
@@ -48,15 +49,27 @@ macro_rules! from_library_errors {
     ($($error:ty),*) => {
         $(impl From<$error> for CliError {
             fn from(e: $error) -> CliError {
-                CliError::of_library(e)
+                CliError::new(e)
             }
         })*
     };
 }
-from_library_errors!(AskError, OpenError, ReadError, WriteError, HistoryError, ReplaceError, StoreError);
-from_library_errors!(quorate::FollowError, quorate::NotHere, quorate::backup::BackupError);
+from_library_errors!(AskError, ReadError, WriteError, HistoryError, ReplaceError, StoreError);
+from_library_errors!(quorate::FollowError, quorate::NotHere);
 #[cfg(feature = "mount")]
 from_library_errors!(quorate::mount::MountError);
+
+impl From<OpenError> for CliError {
+    fn from(e: OpenError) -> CliError {
+        if matches!(e, OpenError::Diverged { .. }) { CliError::with_local_times(e) } else { CliError::new(e) }
+    }
+}
+
+impl From<BackupError> for CliError {
+    fn from(e: BackupError) -> CliError {
+        if matches!(e, BackupError::NotKept(_)) { CliError::with_local_times(e) } else { CliError::new(e) }
+    }
+}
 
 /// Turns an error of the operating system into one that names the path, for `map_err`.
 pub fn at_path(path: &Path) -> impl Fn(io::Error) -> CliError + '_ {

@@ -34,7 +34,7 @@ pub fn explain(path: &VolumePath, e: OpenError) -> CliError {
                     volume.to_string_lossy()
                 ))
             }
-            _ => CliError::of_library(e),
+            _ => e.into(),
         },
     }
 }

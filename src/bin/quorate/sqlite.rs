@@ -6,10 +6,8 @@ use crate::args::SqliteArguments;
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, note, warn};
 use crate::files;
-use crate::volume_path::VolumePath;
 use connection::{Connection, RowValue};
-use quorate::Store;
-use quorate::{ReadTxn, StoreError};
+use quorate::{ReadTxn, Store};
 use serde_json::{Map, Value, json};
 use std::io::{self, BufRead, IsTerminal, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -24,7 +22,8 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     let SqliteArguments { volume, database, sql, import, export } = arguments;
     if let Some(file) = export {
         check_no_journal(file)?;
-        check_no_stored_journal(ctx, volume, database)?;
+        let (view, _reader) = files::view(ctx, volume, false, None)?;
+        quorate::sqlite::check_no_journal(&ReadTxn::of(view)?, database).map_err(CliError::new)?;
         // Each state of the volume has a whole database.
         return files::export(ctx, volume, database, file, false, None);
     }
@@ -74,21 +73,6 @@ fn check_no_journal(file: &Path) -> Result<(), CliError> {
         if std::fs::metadata(&journal).is_ok_and(|journal| journal.len() > 0) {
             let journal = journal.display();
             return Err(CliError::new(format!("{journal}: belongs to another database; export to another name")));
-        }
-    }
-    Ok(())
-}
-
-/// Fails if a journal was imported with the database, or left through a mount. The database is not whole without it.
-fn check_no_stored_journal(ctx: &Context, volume: &VolumePath, database: &str) -> Result<(), CliError> {
-    let (view, _reader) = files::view(ctx, volume, false, None)?;
-    let txn = ReadTxn::of(view)?;
-    for journal in ["journal", "wal"].map(|kind| format!("{database}-{kind}")) {
-        let mut first = [0];
-        match txn.file(&journal).and_then(|file| file.read_at(0, &mut first)) {
-            Ok(_) if first != [0] => return Err(CliError::new(quorate::sqlite::SqliteError::Journal(journal))),
-            Ok(_) | Err(StoreError::NoSuchFile(_)) => (),
-            Err(e) => return Err(e.into()),
         }
     }
     Ok(())

@@ -66,7 +66,7 @@ impl Shipper<'_> {
         self.next_drill = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.line.geometry.volume == self.origin.reader().volume());
         let position = self.stand_on(log.as_ref(), last.as_deref());
-        // A volume adopts the backup at once, also without new log. So it stores another time to keep.
+        // An adoption and another time to keep are stored at once, also without new log.
         let is_changed = |log: &RemoteLog| self.keep(&log.line) != log.line.keep.unwrap_or(KEEP);
         let must_take = log.as_ref().is_some_and(|log| !is_own || log.end() != position.end || is_changed(log));
         self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
