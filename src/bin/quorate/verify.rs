@@ -5,7 +5,8 @@ use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::render;
 use crate::volume_path::VolumePath;
-use quorate::{Difference, ReadTxn, Reader, StoreError, Verification};
+use quorate::{Difference, Limit, ReadTxn, Reader, StoreError, Verification};
+use rustix::io::Errno;
 use serde_json::{Value, json};
 
 /// `quorate verify`: prints each difference, and succeeds only if there is none.
@@ -44,6 +45,9 @@ fn damage(reader: &Reader) -> Option<String> {
 
 /// The error that names the differences, and the command that mends them.
 fn error(verification: &Verification) -> CliError {
+    if lacked_descriptors(verification) {
+        return CliError::new(format!("not all copies could be read, because {}", Limit::Files));
+    }
     let total = (verification.differences.len() + verification.unreadable.len()) as u64 + verification.more;
     let unlisted = match verification.more {
         0 => String::new(),
@@ -60,6 +64,14 @@ fn error(verification: &Verification) -> CliError {
     };
     let hint = "nothing was changed: run `quorate repair`, which also names what you must do yourself, and replace a disk on which this comes back";
     CliError::new(format!("{}{unlisted}{place}; {hint}", render::count(total, "difference")))
+}
+
+/// A file could not be opened for want of a descriptor, which says nothing about its copy.
+fn lacked_descriptors(v: &Verification) -> bool {
+    let texts = [Errno::MFILE, Errno::NFILE].map(|errno| std::io::Error::from(errno).to_string());
+    let mut faults =
+        v.differences.iter().map(|d| d.what.clone()).chain(v.unreadable.iter().map(|(_, e)| e.to_string()));
+    faults.any(|fault| texts.iter().any(|text| fault.contains(text)))
 }
 
 fn facts(v: &Verification) -> Value {
