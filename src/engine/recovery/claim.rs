@@ -70,15 +70,14 @@ pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u6
 pub fn take_back<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
     seeded_bug!(ClaimStays: return);
     fleet.each(claimed, move |_, dir| {
-        let names = dir.list()?;
         // Another opener may count on the groups in the tail file. It stays, and with the claim the epoch's number:
         // the next opener must not write a file of that name.
-        let has_tail = names.contains(&FileName::Tail(number));
+        let has_tail = dir.list()?.contains(&FileName::Tail(number));
         seeded_bug!(TailUnclaimed: has_tail = false);
         if !has_tail {
             dir.remove(FileName::Claim(number))?;
         }
-        reserve::restore_first(dir, &names)
+        reserve::restore_first(dir)
     });
 }
 

@@ -72,11 +72,11 @@ fn write_tail(dir: &dyn SlotDir, name: FileName, bytes: &[u8]) -> io::Result<()>
         let mut steps = (0..len).step_by(SPACE_LEAST as usize);
         steps.try_for_each(|at| dir.allocate(name, at, SPACE_LEAST.min(len - at)))
     };
-    if let Err(e) = reserve::with_reserve(dir, allocate) {
+    if let Err(e) = reserve::with_reserve_of_tails(dir, allocate) {
         dir.remove(name)?;
         return Err(e);
     }
-    reserve::with_reserve(dir, || dir.write_at(name, 0, bytes))
+    reserve::with_reserve_of_tails(dir, || dir.write_at(name, 0, bytes))
 }
 
 /// Flushes the files that hold the log's tail and the chosen decision. Returns the slots where that succeeded: their

@@ -10,6 +10,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::format::tail_file;
 use crate::engine::repair::copies::{GroupCopy, LogPart, RepairPiece, SlotCopy};
 use crate::engine::slot::read_around;
+use crate::engine::slot::reserve;
 use crate::lsn::{Lsn, format};
 use bytes::Bytes;
 use std::hash::{BuildHasher, Hasher};
@@ -206,6 +207,9 @@ pub fn write(dir: &dyn SlotDir, pieces: &[RepairPiece], geometry: &Geometry, epo
     }
     // Space comes first, so that a repair on a disk that is nearly full fails before it writes: the last space is the
     // log's.
+    if let Some(last) = pieces.last().filter(|_| !runs.is_empty()) {
+        reserve::restore_if_possible(dir, last.at)?;
+    }
     for (name, offset, bytes) in &runs {
         dir.allocate(*name, *offset, bytes.len() as u64)?;
     }

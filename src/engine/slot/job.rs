@@ -40,7 +40,7 @@ pub enum Job {
     /// Merges tail files into the segments, and punches the `unused` addresses between the old end of the log and its
     /// new start. Waits for writes of earlier processes there, and in the segments of `possible_gaps`.
     Merge { geometry: Geometry, history: EpochHistory, unused: (Lsn, Lsn), possible_gaps: Vec<Gap> },
-    /// Allocates the reserve, a file that an open deletes when it needs room on a full disk.
+    /// Allocates the first part of the reserve, which an open gets on a full disk.
     Reserve,
     /// Removes claims and superblocks of epochs below `below`, which a newer decision made obsolete.
     RemoveOldEpochs { below: u64 },
@@ -167,7 +167,7 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             JobOutput::Merged
         }
         Job::Reserve => {
-            reserve::restore_first(dir, &dir.list()?)?;
+            reserve::restore_first(dir)?;
             JobOutput::Reserved
         }
         Job::RemoveOldEpochs { below } => {
@@ -197,7 +197,7 @@ fn allocate(dir: &dyn SlotDir, (from, to): (Lsn, Lsn), urgent: bool, pg_size: u6
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
     let parts = in_segments(from, to, pg_size);
-    reserve::allocate_beside(dir, &names, from, urgent, || {
+    reserve::allocate_beside(dir, from, urgent, || {
         parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len))
     })?;
     let next = FileName::segment_of(to + CREATE_AHEAD, pg_size).0;

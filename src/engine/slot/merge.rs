@@ -9,7 +9,7 @@ use crate::engine::format::tail_file;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::punch::{PUNCH, punch};
 use crate::engine::slot::read_around::{read_or_empty, read_whole};
-use crate::engine::slot::reserve::with_reserve;
+use crate::engine::slot::reserve::with_reserve_of_tails;
 use crate::health::Gap;
 use crate::lsn::{Lsn, format};
 use std::io;
@@ -41,6 +41,23 @@ pub fn merge(
         }
         Ok(())
     };
+    // Punching comes first, because on a full disk the tail files need that space.
+    let older = unused_before(history, unused.0);
+    seeded_bug!(OlderSpaceStays: older = Vec::new());
+    for (from, to, piece) in
+        older.into_iter().map(|(from, to)| (from, to, PUNCH_OLDER)).chain([(unused.0, unused.1, PUNCH)])
+    {
+        let mut at = from;
+        while at < to {
+            let (segment, offset) = FileName::segment_of(at, geometry.pg_size);
+            let len = (to - at).min(geometry.pg_size - offset);
+            if names.contains(&segment) {
+                drain(segment)?;
+                punch(dir, segment, offset, offset + len, piece)?;
+            }
+            at = at + len;
+        }
+    }
     // A later opener's tail files stay, because it may count on them (C28).
     let own_epoch = history.last().epoch;
     seeded_bug!(MergeSuccessors: own_epoch = u64::MAX);
@@ -62,7 +79,7 @@ pub fn merge(
             let is_there = is_valid(&there);
             seeded_bug!(MergeRewrites: is_there = false);
             if !is_there {
-                with_reserve(dir, || dir.write_at(segment, offset, bytes))?;
+                with_reserve_of_tails(dir, || dir.write_at(segment, offset, bytes))?;
             }
             dir.flush(segment)?;
         }
@@ -75,24 +92,7 @@ pub fn merge(
         }
         _ => false,
     };
-    names.iter().copied().filter(has_possible_gap).try_for_each(&mut drain)?;
-    let older = unused_before(history, unused.0);
-    seeded_bug!(OlderSpaceStays: older = Vec::new());
-    for (from, to, piece) in
-        older.into_iter().map(|(from, to)| (from, to, PUNCH_OLDER)).chain([(unused.0, unused.1, PUNCH)])
-    {
-        let mut at = from;
-        while at < to {
-            let (segment, offset) = FileName::segment_of(at, geometry.pg_size);
-            let len = (to - at).min(geometry.pg_size - offset);
-            if names.contains(&segment) {
-                drain(segment)?;
-                punch(dir, segment, offset, offset + len, piece)?;
-            }
-            at = at + len;
-        }
-    }
-    Ok(())
+    names.iter().copied().filter(has_possible_gap).try_for_each(drain)
 }
 
 /// The addresses below `to` between the ends of epochs and the next ones. A process that was killed soon after its open

@@ -2,81 +2,218 @@
 //!
 //! | part | for |
 //! |---|---|
-//! | the first 256 KiB | an open: its claim and its decision |
-//! | the rest, up to 2 MiB | an open's tail file; then log that frees pages, relocates them, or is a checkpoint |
+//! | the first 128 KiB | an open's claim and decision |
+//! | the next 128 KiB | also tail files, and merging them |
+//! | the rest, up to 2 MiB | also log that frees pages, relocates them, or is a checkpoint |
 //!
-//! The first part is restored before anything else, and the whole reserve before users get space. So after a kill the next
-//! open finds at least the first part.
+//! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
+//! steps, and it is allocated again before the log or a repair gets space.
 
 use crate::engine::disk::{SPACE_LEAST, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::lsn::Lsn;
 use std::io;
 
-/// The part that only an open gets.
+/// The part that the log never gets.
 const FIRST: u64 = 256 << 10;
 /// The most that the rest takes.
 const REST_MAX: u64 = 2 << 20;
+/// The bytes that are given up at a time.
+const STEP: u64 = 64 << 10;
 
 /// The size of the reserve beside a log that ends at `tail`: a young volume has little to relocate.
 fn whole(tail: Lsn) -> u64 {
     FIRST + (tail.0 / 8).min(REST_MAX) / SPACE_LEAST * SPACE_LEAST
 }
 
-/// Makes a call that an open needs. If the disk is full it gives up the rest of the reserve, and then all of it.
+/// Makes a call that writes a claim or a decision. On a full disk it may get the whole reserve.
 pub fn with_reserve<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
-    match call() {
-        Err(e) if is_out_of_space(&e) => (),
-        other => return other,
-    }
-    match with_rest(dir, &call) {
-        Err(e) if is_out_of_space(&e) => {
-            dir.remove(FileName::Reserve)?;
-            call()
-        }
+    match with_all_above(dir, 0, &call) {
+        // The file system may be unable to punch holes.
+        Err(e) if is_out_of_space(&e) => give_up(dir).and_then(|()| call()),
         other => other,
     }
 }
 
-/// Gives up the rest of the reserve, and makes a call.
-fn with_rest<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
-    match dir.punch(FileName::Reserve, FIRST, REST_MAX) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-        _ => call(),
+/// Makes a call that writes or merges a tail file. On a full disk it leaves the space for decisions.
+pub fn with_reserve_of_tails<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    with_all_above(dir, FIRST / 2, call)
+}
+
+/// Makes a call. While the disk is full it gives up one more step of the reserve, down to `kept` bytes, and repeats the
+/// call.
+fn with_all_above<T>(dir: &dyn SlotDir, kept: u64, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    let (mut result, mut end) = (call(), FIRST + REST_MAX);
+    while end > kept && result.as_ref().is_err_and(is_out_of_space) {
+        end -= STEP;
+        match dir.punch(FileName::Reserve, end, STEP) {
+            Ok(()) => result = call(),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => break,
+            // Some file systems need space to punch a hole.
+            Err(e) if is_out_of_space(&e) => (),
+            Err(e) => return Err(e),
+        }
     }
+    result
+}
+
+/// Gives up the whole reserve, so that the other slot of the disk can have its space.
+pub fn give_up(dir: &dyn SlotDir) -> io::Result<()> {
+    dir.remove(FileName::Reserve)
 }
 
 /// Allocates space for the log by `call`. `urgent`: the log will make room, so on a full disk it gets the rest of the
-/// reserve. Otherwise the whole reserve is restored first. `names` are the slot's files.
+/// reserve. Other log gets space only beside a whole reserve.
 pub fn allocate_beside(
     dir: &dyn SlotDir,
-    names: &[FileName],
     tail: Lsn,
     urgent: bool,
     call: impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
-    restore_first(dir, names)?;
     if urgent {
-        return match call() {
-            Err(e) if is_out_of_space(&e) => with_rest(dir, call),
-            other => other,
-        };
+        // The call needs no space if the last writer has allocated it.
+        return with_all_above(dir, FIRST, || unless_full(restore_first(dir)).and_then(|()| call()));
     }
-    let len = whole(tail) - FIRST;
-    if len > 0 && dir.allocate(FileName::Reserve, FIRST, len).is_err() {
-        // A disk that is nearly full refuses large steps.
-        let mut steps = (FIRST..FIRST + len).step_by(SPACE_LEAST as usize);
-        steps.try_for_each(|at| dir.allocate(FileName::Reserve, at, SPACE_LEAST))?;
-    }
+    restore(dir, tail)?;
     call()
 }
 
-/// Allocates the first part of the reserve, if the slot has none.
-pub fn restore_first(dir: &dyn SlotDir, names: &[FileName]) -> io::Result<()> {
-    if names.contains(&FileName::Reserve) { Ok(()) } else { dir.allocate(FileName::Reserve, 0, FIRST) }
+/// Allocates as much as the disk allows of the reserve beside a log that ends at `tail`.
+pub fn restore_if_possible(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
+    unless_full(restore(dir, tail))
+}
+
+fn restore(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
+    if dir.allocate(FileName::Reserve, 0, whole(tail)).is_ok() {
+        return Ok(());
+    }
+    // A disk that is nearly full refuses large steps.
+    (0..whole(tail)).step_by(SPACE_LEAST as usize).try_for_each(|at| dir.allocate(FileName::Reserve, at, SPACE_LEAST))
+}
+
+/// Allocates the first part of the reserve. That the file is there proves nothing: a full disk leaves it short.
+pub fn restore_first(dir: &dyn SlotDir) -> io::Result<()> {
+    dir.allocate(FileName::Reserve, 0, FIRST)
+}
+
+/// Takes a full disk for success.
+fn unless_full(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|e| if is_out_of_space(&e) { Ok(()) } else { Err(e) })
 }
 
 /// The disk is full, or a quota is reached.
 pub fn is_out_of_space(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use parking_lot::Mutex;
+    use std::collections::BTreeSet;
+
+    const BLOCK: u64 = 4096;
+    const OLD: Lsn = Lsn(1 << 30);
+    const LOG: FileName = FileName::Segment(0);
+
+    /// Free blocks, and those that files have. As on ext4, an allocation that fails keeps the blocks that it got.
+    struct Disk(Mutex<(u64, BTreeSet<(FileName, u64)>)>);
+
+    impl Disk {
+        /// A disk with a whole reserve, and nothing free.
+        fn full() -> Disk {
+            let disk = Disk(Mutex::new((whole(OLD) / BLOCK, BTreeSet::new())));
+            restore(&disk, OLD).unwrap();
+            disk
+        }
+
+        fn reserve(&self) -> u64 {
+            self.0.lock().1.iter().filter(|(name, _)| *name == FileName::Reserve).count() as u64 * BLOCK
+        }
+
+        fn log(&self, at: u64, urgent: bool) -> io::Result<()> {
+            allocate_beside(self, OLD, urgent, || self.allocate(LOG, at, SPACE_LEAST))
+        }
+    }
+
+    impl SlotDir for Disk {
+        fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
+            let (free, taken) = &mut *self.0.lock();
+            for block in offset / BLOCK..(offset + len) / BLOCK {
+                if !taken.contains(&(name, block)) {
+                    *free = free.checked_sub(1).ok_or(io::ErrorKind::StorageFull)?;
+                    taken.insert((name, block));
+                }
+            }
+            Ok(())
+        }
+
+        fn punch(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
+            let (free, taken) = &mut *self.0.lock();
+            *free += (offset / BLOCK..(offset + len) / BLOCK).filter(|b| taken.remove(&(name, *b))).count() as u64;
+            Ok(())
+        }
+
+        fn remove(&self, name: FileName) -> io::Result<()> {
+            self.punch(name, 0, FIRST + REST_MAX)
+        }
+
+        fn list(&self) -> io::Result<Vec<FileName>> {
+            unreachable!()
+        }
+
+        fn create_new(&self, _: FileName) -> io::Result<()> {
+            unreachable!()
+        }
+
+        fn read(&self, _: FileName, _: u64, _: usize) -> io::Result<Vec<u8>> {
+            unreachable!()
+        }
+
+        fn write_at(&self, _: FileName, _: u64, _: &[u8]) -> io::Result<()> {
+            unreachable!()
+        }
+
+        fn flush(&self, _: FileName) -> io::Result<()> {
+            unreachable!()
+        }
+
+        fn drain(&self, _: FileName) -> io::Result<()> {
+            unreachable!()
+        }
+    }
+
+    #[test]
+    fn a_call_gets_no_more_of_the_reserve_than_it_needs() {
+        let disk = Disk::full();
+        assert!(disk.log(0, false).is_err());
+        disk.log(0, true).unwrap();
+        with_reserve(&disk, || disk.allocate(FileName::Epoch(1), 0, 32 << 10)).unwrap();
+        assert_eq!(disk.reserve(), whole(OLD) - SPACE_LEAST - STEP);
+    }
+
+    #[test]
+    fn the_log_leaves_space_to_tail_files_and_they_leave_space_to_decisions() {
+        let disk = Disk::full();
+        assert_eq!(
+            (0..).take_while(|i| disk.log(i * SPACE_LEAST, true).is_ok()).count() as u64,
+            REST_MAX / SPACE_LEAST
+        );
+        assert_eq!(disk.reserve(), FIRST);
+        assert!(with_reserve_of_tails(&disk, || disk.allocate(FileName::Tail(1), 0, FIRST)).is_err());
+        assert_eq!(disk.reserve(), FIRST / 2);
+        with_reserve(&disk, || disk.allocate(FileName::Epoch(1), 0, FIRST / 2)).unwrap();
+    }
+
+    #[test]
+    fn a_short_reserve_is_filled_before_the_log_gets_space() {
+        let disk = Disk::full();
+        disk.log(0, true).unwrap();
+        disk.punch(FileName::Reserve, STEP, FIRST + REST_MAX).unwrap();
+        disk.0.lock().0 = STEP;
+        assert!(disk.log(SPACE_LEAST, true).is_err());
+        assert_eq!(disk.reserve(), 2 * STEP);
+        // This space is allocated already.
+        disk.log(0, true).unwrap();
+    }
 }

@@ -75,7 +75,10 @@ impl Replicator {
             JobOutput::Rejoined(found) => self.ready_to_rejoin(slot, *found),
             JobOutput::PartRead(from, copy) => self.repair.part_read(slot, from, Some(copy), replicas.now),
             JobOutput::Repaired(bytes) => self.repair.written(slot, Some(bytes), replicas),
-            JobOutput::Merged => replicas[slot].merged = true,
+            JobOutput::Merged => {
+                replicas[slot].merged = true;
+                replicas.gave_space_back(slot);
+            }
             JobOutput::Punched => self.punching.ended(slot, true, replicas),
             JobOutput::Reserved | JobOutput::OldEpochsRemoved | JobOutput::GivenBack => (),
         }

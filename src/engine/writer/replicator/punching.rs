@@ -115,8 +115,7 @@ impl Punching {
             work.pending.extend(ranges);
             work.retry_at = replicas.now + RETRY_PAUSE;
         } else if replicas.quorum.away(slot).is_none() {
-            // There may be space again: the slot is asked at once.
-            replicas[slot].full = false;
+            replicas.gave_space_back(slot);
         }
         replicas.publish_space();
     }

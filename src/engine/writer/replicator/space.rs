@@ -142,6 +142,13 @@ impl ReplicaSet {
         self.disk.submit();
     }
 
+    /// The slot has punched holes, so its disk may have space again. Both slots of the disk are asked at once.
+    pub fn gave_space_back(&mut self, slot: Slot) {
+        for beside in self.quorum.live().iter().filter(|other| other.az() == slot.az()) {
+            self[beside].full = false;
+        }
+    }
+
     /// The slot has space up to `to`.
     pub fn allocated(&mut self, slot: Slot, to: Lsn) {
         let replica = &mut self[slot];
