@@ -22,7 +22,6 @@ from collections import defaultdict
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-BUILD = Path(__file__).resolve().parent.parent / "target/release"
 PORTS = {"volume": 25431, "plain": 25432}
 RESULTS = defaultdict(lambda: defaultdict(list))
 
@@ -136,10 +135,12 @@ parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.R
 parser.add_argument("--at", required=True, help="one directory, or three separated by commas")
 parser.add_argument("--only", default="sqlite,postgres,mariadb")
 parser.add_argument("--options", default="", help="for `quorate postgres` and `quorate mariadb`")
+parser.add_argument("--build", default=Path(__file__).parent.parent / "target/release", help="the directory of the programs")
 parser.add_argument("--rounds", type=int, default=3)
 parser.add_argument("--seconds", type=int, default=60)
 os.environ["PGDATABASE"] = "postgres"
 ARGS = parser.parse_args()
+BUILD = Path(ARGS.build).resolve()
 print("| | volume | plain files | ratio |\n|---|---:|---:|---:|")
 for engine in [engine for engine in [sqlite, postgres, mariadb] if engine.__name__ in ARGS.only.split(",")]:
     with ExitStack() as stack:
