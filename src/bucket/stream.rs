@@ -170,6 +170,7 @@ fn answer(store: &dyn ObjectStore, request: &Message) -> io::Result<Message> {
     let ([a, b], name) = (request.numbers, request.text.as_str());
     Ok(match request.kind {
         CREATE => Message::new(if store.create(name, &request.bytes)? { YES } else { NO }, ""),
+        READ if a > b => Message::new(REFUSED, "the range ends before it begins"),
         READ => match store.read(name, a..b.min(a.saturating_add(FRAME_MAX as u64 - 64)))? {
             Some(bytes) => Message { bytes, ..Message::new(YES, "") },
             None => Message::new(NO, ""),
