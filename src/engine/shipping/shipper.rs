@@ -119,7 +119,10 @@ impl<'a> Shipper<'a> {
             Some(position) => position.end,
             None => self.attach()?.end,
         };
-        self.reap(false)?;
+        // A caller who waits for the end hears of a failed chore, however early that has ended.
+        if order != Order::Finish || !self.origin.is_awaited() {
+            self.reap(false)?;
+        }
         let (now, durable, wanted) = (Instant::now(), self.origin.durable()?, self.origin.wanted());
         let bytes = bytes_in(self.origin.reader().history().entries(), end, durable);
         let left =
