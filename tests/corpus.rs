@@ -4,7 +4,7 @@
 //! cargo test --release --features fuzzing --test integration corpus:: -- --nocapture
 //! ```
 //!
-//! Each target mutates for `QUORATE_CORPUS_SECONDS`, 2 by default. An input that fails is stored as
+//! Each target mutates for `QUORATE_CORPUS_SECONDS`, 1 or 2 by default. An input that fails is stored as
 //! `target/tmp/corpus-<target>`. To run it again, copy it to `fuzz/corpus/<target>/`.
 
 use crate::common;
@@ -117,7 +117,7 @@ impl Random {
 }
 
 /// Runs one target. The process must be its own, because a panic of any thread ends it.
-fn run(target: &'static str, function: fn(&[u8])) {
+fn run(target: &'static str, function: fn(&[u8]), seconds: u64) {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         before(info);
@@ -146,7 +146,7 @@ fn run(target: &'static str, function: fn(&[u8])) {
     };
     seeds.iter().for_each(|s| one(s.clone()));
     seeds.push(Vec::new());
-    let seconds = std::env::var("QUORATE_CORPUS_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(2);
+    let seconds = std::env::var("QUORATE_CORPUS_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(seconds);
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut random = Random(1);
     let mut count = 0;
@@ -160,34 +160,41 @@ fn run(target: &'static str, function: fn(&[u8])) {
 #[test]
 fn record() {
     if common::in_own_process(record) {
-        run("record", quorate::fuzzing::record);
+        run("record", quorate::fuzzing::record, 2);
     }
 }
 
 #[test]
 fn superblock() {
     if common::in_own_process(superblock) {
-        run("superblock", quorate::fuzzing::superblock);
+        run("superblock", quorate::fuzzing::superblock, 2);
     }
 }
 
 #[test]
 fn tails() {
     if common::in_own_process(tails) {
-        run("tails", quorate::fuzzing::tails);
+        run("tails", quorate::fuzzing::tails, 2);
     }
 }
 
 #[test]
 fn api() {
     if common::in_own_process(api) {
-        run("api", quorate::fuzzing::api);
+        run("api", quorate::fuzzing::api, 2);
     }
 }
 
 #[test]
 fn tree() {
     if common::in_own_process(tree) {
-        run("tree", quorate::fuzzing::tree);
+        run("tree", quorate::fuzzing::tree, 2);
+    }
+}
+
+#[test]
+fn bucket() {
+    if common::in_own_process(bucket) {
+        run("bucket", quorate::fuzzing::bucket, 1);
     }
 }

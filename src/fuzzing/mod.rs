@@ -8,12 +8,14 @@
 pub mod alone;
 mod api;
 pub mod bench;
+mod bucket;
 mod codec;
 pub(crate) mod memory;
 mod tails;
 mod tree;
 
 pub use api::api;
+pub use bucket::bucket;
 pub use codec::{record, superblock};
 pub use tails::tails;
 pub use tree::tree;
