@@ -42,6 +42,45 @@ class Backups(Case):
     def until_shipped(self, volume):
         until(lambda: self.backup(volume).get("bytes_left") == 0 and self.backup(volume)["shipped"])
 
+    def names(self):
+        listed = urllib.request.urlopen(f"{self.endpoint}/backups?list-type=2", timeout=PATIENCE).read().decode()
+        return [part.split("<")[0] for part in listed.split("<Key>")[1:]]
+
+    def request(self, name, **more):
+        headers = {"Authorization": "AWS4-HMAC-SHA256 Credential=id/1/us-east-1/s3/aws4_request", "Content-Type": "application/octet-stream"}
+        request = urllib.request.Request(f"{self.endpoint}/backups/{name}", headers=headers, **more)
+        return urllib.request.urlopen(request, timeout=PATIENCE).read()
+
+    def ship_two_values(self, url):
+        volume = self.volume()
+        for value in ["old", "new"]:
+            run(QUORATE, "put", volume, "t", "k", value)
+            run(QUORATE, "backup", "run", volume, url, "--once", "--plain")
+        return volume
+
+    def test_status_304_means_that_the_object_exists(self):
+        url = "s3://backups/minio"
+        self.ship_two_values(url)
+        # Each run creates its claim twice, to try the store.
+        self.assertGreaterEqual(self.requests().count("304"), 2)
+        run(QUORATE, "backup", "verify", url)
+        self.assertEqual(run(QUORATE, "get", url, "t", "k"), "new")
+
+    def test_an_empty_object_is_named_as_damaged(self):
+        """S3 answers each ranged read of an empty object with status 416."""
+        volume = self.ship_two_values(URL)
+        line, piece = (next(n for n in self.names() if f"/{kind}/" in n and not n.endswith(".end")) for kind in ["line", "log"])
+        whole = self.request(line)
+        for name in [piece, line]:
+            self.request(name, method="PUT", data=b"")
+            message = run(QUORATE, "restore", URL, self.dir / "refused", status=1)
+            self.assertTrue(name.removeprefix("some/prefix/") in message and "damaged" in message, message)
+        self.request(line, method="PUT", data=whole)
+        run(QUORATE, "restore", URL, self.dir / "rescued", "--rescue", "--wait")
+        self.assertEqual(run(QUORATE, "get", self.dir / "rescued", "t", "k"), "old")
+        run(QUORATE, "backup", "run", volume, URL, "--once", "--plain", "--anew")
+        self.assertEqual(run(QUORATE, "get", URL, "t", "k"), "new")
+
     def test_postgres_is_restored_to_a_moment(self):
         volume = self.volume()
         server = self.start("postgres", volume, "--port", free_port())
@@ -87,10 +126,7 @@ class Backups(Case):
         shipper.terminate()
         self.assertEqual(shipper.wait(PATIENCE), 0)
         run(QUORATE, "backup", "drill", volume, "--key", key)
-        listed = urllib.request.urlopen(f"{self.endpoint}/backups?list-type=2", timeout=PATIENCE).read().decode()
-        signed = {"Authorization": "AWS4-HMAC-SHA256 Credential=id/1/us-east-1/s3/aws4_request"}
-        requests = [urllib.request.Request(f"{self.endpoint}/backups/{part.split('<')[0]}", headers=signed) for part in listed.split("<Key>")[1:]]
-        objects = b"".join(urllib.request.urlopen(request, timeout=PATIENCE).read() for request in requests)
+        objects = b"".join(map(self.request, self.names()))
         self.assertTrue(b"QGRP" in objects and b"confidential" not in objects)
 
         run(QUORATE, "restore", URL, self.dir / "restored", "--key", key)
