@@ -1,10 +1,14 @@
 //! Backups, restores and standbys, against the simulator's store.
 
+mod costs;
 mod lies;
+mod mishaps;
 mod owners;
+mod pruning;
 mod shipping;
 mod standbys;
 mod streams;
+mod tap;
 
 use crate::common::{self, PATIENCE};
 use quorate::backup::{Archive, Backup, BackupError};
@@ -16,6 +20,7 @@ use std::time::{Duration, Instant};
 
 const PAGE: usize = 4096;
 const SECOND: Duration = Duration::from_secs(1);
+const HOUR: Duration = Duration::from_secs(3600);
 
 /// A store, directories, and the events of all volumes.
 struct Site {
@@ -70,6 +75,19 @@ impl Site {
 
     fn has_event(&self, is_it: impl Fn(&Event) -> bool) -> bool {
         self.events.lock().unwrap().iter().any(is_it)
+    }
+
+    /// Ages the backup without a wait: the header of each piece says that it was uploaded this much earlier.
+    fn pass(&self, time: Duration) {
+        let field = |piece: &[u8], at: usize| u64::from_le_bytes(piece[at..at + 8].try_into().unwrap());
+        self.store.with_objects(|all| {
+            for piece in all.values_mut().filter(|bytes| bytes.starts_with(b"QUORPIEC")) {
+                let (header_len, uploaded) = (field(piece, 16) as usize, field(piece, 96));
+                piece[96..104].copy_from_slice(&(uploaded - time.as_secs()).to_le_bytes());
+                let checksum = crc32fast::hash(&piece[12..header_len]);
+                piece[8..12].copy_from_slice(&checksum.to_le_bytes());
+            }
+        });
     }
 
     fn bytes_stored(&self) -> usize {
