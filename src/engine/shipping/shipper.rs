@@ -123,7 +123,8 @@ impl<'a> Shipper<'a> {
         if order != Order::Finish || !self.origin.is_awaited() {
             self.reap(false)?;
         }
-        let (now, durable, wanted) = (Instant::now(), self.origin.durable()?, self.origin.wanted());
+        // The wish is read first. A wish for log above `durable` would cost an upload that does not fulfil it.
+        let (now, wanted, durable) = (Instant::now(), self.origin.wanted(), self.origin.durable()?);
         let bytes = bytes_in(self.origin.reader().history().entries(), end, durable);
         let left =
             since.map_or(Duration::ZERO, |since| due_after(self.backup.rpo, self.upload).saturating_sub(now - since));
