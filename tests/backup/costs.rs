@@ -74,12 +74,12 @@ fn a_day_of_48_megabytes_a_second() {
     let mut log = 0;
     let (pieces, bytes) = site.uploads(|| {
         let begin = volume.view().lsn();
-        fill(&volume, 25, 0);
+        fill(&volume, 28, 0);
         log = write_shipped(&volume, 1) - begin;
     });
     // Only the last piece is not full. A full one ends with the group that passes 8 MiB.
     assert_eq!(pieces, log.div_ceil(8 << 20));
-    assert!(bytes > 25 << 20 && bytes < log + log / 100, "{bytes} for {log}");
+    assert!(bytes > 28 << 20 && bytes < log + log / 100, "{bytes} for {log}");
     let (writes, share) = ((48_000_000 * DAY).div_ceil(8 << 20), bytes as f64 / log as f64);
     println!("48 MB/s: {writes} writes and as many reads a day, {share:.3} bytes for each byte of log");
 }
@@ -139,8 +139,8 @@ fn first_page(mib: u64) -> (usize, usize) {
     let answers = Arc::new(Mutex::new(Vec::new()));
     let sizes = answers.clone();
     let bucket = tap(&site.store, move |request, store| {
-        // Repair fetches the rest of the volume meanwhile. The first page must not depend on that.
-        if std::thread::current().name() == Some("quorate-fetch") {
+        // Repair fetches the rest of the volume meanwhile, and reads ahead. The first page must not depend on that.
+        if matches!(std::thread::current().name(), Some("quorate-fetch" | "quorate-ahead")) {
             return refused();
         }
         let answer = request.send(store)?;
