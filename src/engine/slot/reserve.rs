@@ -210,7 +210,7 @@ mod tests {
         let disk = Disk::full();
         disk.log(0, true).unwrap();
         disk.punch(FileName::Reserve, STEP, FIRST + REST_MAX).unwrap();
-        disk.0.lock().0 = STEP;
+        disk.0.lock().0 = STEP / BLOCK;
         assert!(disk.log(SPACE_LEAST, true).is_err());
         assert_eq!(disk.reserve(), 2 * STEP);
         // This space is allocated already.
