@@ -35,16 +35,16 @@ impl Site {
         self.store.with_objects(|all| all.values().filter(|bytes| bytes.starts_with(b"QUORPIEC")).count() as u64)
     }
 
-    /// Checks that `work` costs one create and one empty read for each piece, and nothing else. Returns the number of
-    /// pieces, and their bytes.
-    fn uploads(&self, work: impl FnOnce()) -> (u64, u64) {
+    /// Checks that `work` costs one create for each piece, empty reads that are its looks, and nothing else. Returns the
+    /// number of pieces, of looks, and the bytes.
+    fn uploads(&self, work: impl FnOnce()) -> (u64, u64, u64) {
         let (before, calls) = (self.pieces(), self.count(work));
         let pieces = self.pieces() - before;
         // A pause of ten seconds adds a witness, which is one more create and one more read of a byte.
         let witnesses = calls.bytes_out;
-        assert_eq!((calls.creates, calls.reads), (pieces + witnesses, pieces + witnesses), "{calls:?}");
+        assert_eq!(calls.creates, pieces + witnesses, "{calls:?}");
         assert!(calls.lists + calls.removes == 0 && witnesses <= 2, "{calls:?}");
-        (pieces, calls.bytes_in)
+        (pieces, calls.reads - witnesses, calls.bytes_in)
     }
 }
 
@@ -54,7 +54,7 @@ fn a_day_of_one_commit_a_second() {
     for (rpo, commits, uploads, bytes_max) in [(1, 1, 300, 500), (60, 59, 4, 250)] {
         let site = Site::new(70);
         let volume = site.create_unhurried(site.options().checkpoint_bytes(64 << 20));
-        let (pieces, bytes) = site.uploads(|| {
+        let (pieces, looks, bytes) = site.uploads(|| {
             for _ in 0..uploads {
                 (1..commits).for_each(|n| write(&volume, n));
                 write_shipped(&volume, commits);
@@ -62,7 +62,7 @@ fn a_day_of_one_commit_a_second() {
         });
         let a_day = |count: u64| count * DAY / (uploads * commits);
         println!("rpo {rpo} s: {} writes, as many reads, and {} bytes a day", a_day(pieces), a_day(bytes));
-        assert_eq!(pieces, uploads);
+        assert_eq!((pieces, looks), (uploads, uploads));
         assert!(a_day(bytes) < DAY * bytes_max);
     }
 }
@@ -71,17 +71,19 @@ fn a_day_of_one_commit_a_second() {
 fn a_day_of_48_megabytes_a_second() {
     let site = Site::new(71);
     let volume = site.create_unhurried(site.options().checkpoint_bytes(16 << 20));
-    let mut log = 0;
-    let (pieces, bytes) = site.uploads(|| {
+    let (mut log, begun) = (0, std::time::Instant::now());
+    let (pieces, looks, bytes) = site.uploads(|| {
         let begin = volume.view().lsn();
         fill(&volume, 28, 0);
         log = write_shipped(&volume, 1) - begin;
     });
     // Only the last piece is not full. A full one ends with the group that passes 8 MiB.
     assert_eq!(pieces, log.div_ceil(8 << 20));
+    // One look a second, and the one that the last commit has asked for.
+    assert!((1..=begun.elapsed().as_secs() + 1).contains(&looks), "{looks} looks in {:?}", begun.elapsed());
     assert!(bytes > 28 << 20 && bytes < log + log / 100, "{bytes} for {log}");
     let (writes, share) = ((48_000_000 * DAY).div_ceil(8 << 20), bytes as f64 / log as f64);
-    println!("48 MB/s: {writes} writes and as many reads a day, {share:.3} bytes for each byte of log");
+    println!("48 MB/s: {writes} writes and at most {DAY} reads a day, {share:.3} bytes for each byte of log");
 }
 
 #[test]

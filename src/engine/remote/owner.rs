@@ -121,13 +121,25 @@ impl Claimed {
 
 impl Owner {
     /// Creates an object. It counts if this succeeds.
-    pub fn add(&self, name: &str, bytes: &[u8]) -> Remote<()> {
-        let (is_own, next) = (self.calls.create(name, bytes)?, self.line.term + 1);
-        match read_claim(&self.calls, next)? {
-            None if is_own => Ok(()),
-            None => Err(outbid(&self.calls, self.line.term, None)),
-            claim => Err(outbid(&self.calls, next, claim)),
+    fn add(&self, name: &str, bytes: &[u8]) -> Remote<()> {
+        self.create(name, bytes)?;
+        self.look()
+    }
+
+    /// Creates an object that does not count yet.
+    pub fn create(&self, name: &str, bytes: &[u8]) -> Remote<()> {
+        if self.calls.create(name, bytes)? {
+            return Ok(());
         }
+        // A higher claim tells more than the name that is taken.
+        self.look()?;
+        Err(outbid(&self.calls, self.line.term, None))
+    }
+
+    /// Looks for a higher claim. All objects that were created before count if this succeeds.
+    pub fn look(&self) -> Remote<()> {
+        let next = self.line.term + 1;
+        read_claim(&self.calls, next)?.map_or(Ok(()), |claim| Err(outbid(&self.calls, next, Some(claim))))
     }
 
     /// Leaves a witness behind the newest piece, whose loss nothing else would show. Fails if the line is gone.

@@ -28,6 +28,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
 /// After this many pieces without a manifest the writer is asked for a checkpoint. A restore reads them all.
 const PIECES_MAX: u64 = 256;
+/// Pieces that follow each other closely share a look, and wait this long for it at most.
+const LOOK_EVERY: Duration = SECOND;
 /// A busy owner looks this often whether its line is still there.
 const LINE_CHECK: Duration = Duration::from_secs(600);
 
@@ -41,6 +43,8 @@ pub struct Shipper<'a> {
     note: BackupNote,
     /// The end of the bucket's log, once the bucket was read.
     position: Option<Position>,
+    /// The end of the pieces behind `position`, which wait for a look, and the time when the first of them arrived.
+    uncounted: Option<(Position, Instant)>,
     owner: Option<Owner>,
     term: term::Rivals,
     cutter: Cutter,
@@ -74,6 +78,7 @@ impl<'a> Shipper<'a> {
             calls: Calls(backup.bucket.clone()),
             note,
             position: None,
+            uncounted: None,
             owner: None,
             term: term::Rivals::default(),
             cutter: Cutter::default(),
@@ -115,6 +120,7 @@ impl<'a> Shipper<'a> {
     /// Does the next thing, or waits for it. `since` is when log was first seen that is not shipped; none if that is not
     /// known. True if the shipper has finished.
     fn turn(&mut self, order: Order, since: &mut Option<Instant>) -> Outcome<bool> {
+        self.count_if_due()?;
         let end = match self.position {
             Some(position) => position.end,
             None => self.attach()?.end,
@@ -125,14 +131,15 @@ impl<'a> Shipper<'a> {
         }
         // The wish is read first. A wish for log above `durable` would cost an upload that does not fulfil it.
         let (now, wanted, durable) = (Instant::now(), self.origin.wanted(), self.origin.durable()?);
-        let bytes = bytes_in(self.origin.reader().history().entries(), end, durable);
+        let sent = self.sent().map_or(end, |sent| sent.end);
+        let bytes = bytes_in(self.origin.reader().history().entries(), sent, durable);
         let left =
             since.map_or(Duration::ZERO, |since| due_after(self.backup.rpo, self.upload).saturating_sub(now - since));
         if order == Order::Finish {
             self.ship(durable, true)?;
             self.witness()?;
             return self.reap(self.origin.is_awaited()).map(|()| true);
-        } else if bytes == 0 {
+        } else if bytes == 0 && self.uncounted.is_none() {
             self.idle(durable)?;
             *since = Some(Instant::now());
         } else if left.is_zero() || wanted > end {
@@ -170,7 +177,7 @@ impl<'a> Shipper<'a> {
         let view = (all && self.chores.is_empty() && wall_seconds() >= self.next_drill).then(|| self.origin.view());
         let durable = view.as_ref().map_or(durable, |view| view.lsn().max(durable));
         let (history, mut has_shipped) = (self.origin.reader().history(), false);
-        while let Some(before) = self.position.filter(|before| next_stretch(&history, before.end, durable).is_some()) {
+        while let Some(before) = self.sent().filter(|before| next_stretch(&history, before.end, durable).is_some()) {
             if self.origin.order() == Order::Quit || !all && bytes_in(history.entries(), before.end, durable) < LOG_MAX
             {
                 return Ok(());
@@ -182,6 +189,9 @@ impl<'a> Shipper<'a> {
             } else {
                 break;
             }
+        }
+        if all {
+            self.count()?;
         }
         if let Some(view) = view.filter(|_| has_shipped && self.position.is_some_and(|p| p.whole == p.state)) {
             let (calls, options) = (self.calls.clone(), self.origin.options().clone());
@@ -203,9 +213,9 @@ impl<'a> Shipper<'a> {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
         let piece = self.pending.insert(piece);
-        owner.add(&piece.header.name.to_string(), &piece.bytes)?;
-        let position = piece.header.position;
-        (self.pending, self.position, self.unwitnessed) = (None, Some(position), Some(Instant::now()));
+        owner.create(&piece.header.name.to_string(), &piece.bytes)?;
+        let (position, first_at) = (piece.header.position, self.uncounted.map_or_else(Instant::now, |(_, at)| at));
+        (self.pending, self.uncounted, self.unwitnessed) = (None, Some((position, first_at)), Some(Instant::now()));
         self.upload = begun.elapsed().max((self.upload * 7 + begun.elapsed()) / 8);
         if self.line_checked.elapsed() > LINE_CHECK {
             owner.check_line()?;
@@ -215,11 +225,33 @@ impl<'a> Shipper<'a> {
             self.origin.report(Event::BackupGap { from: before.whole, to: position.floor });
         }
         self.since_manifest = if position.base > before.base { 0 } else { self.since_manifest + 1 };
-        self.note.wants_checkpoint = self.since_manifest % PIECES_MAX == PIECES_MAX - 1;
+        self.note.wants_checkpoint |= self.since_manifest % PIECES_MAX == PIECES_MAX - 1;
+        self.count_if_due().map(|()| true)
+    }
+
+    /// The end of all pieces that have arrived, whether they count or not.
+    fn sent(&self) -> Option<Position> {
+        self.uncounted.map(|(position, _)| position).or(self.position)
+    }
+
+    fn count_if_due(&mut self) -> Outcome<()> {
+        if self.uncounted.is_some_and(|(_, since)| since.elapsed() >= LOOK_EVERY) { self.count() } else { Ok(()) }
+    }
+
+    /// Looks, so that the pieces that have arrived count, and tells the writer.
+    fn count(&mut self) -> Outcome<()> {
+        let (Some(owner), Some((position, _))) = (&self.owner, self.uncounted) else { return Ok(()) };
+        owner.look()?;
+        (self.position, self.uncounted) = (Some(position), None);
         self.note.trouble = self.chore_trouble();
         self.tell();
         self.note.wants_checkpoint = false;
-        Ok(true)
+        Ok(())
+    }
+
+    /// Forgets the term. The next one finds the pieces that did not count, or ships their log again.
+    fn drop_term(&mut self) {
+        (self.owner, self.pending, self.uncounted) = (None, None, None);
     }
 
     fn chore_trouble(&self) -> Option<String> {
@@ -254,7 +286,7 @@ impl<'a> Shipper<'a> {
         let goes_on = match &error {
             BackupError::Remote(Outbid { term, .. }) if !self.term.has_lost => {
                 self.term.outbid(*term);
-                (self.owner, self.pending) = (None, None);
+                self.drop_term();
                 return Ok(());
             }
             BackupError::Remote(Unavailable { .. }) | BackupError::Read(_) => is_patient,

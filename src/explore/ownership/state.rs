@@ -112,6 +112,8 @@ pub enum Turn {
     /// A process makes its next call.
     Step(u8),
     Commit(u8),
+    /// An owner goes on with its next piece, whose look serves the last one, too.
+    PutOffLook(u8),
     /// A process lists the claims to take the next term.
     Bid(u8),
     /// A process judges the log, gives up its oldest branches, and moves the horizon.
@@ -208,6 +210,9 @@ impl Ownership {
         if rests && left.claims > 0 && log.end() > 0 && self.bucket.highest_claim() + 1 < TERMS {
             out.push(Turn::Bid(who));
         }
+        if phase == NextCall::LookAfterPiece && process.memory.end + 1 < log.end() {
+            out.push(Turn::PutOffLook(who));
+        }
         if phase == NextCall::Judge && !follows && self.prunes > 0 {
             self.prunes_of(who, out);
         }
@@ -225,6 +230,10 @@ impl Ownership {
                 let process = &mut self.all[usize::from(who)];
                 process.log.set(process.log.end(), who + 1);
                 process.left.commits -= 1;
+            }
+            Turn::PutOffLook(who) => {
+                let process = &mut self.all[usize::from(who)];
+                (process.memory.end, process.phase) = (process.memory.end + 1, NextCall::Own);
             }
             Turn::Bid(who) => self.bid(who.into(), rules),
             Turn::Prune { who, branches, horizon } => self.prune(who.into(), branches, horizon, rules),
@@ -260,6 +269,7 @@ impl Ownership {
         match next {
             Turn::Step(who) => format!("{} {}", name(who), call(who)),
             Turn::Commit(who) => format!("{} commits at {}", name(who), self.all[usize::from(who)].log.end()),
+            Turn::PutOffLook(who) => format!("{} puts off its look", name(who)),
             Turn::Bid(who) => format!("{} lists the claims", name(who)),
             Turn::Prune { who, branches, horizon } => {
                 format!("{} judges the log, gives up {branches} branches, and takes the horizon {horizon}", name(who))

@@ -43,6 +43,19 @@ fn the_small_scenarios_keep_every_promise() {
 }
 
 #[test]
+fn pieces_that_share_a_look_keep_every_promise() {
+    let two = Actors { owner: part(2, 0), ..BASE };
+    for limits in [
+        Actors { twin: some(1, 1), ..two },
+        Actors { twin: some(0, 1), standby: some(0, 0), ..two },
+        Actors { adopter: some(1, 1), prunes: 1, ..two },
+        Actors { standby: some(1, 2), ..two },
+    ] {
+        assert_holds(&run(limits, &[Commit(0), Commit(0)], &[]));
+    }
+}
+
+#[test]
 fn a_promise_breaks_without_each_rule() {
     let (twins, pruning) = (Actors { owner: part(1, 0), twin: some(1, 1), ..BASE }, Actors { prunes: 1, ..BASE });
     let rivals = Actors { shipped: 2, owner: part(0, 1), adopter: some(0, 1), ..pruning };

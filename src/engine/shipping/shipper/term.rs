@@ -177,7 +177,8 @@ impl Shipper<'_> {
     pub(super) fn take_term(&mut self) -> Outcome<()> {
         let last_term = self.give_way()?;
         let (reader, calls) = (self.origin.reader(), self.calls.clone());
-        (self.owner, self.pending, self.term.own_up_to) = (None, None, Some(last_term + 1));
+        self.drop_term();
+        self.term.own_up_to = Some(last_term + 1);
         let purpose = if self.backup.is_brief { Purpose::ShipOnce } else { Purpose::Ship };
         let claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
         let (log, last) = self.footing()?;
