@@ -83,12 +83,19 @@ fn add(
 }
 
 impl Vfs {
-    fn open_database(&self, name: &CStr, volume: Option<&CStr>, flags: c_int) -> Result<Access, SqliteError> {
+    /// `volume` and `pack` are parameters of the database's URI.
+    fn open_database(
+        &self,
+        name: &CStr,
+        [volume, pack]: [Option<&CStr>; 2],
+        flags: c_int,
+    ) -> Result<Access, SqliteError> {
         let _opening = self.opening.lock();
         let store = match &self.store {
             Some(store) => store.lock().upgrade().ok_or(SqliteError::StoreClosed)?,
             None => extension::open_source(
                 volume.map(|volume| OsStr::from_bytes(volume.to_bytes())),
+                pack.is_some_and(is_true),
                 flags & ffi::SQLITE_OPEN_READONLY != 0,
             )?,
         };
@@ -98,6 +105,11 @@ impl Vfs {
             Source::Member(member) => Access::join(member, path, may_create),
         }
     }
+}
+
+/// Whether the value of a parameter is one of SQLite's words for true.
+fn is_true(value: &CStr) -> bool {
+    ["1", "yes", "true", "on"].iter().any(|word| value.to_bytes().eq_ignore_ascii_case(word.as_bytes()))
 }
 
 unsafe extern "C" fn open(
@@ -119,9 +131,9 @@ unsafe extern "C" fn open(
         }
         vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
-                let volume = (vfs.host.uri_parameter)(name, c"volume".as_ptr());
-                let volume = (!volume.is_null()).then(|| CStr::from_ptr(volume));
-                SqliteFile::Database(Box::new(vfs.open_database(CStr::from_ptr(name), volume, flags)?))
+                let values = [c"volume", c"pack"].map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
+                let values = values.map(|value| (!value.is_null()).then(|| CStr::from_ptr(value)));
+                SqliteFile::Database(Box::new(vfs.open_database(CStr::from_ptr(name), values, flags)?))
             } else if flags & JOURNALS != 0 {
                 SqliteFile::Journal(tempfile::spooled_tempfile(JOURNAL_MAX))
             } else {

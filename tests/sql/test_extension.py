@@ -1,6 +1,7 @@
 """The loadable extension, in Python and in SQLite's shell."""
 
 import hashlib
+import json
 import os
 import re
 import sqlite3
@@ -69,6 +70,16 @@ class Extension(Case):
             self.assertIn("another process writes", run(QUORATE, "sqlite", volume, "db", "DELETE FROM t", status=1))
             self.assertEqual(run(*shell(f"{volume}&mode=ro"), input="SELECT n FROM t;"), "7")
         self.assertEqual(run(*shell(volume), input="SELECT n FROM t;"), "7")
+
+    def test_a_parameter_packs_the_pages(self):
+        volume, logged = self.volume(), []
+        for parameter in ["", "&pack=1"]:
+            with connect(f"{volume}{parameter}") as db:
+                db.execute(f"CREATE TABLE t{len(logged)} AS SELECT printf('%.4000000c', 'x') AS x")
+            logged.append(json.loads(run(QUORATE, "info", volume, "--json"))["space"]["copy"]["allocated"])
+        self.assertGreater(logged[0], 4_000_000)
+        self.assertLess(logged[1] - logged[0], 1_000_000)
+        self.assertEqual(run(QUORATE, "sqlite", volume, "db", "SELECT count(*) FROM t0 JOIN t1 USING (x)"), "1")
 
     def test_a_terminal_gets_the_shell_of_sqlite(self):
         volume, (keyboard, terminal) = self.volume(), os.openpty()
