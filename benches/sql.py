@@ -9,6 +9,7 @@ servers have their default settings.
 """
 
 import argparse
+import json
 import os
 import random
 import re
@@ -23,6 +24,9 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 PORTS = {"volume": 25431, "plain": 25432}
+# A made-up order of about 100 bytes.
+ORDER = """json_object('id', hex(randomblob(8)), 'customer', abs(random() % 9999999), 'state', 'paid', 'time', unixepoch(),
+    'cents', abs(random() % 99999))"""
 RESULTS = defaultdict(lambda: defaultdict(list))
 
 
@@ -72,7 +76,7 @@ def postgres(stack, volume, plain):
     shutil.chown(plain, "postgres")
     run(programs / "initdb", "-D", plain, "--locale=C.UTF-8", user="postgres")
     stack.enter_context(server(["pg_isready", *to("plain")], programs / "postgres", "-D", plain, "-p", PORTS["plain"], "-k", "", user="postgres"))
-    stack.enter_context(server(["pg_isready", *to("volume")], BUILD / "quorate", "postgres", volume, "--port", PORTS["volume"], *ARGS.options.split()))
+    stack.enter_context(server(["pg_isready", *to("volume")], BUILD / "quorate", "postgres", volume, "--port", PORTS["volume"], *OPTIONS))
     measure("pgbench -i, ms", load)
     for script in ["tpcb-like", "simple-update"]:
         for clients in [1, 16]:
@@ -94,7 +98,7 @@ def mariadb(stack, volume, plain):
     run("mariadb-install-db", *options, "--auth-root-authentication-method=normal")
     options += [f"--port={PORTS['plain']}", "--bind-address=127.0.0.1", f"--socket={plain}/socket", "--character-set-server=utf8mb4"]
     stack.enter_context(server(client("plain"), "/usr/sbin/mariadbd", *options))
-    stack.enter_context(server(client("volume"), BUILD / "quorate", "mariadb", volume, "--port", PORTS["volume"], *ARGS.options.split()))
+    stack.enter_context(server(client("volume"), BUILD / "quorate", "mariadb", volume, "--port", PORTS["volume"], *OPTIONS))
     script = "oltp_read_write"
     for side in PORTS:
         sysbench(side, "prepare")
@@ -112,7 +116,7 @@ def sqlite(stack, volume, plain):
         return count / (time.monotonic() - begun)
 
     def insert(db, rows):
-        db.executemany("INSERT INTO t VALUES (randomblob(100))", [()] * rows)
+        db.executemany(f"INSERT INTO t VALUES ({ORDER})", [()] * rows)
         db.commit()
 
     def select(db):
@@ -121,25 +125,33 @@ def sqlite(stack, volume, plain):
     dbs = {"plain": sqlite3.connect(plain / "db")}
     dbs["plain"].enable_load_extension(True)
     dbs["plain"].load_extension(str(BUILD / "examples/libquorate_sqlite"))
-    dbs["volume"] = sqlite3.connect(f"file:db?vfs=quorate&volume={volume}", uri=True)
+    dbs["volume"] = sqlite3.connect(f"file:db?vfs=quorate&volume={volume}&pack={int(ARGS.pack)}", uri=True)
     for db in dbs.values():
         stack.enter_context(closing(db))
         db.executescript("PRAGMA journal_mode = wal; PRAGMA synchronous = full; CREATE TABLE t(x)")
-        insert(db, 100_000)
+        insert(db, 2_000_000)
     for rows in [1, 100]:
         measure(f"SQLite, transactions of {rows}, /s", lambda side: rate(lambda: insert(dbs[side], rows)))
     measure("SQLite, point selects, /s", lambda side: rate(lambda: select(dbs[side])))
+
+
+def space(azs):
+    files = run(BUILD / "quorate", "ls", ",".join(azs), "--json").splitlines()
+    taken = sum(file.stat().st_blocks * 512 for az in azs for file in Path(az).rglob("*"))
+    return taken / sum(json.loads(file)["bytes"] for file in files)
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
 parser.add_argument("--at", required=True, help="one directory, or three separated by commas")
 parser.add_argument("--only", default="sqlite,postgres,mariadb")
 parser.add_argument("--options", default="", help="for `quorate postgres` and `quorate mariadb`")
+parser.add_argument("--pack", action="store_true", help="pack the pages of the volume")
 parser.add_argument("--build", default=Path(__file__).parent.parent / "target/release", help="the directory of the programs")
 parser.add_argument("--rounds", type=int, default=3)
 parser.add_argument("--seconds", type=int, default=60)
 os.environ["PGDATABASE"] = "postgres"
 ARGS = parser.parse_args()
+OPTIONS = ARGS.options.split() + ["--pack"] * ARGS.pack
 BUILD = Path(ARGS.build).resolve()
 print("| | volume | plain files | ratio |\n|---|---:|---:|---:|")
 for engine in [engine for engine in [sqlite, postgres, mariadb] if engine.__name__ in ARGS.only.split(",")]:
@@ -147,4 +159,6 @@ for engine in [engine for engine in [sqlite, postgres, mariadb] if engine.__name
         disks = [os.path.abspath(disk) for disk in ARGS.at.split(",")]
         plain, *azs = (stack.enter_context(tempfile.TemporaryDirectory(dir=disk)) for disk in disks[:1] + disks)
         run(BUILD / "quorate", "create", ",".join(azs))
-        engine(stack, ",".join(azs), Path(plain))
+        with ExitStack() as running:
+            engine(running, ",".join(azs), Path(plain))
+        print(f"| {engine.__name__}, bytes on the disks for each byte of its files | {space(azs):.1f} | | |", flush=True)
