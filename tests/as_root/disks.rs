@@ -200,6 +200,35 @@ fn a_hung_az_does_not_stall_commits() {
     }
 }
 
+/// The device hangs while ext4 writes the segments' inodes to its journal. Then even a write with `RWF_NOWAIT` waits in
+/// the thread that submits it, because it changes the file's time.
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn a_device_that_hangs_in_its_journal_does_not_stall_commits() {
+    let mut disks = Disks::new([256, 256, 512]);
+    let inner = Mount::new(&disks.mounts[2].path, "inner", 256);
+    let azs = [&disks.mounts[0], &disks.mounts[1], &inner].map(|disk| disk.path.join("az"));
+    std::fs::create_dir(&azs[2]).unwrap();
+    let volume = Volume::create(Placement::new(azs.to_vec()), &options()).unwrap();
+    // Enough that the log goes on in space that is zeroed.
+    (0..100).for_each(|n| put(&volume, PageId::ROOT, n).unwrap().wait().unwrap());
+    std::thread::sleep(Duration::from_millis(300));
+    for slot in ["slot-4", "slot-5"] {
+        let segment = std::fs::File::open(azs[2].join(slot).join("seg-00000000")).unwrap();
+        segment.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
+    }
+    let directory = std::fs::File::open(&inner.path).unwrap();
+    disks.mounts[2].freeze();
+    let journal = std::thread::spawn(move || rustix::fs::syncfs(directory));
+    std::thread::sleep(Duration::from_millis(300));
+    let commit = |n| put(&volume, PageId::ROOT, n)?.wait_for(common::AT_ONCE);
+    let stalled = (100..120).map(commit).find(|result| !matches!(result, Ok(true)));
+    disks.mounts[2].thaw();
+    journal.join().unwrap().unwrap();
+    assert!(stalled.is_none(), "{stalled:?}");
+    volume.close().unwrap();
+}
+
 #[test]
 #[ignore = "needs root: mounts file systems"]
 fn closing_and_opening_beside_a_hung_az() {

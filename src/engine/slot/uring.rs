@@ -5,10 +5,9 @@
 //!
 //! - The ring has a thread of its own because the kernel lets no thread end while a write that it submitted hangs
 //!   (`io_wq_put_and_exit`). A user's thread must not submit writes.
-//! - Each write is marked `ASYNC`, so that a kernel worker of its own does it. Without the mark a write to a RAM disk
-//!   is done in the submitting call, six of them one after the other. Others may wait in the kernel forever: on Linux
-//!   6.18 two writes to a frozen file system hung in workers, and the writes to four healthy disks behind them got
-//!   none.
+//! - Each write is marked `ASYNC`, so that a kernel worker of its own does it. Without the mark one disk that hangs can
+//!   stop all writes, also with `RWF_NOWAIT`: ext4 changes the file's time in the submitting call, and that waits for
+//!   its journal.
 //! - A write that the ring cannot do goes to the slot's worker: no thread can be had for it, or the kernel refuses
 //!   io_uring since the volume was opened.
 #![allow(unsafe_code)]
