@@ -61,6 +61,34 @@ fn a_writer_that_sleeps_through_a_prune_does_not_count_a_piece_whose_name_is_fre
 }
 
 #[test]
+fn a_piece_whose_look_found_a_claim_counts_only_with_the_next_line() {
+    let (site, stage) = (Site::new(69), Arc::new(Mutex::new(0)));
+    let now = stage.clone();
+    let bucket = tap(&site.store, move |request, store| {
+        let mut stage = now.lock().unwrap();
+        match (*stage, &request) {
+            (1, Request::Read(name, _)) if name.contains("claim") => {
+                *stage = 2;
+                Ok(Answer::Read(Some(b"a rival's claim".into())))
+            }
+            (2, Request::Create(name, _)) if name.contains("line") => super::tap::refused(),
+            _ => request.send(store),
+        }
+    });
+    let options = site.options().idle_after(HOUR).backup(Backup::to(bucket).plain(true).rpo(HOUR));
+    let volume = Volume::create(site.dir("a"), &options).unwrap();
+    write_shipped(&volume, 1);
+    let second = commit(&volume, 2);
+    *stage.lock().unwrap() = 1;
+    second.wait_shipped(Duration::ZERO).unwrap_err();
+    until(|| volume.health().backup.is_some_and(|backup| backup.trouble.is_some()));
+    assert!(volume.health().backup.unwrap().shipped < second.lsn());
+    *stage.lock().unwrap() = 3;
+    second.wait_shipped(PATIENCE).unwrap();
+    volume.close().unwrap();
+}
+
+#[test]
 fn a_rule_that_expires_old_objects_is_found_whatever_its_age() {
     let (site, order) = (Site::new(61), Arc::new(Mutex::new(Vec::new())));
     let created = order.clone();

@@ -183,7 +183,10 @@ impl<'a> Shipper<'a> {
                 return Ok(());
             }
             if self.owner.as_ref().is_none_or(|owner| self.pending.is_none() && self.is_time_to_prune(&owner.line)) {
-                self.take_term()?;
+                // The new term may begin behind pieces that count only with its line.
+                let counted = self.position;
+                let lower = |now: Option<Position>| now.into_iter().chain(counted).min_by_key(|position| position.end);
+                self.take_term().inspect_err(|_| self.position = lower(self.position))?;
             } else if self.ship_piece(&before, durable)? {
                 has_shipped = true;
             } else {
@@ -245,7 +248,6 @@ impl<'a> Shipper<'a> {
         (self.position, self.uncounted) = (Some(position), None);
         self.note.trouble = self.chore_trouble();
         self.tell();
-        self.note.wants_checkpoint = false;
         Ok(())
     }
 
@@ -277,6 +279,7 @@ impl<'a> Shipper<'a> {
             drop(self.origin.tell(&self.note, false));
             self.origin.report(Event::BackupFailed);
         }
+        self.note.wants_checkpoint = false;
     }
 
     /// Decides whether the shipper goes on after an error.

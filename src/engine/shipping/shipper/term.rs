@@ -65,13 +65,16 @@ impl Shipper<'_> {
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.line.begun);
         self.next_drill = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.line.geometry.volume == self.origin.reader().volume());
+        // The last process may have ended before its look. If that finds a claim now, only a new line makes its pieces count.
+        let uncounted = log.as_ref().filter(|log| log.end() > self.note.position);
+        let is_outbid = uncounted.map_or(Ok(false), |log| log::is_newest(&self.calls, log.line.term).map(|is| !is))?;
         let position = self.stand_on(log.as_ref(), last.as_deref());
         // An adoption and another time to keep are stored at once, also without new log.
         let is_changed = |log: &RemoteLog| self.keep(&log.line) != log.line.keep.unwrap_or(KEEP);
         let must_take = log.as_ref().is_some_and(|log| !is_own || log.end() != position.end || is_changed(log));
         self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
         self.note.trouble = None;
-        if must_take {
+        if must_take || is_outbid {
             self.take_term().inspect_err(|_| self.position = None)?;
         }
         self.tell();
