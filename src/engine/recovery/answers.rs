@@ -1,7 +1,10 @@
-//! Evaluates what the slots answered to a step of an open: which of them succeeded, and the error if they are too few.
+//! Evaluates the slots' answers to a step of an open: which of them succeeded, a second try on full disks, and the error if
+//! they are too few.
 
-use crate::engine::disk;
+use crate::engine::disk::{self, Fleet, SlotDir};
+use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::recovery::survey::Survey;
+use crate::engine::slot::reserve;
 use crate::error::{OpenError, SlotFaults};
 use crate::lsn::{SLOTS, Slot, SlotSet};
 use std::io;
@@ -11,6 +14,25 @@ pub type Answers<T> = [Option<io::Result<T>>; SLOTS];
 
 pub fn succeeded<T>(answers: &Answers<T>) -> SlotSet {
     Slot::ALL.into_iter().filter(|s| matches!(answers[s.index()], Some(Ok(_)))).collect()
+}
+
+/// Makes a call that four of `slots` must carry out. If full disks prevent that, all slots give up their reserves, because
+/// two share a disk, and the full ones try again.
+pub fn each_with_last_space<F: Fleet>(
+    fleet: &F,
+    slots: SlotSet,
+    call: impl Fn(Slot, &dyn SlotDir) -> io::Result<()> + Clone + Send + Sync + 'static,
+) -> Answers<()> {
+    let mut answers = fleet.each(slots, call.clone());
+    let is_full = |slot: &Slot| matches!(&answers[slot.index()], Some(Err(e)) if reserve::is_out_of_space(e));
+    let (done, full): (SlotSet, SlotSet) = (succeeded(&answers), slots.iter().filter(is_full).collect());
+    if done.len() < WRITE_QUORUM && done.len() + full.len() >= WRITE_QUORUM {
+        // A reserve that stays shows in the second answers.
+        fleet.each(done.union(full), |_, dir| reserve::give_up(dir));
+        let mut again = fleet.each(full, call);
+        full.iter().for_each(|slot| answers[slot.index()] = again[slot.index()].take());
+    }
+    answers
 }
 
 /// The error of a step that too few slots carried out. It names the fault of each slot that failed, and for slots that

@@ -8,7 +8,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::format::tail_file;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::log_end::{self, LogEnd};
-use crate::engine::recovery::answers::{succeeded, too_few};
+use crate::engine::recovery::answers::{each_with_last_space, succeeded, too_few};
 use crate::engine::recovery::recover::Recovered;
 use crate::engine::slot::reserve;
 use crate::error::OpenError;
@@ -47,7 +47,7 @@ pub fn complete_tail<F: Fleet>(
     }
     let segments = tail_segments(log_end, &geometry);
     let files = Arc::new(files);
-    let answers = fleet.each(took_part, move |slot, dir| {
+    let answers = each_with_last_space(fleet, took_part, move |slot, dir| {
         if let Some(bytes) = &files[slot.index()] {
             seeded_bug!(TailInPlace: return write_in_place(dir, bytes, &geometry));
             write_tail(dir, FileName::Tail(number), bytes)?;

@@ -6,7 +6,7 @@ use crate::engine::format::superblock::Superblock;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::Join;
-use crate::engine::recovery::answers::{succeeded, too_few};
+use crate::engine::recovery::answers::{each_with_last_space, succeeded, too_few};
 use crate::engine::recovery::missing::possibly_missing;
 use crate::engine::recovery::open::Opened;
 use crate::engine::recovery::recover::Recovered;
@@ -17,7 +17,6 @@ use crate::error::OpenError;
 use crate::health::Gap;
 use crate::lsn::{SLOTS, Slot, SlotSet, format};
 use crate::remote::Upstream;
-use std::io;
 
 /// Writes the decision of epoch `number` to the slots that took part so far.
 pub fn write_decision<F: Fleet>(
@@ -32,39 +31,17 @@ pub fn write_decision<F: Fleet>(
     let history = recovered.history.succeed(log_end.end, number, begin);
     let missing = possibly_missing(fleet, &recovered, took_part);
     let superblocks = superblocks(&recovered, &missing, &history, took_part, number);
-    let answers = write_superblocks(fleet, took_part, &superblocks);
+    let write = superblocks.clone();
+    let answers = each_with_last_space(fleet, took_part, move |slot, dir| match &write[slot.index()] {
+        Some(superblock) => reserve::with_reserve(dir, || superblock_io::write_super(dir, superblock)),
+        None => Ok(()),
+    });
     let took_part = succeeded(&answers);
     if took_part.len() < WRITE_QUORUM {
         let what = "the decision could not be written to four slots";
         return Err(too_few(what, answers, Some(&recovered.survey)));
     }
     Ok(Opened { geometry, number, history, begin, took_part, superblocks, covering: SlotSet::NONE, recovered, sealer })
-}
-
-/// Writes the superblocks. If too few slots have space, the others give up their reserves, which lie on the same disks.
-fn write_superblocks<F: Fleet>(
-    fleet: &F,
-    slots: SlotSet,
-    superblocks: &[Option<Superblock>],
-) -> [Option<io::Result<()>>; SLOTS] {
-    let write = |slots: SlotSet| {
-        let superblocks = superblocks.to_vec();
-        fleet.each(slots, move |slot, dir| match &superblocks[slot.index()] {
-            Some(superblock) => reserve::with_reserve(dir, || superblock_io::write_super(dir, superblock)),
-            None => Ok(()),
-        })
-    };
-    let mut answers = write(slots);
-    let written = succeeded(&answers);
-    let is_full = |slot: &Slot| matches!(&answers[slot.index()], Some(Err(e)) if reserve::is_out_of_space(e));
-    let full: SlotSet = slots.iter().filter(is_full).collect();
-    if written.len() < WRITE_QUORUM && full.len() > 0 {
-        // A reserve that stays shows in the second answers.
-        fleet.each(written, |_, dir| reserve::give_up(dir));
-        let mut again = write(full);
-        full.iter().for_each(|slot| answers[slot.index()] = again[slot.index()].take());
-    }
-    answers
 }
 
 /// The superblock of each slot that took part. `missing`: what each slot's files lack.

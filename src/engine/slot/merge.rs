@@ -9,7 +9,7 @@ use crate::engine::format::tail_file;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::punch::{PUNCH, punch};
 use crate::engine::slot::read_around::{read_or_empty, read_whole};
-use crate::engine::slot::reserve::with_reserve_of_tails;
+use crate::engine::slot::reserve::{is_out_of_space, with_reserve_of_tails};
 use crate::health::Gap;
 use crate::lsn::{Lsn, format};
 use std::io;
@@ -41,7 +41,9 @@ pub fn merge(
         }
         Ok(())
     };
-    // Punching comes first, because on a full disk the tail files need that space.
+    // Punching comes first, because on a full disk the tail files need that space. If a punch needs space itself, the next
+    // try finds that of the tail files.
+    let mut punched = Ok(());
     let older = unused_before(history, unused.0);
     seeded_bug!(OlderSpaceStays: older = Vec::new());
     for (from, to, piece) in
@@ -53,7 +55,10 @@ pub fn merge(
             let len = (to - at).min(geometry.pg_size - offset);
             if names.contains(&segment) {
                 drain(segment)?;
-                punch(dir, segment, offset, offset + len, piece)?;
+                match punch(dir, segment, offset, offset + len, piece) {
+                    Err(e) if is_out_of_space(&e) => punched = Err(e),
+                    other => other?,
+                }
             }
             at = at + len;
         }
@@ -92,7 +97,7 @@ pub fn merge(
         }
         _ => false,
     };
-    names.iter().copied().filter(has_possible_gap).try_for_each(drain)
+    names.iter().copied().filter(has_possible_gap).try_for_each(drain).and(punched)
 }
 
 /// The addresses below `to` between the ends of epochs and the next ones. A process that was killed soon after its open

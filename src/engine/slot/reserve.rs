@@ -3,7 +3,7 @@
 //! | part | for |
 //! |---|---|
 //! | the first 128 KiB | an open's claim and decision |
-//! | the next 128 KiB | also tail files, and merging them |
+//! | the next 128 KiB | also tail files, and merging them; they get all if the open would fail otherwise |
 //! | the rest, up to 2 MiB | also log that frees pages, relocates them, or is a checkpoint |
 //!
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
