@@ -139,7 +139,3 @@ fn a_run_has_the_same_hash_in_every_build() {
 fn a_cut_change_of_keys_loses_nothing() {
     Simulation::new(31_208).run().map_err(|failure| failure.what).unwrap();
 }
-
-crate::bugs::noticed! {
-    LateManifestWins by a_cut_change_of_keys_loses_nothing
-}

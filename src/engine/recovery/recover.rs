@@ -253,8 +253,12 @@ pub(super) fn no_manifest(history: EpochHistory) -> NamedManifest {
 /// The manifests that superblocks name, the newest one of the newest epoch first. They lie in the chosen history, and so
 /// do the epochs that named them. An overtaken writer may name a later one, whose keys do not open its successor's log.
 pub(super) fn named_manifests(survey: &Survey, history: &EpochHistory) -> Vec<Lsn> {
+    newest_first(survey.manifests(), history)
+}
+
+/// Orders the result of [`Survey::manifests`] as [`named_manifests`] says.
+fn newest_first(mut named: Vec<(Lsn, Lsn, u64)>, history: &EpochHistory) -> Vec<Lsn> {
     let is_in = |(lsn, _, epoch): &(Lsn, Lsn, u64)| history.contains_epoch(*epoch) && history.at(*lsn).is_some();
-    let mut named = survey.manifests();
     named.sort_by_key(|(.., epoch)| *epoch);
     seeded_bug!(LateManifestWins: named.sort_unstable());
     named.into_iter().rev().filter(is_in).map(|(lsn, ..)| lsn).collect()
@@ -392,4 +396,24 @@ pub fn decode_manifest(lsn: Lsn, record: &OwnedRecord) -> Result<Manifest, ReadE
 
 fn lost(lsn: Lsn, faults: ReadFaults) -> ReadError {
     ReadError::Lost { page: PageId::ROOT, lsn, slots: SlotFaults(faults) }
+}
+
+#[cfg(all(test, not(quorate_loom)))]
+mod tests {
+    use super::*;
+    use crate::engine::quorum::epochs::EpochEntry;
+
+    #[test]
+    fn the_manifest_of_the_newest_epoch_wins_over_a_later_one() {
+        let overtaken = EpochEntry { epoch: 1, begin: Lsn(4096), end: Lsn(1 << 20) };
+        let successor = EpochEntry { epoch: 2, begin: Lsn(64 << 20), end: Lsn::MAX };
+        let history = EpochHistory::from_entries(vec![overtaken, successor]).unwrap();
+        let (early, late, redo) = (Lsn(8192), Lsn(16384), Lsn(4096));
+        assert_eq!(newest_first(vec![(early, redo, 2), (late, redo, 1)], &history), [early, late]);
+        assert_eq!(newest_first(vec![(early, redo, 2), (late, redo, 2)], &history), [late, early]);
+    }
+
+    crate::bugs::noticed! {
+        LateManifestWins by the_manifest_of_the_newest_epoch_wins_over_a_later_one
+    }
 }
