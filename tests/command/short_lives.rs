@@ -1,10 +1,10 @@
-//! Processes that are killed early, one after the other.
+//! Processes that end early, one after the other.
 
 use super::{command, ok, text};
 use crate::common::{self, Random};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -17,18 +17,33 @@ fn disk_use(at: &Path) -> u64 {
     std::fs::read_dir(at).unwrap().map(of).sum()
 }
 
-#[test]
-fn killed_imports_leave_a_volume_small() {
-    let dir = common::dir();
-    let volume = dir.path().join("volume");
-    std::fs::create_dir(&volume).unwrap();
-    let (v, file) = (text(&volume), dir.path().join("file"));
-    let mut random = Random::seeded();
+/// Makes a volume and a file of 22 MiB in `dir`, and imports the file.
+fn volume_and_file(dir: &Path, random: &mut Random) -> [PathBuf; 2] {
+    let [volume, file] = ["volume", "file"].map(|name| dir.join(name));
     let content: Vec<u8> = (0..22 << 17).flat_map(|_| random.below(u64::MAX).to_le_bytes()).collect();
     std::fs::write(&file, content).unwrap();
+    ok(&["create", text(&volume)]);
+    ok(&["import", text(&volume), text(&file)]);
+    [volume, file]
+}
+
+#[test]
+fn short_imports_leave_a_volume_small() {
+    let dir = common::dir();
+    let [volume, file] = volume_and_file(dir.path(), &mut Random::seeded());
+    for _ in 0..common::cases(12, 60) {
+        ok(&["import", text(&volume), text(&file)]);
+    }
+    assert!(disk_use(&volume) < 1 << 30, "{} MiB on disk", disk_use(&volume) >> 20);
+    ok(&["verify", text(&volume)]);
+}
+
+#[test]
+fn killed_imports_leave_a_volume_small() {
+    let (dir, mut random) = (common::dir(), Random::seeded());
+    let [volume, file] = volume_and_file(dir.path(), &mut random);
+    let v = text(&volume);
     let import = ["import", v, text(&file)];
-    ok(&["create", v]);
-    ok(&import);
     let mut most = 0;
     for _ in 0..common::cases(16, 60) {
         let mut child = command(&import).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();

@@ -76,8 +76,8 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 const CATCH_UP_CHECKED: Duration = Duration::from_secs(5);
 /// The same at an open, after a process that was killed.
 const CATCH_UP_OPEN: Duration = Duration::from_millis(500);
-/// The dead log that such an open leaves alone. The process may add much more before it is killed, too.
-const DEAD_AT_OPEN: u64 = format::EXTENT / 4;
+/// The dead log that such an open leaves alone, and so does the close of a process that lived only shortly.
+const DEAD_LEFT: u64 = format::EXTENT / 4;
 /// How soon slots that could not punch are asked again.
 const PUNCH_RETRY: Duration = Duration::from_millis(50);
 
@@ -608,7 +608,7 @@ impl Cleaner {
             }
             let is_idle = |r: &CleanerState| r.stuck || r.idle_at.is_some();
             let merges = !w.replication.lock(w).is_quiet();
-            let works = is_long || self.keeps_dead_log(w, DEAD_AT_OPEN) && (merges || !is_idle(&self.state.lock()));
+            let works = is_long || self.keeps_dead_log(w) && (merges || !is_idle(&self.state.lock()));
             if !works || w.clock.now() >= begun + CATCH_UP_OPEN || w.tickets.is_over() {
                 return;
             }
@@ -617,14 +617,14 @@ impl Cleaner {
         }
     }
 
-    /// More log is kept than the cleaner leaves beside commits, even if all pages are live, and `slack` bytes more.
-    fn keeps_dead_log(&self, w: &Writer, slack: u64) -> bool {
+    /// More log is kept than the cleaner leaves beside commits, even if all pages are live, and [`DEAD_LEFT`] more.
+    fn keeps_dead_log(&self, w: &Writer) -> bool {
         let (kept, redo) = {
             let engine = w.replication.lock(w);
             (engine.kept().to_vec(), engine.manifest().1)
         };
         let held = w.timeline.retention.lock().retained_bytes();
-        let should = self.pages_bound(w) / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + slack + held.window + held.pins;
+        let should = self.pages_bound(w) / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + DEAD_LEFT + held.window + held.pins;
         freed::bytes_in(&kept, Lsn::NONE, redo) > should
     }
 
@@ -635,12 +635,9 @@ impl Cleaner {
         let begun = w.clock.now();
         let quiet = w.replication.lock(w).is_quiet();
         let settled = quiet || w.tail_merge.settles_in(w, begun).is_none();
-        // This may be one of many short lives, some of which end by a kill.
+        // This may be one of many short lives.
         let is_short = begun < w.opened_at + w.options.merge_after;
-        let keeps = |w: &Writer| match is_short && settled && w.tail_merge.follows_unclean {
-            true => self.keeps_dead_log(w, format::EXTENT),
-            false => self.keeps_too_much(w, 1),
-        };
+        let keeps = |w: &Writer| is_short && settled && self.keeps_dead_log(w) || self.keeps_too_much(w, 1);
         if !w.options.reclaim
             || !(if settled { keeps(w) } else { self.keeps_too_much(w, 2) })
             || !quiet && !w.tail_merge.earlier.are_gone()
