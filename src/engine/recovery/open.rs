@@ -69,6 +69,9 @@ pub enum LockStep {
 /// No epoch begins at this address or above, because the checkpoints of the last one need addresses, too.
 const LAST_BEGIN: u64 = format::NUMBER_LIMIT - (1 << 40);
 
+/// The superblocks that a writer leaves on a slot: its own, and that of the decision which it found.
+const EPOCHS_KEPT: usize = 2;
+
 /// Opens the volume for writing, after a clean close, after a kill, or by taking over from a living writer.
 ///
 /// `lock` is called at each [`LockStep`].
@@ -153,7 +156,21 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
     let opened = write_decision(fleet, recovered, took_part, number)?;
     seeded_bug!(DecisionUnfenced: return Ok(opened));
     fence_check(fleet, number, opened.recovered.survey.claimable())?;
-    raise_format(fleet, opened)
+    let opened = raise_format(fleet, opened)?;
+    remove_left_epochs(fleet, &opened);
+    Ok(opened)
+}
+
+/// Removes obsolete epochs at once where killed openers have left some. The writer removes them only after it has
+/// replayed the log, so each process that is killed before that would take more of a full disk's reserve.
+fn remove_left_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
+    let has_many =
+        |slot: &Slot| opened.recovered.survey.files(*slot).is_some_and(|f| f.superblocks.len() > EPOCHS_KEPT);
+    let (slots, below) = (opened.took_part.iter().filter(has_many).collect::<SlotSet>(), opened.obsolete_below());
+    if slots != SlotSet::NONE {
+        // The writer tries again, and reports a failure.
+        fleet.each(slots, move |_, dir| superblock_io::remove_old_epochs(dir, below));
+    }
 }
 
 /// Removes the superblocks of an earlier format from at least four slots, before anything is logged. Releases that know
