@@ -298,5 +298,6 @@ fn a_reader_with_too_few_descriptors_ends_and_names_the_limit() {
         let output = Command::new("sh").args(script).current_dir(temp.path()).output().unwrap();
         let said = [output.stdout, output.stderr].map(|said| String::from_utf8(said).unwrap()).concat();
         assert!(output.status.success() || said.contains("ulimit -n") && !said.contains("hangs"), "{most}: {said}");
+        assert!(!said.contains(": missing: "), "{most}: {said}");
     }
 }

@@ -5,7 +5,7 @@ use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::render;
 use crate::volume_path::VolumePath;
-use quorate::{Difference, Limit, ReadTxn, Reader, StoreError, Verification};
+use quorate::{Difference, DifferenceKind, Limit, ReadTxn, Reader, StoreError, Verification};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
@@ -45,8 +45,14 @@ fn damage(reader: &Reader) -> Option<String> {
 
 /// The error that names the differences, and the command that mends them.
 fn error(verification: &Verification) -> CliError {
-    if lacked_descriptors(verification) {
-        return CliError::new(format!("not all copies could be read, because {}", Limit::Files));
+    let faults = verification.differences.iter().map(|d| d.what.clone());
+    if faults.chain(verification.unreadable.iter().map(|(_, e)| e.to_string())).any(|fault| lacked_descriptor(&fault)) {
+        let is_wrong = |d: &&Difference| d.kind != DifferenceKind::Missing && !lacked_descriptor(&d.what);
+        let wrong = match verification.differences.iter().filter(is_wrong).count() {
+            0 => String::new(),
+            wrong => format!("{}: run `quorate repair`; and ", render::count(wrong as u64, "difference")),
+        };
+        return CliError::new(format!("{wrong}not all copies could be read, because {}", Limit::Files));
     }
     let total = (verification.differences.len() + verification.unreadable.len()) as u64 + verification.more;
     let unlisted = match verification.more {
@@ -67,16 +73,17 @@ fn error(verification: &Verification) -> CliError {
 }
 
 /// A file could not be opened for want of a descriptor, which says nothing about its copy.
-fn lacked_descriptors(v: &Verification) -> bool {
-    let texts = [Errno::MFILE, Errno::NFILE].map(|errno| std::io::Error::from(errno).to_string());
-    let mut faults =
-        v.differences.iter().map(|d| d.what.clone()).chain(v.unreadable.iter().map(|(_, e)| e.to_string()));
-    faults.any(|fault| texts.iter().any(|text| fault.contains(text)))
+fn lacked_descriptor(fault: &str) -> bool {
+    [Errno::MFILE, Errno::NFILE].into_iter().any(|errno| fault.contains(&std::io::Error::from(errno).to_string()))
+}
+
+fn kind(d: &Difference) -> String {
+    if lacked_descriptor(&d.what) { "not read".into() } else { d.kind.to_string() }
 }
 
 fn facts(v: &Verification) -> Value {
     let difference = |d: &Difference| {
-        json!({ "slot": d.slot.0, "file": d.file, "lsn": d.lsn.0, "end": d.end.0, "kind": d.kind.to_string(),
+        json!({ "slot": d.slot.0, "file": d.file, "lsn": d.lsn.0, "end": d.end.0, "kind": kind(d),
             "page": d.page.map(|p| p.0), "what": d.what })
     };
     let unreadable = v.unreadable.iter().map(|(page, e)| json!({ "page": page.0, "what": e.to_string() }));
@@ -95,7 +102,7 @@ fn print_as_text(ctx: &Context, path: &VolumePath, v: &Verification) -> Result<(
         // Superblocks, claims and whole slots have no LSN.
         let range = if d.lsn.0 == 0 { String::new() } else { format!(" LSN {}..{}", d.lsn, d.end) };
         let page = d.page.map_or(String::new(), |page| format!(" page {page}"));
-        ctx.print_text(format_args!("slot {} {}{range}{page}: {}: {}", d.slot, file.display(), d.kind, d.what))?;
+        ctx.print_text(format_args!("slot {} {}{range}{page}: {}: {}", d.slot, file.display(), kind(d), d.what))?;
     }
     for (page, e) in &v.unreadable {
         ctx.print_text(format_args!("page {page} cannot be read: {e}"))?;
