@@ -95,7 +95,7 @@ impl Vfs {
             Some(store) => store.lock().upgrade().ok_or(SqliteError::StoreClosed)?,
             None => extension::open_source(
                 volume.map(|volume| OsStr::from_bytes(volume.to_bytes())),
-                pack.is_some_and(is_true),
+                pack.map_or(Ok(false), is_on)?,
                 flags & ffi::SQLITE_OPEN_READONLY != 0,
             )?,
         };
@@ -107,9 +107,13 @@ impl Vfs {
     }
 }
 
-/// Whether the value of a parameter is one of SQLite's words for true.
-fn is_true(value: &CStr) -> bool {
-    ["1", "yes", "true", "on"].iter().any(|word| value.to_bytes().eq_ignore_ascii_case(word.as_bytes()))
+/// The value of `pack`, in one of SQLite's words for true and false.
+fn is_on(value: &CStr) -> Result<bool, SqliteError> {
+    match &*value.to_bytes().to_ascii_lowercase() {
+        b"1" | b"yes" | b"true" | b"on" => Ok(true),
+        b"0" | b"no" | b"false" | b"off" => Ok(false),
+        _ => Err(SqliteError::Pack(value.to_string_lossy().into())),
+    }
 }
 
 unsafe extern "C" fn open(

@@ -77,6 +77,8 @@ class Extension(Case):
             with connect(f"{volume}{parameter}") as db:
                 db.execute(f"CREATE TABLE t{len(logged)} AS SELECT printf('%.4000000c', 'x') AS x")
             logged.append(json.loads(run(QUORATE, "info", volume, "--json"))["space"]["copy"]["allocated"])
+        with self.assertRaises(sqlite3.OperationalError), connect(f"{volume}&pack=lz4"):
+            pass
         self.assertGreater(logged[0], 4_000_000)
         self.assertLess(logged[1] - logged[0], 1_000_000)
         self.assertEqual(run(QUORATE, "sqlite", volume, "db", "SELECT count(*) FROM t0 JOIN t1 USING (x)"), "1")
