@@ -4,6 +4,7 @@ use super::error::CallError;
 use super::*;
 use crate::error::HistoryError;
 use crate::options::Options;
+use crate::store::error::StoreError;
 use crate::store::file::TOP;
 use fuser::Errno;
 
@@ -37,6 +38,19 @@ fn the_mount_and_the_store_have_the_same_files() {
     assert!(store.update(|txn| txn.remove_file("c/d")).unwrap().0);
     assert!(is_refused(files.look_up((TOP, "a")), Errno::ENOENT) && is_refused(files.look_up((c, "d")), Errno::ENOENT));
     files.unlink((TOP, "c")).unwrap();
+}
+
+#[test]
+fn the_store_writes_no_contents_into_a_link_a_pipe_or_a_directory() {
+    let (_dir, store, files) = mounted(Options::default());
+    for (name, kind) in [("link", libc::S_IFLNK), ("pipe", libc::S_IFIFO), ("directory", libc::S_IFDIR)] {
+        files.make((TOP, name), [kind | 0o700, 1, 1, 0], &[]).unwrap();
+        for len in [1, 100_000] {
+            let refused = store.replace_file(name, &vec![7; len][..]).unwrap_err();
+            assert!(matches!(refused, StoreError::NotAFile(_)), "{refused}");
+        }
+        assert_eq!(files.look_up((TOP, name)).unwrap().len, 0);
+    }
 }
 
 #[test]

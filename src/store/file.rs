@@ -310,10 +310,14 @@ impl WriteTxn {
     /// Opens a file, and makes it if there is none. A file can be open once at a time.
     ///
     /// # Errors
-    /// [`StoreError::FileIsOpen`], or the files cannot be read.
+    /// [`StoreError::FileIsOpen`], [`StoreError::NotAFile`], or the files cannot be read.
     pub fn file(&self, path: &str) -> Result<WriteFile<'_>, StoreError> {
         let _alone = self.naming.lock();
-        self.file_by_number(self.make_path(path)?, path)
+        let number = self.make_path(path)?;
+        if self.attributes(number)?.is_some_and(|attributes| attributes.mode & libc::S_IFMT != libc::S_IFREG) {
+            return Err(StoreError::NotAFile(path.into()));
+        }
+        self.file_by_number(number, path)
     }
 
     /// The same, for a file whose number is known. `path` names it in errors.
