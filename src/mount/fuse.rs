@@ -2,6 +2,7 @@
 
 use crate::mount::error::{CallError, Notice};
 use crate::mount::file_system::{FileSystem, Inode, nanos};
+use crate::mount::linger::Linger;
 use crate::mount::names::{NAME_MAX, Name};
 use crate::store::commit::is_full;
 use crate::store::error::StoreError;
@@ -31,6 +32,7 @@ const OPEN: FopenFlags = FopenFlags::FOPEN_DIRECT_IO.union(FopenFlags::FOPEN_NOF
 /// The file system as the kernel sees it.
 pub(super) struct Fuse {
     files: Arc<FileSystem>,
+    linger: Arc<Linger>,
     notify: Box<dyn Fn(Notice) + Send + Sync>,
     /// The kernel's references to each inode.
     references: Mutex<HashMap<u64, u64>>,
@@ -106,19 +108,20 @@ macro_rules! answer {
     ($fuse:ident, $reply:ident, $call:expr) => {
         answer!($fuse, $reply, $call, () => $reply.ok())
     };
-    ($fuse:ident, $reply:ident, $call:expr, $value:pat => $ok:expr) => {
+    ($fuse:ident, $reply:ident, $call:expr, $value:pat => $ok:expr) => {{
         match $fuse.run(|| $call) {
             Ok($value) => $ok,
             Err(errno) => $reply.error(errno),
         }
-    };
+        $fuse.linger.after_answer();
+    }};
 }
 
 impl Fuse {
-    pub fn new(files: Arc<FileSystem>, notify: Box<dyn Fn(Notice) + Send + Sync>) -> Fuse {
+    pub fn new(files: Arc<FileSystem>, linger: Arc<Linger>, notify: Box<dyn Fn(Notice) + Send + Sync>) -> Fuse {
         let (references, listings, handles, last_failure) = Default::default();
         let [postgres, mariadb, split] = [const { Once::new() }; 3];
-        Fuse { files, notify, references, listings, handles, last_failure, postgres, mariadb, split }
+        Fuse { files, linger, notify, references, listings, handles, last_failure, postgres, mariadb, split }
     }
 
     fn run<R>(&self, call: impl FnOnce() -> Result<R, CallError>) -> Result<R, Errno> {

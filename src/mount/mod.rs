@@ -17,6 +17,7 @@ mod contents;
 mod error;
 pub(crate) mod file_system;
 mod fuse;
+mod linger;
 mod names;
 mod quota;
 #[cfg(test)]
@@ -24,8 +25,10 @@ mod tests;
 
 use crate::store::Store;
 use file_system::FileSystem;
-use fuser::{BackgroundSession, Config, MountOption, SessionACL};
+use fuser::{BackgroundSession, Config, MountOption, Session, SessionACL};
+use linger::Linger;
 use std::io;
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -72,7 +75,14 @@ impl Mount {
         ];
         config.acl = if rustix::process::geteuid().is_root() { SessionACL::All } else { SessionACL::Owner };
         config.n_threads = Some(THREADS);
-        match fuser::spawn_mount(fuse::Fuse::new(files.clone(), Box::new(notify)), &path, &config) {
+        let linger = Arc::new(Linger::default());
+        let fuse = fuse::Fuse::new(files.clone(), linger.clone(), Box::new(notify));
+        let session = Session::new(fuse, &path, &config).and_then(|session| {
+            let device = session.as_fd().try_clone_to_owned()?;
+            linger.device.get_or_init(|| device);
+            session.spawn()
+        });
+        match session {
             Ok(session) => Ok(Mount { session, files, path }),
             Err(source) => Err(MountError::Fuse { path, source }),
         }
