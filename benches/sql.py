@@ -5,7 +5,7 @@
     benches/sql.py --at DIR
 
 It needs root, sysbench, and the programs that .ci/sql installs. The plain files lie in the first directory, and their
-servers have their default settings.
+servers have their default settings. A ratio is the median of the rounds' ratios.
 """
 
 import argparse
@@ -19,15 +19,14 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections import defaultdict
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-PORTS = {"volume": 25431, "plain": 25432}
+PORTS = {"volume": 25431, "plain": 25432, "earlier": 25433}
 # A made-up order of about 100 bytes.
 ORDER = """json_object('id', hex(randomblob(8)), 'customer', abs(random() % 9999999), 'state', 'paid', 'time', unixepoch(),
     'cents', abs(random() % 99999))"""
-RESULTS = defaultdict(lambda: defaultdict(list))
 
 
 def run(*command, **options):
@@ -48,15 +47,20 @@ def server(ping, *command, **options):
             process.terminate()
 
 
-def measure(work, one):
-    for _ in range(ARGS.rounds):
-        for side in PORTS:
-            RESULTS[work][side].append(one(side))
-    ours, theirs = (statistics.median(RESULTS[work][side]) for side in PORTS)
-    print(f"| {work} | {ours:,.0f} | {theirs:,.0f} | {ours / theirs:.2f} |", flush=True)
+def measure(work, one, rounds=None):
+    results = [{side: one(side) for side in SIDES} for _ in range(rounds or ARGS.rounds)]
+    medians = [f"{statistics.median(result[side] for result in results):,.0f}" for side in SIDES]
+    ratios = [f"{statistics.median(result['volume'] / result[side] for result in results):.2f}" for side in SIDES[1:]]
+    print("|", " | ".join([work, *medians, *ratios]), "|", flush=True)
 
 
-def postgres(stack, volume, plain):
+def serve(stack, verb, volumes, ping):
+    for side, volume in volumes.items():
+        options = OPTIONS if side == "volume" else []
+        stack.enter_context(server(ping(side), BUILDS[side] / "quorate", verb, volume, "--port", PORTS[side], *options))
+
+
+def postgres(stack, volumes, plain):
     def to(side):
         return ["-h127.0.0.1", f"-p{PORTS[side]}", "-Upostgres"]
 
@@ -76,14 +80,14 @@ def postgres(stack, volume, plain):
     shutil.chown(plain, "postgres")
     run(programs / "initdb", "-D", plain, "--locale=C.UTF-8", user="postgres")
     stack.enter_context(server(["pg_isready", *to("plain")], programs / "postgres", "-D", plain, "-p", PORTS["plain"], "-k", "", user="postgres"))
-    stack.enter_context(server(["pg_isready", *to("volume")], BUILD / "quorate", "postgres", volume, "--port", PORTS["volume"], *OPTIONS))
-    measure("pgbench -i, ms", load)
+    serve(stack, "postgres", volumes, lambda side: ["pg_isready", *to(side)])
+    measure("pgbench -i, ms", load, min(ARGS.rounds, 3))
     for script in ["tpcb-like", "simple-update"]:
         for clients in [1, 16]:
             measure(f"pgbench {script}, {clients} at once, /s", transactions)
 
 
-def mariadb(stack, volume, plain):
+def mariadb(stack, volumes, plain):
     def client(side, sql="CREATE DATABASE sbtest"):
         return ["mariadb", "--no-defaults", "-h127.0.0.1", f"-P{PORTS[side]}", "-uroot", "-e", sql]
 
@@ -98,67 +102,94 @@ def mariadb(stack, volume, plain):
     run("mariadb-install-db", *options, "--auth-root-authentication-method=normal")
     options += [f"--port={PORTS['plain']}", "--bind-address=127.0.0.1", f"--socket={plain}/socket", "--character-set-server=utf8mb4"]
     stack.enter_context(server(client("plain"), "/usr/sbin/mariadbd", *options))
-    stack.enter_context(server(client("volume"), BUILD / "quorate", "mariadb", volume, "--port", PORTS["volume"], *OPTIONS))
+    serve(stack, "mariadb", volumes, client)
     script = "oltp_read_write"
-    for side in PORTS:
+    for side in SIDES:
         sysbench(side, "prepare")
     for script in ["oltp_read_write", "oltp_write_only"]:
         for clients in [1, 16]:
             measure(f"MariaDB {script}, {clients} at once, /s", transactions)
 
 
-def sqlite(stack, volume, plain):
-    def rate(one):
-        begun, count = time.monotonic(), 0
-        while time.monotonic() < begun + min(ARGS.seconds, 2):
-            one()
-            count += 1
-        return count / (time.monotonic() - begun)
+def connect(uri, extension):
+    global DB
+    if extension:
+        loader = sqlite3.connect(":memory:")
+        loader.enable_load_extension(True)
+        loader.load_extension(str(extension))
+    DB = sqlite3.connect(uri, uri=True)
+    DB.executescript("PRAGMA journal_mode = wal; PRAGMA synchronous = full; CREATE TABLE t(x)")
+    insert(2_000_000)
 
-    def insert(db, rows):
-        db.executemany(f"INSERT INTO t VALUES ({ORDER})", [()] * rows)
-        db.commit()
 
-    def select(db):
-        assert db.execute("SELECT x FROM t WHERE rowid = ?", [random.randrange(1, 100_000)]).fetchall()
+def disconnect():
+    DB.close()
 
-    dbs = {"plain": sqlite3.connect(plain / "db")}
-    dbs["plain"].enable_load_extension(True)
-    dbs["plain"].load_extension(str(BUILD / "examples/libquorate_sqlite"))
-    dbs["volume"] = sqlite3.connect(f"file:db?vfs=quorate&volume={volume}&pack={int(ARGS.pack)}", uri=True)
-    for db in dbs.values():
-        stack.enter_context(closing(db))
-        db.executescript("PRAGMA journal_mode = wal; PRAGMA synchronous = full; CREATE TABLE t(x)")
-        insert(db, 2_000_000)
+
+def insert(rows):
+    DB.executemany(f"INSERT INTO t VALUES ({ORDER})", [()] * rows)
+    DB.commit()
+
+
+def select():
+    assert DB.execute("SELECT x FROM t WHERE rowid = ?", [random.randrange(1, 100_000)]).fetchall()
+
+
+def rate(one, *arguments):
+    begun, count = time.monotonic(), 0
+    while time.monotonic() < begun + 0.2:
+        one(*arguments)
+        count += 1
+    return count / (time.monotonic() - begun)
+
+
+def sqlite(stack, volumes, plain):
+    # A process can load only one build of the extension.
+    processes = {side: stack.enter_context(ProcessPoolExecutor(1)) for side in SIDES}
+
+    def call(side, *function):
+        return processes[side].submit(*function).result()
+
+    call("plain", connect, f"file:{plain}/db", None)
+    for side, volume in volumes.items():
+        uri = f"file:db?vfs=quorate&volume={volume}" + "&pack=0" * ARGS.no_pack
+        call(side, connect, uri, BUILDS[side] / "examples/libquorate_sqlite")
     for rows in [1, 100]:
-        measure(f"SQLite, transactions of {rows}, /s", lambda side: rate(lambda: insert(dbs[side], rows)))
-    measure("SQLite, point selects, /s", lambda side: rate(lambda: select(dbs[side])))
+        measure(f"SQLite, transactions of {rows}, /s", lambda side: call(side, rate, insert, rows), 8 * ARGS.rounds)
+    measure("SQLite, point selects, /s", lambda side: call(side, rate, select), 2 * ARGS.rounds)
+    for side in SIDES:
+        call(side, disconnect)
 
 
-def space(azs):
-    files = run(BUILD / "quorate", "ls", ",".join(azs), "--json").splitlines()
-    taken = sum(file.stat().st_blocks * 512 for az in azs for file in Path(az).rglob("*"))
-    return taken / sum(json.loads(file)["bytes"] for file in files)
+def space(side, volume):
+    files = run(BUILDS[side] / "quorate", "ls", volume, "--json").splitlines()
+    taken = sum(file.stat().st_blocks * 512 for az in volume.split(",") for file in Path(az).rglob("*"))
+    return f"{taken / sum(json.loads(file)['bytes'] for file in files):.1f}"
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
 parser.add_argument("--at", required=True, help="one directory, or three separated by commas")
 parser.add_argument("--only", default="sqlite,postgres,mariadb")
 parser.add_argument("--options", default="", help="for `quorate postgres` and `quorate mariadb`")
-parser.add_argument("--pack", action="store_true", help="pack the pages of the volume")
+parser.add_argument("--no-pack", action="store_true", help="do not pack the pages of the volume")
 parser.add_argument("--build", default=Path(__file__).parent.parent / "target/release", help="the directory of the programs")
+parser.add_argument("--earlier", help="the same directory of another build, which takes turns, too")
 parser.add_argument("--rounds", type=int, default=3)
 parser.add_argument("--seconds", type=int, default=60)
 os.environ["PGDATABASE"] = "postgres"
 ARGS = parser.parse_args()
-OPTIONS = ARGS.options.split() + ["--pack"] * ARGS.pack
-BUILD = Path(ARGS.build).resolve()
-print("| | volume | plain files | ratio |\n|---|---:|---:|---:|")
+OPTIONS = ARGS.options.split() + ["--no-pack"] * ARGS.no_pack
+BUILDS = {side: Path(build).resolve() for side, build in [("volume", ARGS.build), ("earlier", ARGS.earlier)] if build}
+SIDES = [side for side in PORTS if side == "plain" or side in BUILDS]
+print("| |", " | ".join(SIDES + [f"to {side}" for side in SIDES[1:]]), "|\n|---|" + "---:|" * (2 * len(SIDES) - 1), flush=True)
 for engine in [engine for engine in [sqlite, postgres, mariadb] if engine.__name__ in ARGS.only.split(",")]:
     with ExitStack() as stack:
         disks = [os.path.abspath(disk) for disk in ARGS.at.split(",")]
-        plain, *azs = (stack.enter_context(tempfile.TemporaryDirectory(dir=disk)) for disk in disks[:1] + disks)
-        run(BUILD / "quorate", "create", ",".join(azs))
+        plain = stack.enter_context(tempfile.TemporaryDirectory(dir=disks[0]))
+        volumes = {side: ",".join(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)) for disk in disks) for side in BUILDS}
+        for side, volume in volumes.items():
+            run(BUILDS[side] / "quorate", "create", volume)
         with ExitStack() as running:
-            engine(running, ",".join(azs), Path(plain))
-        print(f"| {engine.__name__}, bytes on the disks for each byte of its files | {space(azs):.1f} | | |", flush=True)
+            engine(running, volumes, Path(plain))
+        spaces = [space(side, volumes[side]) if side in volumes else "" for side in SIDES] + [""] * (len(SIDES) - 1)
+        print(f"| {engine.__name__}, bytes on the disks for each byte of its files |", " | ".join(spaces), "|", flush=True)
