@@ -45,6 +45,7 @@ pub struct Options {
     pub(crate) allow_remote: bool,
     pub(crate) rescue: bool,
     pub(crate) io_uring: bool,
+    pub(crate) writing_threads: bool,
     /// Bytes that one job zeroes ahead of the log; 0 turns zeroing off.
     pub(crate) zero_chunk: u64,
     pub(crate) merge_after: Duration,
@@ -118,6 +119,7 @@ impl Default for Options {
             allow_remote: false,
             rescue: false,
             io_uring: true,
+            writing_threads: false,
             zero_chunk: ZERO_CHUNK,
             merge_after: MERGE_AFTER,
             repair_share: 12,
@@ -364,6 +366,15 @@ impl Options {
     #[doc(alias = "compress")]
     pub fn pack(mut self, pack: bool) -> Options {
         self.pack = pack;
+        self
+    }
+
+    /// Lets a thread for each slot write the log, also where io_uring could. Off by default.
+    ///
+    /// A commit that comes alone, as those of SQLite do, then passes fewer threads and returns sooner. It takes up to half
+    /// more processor time. Pages are read through io_uring all the same.
+    pub fn writing_threads(mut self, on: bool) -> Options {
+        self.writing_threads = on;
         self
     }
 

@@ -166,3 +166,14 @@ fn reads_of_a_hot_page_never_go_back() {
     });
     assert!(reads > 1000, "{reads}");
 }
+
+#[test]
+fn writing_threads_write_the_log_where_io_uring_could() {
+    let dir = common::dir();
+    let volume = Volume::create(dir.path(), &Options::default().writing_threads(true)).unwrap();
+    assert_eq!(volume.health().io, "threads");
+    common::patch(&volume, PageId::ROOT, 0, b"kept");
+    drop(volume);
+    let reader = Volume::open_read_only(dir.path(), &Options::default()).unwrap();
+    assert_eq!(&reader.view().read(PageId::ROOT).unwrap()[..4], b"kept");
+}

@@ -95,7 +95,7 @@ impl Vfs {
             Some(store) => store.lock().upgrade().ok_or(SqliteError::StoreClosed)?,
             None => extension::open_source(
                 volume.map(|volume| OsStr::from_bytes(volume.to_bytes())),
-                pack.map_or(Ok(false), is_on)?,
+                pack.map(is_on).transpose()?,
                 flags & ffi::SQLITE_OPEN_READONLY != 0,
             )?,
         };

@@ -71,9 +71,9 @@ class Extension(Case):
             self.assertEqual(run(*shell(f"{volume}&mode=ro"), input="SELECT n FROM t;"), "7")
         self.assertEqual(run(*shell(volume), input="SELECT n FROM t;"), "7")
 
-    def test_a_parameter_packs_the_pages(self):
+    def test_pages_are_packed_unless_a_parameter_says_no(self):
         volume, logged = self.volume(), []
-        for parameter in ["", "&pack=1"]:
+        for parameter in ["&pack=0", ""]:
             with connect(f"{volume}{parameter}") as db:
                 db.execute(f"CREATE TABLE t{len(logged)} AS SELECT printf('%.4000000c', 'x') AS x")
             logged.append(json.loads(run(QUORATE, "info", volume, "--json"))["space"]["copy"]["allocated"])

@@ -78,6 +78,8 @@ class Mount(Case):
             self.assertNotIn("split", process.log())
             file.write(memory[1:])
             self.assertIn("split", process.log())
+        (at / "ibdata1").touch()
+        self.assertRegex(process.log(), "innodb.doublewrite")
 
     def test_full_disks_refuse_growth_and_take_overwrites(self):
         volume = self.volume(*(self.disk(name, 140, "ext4") for name in "abc"))

@@ -40,9 +40,12 @@ pub struct Global {
     /// Record opens, snapshots, rewinds and the like in this file [default: $QUORATE_AUDIT_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     pub audit: Option<PathBuf>,
-    /// Pack the pages that are written with LZ4
+    /// Pack the pages that are written with LZ4 [default for sqlite, postgres and mariadb without a key]
     #[arg(long, global = true)]
     pub pack: bool,
+    /// Do not pack the pages that are written
+    #[arg(long, global = true, conflicts_with = "pack")]
+    pub no_pack: bool,
     /// Use threads for I/O, although io_uring is available
     #[arg(long, global = true, hide = true)]
     pub threads: bool,

@@ -28,6 +28,8 @@ pub struct Context {
     pub rescue: bool,
     /// The keys in `options`, as the command line names them.
     pub key_files: Vec<std::path::PathBuf>,
+    /// Whether `options` pack pages.
+    pub packs: bool,
     /// The audit trail in `options`.
     pub audit: Option<quorate::backup::Audit>,
     /// The branch that is read, by the beginning of its name.
@@ -37,7 +39,16 @@ pub struct Context {
 impl Context {
     pub fn new(json: bool, threads: bool, allow_volatile: bool) -> Context {
         let options = Options::default().io_uring(!threads).allow_volatile(allow_volatile);
-        Context { json, allow_volatile, options, rescue: false, key_files: Vec::new(), audit: None, branch: None }
+        Context {
+            json,
+            allow_volatile,
+            options,
+            rescue: false,
+            key_files: Vec::new(),
+            packs: false,
+            audit: None,
+            branch: None,
+        }
     }
 
     pub fn with_branch(self, branch: Option<String>) -> Context {
