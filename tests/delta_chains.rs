@@ -159,3 +159,26 @@ fn packed_images_and_merged_deltas_take_little_log_and_are_read_cold() {
     view.prefetch(&[PageId::ROOT]);
     assert!(view.is_cached(PageId::ROOT) && view.read(PageId::ROOT).unwrap()[..] == want[..]);
 }
+
+#[test]
+fn a_folded_page_is_logged_without_its_zeros() {
+    let dir = common::dir();
+    let volume = Volume::create(dir.path(), &Options::default()).unwrap();
+    let mut want = vec![0; 16 << 10];
+    // Half of the page changes, which is too much for a merged delta.
+    for i in 0..32 {
+        volume.read(PageId::ROOT).unwrap();
+        let part = &mut want[i % 4 * 2048..][..2048];
+        part.fill(i as u8 + 1);
+        common::patch(&volume, PageId::ROOT, i as u32 % 4 * 2048, part);
+    }
+    volume.close().unwrap();
+    let reader = Volume::open_read_only(dir.path(), &Options::default()).unwrap();
+    let mut images = Vec::new();
+    reader.log(quorate::Lsn(0), |record| {
+        images.extend(Some(record.unwrap()).filter(|r| r.kind == quorate::LogKind::Image).map(|r| r.payload));
+        std::ops::ControlFlow::Continue(())
+    });
+    assert!(images.len() > 2 && images[1..].iter().all(|len| (8192..8300).contains(len)), "{images:?}");
+    assert!(reader.view().read(PageId::ROOT).unwrap()[..] == want[..]);
+}

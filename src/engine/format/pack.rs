@@ -3,11 +3,16 @@
 use crate::lsn::format;
 use bytes::Bytes;
 use lz4_flex::block;
+use std::ops::Range;
 
 /// Shorter payloads save too little for the time that packing takes.
 pub const LEN_MIN: usize = 1024;
 /// The longest payload that is packed.
 const LEN_MAX: usize = format::PAGE_MAX as usize;
+/// An LZ4 block must end with this many plain bytes.
+const LAST_LITERALS: usize = 5;
+/// Zeros are looked for in steps of this many bytes.
+const STEP: usize = 32;
 
 /// The packed payload. None unless that saves an eighth.
 pub fn pack(plain: &[u8]) -> Option<Bytes> {
@@ -16,6 +21,53 @@ pub fn pack(plain: &[u8]) -> Option<Bytes> {
     }
     let packed = block::compress_prepend_size(plain);
     (packed.len() <= plain.len() - plain.len() / 8).then(|| packed.into_boxed_slice().into())
+}
+
+/// The packed payload without its longest run of zeros, and with all other bytes as they are. That takes hardly any time,
+/// and tells nothing of the other bytes. None unless it saves an eighth.
+pub fn without_zeros(plain: &[u8]) -> Option<Bytes> {
+    if !(LEN_MIN..=LEN_MAX).contains(&plain.len()) {
+        return None;
+    }
+    let zeros = longest_zeros(&plain[..plain.len() - LAST_LITERALS]);
+    if zeros.len() < plain.len() / 8 {
+        return None;
+    }
+    // The first zero stays, and a match at distance 1 repeats it. A match counts from 4.
+    let (before, repeated, after) = (&plain[..=zeros.start], zeros.len() - 1 - 4, &plain[zeros.end..]);
+    let mut packed = Vec::with_capacity(plain.len() - zeros.len() + plain.len() / 255 + 16);
+    packed.extend((plain.len() as u32).to_le_bytes());
+    packed.push((before.len().min(15) << 4 | 15) as u8);
+    push_long_length(&mut packed, before.len());
+    packed.extend_from_slice(before);
+    packed.extend(1_u16.to_le_bytes());
+    push_long_length(&mut packed, repeated);
+    packed.push((after.len().min(15) << 4) as u8);
+    push_long_length(&mut packed, after.len());
+    packed.extend_from_slice(after);
+    Some(packed.into())
+}
+
+/// The longest run of zeros, in steps of [`STEP`] bytes.
+fn longest_zeros(bytes: &[u8]) -> Range<usize> {
+    let (mut longest, mut from) = (0..0, 0);
+    for (i, step) in bytes.as_chunks::<STEP>().0.iter().enumerate() {
+        let end = (i + 1) * STEP;
+        if *step != [0; STEP] {
+            from = end;
+        } else if end - from > longest.len() {
+            longest = from..end;
+        }
+    }
+    longest
+}
+
+/// Appends the part of a length that does not fit the four bits of LZ4's token.
+fn push_long_length(packed: &mut Vec<u8>, len: usize) {
+    if let Some(rest) = len.checked_sub(15) {
+        packed.resize(packed.len() + rest / 255, 255);
+        packed.push((rest % 255) as u8);
+    }
 }
 
 /// The plain bytes. None if `packed` is no packed payload.
@@ -39,6 +91,23 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_run_of_zeros_is_left_out_anywhere(
+            mut page in prop::collection::vec(1..=255_u8, 4096),
+            from in prop_oneof![Just(0), 0..4096_usize],
+            len in 0..5000_usize,
+        ) {
+            let to = page.len().min(from + len);
+            page[from..to].fill(0);
+            match without_zeros(&page) {
+                Some(packed) => {
+                    prop_assert!(packed.len() < 4096 - (to - from) + 3 * STEP + 8);
+                    prop_assert_eq!(&unpack(&packed).unwrap()[..], &page[..]);
+                }
+                None => prop_assert!(to - from < 4096 / 8 + 3 * STEP),
+            }
+        }
+
         #[test]
         fn zeros_at_the_end_cost_little(mut page in prop::collection::vec(any::<u8>(), 0..3000)) {
             prop_assert_eq!(pack(&page), None);

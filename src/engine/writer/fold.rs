@@ -1,5 +1,5 @@
 //! Keeps the chains of pages short. A page with too many deltas is *folded*: it gets one delta that contains all since
-//! its image, or a new image if that delta would be long.
+//! its image, or a new image if that delta would be long. Such an image is logged without its longest run of zeros.
 
 use crate::engine::format::patch::Patch;
 use crate::engine::format::{pack, record};
@@ -43,8 +43,12 @@ pub struct Folded {
 
 impl Folded {
     fn new(w: &Writer, over: Option<Lsn>, page: Bytes, merged: Option<(Lsn, Patch)>) -> Folded {
-        let payload = merged.as_ref().map_or(&page, |(_, patch)| &patch.payload);
-        Folded { over, packed: w.packs().then(|| pack::pack(payload)).flatten(), page, merged }
+        let packed = match &merged {
+            Some((_, patch)) => w.packs().then(|| pack::pack(&patch.payload)).flatten(),
+            None if w.packs() => pack::pack(&page),
+            None => pack::without_zeros(&page),
+        };
+        Folded { over, packed, page, merged }
     }
 
     /// Whether it was made from this version of the page.
@@ -85,7 +89,7 @@ pub fn fold(w: &Writer, content: &MtrContent, heads: &ByPage<Option<PageHead>>) 
                 (None, None) if must => content.folded(page, w.reads.pages.version(page, head)?),
                 (None, None) => continue,
             };
-            let merged = cached.and_then(|cached| merge(&cached, content, page, &after));
+            let merged = cached.and_then(|cached| merged_delta(&cached, content, page, &after));
             Folded::new(w, Some(head.lsn), after, merged)
         };
         spare = spare.saturating_sub(size);
@@ -95,7 +99,7 @@ pub fn fold(w: &Writer, content: &MtrContent, heads: &ByPage<Option<PageHead>>) 
 }
 
 /// The image below a cached version, and one delta from there to the page after the MTR. None if that is too long.
-fn merge(before: &CachedPage, content: &MtrContent, page: PageId, after: &[u8]) -> Option<(Lsn, Patch)> {
+fn merged_delta(before: &CachedPage, content: &MtrContent, page: PageId, after: &[u8]) -> Option<(Lsn, Patch)> {
     let mut changed = before.changed;
     for change in content.changes.iter().filter(|c| c.page == page) {
         let ChangeKind::Patch { patch, .. } = &change.what else { return None };
