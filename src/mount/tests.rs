@@ -50,6 +50,7 @@ fn the_store_writes_no_contents_into_a_link_a_pipe_or_a_directory() {
             assert!(matches!(refused, StoreError::NotAFile(_)), "{refused}");
         }
         assert_eq!(files.look_up((TOP, name)).unwrap().len, 0);
+        assert_eq!(store.file(&format!("{name}/below")).is_ok(), kind == libc::S_IFDIR);
     }
 }
 

@@ -32,6 +32,10 @@ impl Attributes {
         ([self.mode, self.uid, self.gid, self.links, self.device], [self.atime, self.mtime, self.ctime])
     }
 
+    pub fn is_file(self) -> bool {
+        self.mode & libc::S_IFMT == libc::S_IFREG
+    }
+
     pub fn is_directory(self) -> bool {
         self.mode & libc::S_IFMT == libc::S_IFDIR
     }

@@ -114,8 +114,10 @@ pub enum StoreError {
     /// The transaction has this file open already.
     #[error("file {0:?} is open in this transaction already: drop the first handle before you open it again")]
     FileIsOpen(String),
-    /// A mount has made something else at this path.
-    #[error("{0:?} is a directory, a symbolic link or a special file: remove it, or choose another name")]
+    /// A mount has made something else at this path, or a link or a special file above it.
+    #[error(
+        "{0:?} is a directory, or leads to a symbolic link or a special file: choose another name, or remove it through a mount"
+    )]
     NotAFile(String),
     /// The target of a rename is a directory that is not empty.
     #[error("{0:?} is a directory with files in it: move or remove them first")]

@@ -295,6 +295,10 @@ impl WriteTxn {
         let mut number = TOP;
         for name in path.split('/') {
             let next = names.get((number, name))?.map(|next| next.value());
+            // `number` is the name before this one.
+            if self.attributes(number)?.is_some_and(|above| !above.is_directory() && !above.is_file()) {
+                return Err(StoreError::NotAFile(path.into()));
+            }
             number = match next {
                 Some(next) => next,
                 None => {
@@ -314,7 +318,7 @@ impl WriteTxn {
     pub fn file(&self, path: &str) -> Result<WriteFile<'_>, StoreError> {
         let _alone = self.naming.lock();
         let number = self.make_path(path)?;
-        if self.attributes(number)?.is_some_and(|attributes| attributes.mode & libc::S_IFMT != libc::S_IFREG) {
+        if self.attributes(number)?.is_some_and(|attributes| !attributes.is_file()) {
             return Err(StoreError::NotAFile(path.into()));
         }
         self.file_by_number(number, path)
