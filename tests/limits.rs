@@ -186,6 +186,23 @@ fn forbid_io_uring() {
 }
 
 #[test]
+fn a_volume_without_an_inotify_instance_commits_and_tells() {
+    let Some(at) = alone(a_volume_without_an_inotify_instance_commits_and_tells) else { return };
+    const INOTIFY_INIT1: u32 = if cfg!(target_arch = "x86_64") { 294 } else { 26 };
+    // EMFILE, as beyond `max_user_instances`.
+    filter_calls(&[load(0), Instruction(0x15, 0, 1, INOTIFY_INIT1), fail(24), ALLOW]);
+    let (options, events) = with_events();
+    let volume = Volume::create(at.as_path(), &options).unwrap();
+    for i in 0..50 {
+        patch(&volume, PageId::ROOT, 0, &[i]);
+    }
+    until_told(&events, Event::LimitMet { limit: Limit::Inotify });
+    assert!(volume.health().limits.contains(&Limit::Inotify));
+    no_slot_left(&volume, &events);
+    volume.close().unwrap();
+}
+
+#[test]
 fn a_volume_goes_on_when_io_uring_is_forbidden_after_the_open() {
     let Some(at) = alone(a_volume_goes_on_when_io_uring_is_forbidden_after_the_open) else { return };
     let (options, events) = with_events();
@@ -276,14 +293,14 @@ fn more_files_are_imported_than_can_be_open_at_once() {
     let temp = dir();
     let volume = temp.path().join("volume");
     std::fs::create_dir(&volume).unwrap();
-    (0..300).for_each(|i| std::fs::write(temp.path().join(format!("file-{i}")), [i as u8; 100]).unwrap());
+    (0..1500).for_each(|i| std::fs::write(temp.path().join(format!("file-{i}")), [i as u8; 100]).unwrap());
     let script =
-        "ulimit -n 256; quorate=$0; $quorate create volume && $quorate import volume file-* && $quorate ls volume";
+        "ulimit -n 1024; quorate=$0; $quorate create volume && $quorate import volume file-* && $quorate ls volume";
     let mut command = Command::new("sh");
     let output = command.args(["-c", script, env!("CARGO_BIN_EXE_quorate")]).current_dir(temp.path()).output().unwrap();
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{err}");
-    assert_eq!(out.lines().filter(|line| line.starts_with("stored file-")).count(), 300, "{out}");
+    assert_eq!(out.lines().filter(|line| line.starts_with("stored file-")).count(), 1500, "{out}");
 }
 
 #[cfg(feature = "cli")]
