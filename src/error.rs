@@ -128,7 +128,7 @@ pub enum OpenError {
     /// A directory holds no volume.
     #[error("{path}: holds no volume; create one first, or check the path", path = .0.display())]
     NoVolume(PathBuf),
-    /// A clone was begun there, and did not get to its end. What is there is no copy of anything.
+    /// A clone was begun there, and did not finish. The directory holds no usable volume.
     #[error("{path}: holds a clone or restore that was not finished, so it is no copy: run the same clone again, or the same restore, which begins anew, or delete it", path = .0.display())]
     UnfinishedClone(PathBuf),
     /// The file system cannot keep the promises.

@@ -57,7 +57,7 @@ pub struct AzHealth {
     pub volatile: bool,
 }
 
-/// The only way: io_uring and threads both write with `RWF_DSYNC`.
+/// How log writes are made durable: io_uring and threads both write with `RWF_DSYNC`.
 pub(crate) const DURABILITY: &str = "dsync";
 
 /// The process that has a volume open for writing.
@@ -116,7 +116,7 @@ pub struct RepairHealth {
     pub events_untold: u64,
 }
 
-/// The rest of a volume of which fewer slots are good than an open needs.
+/// The result of a rescue: a read-only open with fewer good slots than other opens need.
 ///
 /// Commits below [`Reader::settled`](crate::Reader::settled) were acknowledged. Those from there up to
 /// [`Reader::visible`](crate::Reader::visible) may have been dropped later. Nothing tells whether the missing slots hold

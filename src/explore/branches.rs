@@ -1,4 +1,4 @@
-//! Copies of slots that are put back, so that a volume has several histories. What a slot witnesses is restated here; the
+//! Copies of slots that are put back, so that a volume has several histories. The rule of witnessing is restated here; the
 //! choice between histories is the engine's own function.
 
 use crate::engine::quorum::branches::{self, Testimony};
@@ -71,7 +71,7 @@ impl SearchState {
         let testimonies: [Option<Testimony>; SLOTS] =
             Slot::ALL.map(|slot| ours.contains(slot).then(|| self.testimony(&self.slot(slot).disk, &ends)).flatten());
         let decisions: Vec<_> = decisions.iter().map(|(number, history)| (*number, history)).collect();
-        let chosen = branches::choose(&testimonies, &decisions).chosen;
+        let chosen = branches::choose_history(&testimonies, &decisions).chosen;
         chosen.map(|b| b.apart).ok_or_else(|| "the volume has two histories".into())
     }
 

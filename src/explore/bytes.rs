@@ -252,6 +252,10 @@ fn compare_opening(state: &SearchState, reach: SlotSet, setting: &Setting) -> bo
         (Ok(real), ProcessState::Running(r)) => {
             assert_eq!((real.begin, real.took_part), (r.writer.begin(), r.writer.live()), "{state:#?}");
             assert_eq!(real.number, ours.world.number(r.by));
+            // The model's writer may make this move at any time. The engine's opener makes it at once on these slots.
+            let has_many =
+                |s: &Slot| real.recovered.survey.files(*s).is_some_and(|f| f.superblocks.len() > open::EPOCHS_KEPT);
+            real.took_part.iter().filter(has_many).for_each(|slot| ours.remove_old_epochs(0, slot));
         }
         (Err(_), ProcessState::Gone) => (),
         (real, _) => panic!("{reach:?}: {:?}: {state:#?}", real.as_ref().map(|r| r.number)),

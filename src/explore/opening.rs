@@ -31,7 +31,7 @@ impl SearchState {
         let (blank, ours) = (self.blank(reach), self.ours(reach));
         let usable: SlotSet = ours.iter().chain(blank.iter()).collect();
         let newest = ours.iter().filter_map(|s| self.slot(s).disk.newest()).max_by_key(|s| s.by).copied();
-        let choice = vote::choose(&self.votes(reach));
+        let choice = vote::choose_decision(&self.votes(reach));
         let (Ok(choice), Some(newest)) = (choice, newest) else {
             return self.judge_refusal(setting, excused, "the superblocks give no choice");
         };

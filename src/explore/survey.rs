@@ -70,7 +70,7 @@ impl SearchState {
     /// Surveys the slots and decides the log's end. There is no manifest, so the redo point is the log's begin.
     pub fn recover(&self, set: SlotSet, setting: &Setting) -> Result<OpenerFindings, String> {
         let votes = self.votes(set);
-        let mut choice = vote::choose(&votes).map_err(|e| e.to_string())?;
+        let mut choice = vote::choose_decision(&votes).map_err(|e| e.to_string())?;
         let history = choice.decision.history.clone();
         choice.recount(&votes, &history).map_err(|e| e.to_string())?;
         let decided = |o: &_| matches!(o, crate::explore::state::OpenerState { number, history: Some(_), .. } if *number == choice.decision.number);

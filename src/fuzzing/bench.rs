@@ -18,7 +18,7 @@ pub fn encode(out: &mut [u8], payload: &[u8]) {
     record::encode(out, 7, Lsn(4096), 1, &fields(), Some(Cpl::default()), payload);
 }
 
-/// The log's buffer without disks. Whatever is sealed counts as durable at once.
+/// The log's buffer without disks. Each sealed group counts as durable at once.
 pub struct BenchAppender(LogBuffer);
 
 impl BenchAppender {

@@ -201,7 +201,7 @@ impl SlotDir for SimDir {
     }
 
     fn groups(&self, name: FileName, bytes: &Arc<Vec<u8>>, of: Seeds) -> Stretches {
-        let find = || tail_file::whole(bytes, of);
+        let find = || tail_file::verified_groups(bytes, of);
         let mut w = self.world.lock();
         let file = w.files_of(self.process, self.slot).0.and_then(|files| files.get(&name));
         file.and_then(|file| file.groups(bytes, of, &find)).unwrap_or_else(find)

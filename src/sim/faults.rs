@@ -256,7 +256,7 @@ impl Faults {
         &mut self.random
     }
 
-    /// A generator for this fault alone. What is drawn from it changes no other choice of the run, so that a seed keeps the
+    /// A generator for this fault alone. A draw from it changes no other choice of the run, so that a seed keeps the
     /// faults for which it is remembered.
     pub fn own_random(&mut self, fault: Fault) -> &mut Random {
         let seed = self.seed;

@@ -1,4 +1,4 @@
-//! Limits of the process: while it gets no file descriptor and no thread, its workers wait. That costs time, and no slot.
+//! Simulates a process that runs out of file descriptors or threads. Its workers must wait, and no slot may drop out.
 
 use crate::lsn::SlotSet;
 use crate::sim::faults::Fault;

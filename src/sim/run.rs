@@ -1,4 +1,4 @@
-//! One simulated run: its state, and the choice of its next step. What a step does is in `clients`, `openers`,
+//! One simulated run: its state, and the choice of its next step. The steps are in `clients`, `openers`,
 //! `fault_injection`, `past_states` and `repair`; the end of the run, without faults, is in `liveness`.
 
 use crate::engine::log::ring;

@@ -115,7 +115,7 @@ impl Volume {
         options: &Options,
         epoch: u64,
     ) -> Result<Vec<std::path::PathBuf>, OpenError> {
-        engine::recovery::choose::choose(&at.into(), options, epoch)
+        engine::recovery::choose::set_other_branches_aside(&at.into(), options, epoch)
     }
 
     /// Begins a mini-transaction.

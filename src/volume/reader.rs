@@ -8,7 +8,7 @@ use crate::verification::{LogRecord, Verification};
 use crate::volume::view::View;
 use std::ops::ControlFlow;
 
-/// A volume that is open read-only. It takes no lock and writes nothing.
+/// A volume that is open read-only. Reading takes no lock and writes nothing.
 ///
 /// It shows the state at the time when it was opened. A commit below [`settled`](Reader::settled) is certain to stay.
 /// One between `settled` and [`visible`](Reader::visible) may still be dropped by the next writer, because too few
@@ -75,8 +75,8 @@ impl Reader {
     }
 
     /// Does the same as [`Volume::replace`](crate::Volume::replace) for a volume that another process has open for
-    /// writing. That process notices the change, and rebuilds the slot in the new directory. This is the only method of
-    /// a reader that changes anything.
+    /// writing. That process notices the change, and rebuilds the slot in the new directory. Of a reader's methods only
+    /// this one and [`replace_az`](Reader::replace_az) change anything.
     ///
     /// # Errors
     /// The errors of [`Volume::replace`](crate::Volume::replace). A reader does not know which slots the writer can

@@ -53,13 +53,13 @@ impl PendingChanges {
         let packed = self.leaves.get(&(page.0 / FANOUT))?;
         let (index, words) = ((page.0 % FANOUT) as usize, &packed[1..]);
         let at = words.binary_search_by_key(&index, |word| (word >> DISTANCE_BITS) as usize).ok()?;
-        Some(unpack(packed, words[at]).1)
+        Some(unpack_change(packed, words[at]).1)
     }
 
     /// The pending entries of a leaf, with their indexes in it.
     pub fn in_leaf(&self, leaf: u64) -> impl Iterator<Item = (usize, PageEntry)> + '_ {
         let packed = self.leaves.get(&leaf);
-        packed.into_iter().flat_map(|p| p[1..].iter().map(move |word| unpack(p, *word)))
+        packed.into_iter().flat_map(|p| p[1..].iter().map(move |word| unpack_change(p, *word)))
     }
 
     /// All pending changes, in order of page.
@@ -67,7 +67,7 @@ impl PendingChanges {
         let of_leaf = |(leaf, p): (&u64, _)| (*leaf, p);
         self.leaves.iter().map(of_leaf).flat_map(|(leaf, packed): (u64, &PackedChanges)| {
             packed[1..].iter().map(move |word| {
-                let (index, entry) = unpack(packed, *word);
+                let (index, entry) = unpack_change(packed, *word);
                 (PageId(leaf * FANOUT + index as u64), entry)
             })
         })
@@ -89,7 +89,7 @@ impl PendingChanges {
         let mut all: BTreeMap<usize, PageEntry> = self.in_leaf(leaf).collect();
         let before = all.len();
         all.extend(changes.iter().map(|(page, entry)| ((page.0 % FANOUT) as usize, *entry)));
-        let Some(packed) = pack(&all) else { return false };
+        let Some(packed) = pack_changes(&all) else { return false };
         self.changes += (all.len() - before) as u64;
         self.leaves.insert(leaf, packed);
         true
@@ -144,7 +144,7 @@ pub struct LeafChoice {
 /// If all leaves together take at most `cheap` bytes, all are written. Otherwise only those with enough changes are,
 /// and then the fullest ones until the rest takes at most `most` bytes of memory. The leaves in `relocating` are always
 /// written.
-pub fn choose(
+pub fn leaves_to_write(
     pending: &PendingChanges,
     changes: &[EntryChange],
     relocating: &[u64],
@@ -213,7 +213,7 @@ fn memory(leaves: u64, changes: u64) -> u64 {
 }
 
 /// Packs the changes of one leaf. None if their addresses lie too far apart.
-fn pack(changes: &BTreeMap<usize, PageEntry>) -> Option<PackedChanges> {
+fn pack_changes(changes: &BTreeMap<usize, PageEntry>) -> Option<PackedChanges> {
     let lowest = changes.values().filter(|e| !e.is_empty()).map(|e| e.raw()).min().unwrap_or(0);
     let word = |(index, entry): (&usize, &PageEntry)| {
         let distance = if entry.is_empty() { FREED_PAGE } else { entry.raw() - lowest };
@@ -223,7 +223,7 @@ fn pack(changes: &BTreeMap<usize, PageEntry>) -> Option<PackedChanges> {
 }
 
 /// The index and the entry in a word of `packed`.
-fn unpack(packed: &PackedChanges, word: u64) -> (usize, PageEntry) {
+fn unpack_change(packed: &PackedChanges, word: u64) -> (usize, PageEntry) {
     let distance = word & FREED_PAGE;
     let entry = if distance == FREED_PAGE { PageEntry::default() } else { PageEntry::from_raw(packed[0] + distance) };
     ((word >> DISTANCE_BITS) as usize, entry)
@@ -305,28 +305,28 @@ mod tests {
         let page = |leaf: u64, i: u64| PageId(leaf * FANOUT + i);
         let changes: Vec<EntryChange> =
             (0..4).flat_map(|l| (0..=l * 300).map(move |i| (page(l, i), entry(i + 1)))).collect();
-        let all = choose(&PendingChanges::default(), &changes, &[], 4 * LEAF_BYTES, 0);
+        let all = leaves_to_write(&PendingChanges::default(), &changes, &[], 4 * LEAF_BYTES, 0);
         assert_eq!((all.leaves, all.run.len(), all.pending.changes() == 0), (vec![0, 1, 2, 3], 0, true));
         // A leaf is worth writing from 512 changes on.
-        let some = choose(&PendingChanges::default(), &changes, &[], 4 * LEAF_BYTES - 1, 1 << 20);
+        let some = leaves_to_write(&PendingChanges::default(), &changes, &[], 4 * LEAF_BYTES - 1, 1 << 20);
         assert_eq!((&some.leaves[..], some.run.len()), (&[2, 3][..], 1 + 301));
         assert_eq!((some.pending.changes(), some.pending.bytes()), (302, 302 * 8 + 2 * LEAF_OVERHEAD));
         // Pending changes count, too: a leaf becomes full by them. If memory is short the fullest leaves are written
         // one by one.
         let more: Vec<EntryChange> = (400..612).map(|i| (page(1, i), entry(i))).collect();
-        let full = choose(&some.pending, &more, &[], 0, 1 << 20);
+        let full = leaves_to_write(&some.pending, &more, &[], 0, 1 << 20);
         assert_eq!((&full.leaves[..], full.run.len(), full.pending.changes()), (&[1][..], 0, 1));
-        let short = choose(&some.pending, &more[..9], &[], 0, LEAF_OVERHEAD + 8);
+        let short = leaves_to_write(&some.pending, &more[..9], &[], 0, LEAF_OVERHEAD + 8);
         assert_eq!((&short.leaves[..], short.pending.changes()), (&[1][..], 1));
-        assert!(choose(&some.pending, &more[..9], &[], 0, 0).pending.changes() == 0);
+        assert!(leaves_to_write(&some.pending, &more[..9], &[], 0, 0).pending.changes() == 0);
     }
 
     #[test]
     fn changes_with_addresses_too_far_apart_go_into_the_leaf() {
         let changes = [(PageId(5), PageEntry::new(Lsn(8), 0)), (PageId(6), PageEntry::new(Lsn(1 << 63), 3))];
-        let near = choose(&PendingChanges::default(), &changes[1..], &[], 0, 1 << 20);
+        let near = leaves_to_write(&PendingChanges::default(), &changes[1..], &[], 0, 1 << 20);
         assert_eq!((near.pending.get(PageId(6)), near.leaves.len()), (Some(changes[1].1), 0));
-        let far = choose(&near.pending, &changes[..1], &[], 0, 1 << 20);
+        let far = leaves_to_write(&near.pending, &changes[..1], &[], 0, 1 << 20);
         assert_eq!((far.leaves, far.run.len(), far.pending.changes() == 0), (vec![0], 0, true));
         assert_eq!(decode(&encode(&changes)), Some(changes.to_vec()));
     }
@@ -365,7 +365,7 @@ mod tests {
                     }).collect();
                 model.extend(&changes);
                 let changes: Vec<EntryChange> = changes.into_iter().collect();
-                let choice = choose(&pending, &changes, &relocating, cheap * LEAF_BYTES, most);
+                let choice = leaves_to_write(&pending, &changes, &relocating, cheap * LEAF_BYTES, most);
                 prop_assert!(choice.pending.bytes() <= most.max(LEAF_OVERHEAD * 5 * u64::from(cheap > 0)) || choice.pending.changes() == 0);
                 prop_assert!(relocating.iter().all(|leaf| choice.leaves.binary_search(leaf).is_ok()));
                 for leaf in &choice.leaves {

@@ -7,7 +7,7 @@ use crate::engine::format::record::{RecordFields, RecordKind};
 use bytes::{Buf, Bytes};
 
 /// The keyring, the outline, and the payload behind the preamble.
-fn parts<'a>(fields: &RecordFields, payload: &'a [u8]) -> Option<[&'a [u8]; 3]> {
+fn split_preamble<'a>(fields: &RecordFields, payload: &'a [u8]) -> Option<[&'a [u8]; 3]> {
     let (mut preamble, body) = payload.split_at_checked(fields.preamble_len())?;
     let [_, keyring, outline] = [(); 3].map(|()| preamble.try_get_u32_le().ok());
     Some([preamble.split_off(..keyring? as usize)?, preamble.split_off(..outline? as usize)?, body])
@@ -15,7 +15,7 @@ fn parts<'a>(fields: &RecordFields, payload: &'a [u8]) -> Option<[&'a [u8]; 3]> 
 
 /// The keyring in a manifest's record; none if the volume is plain.
 pub fn keyring<'a>(fields: &RecordFields, payload: &'a [u8]) -> Option<&'a [u8]> {
-    parts(fields, payload).map(|[keyring, ..]| keyring)
+    split_preamble(fields, payload).map(|[keyring, ..]| keyring)
 }
 
 impl Manifest {
@@ -39,7 +39,7 @@ impl Manifest {
         if fields.preamble_len() == 0 {
             return Manifest::decode(payload).filter(|_| fields.kind == RecordKind::Manifest);
         }
-        let [_, outline, body] = parts(fields, payload)?;
+        let [_, outline, body] = split_preamble(fields, payload)?;
         let outline = Manifest::decode(outline)?;
         if body.is_empty() {
             return Some(outline);

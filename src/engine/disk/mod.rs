@@ -1,5 +1,5 @@
-//! The interface to one slot's directory, [`SlotDir`], and to several at once, [`Fleet`]; in the files below, all
-//! system calls on them.
+//! The interface to one slot's directory, [`SlotDir`], and to several at once, [`Fleet`]. The files below
+//! implement them with system calls.
 //!
 //! The simulator implements both in memory. This room knows files' names and bytes; the protocol is left to the rooms
 //! above.
@@ -134,7 +134,7 @@ pub(crate) trait SlotDir: Send + Sync {
 
     /// The groups that verify in bytes that were just read from a tail file. A directory in memory remembers them.
     fn groups(&self, _: FileName, bytes: &std::sync::Arc<Vec<u8>>, of: Seeds) -> Stretches {
-        tail_file::whole(bytes, of)
+        tail_file::verified_groups(bytes, of)
     }
 
     /// The first `most` holes in a range of a file: nothing was written there, or the file ends before. Holes read as

@@ -1,6 +1,6 @@
 //! The owner of new files and directories.
 //!
-//! Root may run a command on a volume that belongs to a service. What it makes there must belong to the service, too,
+//! Root may run a command on a volume that belongs to a service. The files that it makes must belong to the service, too,
 //! which could not open its volume otherwise. All changes go through descriptors, so that a link that the service puts
 //! in a path makes root change nothing else.
 

@@ -287,7 +287,7 @@ impl Instance {
             for (slot, directory) in slots.iter_mut().zip(&plan.directories) {
                 *slot = watch_slot(&events, directory)?;
             }
-            Ok(Instance { listener: listen(&events, plan.clone()).ok(), events, slots })
+            Ok(Instance { listener: spawn_watcher(&events, plan.clone()).ok(), events, slots })
         })();
         match &made {
             Ok(_) => plan.limits.over(Limit::Inotify),
@@ -317,11 +317,11 @@ fn watch_slot(events: &OwnedFd, directory: &Path) -> io::Result<SlotWatch> {
     Ok(SlotWatch { directory: watch.filter(|_| is_local), az, identity })
 }
 
-/// The pause after a call of `wake` in [`listen`], because many events may come at once.
+/// The pause after a call of `wake` in [`spawn_watcher`], because many events may come at once.
 const REST: Duration = Duration::from_millis(100);
 
 /// Calls `wake` from a thread of its own whenever there are events. The thread ends when the returned pipe is dropped.
-fn listen(events: &Arc<OwnedFd>, plan: Arc<WatchPlan>) -> io::Result<io::PipeWriter> {
+fn spawn_watcher(events: &Arc<OwnedFd>, plan: Arc<WatchPlan>) -> io::Result<io::PipeWriter> {
     let events = events.clone();
     let (stopped, stop) = io::pipe()?;
     let listening = move || {

@@ -79,7 +79,7 @@ pub fn decode(bytes: &[u8], volume: uuid::Uuid) -> Option<Vec<(Lsn, &[u8])>> {
 }
 
 /// The groups of a tail file that verify.
-pub fn whole(bytes: &[u8], (volume, seed): Seeds) -> Stretches {
+pub fn verified_groups(bytes: &[u8], (volume, seed): Seeds) -> Stretches {
     let is_whole =
         |at, group: &[u8]| group::verify(group, at, seed, |_| ()).is_ok_and(|s| s.header.len == group.len() as u64);
     let stretch = |(at, group): (Lsn, &[u8])| {

@@ -120,7 +120,7 @@ pub struct ChosenHistory {
 /// Without copies that were put back the highest decision has everything of every slot, and is chosen. Otherwise each
 /// history is taken for the one in work in turn: the fewest slots must then have been lost or put back (I62, see the
 /// protocol page).
-pub fn choose(testimonies: &[Option<Testimony>; SLOTS], decisions: &[(u64, &EpochHistory)]) -> ChosenHistory {
+pub fn choose_history(testimonies: &[Option<Testimony>; SLOTS], decisions: &[(u64, &EpochHistory)]) -> ChosenHistory {
     let voters: SlotSet = Slot::ALL.into_iter().filter(|s| testimonies[s.index()].is_some()).collect();
     let mut branches: Vec<PossibleHistory> =
         decisions.iter().map(|(number, h)| branch(*number, h, testimonies)).collect();
@@ -191,7 +191,7 @@ mod tests {
 
     fn chosen(testimonies: &[Option<Testimony>; SLOTS]) -> Result<(u64, SlotSet), Vec<u64>> {
         let decisions: Vec<_> = testimonies.iter().flatten().map(|t| (t.number, &t.history)).collect();
-        let ChosenHistory { all, chosen } = choose(testimonies, &decisions);
+        let ChosenHistory { all, chosen } = choose_history(testimonies, &decisions);
         chosen.map(|b| (b.number, b.apart)).ok_or_else(|| all.iter().map(|b| b.number).collect())
     }
 

@@ -370,7 +370,7 @@ impl QuorumState {
         seeded_bug!(RejoinAtTail: cursor = Some(sealed_end));
         seeded_bug!(RejoinRewrites: cursor = Some(group));
         let Some(cursor) = cursor else { return false };
-        // Only what was read back is known to be there. What the slot had acknowledged beyond that is part of the gap,
+        // Only what was read back is known to be there. Log that the slot acknowledged beyond that is part of the gap,
         // because the disk may be another one now.
         let missing = Gap { from: s.missing_from.min(verified), to: cursor.min(group) };
         seeded_bug!(LossForgotten: missing = Gap { from: s.missing_from, ..missing });

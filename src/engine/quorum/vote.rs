@@ -15,7 +15,7 @@ use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 /// Superblocks keep only the end of the history. A join point whose decision is older than that may or may not be in
 /// the history. It counts as a vote here, and [`ChosenDecision::recount`] corrects that once the manifest's history is
 /// known.
-pub fn choose(votes: &Votes) -> Result<ChosenDecision, NoDecision> {
+pub fn choose_decision(votes: &Votes) -> Result<ChosenDecision, NoDecision> {
     let known = votes.iter().flatten();
     let decisions = known.clone().filter_map(|v| v.decision.as_ref());
     let best = decisions.max_by_key(|d| (d.number, d.clean));
@@ -159,20 +159,20 @@ mod tests {
     fn the_highest_decision_wins_on_however_few_slots() {
         let two = first().succeed(Lsn(5000), 2, Lsn(8192));
         let votes = six(|s| if s == 3 { vote(2, &two, 2, Join::Full) } else { vote(1, &first(), 1, Join::Full) });
-        let choice = choose(&votes).unwrap();
+        let choice = choose_decision(&votes).unwrap();
         assert_eq!((choice.decision.number, choice.holders.len(), choice.claim), (2, 1, 2));
     }
 
     #[test]
     fn a_claim_counts_without_a_decision() {
         let votes = six(|s| vote(1, &first(), if s == 5 { 9 } else { 1 }, Join::Full));
-        assert_eq!(choose(&votes).unwrap().claim, 9);
+        assert_eq!(choose_decision(&votes).unwrap().claim, 9);
     }
 
     #[test]
     fn three_voters_are_needed() {
         for present in 0..=6u8 {
-            let got = choose(&six(|s| if s < present { vote(1, &first(), 1, Join::Full) } else { None }));
+            let got = choose_decision(&six(|s| if s < present { vote(1, &first(), 1, Join::Full) } else { None }));
             assert_eq!(got.is_ok(), present >= 3, "{present}");
         }
     }
@@ -190,7 +190,7 @@ mod tests {
             (Join::At { at: Lsn(4500), by: 3 }, false, Lsn::NONE),
         ] {
             let votes = six(|s| vote(2, &two, 2, if s == 0 { join } else { Join::Full }));
-            let choice = choose(&votes).unwrap();
+            let choice = choose_decision(&votes).unwrap();
             assert_eq!((choice.voters.contains(Slot(0)), choice.join), (has_vote, vdl), "{join:?}");
         }
     }
@@ -206,7 +206,7 @@ mod tests {
             3 => vote(3, &kept, 5, Join::At { at: Lsn(8000), by: 3 }),
             _ => None,
         });
-        let mut choice = choose(&votes).unwrap();
+        let mut choice = choose_decision(&votes).unwrap();
         choice.recount(&votes, &whole).unwrap();
         assert_eq!((choice.voters.contains(Slot(2)), choice.voters.contains(Slot(3))), (true, false));
         assert_eq!((choice.voters.len(), choice.join), (3, Lsn(4500)));
@@ -219,7 +219,7 @@ mod tests {
             2 | 3 => vote(1, &first(), 1, Join::Unset),
             _ => None,
         });
-        assert_eq!(choose(&votes), Err(NoDecision::TooFewVoters(2)));
+        assert_eq!(choose_decision(&votes), Err(NoDecision::TooFewVoters(2)));
     }
 
     #[test]
@@ -231,7 +231,7 @@ mod tests {
             }
             Some(v)
         });
-        assert_eq!(choose(&votes).unwrap().decision.clean, Some(Lsn(8192)));
+        assert_eq!(choose_decision(&votes).unwrap().decision.clean, Some(Lsn(8192)));
     }
 
     #[test]
@@ -248,7 +248,7 @@ mod tests {
                 3 => Some(SlotVote { claim: 5, decision: None, join: Join::Full }),
                 _ => None,
             });
-            let choice = choose(&votes);
+            let choice = choose_decision(&votes);
             let count = |c: &Result<ChosenDecision, NoDecision>| match c {
                 Ok(c) => Ok(c.voters.len()),
                 Err(NoDecision::TooFewVoters(n)) => Err(*n),

@@ -154,5 +154,5 @@ fn by_superblock(newest: &Superblock) -> Testimony {
 
 fn choose(testimonies: &[Option<Testimony>; SLOTS], decisions: &BTreeMap<u64, EpochHistory>) -> ChosenHistory {
     let numbered: Vec<(u64, &EpochHistory)> = decisions.iter().map(|(number, h)| (*number, h)).collect();
-    branches::choose(testimonies, &numbered)
+    branches::choose_history(testimonies, &numbered)
 }

@@ -47,7 +47,11 @@ fn last_commit(azs: &Azs, options: &Options, epoch: u64) -> Option<SystemTime> {
 }
 
 /// Sets the slots aside that went on apart from the branch that alone has `epoch`. Returns their directories' new paths.
-pub(crate) fn choose(at: &Placement, options: &Options, epoch: u64) -> Result<Vec<PathBuf>, OpenError> {
+pub(crate) fn set_other_branches_aside(
+    at: &Placement,
+    options: &Options,
+    epoch: u64,
+) -> Result<Vec<PathBuf>, OpenError> {
     let all = branches(at, options)?;
     let Some(branch) = all.iter().find(|b| b.epoch == epoch || b.own_epochs.contains(&epoch)) else {
         return Err(OpenError::Options(format!("no branch of the volume alone has epoch {}", EpochNumber(epoch))));

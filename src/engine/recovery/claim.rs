@@ -17,7 +17,7 @@ use std::io;
 
 /// The epoch that an opener claims: above every claim and decision that the survey found.
 pub fn next_epoch<F: Fleet>(fleet: &F, survey: &Survey) -> Result<u64, OpenError> {
-    let choice = vote::choose(&survey.votes());
+    let choice = vote::choose_decision(&survey.votes());
     let choice = choice.map_err(|e| survey.quorum_error(format!("the volume cannot be opened: {e}")))?;
     let claimed = choice.claim.max(survey.claim());
     let number = fleet.next_epoch(claimed);
@@ -66,7 +66,7 @@ pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u6
 }
 
 /// Takes back the claims of epoch `number`, whose opener gives up before its decision, so that a refused open leaves
-/// nothing. What cannot be taken back does no harm, as after a kill.
+/// nothing. A claim that cannot be taken back does no harm, as after a kill.
 pub fn take_back<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
     seeded_bug!(ClaimStays: return);
     fleet.each(claimed, move |_, dir| {
@@ -77,7 +77,7 @@ pub fn take_back<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
         if !has_tail {
             dir.remove(FileName::Claim(number))?;
         }
-        reserve::restore_first(dir)
+        reserve::refill_first(dir)
     });
 }
 

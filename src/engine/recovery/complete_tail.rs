@@ -38,7 +38,7 @@ pub fn complete_tail<F: Fleet>(
             let Some(bytes) = recovered.groups.get(&begin).cloned() else {
                 return Err(recovered.survey.quorum_error(format!("the group at LSN {begin} was not read")));
             };
-            seeded_bug!(Reseal: bytes = reseal(bytes, begin, recovered));
+            seeded_bug!(Reseal: bytes = fill_behind_end(bytes, begin, recovered));
             groups.push((begin, bytes));
         }
         if !groups.is_empty() {
@@ -118,7 +118,7 @@ fn flush_copies(dir: &dyn SlotDir, files: &[FileName]) -> io::Result<()> {
 
 /// Puts a filler in the place of all that lies behind the log's end in a group.
 #[cfg(quorate_bugs)]
-fn reseal(group: bytes::Bytes, at: crate::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
+fn fill_behind_end(group: bytes::Bytes, at: crate::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
     use crate::engine::format::record;
     let (end, epoch) = (recovered.log_end.end, recovered.history.last().epoch);
     let mut group: Vec<u8> = group.into();

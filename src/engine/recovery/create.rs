@@ -71,7 +71,7 @@ fn create_as<F: Fleet>(
     fence_check(fleet, 1, SlotSet::ALL)?;
     let superblocks: Vec<Option<Superblock>> = Slot::ALL.iter().map(|s| Some(superblock(*s, &history))).collect();
     let survey = Survey::take(fleet)?;
-    let choice = vote::choose(&survey.votes()).map_err(|e| survey.quorum_error(e.to_string()))?;
+    let choice = vote::choose_decision(&survey.votes()).map_err(|e| survey.quorum_error(e.to_string()))?;
     let recovered = Recovered::new_volume(survey, choice, history.clone(), begin);
     let covering = SlotSet::NONE;
     Ok(Opened {

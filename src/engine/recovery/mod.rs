@@ -28,8 +28,6 @@ pub(crate) mod redo;
 pub(crate) mod rescue;
 pub(crate) mod scan;
 pub(crate) mod survey;
-#[cfg(all(test, feature = "fuzzing"))]
-mod tests;
 pub(crate) mod unlock;
 pub(crate) mod verify;
 pub(crate) mod walk;

@@ -70,7 +70,7 @@ pub enum LockStep {
 const LAST_BEGIN: u64 = format::NUMBER_LIMIT - (1 << 40);
 
 /// The superblocks that a writer leaves on a slot: its own, and that of the decision which it found.
-const EPOCHS_KEPT: usize = 2;
+pub const EPOCHS_KEPT: usize = 2;
 
 /// Opens the volume for writing, after a clean close, after a kill, or by taking over from a living writer.
 ///
@@ -168,8 +168,12 @@ fn remove_left_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
         |slot: &Slot| opened.recovered.survey.files(*slot).is_some_and(|f| f.superblocks.len() > EPOCHS_KEPT);
     let (slots, below) = (opened.took_part.iter().filter(has_many).collect::<SlotSet>(), opened.obsolete_below());
     if slots != SlotSet::NONE {
-        // The writer tries again, and reports a failure.
-        fleet.each(slots, move |_, dir| superblock_io::remove_old_epochs(dir, below));
+        // All are asked, because an heir stops waiting for a slot only after four answers. After a failure the writer
+        // tries again.
+        fleet.each(opened.took_part, move |slot, dir| match slots.contains(slot) {
+            true => superblock_io::remove_old_epochs(dir, below),
+            false => Ok(()),
+        });
     }
 }
 
@@ -259,4 +263,29 @@ fn decision_before_tail<F: Fleet>(
     complete_tail(fleet, &opened.recovered, opened.took_part, number)?;
     fence_check(fleet, number, opened.recovered.survey.claimable())?;
     Ok(opened)
+}
+
+#[cfg(all(test, feature = "fuzzing"))]
+mod tests {
+    use super::*;
+    use crate::engine::disk::SlotDir;
+    use crate::engine::format::file_name::FileName;
+    use crate::engine::format::superblock::Durability;
+    use crate::fuzzing::memory::Slots;
+    use crate::options::Options;
+
+    #[test]
+    fn openers_that_die_after_their_decision_leave_a_bounded_number_of_files() {
+        let (slots, id) = (Slots::default(), uuid::Uuid::from_u128(7));
+        let Options { page_size, pg_size, .. } = Options::default();
+        create(&slots, Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size }, Durability::Dsync)
+            .unwrap();
+        for _ in 0..12 {
+            open(&slots, |_| Ok(())).unwrap();
+            for dir in &slots.0 {
+                let names = dir.list().unwrap();
+                assert!(names.iter().filter(|name| matches!(name, FileName::Epoch(_))).count() <= 3, "{names:?}");
+            }
+        }
+    }
 }

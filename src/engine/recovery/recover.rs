@@ -175,7 +175,7 @@ pub fn recover_any<F: Fleet>(fleet: &F, mut survey: Survey, witness: Option<&Wit
 fn recover_from<F: Fleet>(fleet: &F, survey: Survey, witness: Option<&Witness>) -> Result<Recovered, OpenError> {
     let votes = survey.votes();
     let unreadable = |e: vote::NoDecision| survey.quorum_error(format!("the volume cannot be read: {e}"));
-    let mut choice = vote::choose(&votes).map_err(unreadable)?;
+    let mut choice = vote::choose_decision(&votes).map_err(unreadable)?;
     let dirs = survey.answering_dirs(fleet);
     let NamedManifest { manifest, lsn, end: manifest_end, history } = read_named_manifest(&survey, &dirs, &choice)?;
     choice.recount(&votes, &history).map_err(unreadable)?;

@@ -39,7 +39,7 @@ pub fn by_manifest(survey: &Survey, dirs: &SlotDirs, history: &EpochHistory, lsn
 
 /// Tries the keys before anything is claimed. Other faults are left to the later steps of the open.
 pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenError> {
-    let Ok(choice) = vote::choose(&survey.votes()) else { return Ok(()) };
+    let Ok(choice) = vote::choose_decision(&survey.votes()) else { return Ok(()) };
     let (history, dirs) = (&choice.decision.history, survey.answering_dirs(fleet));
     let is_known = match named_manifests(survey, history).first() {
         Some(lsn) => by_manifest(survey, &dirs, history, *lsn)?,

@@ -105,7 +105,7 @@ impl RepairJob {
         self.keep != SlotSet::ALL
     }
 
-    /// True if the job may end a gap of the slot. What is found there must then be flushed.
+    /// True if the job may end a gap of the slot. The log found there must then be flushed.
     pub fn counts(&self, slot: Slot) -> bool {
         matches!(self.why, RepairReason::Check | RepairReason::Gap) && self.targets.contains(slot)
     }

@@ -296,7 +296,7 @@ impl Mirror {
             if last <= self.end {
                 continue;
             }
-            let (pieces, newest) = verified(piece, groups, log)?;
+            let (pieces, newest) = verify_groups(piece, groups, log)?;
             let mut longer = history.up_to(first + 1);
             if longer.last().epoch > self.shown.history.last().epoch {
                 longer.extend_back(self.shown.history.entries());
@@ -324,7 +324,7 @@ impl Mirror {
 type FoundManifest = (Lsn, Outline);
 
 /// Groups of one epoch as they are written, and the last manifest among them.
-fn verified(
+fn verify_groups(
     piece: &Piece,
     groups: &[StoredGroup],
     log: &RemoteLog,

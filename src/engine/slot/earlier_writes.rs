@@ -40,7 +40,7 @@ enum LockEvidence {
 
 /// Whether all writes of the processes before epoch `own` are known to have ended. `previous` is the epoch of the last
 /// one that had the volume open.
-fn ask(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
+fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
     let (answers, _) = each_az(azs.present(), move |az| in_az(az, previous, own));
     // All AZs have the locks of the same processes, so one answer is enough.
     answers.into_iter().flatten().max().unwrap_or(LockEvidence::Unknown)
@@ -50,7 +50,7 @@ fn ask(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
 /// that it knew of no write in flight.
 pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, whole: bool) -> bool {
     for _ in 0..ASKS {
-        match ask(azs, previous, own) {
+        match lock_evidence(azs, previous, own) {
             LockEvidence::InFlight => std::thread::sleep(PAUSE),
             LockEvidence::Ended => return true,
             LockEvidence::Unknown => return whole,
@@ -94,7 +94,7 @@ impl EarlierWriters for EarlierProcesses {
 
     fn have_no_writes(&self) -> bool {
         let known = self.files.locks.lock().is_quiet();
-        known || ask(&self.azs, self.previous, self.own) == LockEvidence::Ended
+        known || lock_evidence(&self.azs, self.previous, self.own) == LockEvidence::Ended
     }
 
     fn remember_quiet(&self) {
@@ -118,31 +118,34 @@ mod tests {
         let is_local = file_system(File::open(temp.path()).unwrap()).is_ok_and(|kind| !is_remote(kind));
         let ended = if is_local { LockEvidence::Ended } else { LockEvidence::Unknown };
         let take = |epoch| Mutex::new(Locks::take(&azs, epoch, true, "").unwrap().0);
-        assert_eq!(ask(&azs, 1, 2), LockEvidence::Unknown);
+        assert_eq!(lock_evidence(&azs, 1, 2), LockEvidence::Unknown);
         assert!(have_ended(&azs, 1, 2, true) && !have_ended(&azs, 1, 2, false));
 
         // A process without the word says nothing about those before it.
         let first = take(1);
-        assert_eq!(ask(&azs, 1, 2), LockEvidence::InFlight);
+        assert_eq!(lock_evidence(&azs, 1, 2), LockEvidence::InFlight);
         assert!(!have_ended(&azs, 1, 2, true));
         first.into_inner().die();
-        assert_eq!(ask(&azs, 1, 2), LockEvidence::Unknown);
+        assert_eq!(lock_evidence(&azs, 1, 2), LockEvidence::Unknown);
 
         let second = take(2);
         Locks::tell_quiet(&second);
-        assert_eq!((ask(&azs, 2, 3), ask(&azs, 1, 2)), (LockEvidence::InFlight, LockEvidence::Unknown));
+        assert_eq!(
+            (lock_evidence(&azs, 2, 3), lock_evidence(&azs, 1, 2)),
+            (LockEvidence::InFlight, LockEvidence::Unknown)
+        );
         second.into_inner().die();
-        assert_eq!((ask(&azs, 2, 3), ask(&azs, 1, 3)), (ended, LockEvidence::Unknown));
+        assert_eq!((lock_evidence(&azs, 2, 3), lock_evidence(&azs, 1, 3)), (ended, LockEvidence::Unknown));
         // One AZ is enough, and one lock that is held counts more than all others.
         std::fs::remove_file(azs.paths[0].join("lock-2")).unwrap();
-        assert_eq!(ask(&azs, 2, 3), ended);
+        assert_eq!(lock_evidence(&azs, 2, 3), ended);
         let third = take(3);
-        assert_eq!(ask(&azs, 2, 4), LockEvidence::InFlight);
+        assert_eq!(lock_evidence(&azs, 2, 4), LockEvidence::InFlight);
 
         // After a close the files stay only if they have something to tell.
         Locks::tell_quiet(&third);
         third.into_inner().release(true);
-        assert_eq!(ask(&azs, 3, 4), ended);
+        assert_eq!(lock_evidence(&azs, 3, 4), ended);
         take(4).into_inner().release(true);
         take(5).into_inner().release(false);
         assert!(!azs.paths[1].join("lock-4").exists() && !azs.paths[1].join("lock-5").exists());

@@ -208,7 +208,7 @@ pub fn write(dir: &dyn SlotDir, pieces: &[RepairPiece], geometry: &Geometry, epo
     // Space comes first, so that a repair on a disk that is nearly full fails before it writes: the last space is the
     // log's.
     if let Some(last) = pieces.last().filter(|_| !runs.is_empty()) {
-        reserve::restore_if_possible(dir, last.at)?;
+        reserve::refill_if_possible(dir, last.at)?;
     }
     for (name, offset, bytes) in &runs {
         dir.allocate(*name, *offset, bytes.len() as u64)?;

@@ -11,7 +11,7 @@ use crate::engine::quorum::cursors::RejoinRead;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::repair::copies::{LogPart, RepairPiece, SlotCopy};
 use crate::engine::slot::frames;
-use crate::engine::slot::merge::merge;
+use crate::engine::slot::merge::merge_tail_files;
 use crate::engine::slot::punch::free;
 use crate::engine::slot::rejoin::{Rejoined, rejoin};
 use crate::engine::slot::reserve;
@@ -163,11 +163,11 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             JobOutput::Rejoined(Box::new(rejoin(dir, read, *superblock, stale, &kept)?))
         }
         Job::Merge { geometry, history, unused, possible_gaps } => {
-            merge(dir, &geometry, &history, unused, &possible_gaps)?;
+            merge_tail_files(dir, &geometry, &history, unused, &possible_gaps)?;
             JobOutput::Merged
         }
         Job::Reserve => {
-            reserve::restore_first(dir)?;
+            reserve::refill_first(dir)?;
             JobOutput::Reserved
         }
         Job::RemoveOldEpochs { below } => {

@@ -24,7 +24,7 @@ const PUNCH_OLDER: u64 = 8 * PUNCH;
 ///
 /// The caller makes sure that no earlier process is running. Their writes in flight are waited for here, in each
 /// segment that is changed and in those of `possible_gaps`, which repair will write.
-pub fn merge(
+pub fn merge_tail_files(
     dir: &dyn SlotDir,
     geometry: &Geometry,
     history: &EpochHistory,

@@ -26,7 +26,7 @@ const PIECE: u64 = 64 << 10;
 /// The gaps of the slot in `kept`, the parts of the log that hold something, below `end`. The rest of the log up to `end`
 /// may still be damaged: that is for the scrub to find.
 pub fn missing(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &Geometry) -> io::Result<Vec<Gap>> {
-    let parts = parts(kept, end, geometry.pg_size);
+    let parts = entries_by_segment(kept, end, geometry.pg_size);
     let mut names = dir.list()?;
     names.sort_unstable();
     let (mut lacks, mut holes_left, mut frames_left) = (Gaps::default(), HOLES_MAX, FRAMES_MAX);
@@ -62,7 +62,7 @@ pub fn missing(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &Geom
 }
 
 /// The entries below `end`, each of which lies in one segment.
-fn parts(kept: &[EpochEntry], end: Lsn, pg_size: u64) -> Vec<EpochEntry> {
+fn entries_by_segment(kept: &[EpochEntry], end: Lsn, pg_size: u64) -> Vec<EpochEntry> {
     let mut parts = Vec::new();
     for entry in kept {
         let (mut at, to) = (entry.begin, entry.end.min(end));
@@ -128,11 +128,11 @@ fn has_group(dir: &dyn SlotDir, at: Lsn, epoch: u64, geometry: &Geometry) -> boo
 fn unverified(dir: &dyn SlotDir, within: Gap, part: &EpochEntry, geometry: &Geometry) -> Gap {
     let base = within.from.floor(format::FRAME);
     let (from, to) = (base.max(part.begin), part.end.min(base + format::FRAME));
-    if verified(dir, from, to, geometry, part.epoch) >= to { Gap::NONE } else { widened(Gap { from, to }, part) }
+    if verified_end(dir, from, to, geometry, part.epoch) >= to { Gap::NONE } else { widened(Gap { from, to }, part) }
 }
 
 /// The end of the slot's groups of `epoch` from `from` on that verify without a break, up to the one that holds `to`.
-pub fn verified(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, epoch: u64) -> Lsn {
+pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, epoch: u64) -> Lsn {
     let (mut at, mut most) = (from, PIECE);
     while at < to {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);

@@ -1,6 +1,6 @@
 //! One copy's directory: where it lies, which process holds the volume, and the work that is done on its files.
 //!
-//! System calls are left to `disk`, and decisions about all six slots to the writer and to recovery.
+//! Reads and writes of its files are left to `disk`, and decisions about all six slots to the writer and to recovery.
 //!
 //! | files | |
 //! |---|---|

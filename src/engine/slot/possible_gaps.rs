@@ -45,7 +45,7 @@ impl GapEvidence<'_> {
         let decided = || self.newest.iter().flatten().filter(|s| s.number == self.number);
         let mut unchecked = decided().map(|s| s.unchecked).fold(Gap::NONE, Gap::hull);
         if !self.clean {
-            // Writes in flight when the writer died may have landed on some slots only, or in part. What lies below the
+            // Writes in flight when the writer died may have landed on some slots only, or in part. The log below the
             // redo point is listed in the superblocks of the checkpoint.
             let last_writes = Gap { from: self.redo.max(self.history.last().begin), to: self.end };
             seeded_bug!(UncheckedForgotten: last_writes = Gap::NONE);

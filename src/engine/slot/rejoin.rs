@@ -185,7 +185,7 @@ pub fn frames_back(history: &EpochHistory, end: Lsn) -> impl Iterator<Item = (Ls
 /// Reads the slot's groups from `read.from` on, and returns the end of those that verify without a break. They are
 /// flushed.
 fn verify_groups(dir: &dyn SlotDir, read: RejoinRead, geometry: &Geometry, epoch: u64) -> io::Result<Lsn> {
-    let at = missing::verified(dir, read.from, read.to, geometry, epoch);
+    let at = missing::verified_end(dir, read.from, read.to, geometry, epoch);
     if at > read.from {
         // The groups may lie in a device's cache, in each of the segments that were read.
         for pg in read.from.0 / geometry.pg_size..at.0.div_ceil(geometry.pg_size) {

@@ -22,7 +22,7 @@ const REST_MAX: u64 = 2 << 20;
 const STEP: u64 = 64 << 10;
 
 /// The size of the reserve beside a log that ends at `tail`: a young volume has little to relocate.
-fn whole(tail: Lsn) -> u64 {
+fn full_size(tail: Lsn) -> u64 {
     FIRST + (tail.0 / 8).min(REST_MAX) / SPACE_LEAST * SPACE_LEAST
 }
 
@@ -72,27 +72,29 @@ pub fn allocate_beside(
 ) -> io::Result<()> {
     if urgent {
         // The call needs no space if the last writer has allocated it.
-        return with_all_above(dir, FIRST, || unless_full(restore_first(dir)).and_then(|()| call()));
+        return with_all_above(dir, FIRST, || unless_full(refill_first(dir)).and_then(|()| call()));
     }
-    restore(dir, tail)?;
+    refill(dir, tail)?;
     call()
 }
 
 /// Allocates as much as the disk allows of the reserve beside a log that ends at `tail`.
-pub fn restore_if_possible(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
-    unless_full(restore(dir, tail))
+pub fn refill_if_possible(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
+    unless_full(refill(dir, tail))
 }
 
-fn restore(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
-    if dir.allocate(FileName::Reserve, 0, whole(tail)).is_ok() {
+fn refill(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
+    if dir.allocate(FileName::Reserve, 0, full_size(tail)).is_ok() {
         return Ok(());
     }
     // A disk that is nearly full refuses large steps.
-    (0..whole(tail)).step_by(SPACE_LEAST as usize).try_for_each(|at| dir.allocate(FileName::Reserve, at, SPACE_LEAST))
+    (0..full_size(tail))
+        .step_by(SPACE_LEAST as usize)
+        .try_for_each(|at| dir.allocate(FileName::Reserve, at, SPACE_LEAST))
 }
 
 /// Allocates the first part of the reserve. That the file is there proves nothing: a full disk leaves it short.
-pub fn restore_first(dir: &dyn SlotDir) -> io::Result<()> {
+pub fn refill_first(dir: &dyn SlotDir) -> io::Result<()> {
     dir.allocate(FileName::Reserve, 0, FIRST)
 }
 
@@ -122,8 +124,8 @@ mod tests {
     impl Disk {
         /// A disk with a whole reserve, and nothing free.
         fn full() -> Disk {
-            let disk = Disk(Mutex::new((whole(OLD) / BLOCK, BTreeSet::new())));
-            restore(&disk, OLD).unwrap();
+            let disk = Disk(Mutex::new((full_size(OLD) / BLOCK, BTreeSet::new())));
+            refill(&disk, OLD).unwrap();
             disk
         }
 
@@ -189,7 +191,7 @@ mod tests {
         assert!(disk.log(0, false).is_err());
         disk.log(0, true).unwrap();
         with_reserve(&disk, || disk.allocate(FileName::Epoch(1), 0, 32 << 10)).unwrap();
-        assert_eq!(disk.reserve(), whole(OLD) - SPACE_LEAST - STEP);
+        assert_eq!(disk.reserve(), full_size(OLD) - SPACE_LEAST - STEP);
     }
 
     #[test]

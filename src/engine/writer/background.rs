@@ -25,12 +25,12 @@ impl Drop for Ends<'_> {
 }
 
 /// Runs until the volume is closed.
-pub(crate) fn run(shared: &Arc<Writer>) {
-    let _ends = Ends(shared);
+pub(crate) fn run(w: &Arc<Writer>) {
+    let _ends = Ends(w);
     loop {
-        let begun = shared.background.begun();
-        let most = shared.housekeep();
-        if !shared.background.sleep(most, begun) {
+        let begun = w.background.begun();
+        let most = w.housekeep();
+        if !w.background.sleep(most, begun) {
             return;
         }
     }

@@ -252,7 +252,7 @@ impl Checkpoint {
         }
     }
 
-    /// Searches some upper nodes for leaves in emptied ranges. What the table points to is live, so it must be
+    /// Searches some upper nodes for leaves in emptied ranges. A node that the table points to is live, so it must be
     /// relocated.
     fn nodes_in_victims(&mut self, w: &Writer, asked: usize) -> Result<CheckpointStep, WriteError> {
         let within = |lsn: Lsn| self.victims.iter().any(|r| r.from <= lsn && lsn < r.to);
@@ -282,7 +282,7 @@ impl Checkpoint {
     fn choose(&mut self, w: &Writer) {
         let (options, root) = (&w.options, &self.root);
         let (cheap, most) = (options.checkpoint_bytes / options.leaves_share, options.overlay_bytes);
-        let mut choice = pending::choose(&root.pending, &self.changes, &self.moving, cheap, most);
+        let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, most);
         let mut parts = pending::payloads(&choice.run);
         // If a record of a run lies in an emptied range all runs are replaced, because a single record does not tell
         // which leaves still need it.

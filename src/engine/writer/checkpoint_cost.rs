@@ -120,7 +120,7 @@ impl TableModel {
         let changes: Vec<EntryChange> =
             sorted.into_iter().map(|(page, v)| (page, PageEntry::new(v.lsn, v.depth))).collect();
         let (cheap, most) = self.workload.pending_max.map_or((u64::MAX, 0), |most| (self.workload.every / 64, most));
-        let choice = pending::choose(&self.pending, &changes, &[], cheap, most);
+        let choice = pending::leaves_to_write(&self.pending, &changes, &[], cheap, most);
         let uppers: BTreeSet<u64> = choice.leaves.iter().map(|leaf| leaf / FANOUT).collect();
         let leaves =
             self.append_nodes(choice.leaves.len(), self.node_len) + self.append_nodes(uppers.len(), self.node_len);

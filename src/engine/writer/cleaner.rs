@@ -624,7 +624,8 @@ impl Cleaner {
             (engine.kept().to_vec(), engine.manifest().1)
         };
         let held = w.timeline.retention.lock().retained_bytes();
-        let should = self.pages_bound(w) / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + DEAD_LEFT + held.window + held.pins;
+        let needed = held.window + held.pins + self.state.lock().unshipped;
+        let should = self.pages_bound(w) / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + DEAD_LEFT + needed;
         freed::bytes_in(&kept, Lsn::NONE, redo) > should
     }
 

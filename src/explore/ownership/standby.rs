@@ -1,7 +1,7 @@
 //! The steps of a standby: it polls for the next piece, and catches up with a log that it has read anew.
 
 use super::bucket::{MARK, ModelLine, Row};
-use super::state::{Kept, Memory, NextCall, Ownership, epoch};
+use super::state::{Kept, NextCall, Ownership, VolatileState, epoch};
 use super::{OwnershipRule, Rules};
 
 impl Ownership {
@@ -19,7 +19,7 @@ impl Ownership {
     /// Makes the next call of a standby.
     pub fn follow(&mut self, who: usize, rules: Rules) -> Kept {
         let (bucket, process) = (&self.bucket, &mut self.all[who]);
-        let (Memory { line, term, .. }, at) = (process.memory, process.log.end());
+        let (VolatileState { line, term, .. }, at) = (process.memory, process.log.end());
         let is_newest = bucket.is_newest(line.term.max(term));
         let believes = is_newest || !rules.has(OwnershipRule::LookAfterReading);
         match process.phase {
@@ -50,14 +50,14 @@ impl Ownership {
 
     /// The log that ends with the newest piece that a standby has read. The piece's header and manifest stand for it.
     fn newest_state(&self, who: usize) -> Row {
-        let Memory { head, end, .. } = self.all[who].memory;
+        let VolatileState { head, end, .. } = self.all[who].memory;
         head.checked_sub(1).map_or_else(Row::default, |author| self.all[usize::from(author)].log.below(end))
     }
 
     /// Finds a standby's place in the log that it has read. It drops the commits that the log has replaced.
     fn compare(&mut self, who: usize, rules: Rules) -> Kept {
         let (other, process) = (self.newest_state(who), &mut self.all[who]);
-        let (Memory { line, end, term, .. }, own) = (process.memory, process.log);
+        let (VolatileState { line, end, term, .. }, own) = (process.memory, process.log);
         let is_in = process.last != 0 && own.end() <= end && line.term_at(own.end() - 1) == process.last;
         if !is_in {
             let key = |author| if rules.has(OwnershipRule::StandbyComparesBytes) { author } else { epoch(author) };
@@ -79,7 +79,7 @@ impl Ownership {
 
     /// Chooses the next call of a standby that writes the log that it has read.
     fn catch_up(&mut self, who: usize) -> Kept {
-        let (Memory { line, end, term, .. }, at) = (self.all[who].memory, self.all[who].log.end());
+        let (VolatileState { line, end, term, .. }, at) = (self.all[who].memory, self.all[who].log.end());
         if at < end && at <= line.horizon {
             self.jump(who, at)?;
         }
@@ -90,7 +90,7 @@ impl Ownership {
             process.phase = NextCall::Judge;
         } else {
             let line = ModelLine { term: line.term, ..ModelLine::default() };
-            (process.phase, process.memory) = (NextCall::Poll, Memory { line, ..Memory::default() });
+            (process.phase, process.memory) = (NextCall::Poll, VolatileState { line, ..VolatileState::default() });
         }
         Ok(())
     }

@@ -60,12 +60,12 @@ pub struct Shipping {
     pub follows: bool,
     /// The term of the last piece that a standby has written, or 0.
     pub last: u8,
-    pub memory: Memory,
+    pub memory: VolatileState,
 }
 
 /// All that a process forgets when it fails.
 #[derive(Clone, Copy, Default, Hash)]
-pub struct Memory {
+pub struct VolatileState {
     /// The term that it claims or owns, or 0.
     pub term: u8,
     pub token: u8,
@@ -141,12 +141,12 @@ impl Shipping {
         if let Some(log) = self.memory.believed {
             (self.log, self.last) = (log, 0);
         }
-        (self.phase, self.memory) = (NextCall::Idle, Memory::default());
+        (self.phase, self.memory) = (NextCall::Idle, VolatileState::default());
     }
 
     /// The object that its next call creates.
     pub fn creates(&self) -> Option<Object> {
-        let Memory { term, token, end, before, .. } = self.memory;
+        let VolatileState { term, token, end, before, .. } = self.memory;
         match self.phase {
             NextCall::Claim => Some(Object::Claim { term, token }),
             NextCall::CreateLine => Some(Object::Line(self.memory.line)),
@@ -171,8 +171,9 @@ impl Ownership {
         if end > 0 {
             let line = ModelLine { term: 1, ..ModelLine::default() };
             (state.bucket.claims[1], state.bucket.lines[1], state.bucket.pieces[1]) = (1, Some(line), log);
-            let (memory, owner) = (Memory { line, end, ..Memory::default() }, &mut state.all[OWNER]);
-            (owner.phase, owner.memory, state.told) = (NextCall::Own, Memory { term: 1, ..memory }, log.commits());
+            let (memory, owner) = (VolatileState { line, end, ..VolatileState::default() }, &mut state.all[OWNER]);
+            (owner.phase, owner.memory, state.told) =
+                (NextCall::Own, VolatileState { term: 1, ..memory }, log.commits());
             if limits.standby.is_some() {
                 state.all[STANDBY] = Shipping { phase: NextCall::Poll, log, last: 1, memory, ..state.all[STANDBY] };
                 state.shown = state.told;

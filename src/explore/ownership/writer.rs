@@ -1,7 +1,7 @@
 //! The steps of a process that takes a term, ships pieces and deletes. A standby that promotes takes them, too.
 
 use super::bucket::{COMMITS, ModelLine, Row, TERMS, all_below, terms};
-use super::state::{Deleter, Kept, Memory, NextCall, Ownership, Turn, epoch};
+use super::state::{Deleter, Kept, NextCall, Ownership, Turn, VolatileState, epoch};
 use super::{OwnershipRule, Rules};
 
 impl Ownership {
@@ -10,7 +10,7 @@ impl Ownership {
         // No two claims have the same token, unless a machine is forked after it was drawn.
         let (term, token) = (self.bucket.highest_claim() + 1, 8 * process.left.claims + who as u8);
         let believed = (process.follows && rules.has(OwnershipRule::ShowAfterLine)).then_some(process.log);
-        process.memory = Memory { term, token, believed, ..Memory::default() };
+        process.memory = VolatileState { term, token, believed, ..VolatileState::default() };
         process.left.claims -= 1;
         process.phase =
             if rules.has(OwnershipRule::ClaimBeforeReading) { NextCall::Claim } else { NextCall::ListLines };
@@ -90,7 +90,7 @@ impl Ownership {
     /// The position from which a process goes on with the log that it has read. None if it must not, or cannot tell.
     fn footing(&self, who: usize, rules: Rules) -> Option<u8> {
         let process = &self.all[who];
-        let (Memory { line, end, head, .. }, log) = (process.memory, process.log);
+        let (VolatileState { line, end, head, .. }, log) = (process.memory, process.log);
         let Some(top) = end.checked_sub(1) else { return Some(0) };
         let holds = |at: u8, author: u8| epoch(log.at(at)) == epoch(author);
         let is_twin = !process.follows && holds(top, head) && log.at(top) != head;
@@ -116,7 +116,8 @@ impl Ownership {
     /// Makes the line that a process writes.
     fn judge(&mut self, who: usize, rules: Rules) {
         let (footing, process) = (self.footing(who, rules), &mut self.all[who]);
-        let (Some(from), Memory { term, token, line: old, end, believed, .. }) = (footing, process.memory) else {
+        let (Some(from), VolatileState { term, token, line: old, end, believed, .. }) = (footing, process.memory)
+        else {
             return process.fail();
         };
         let mut line = ModelLine { term, volume: process.volume, spans: Row::default(), ..old };
@@ -129,14 +130,22 @@ impl Ownership {
             }
         }
         let has_read = !rules.has(OwnershipRule::ClaimBeforeReading);
-        process.memory =
-            Memory { term, token, line, end: from, before: (old.term, end), has_read, believed, ..Memory::default() };
+        process.memory = VolatileState {
+            term,
+            token,
+            line,
+            end: from,
+            before: (old.term, end),
+            has_read,
+            believed,
+            ..VolatileState::default()
+        };
         process.phase = if has_read { NextCall::Claim } else { NextCall::CreateLine };
     }
 
     /// The ways in which a process may prune. Those that its line does not allow come to a plain judgement.
     pub fn prunes_of(&self, who: u8, out: &mut Vec<Turn>) {
-        let Memory { line, end, .. } = self.all[usize::from(who)].memory;
+        let VolatileState { line, end, .. } = self.all[usize::from(who)].memory;
         for branches in 0..=line.branches.count_ones() as u8 + u8::from(self.all[usize::from(who)].adopts) {
             out.extend((line.horizon..end.max(1)).map(|horizon| Turn::Prune { who, branches, horizon }));
         }

@@ -178,7 +178,7 @@ counterexamples! {
     C98 past_states::a_rewind_can_be_undone [UndoLost "S1"]
     C99 past_states::a_point_in_time_means_the_last_commit_before_it [FirstStamp "S1"]
     C100 past_states::nothing_is_punched_while_a_clone_shares_segments [CloneSharesHole "S1"]
-    C103 past_states::an_unfinished_clone_is_no_volume [CloneUnmarked "S1"]
+    C108 past_states::an_unfinished_clone_is_no_volume [CloneUnmarked "S1"]
     C118 past_states::a_clone_by_reflink_waits_until_its_state_is_durable []
     C101 opening::a_refused_open_takes_its_claims_back [ClaimStays "G3"]
     C102 tail_files::a_claim_stays_where_its_tail_file_does [TailUnclaimed "A1"]

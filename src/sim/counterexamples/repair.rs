@@ -489,7 +489,7 @@ fn x_in_flight_to_f(begin: Lsn, more: usize) -> Passed<(Testbed, Appended)> {
 }
 
 /// x is on all slots, and the writer is killed, so the next one checks everything. x is damaged on E. While E is
-/// repaired, F gets a blank disk and rejoins. What was read of F's old disk must not count.
+/// repaired, F gets a blank disk and rejoins. Reads of F's old disk must not count.
 pub fn a_replaced_slot_does_not_count_by_its_old_data() -> Passed {
     let testbed = Testbed::new();
     let old = testbed.create()?;

@@ -718,7 +718,7 @@ impl Testbed {
         CopiedSlots { files, mtrs: self.0.model.lock().mtrs.len() }
     }
 
-    /// These slots hold older copies again. What was committed since then must stay away.
+    /// These slots hold older copies again. Commits since then must stay away.
     pub fn put_back(&self, set: &str, backup: &CopiedSlots) {
         let mut disks = self.0.disks.lock();
         slots(set).iter().for_each(|s| disks.files[s.index()].clone_from(&backup.files[s.index()]));

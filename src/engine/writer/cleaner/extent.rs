@@ -58,7 +58,7 @@ impl ExtentCleaner {
         ExtentCleaner {
             run,
             dead,
-            parts: parts(kept, run, block),
+            parts: ranges_to_read(kept, run, block),
             part: None,
             pages: Vec::new(),
             seen: HashSet::new(),
@@ -492,7 +492,7 @@ fn is_image_of(r: &OwnedRecord, page: PageId) -> bool {
 
 /// The parts of an extent that are read one by one: each lies in one frame, and in one epoch or in several that follow
 /// each other without a gap.
-pub(super) fn parts(kept: &[EpochEntry], run: LogRange, block: u64) -> Vec<(Lsn, Lsn)> {
+pub(super) fn ranges_to_read(kept: &[EpochEntry], run: LogRange, block: u64) -> Vec<(Lsn, Lsn)> {
     let mut parts: Vec<(Lsn, Lsn)> = Vec::new();
     let first = kept.partition_point(|e| e.end <= run.from);
     for entry in kept[first..].iter().take_while(|e| e.begin < run.to) {
@@ -523,7 +523,7 @@ mod tests {
         let kept: Vec<EpochEntry> = (1..).zip(kept).map(entry).collect();
         let of = |from, to| {
             let run = LogRange { from: Lsn(from), to: Lsn(to) };
-            parts(&kept, run, 4096).into_iter().map(|(from, to)| (from.0, to.0)).collect::<Vec<_>>()
+            ranges_to_read(&kept, run, 4096).into_iter().map(|(from, to)| (from.0, to.0)).collect::<Vec<_>>()
         };
         // A part ends at a gap between epochs, and at the end of a frame.
         let (first, second) = ([(4096, F - 8192), (F - 4096, F)], [(F, F + 5000), (F + 12288, 2 * F)]);

@@ -1,6 +1,6 @@
 //! Estimates how much of an extent is live: by samples of its records, and by images that are known to have died since.
 
-use super::extent::parts;
+use super::extent::ranges_to_read;
 use crate::engine::cleaner::liveness::ExtentUsage;
 use crate::engine::cleaner::relocation::Chain;
 use crate::engine::format::record::RecordKind;
@@ -75,7 +75,7 @@ pub(super) fn in_parallel<T: Sync, R: Send>(readers: usize, items: &[T], f: impl
 impl Cleaner {
     /// Samples a frame of the extent. Returns its bytes, how many of them are live, and the mean length of its images.
     pub(super) fn sample(&self, w: &Writer, kept: &[EpochEntry], stock: ExtentUsage, draw: u64) -> Option<[u64; 3]> {
-        let parts = parts(kept, stock.run, w.geometry.block());
+        let parts = ranges_to_read(kept, stock.run, w.geometry.block());
         let (from, to) = *parts.get((draw % parts.len().max(1) as u64) as usize)?;
         let part = w.reads.pages.reader.part(from, to).ok()?;
         let records = &part.records;

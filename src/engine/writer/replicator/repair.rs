@@ -302,7 +302,7 @@ impl Repair {
         self.scheduler.ended(job, replicas.now);
     }
 
-    /// The slot became unavailable. What was read of it says nothing about what rejoins in its place.
+    /// The slot became unavailable. Earlier reads of it say nothing about the directory that rejoins in its place.
     pub fn forget_copies(&mut self, slot: Slot) {
         seeded_bug!(CopiesKeptOnLeave: return);
         for running in self.running_mut() {
