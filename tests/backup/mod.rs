@@ -127,7 +127,7 @@ fn number(view: &View) -> u64 {
 }
 
 fn contents(page: u64, round: u8) -> Vec<u8> {
-    (0..PAGE as u64).map(|i| (i * 7 + page) as u8 ^ round | 1).collect()
+    (0..256).map(|i| (i * 7 + page) as u8 ^ round | 1).collect::<Vec<u8>>().repeat(PAGE / 256)
 }
 
 /// Writes the pages 1 to 256 times `mib` whole.
