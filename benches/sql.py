@@ -48,7 +48,8 @@ def server(ping, *command, **options):
 
 
 def measure(work, one, rounds=None):
-    results = [{side: one(side) for side in SIDES} for _ in range(rounds or ARGS.rounds)]
+    # A side's work in the background reaches into the next turn, so the order changes.
+    results = [{side: one(side) for side in SIDES[:: (-1) ** i]} for i in range(rounds or ARGS.rounds)]
     medians = [f"{statistics.median(result[side] for result in results):,.0f}" for side in SIDES]
     ratios = [f"{statistics.median(result['volume'] / result[side] for result in results):.2f}" for side in SIDES[1:]]
     print("|", " | ".join([work, *medians, *ratios]), "|", flush=True)
@@ -81,7 +82,7 @@ def postgres(stack, volumes, plain):
     run(programs / "initdb", "-D", plain, "--locale=C.UTF-8", user="postgres")
     stack.enter_context(server(["pg_isready", *to("plain")], programs / "postgres", "-D", plain, "-p", PORTS["plain"], "-k", "", user="postgres"))
     serve(stack, "postgres", volumes, lambda side: ["pg_isready", *to(side)])
-    measure("pgbench -i, ms", load, min(ARGS.rounds, 3))
+    measure("pgbench -i, ms", load, min(ARGS.rounds, 2))
     for script in ["tpcb-like", "simple-update"]:
         for clients in [1, 16]:
             measure(f"pgbench {script}, {clients} at once, /s", transactions)
