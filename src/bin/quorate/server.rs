@@ -181,6 +181,9 @@ impl Server<'_> {
             &new,
             self.port,
         )))?;
+        if let Some((file, line)) = kind.setting {
+            output(Command::new("sh").args(["-c", r#"echo "$1" >>"$2""#, "sh", line]).arg(new.join(file)))?;
+        }
         output(Command::new("mv").arg("-T").arg(&new).arg(data))?;
         Ok(self.account.owner())
     }

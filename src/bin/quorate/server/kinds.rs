@@ -16,6 +16,8 @@ pub struct ServerKind {
     pub url: &'static str,
     /// The program that creates the files, and its options.
     pub create: (&'static str, &'static str),
+    /// A file of settings among them, and a line that is added to it. Users can change it there.
+    pub setting: Option<(&'static str, &'static str)>,
     pub server: &'static str,
     pub options: &'static str,
     /// The option that makes transactions read-only.
@@ -39,6 +41,8 @@ pub const POSTGRES: ServerKind = ServerKind {
     url: "postgresql://postgres",
     // A crash leaves a prefix of all calls, so the files are whole once they have their name.
     create: ("initdb", "-D DATA --username=postgres --auth=trust --encoding=UTF8 --locale=C.UTF-8 --no-sync"),
+    // The default of 128 MB counts on the kernel's cache, which the mount does not use.
+    setting: Some(("postgresql.conf", "shared_buffers = 512MB")),
     server: "postgres",
     // A configuration file that was copied in may name another directory.
     options: "-D DATA -c data_directory=DATA -p PORT -h 127.0.0.1 -c unix_socket_directories= -c full_page_writes=off \
@@ -62,6 +66,7 @@ pub const MARIADB: ServerKind = ServerKind {
         "--no-defaults --datadir=DATA --auth-root-authentication-method=normal --skip-test-db --skip-name-resolve \
          --innodb-doublewrite=0 --innodb-use-native-aio=0",
     ),
+    setting: None,
     server: "mariadbd",
     options: "--no-defaults --datadir=DATA --port=PORT --bind-address=127.0.0.1 --socket=DATA/mariadb.sock \
               --pid-file=DATA/mariadb.pid --character-set-server=utf8mb4 --innodb-doublewrite=0 \
