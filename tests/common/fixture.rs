@@ -79,9 +79,12 @@ impl Fixture {
 
     /// A fresh copy of the volume in the state `of`.
     pub fn fresh(&self, of: &str) -> PathBuf {
-        // A directory for each thread, so that cases can run side by side.
-        let at = self.at(&format!("volume-{:?}", std::thread::current().id()));
-        let _ = fs::remove_dir_all(&at);
+        thread_local!(static COPIES: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
+        // Each copy gets a new directory. A close does not wait for a slot that is away, so a last try to take that slot
+        // back may still write to the old one.
+        let (thread, last) = (std::thread::current().id(), COPIES.replace(COPIES.get() + 1));
+        let [old, at] = [last, last + 1].map(|n| self.at(&format!("volume-{thread:?}-{n}")));
+        let _ = fs::remove_dir_all(old);
         super::copy(&self.at(of), &at);
         at
     }
