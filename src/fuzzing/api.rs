@@ -290,6 +290,7 @@ fn check(volume: &Volume, model: &mut ApiModel) -> Fallible<()> {
 /// Compares a view. It never changes, whatever happens to its volume.
 fn check_view(view: &View, pages: &PageModel) -> Fallible<()> {
     assert_eq!(view.pages()?, pages.keys().copied().collect::<Vec<_>>());
+    assert_eq!(view.page_count()?, pages.len() as u64);
     for (id, image) in pages {
         assert!(view.read(*id)?[..] == image[..], "page {id} has other bytes in a view");
     }

@@ -47,6 +47,14 @@ impl FileSystem {
     pub fn read(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, CallError> {
         let (state, blocks) = self.contents(number)?;
         let mut bytes = vec![0; blocks.len.saturating_sub(offset).min(len as u64) as usize];
+        let ahead = self.sequences.after(number, offset..offset + bytes.len() as u64, state.page_size() as u64);
+        let ahead = ahead.start..ahead.end.min(blocks.len.div_ceil(state.page_size() as u64));
+        // The simulator knows no threads.
+        if !self.store.volume().is_driven() {
+            // The read of such a block tells of an error.
+            let pages = ahead.filter_map(|block| blocks.page(&state, block).ok()?);
+            state.view.start_prefetch(&pages.filter(|page| !state.view.is_cached(*page)).collect::<Vec<_>>());
+        }
         blocks.read_at(&state, offset, &mut bytes)?;
         Ok(bytes)
     }

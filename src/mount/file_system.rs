@@ -4,6 +4,7 @@
 use crate::bugs::seeded_bug;
 use crate::mount::error::{CallError, MountError};
 use crate::mount::quota::Quota;
+use crate::mount::sequences::Sequences;
 use crate::store::Store;
 use crate::store::attributes::{ATTRIBUTES, AttributeFields, Attributes};
 use crate::store::catalogue::Catalogue;
@@ -31,6 +32,7 @@ pub(crate) struct FileSystem {
     /// It notices a rewind since the mount.
     pub(super) opened: Mtr,
     pub(super) quota: Quota,
+    pub(super) sequences: Sequences,
     /// The files that were written since they were last closed.
     pub(super) written: Mutex<HashMap<u64, WriteTimes>>,
     /// The address up to which writes to the disks have been started.
@@ -70,7 +72,8 @@ impl FileSystem {
         let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
         let plain = Attributes::of(([0, uid, gid, 1, 0], [nanos(store.volume().now()); 3]));
         let (opened, written, sent) = (store.volume().begin(), Mutex::default(), AtomicU64::new(0));
-        let files = FileSystem { store: store.clone(), catalogue, opened, quota, written, sent, plain };
+        let sequences = Sequences::default();
+        let files = FileSystem { store: store.clone(), catalogue, opened, quota, sequences, written, sent, plain };
         let (orphans, _) = store.update(|txn| {
             drop((txn.open(NAMES)?, txn.open(CONTENTS)?, txn.open(ATTRIBUTES)?));
             txn.open(ORPHANS)?.iter().map(|entry| Ok(entry?.0.value())).collect::<Result<Vec<_>, _>>()

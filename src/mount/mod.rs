@@ -20,6 +20,7 @@ mod fuse;
 mod linger;
 mod names;
 mod quota;
+mod sequences;
 #[cfg(test)]
 mod tests;
 

@@ -50,6 +50,15 @@ impl View {
         self.state.prefetch(pages);
     }
 
+    /// Lets a thread of the volume [`prefetch`](View::prefetch) pages, and does not wait for it.
+    /// [`is_cached`](View::is_cached) tells when a page has come.
+    ///
+    /// Returns the number of pages that were taken, from the first one on. At most 64 batches of 16 pages wait for that
+    /// thread, and they keep the view open.
+    pub fn start_prefetch(&self, pages: &[PageId]) -> usize {
+        self.state.start_prefetch(pages)
+    }
+
     /// Whether this state's version of the page is in the cache. The page is not read, but a node of the page table may
     /// be.
     pub fn is_cached(&self, page: PageId) -> bool {
@@ -69,17 +78,12 @@ impl View {
         self.state.pages()
     }
 
-    /// The number of pages that existed. Reads the page table, one node at a time.
+    /// The number of pages that existed. Reads only those nodes of the page table that lack recent changes.
     ///
     /// # Errors
     /// The errors of [`View::read`].
     pub fn page_count(&self) -> Result<u64, ReadError> {
-        let mut count = 0;
-        self.state.each_page(|_| {
-            count += 1;
-            Ok(())
-        })?;
-        Ok(count)
+        self.state.page_count()
     }
 
     /// The ids of the pages that differ between two views, in order: changed, new and freed ones. Reads only the
@@ -140,5 +144,61 @@ impl View {
 impl std::fmt::Debug for View {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("View").field("lsn", &self.state.lsn()).finish()
+    }
+}
+
+#[cfg(all(test, not(quorate_loom)))]
+mod tests {
+    use crate::options::Options;
+    use crate::volume::Volume;
+    use std::time::{Duration, Instant};
+
+    #[test]
+    fn pages_are_counted_in_leaves_runs_and_layers_and_unchanged_leaves_are_not_read() {
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let options = Options::default().page_size(4096).checkpoint_bytes(1 << 20);
+        let mut volume = Volume::create(dir.path(), &options).unwrap();
+        let (mut pages, mut has_had_runs) = (Vec::new(), false);
+        for round in 0..7 {
+            let mut mtr = volume.begin();
+            for i in 0..round * 5 {
+                mtr.free(pages.swap_remove(i * 7919 % pages.len()));
+            }
+            pages.iter().step_by(1500).for_each(|page| _ = mtr.patch(*page, 0, b"changed"));
+            pages.extend((0..if round == 0 { 20_000 } else { 3 }).map(|_| mtr.alloc().unwrap()));
+            mtr.commit().unwrap().wait().unwrap();
+            assert_eq!(volume.view().page_count().unwrap(), pages.len() as u64 + 1);
+            if round % 2 == 0 {
+                volume.close().unwrap();
+                volume = Volume::open(dir.path(), &options).unwrap();
+                let view = volume.view();
+                assert_eq!(view.page_count().unwrap(), pages.len() as u64 + 1);
+                assert!(round > 0 || view.state.reads().pages.cached_bytes() < 64 << 10, "ten leaves take more");
+                has_had_runs |= view.state.map().unwrap().root.pending.changes() > 0;
+            }
+        }
+        assert!(has_had_runs);
+    }
+
+    #[test]
+    fn pages_come_into_the_cache_without_a_wait() {
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let volume = Volume::create(dir.path(), &Options::default()).unwrap();
+        let mut mtr = volume.begin();
+        let pages: Vec<_> = (0..40).map(|_| mtr.alloc().unwrap()).collect();
+        pages.iter().for_each(|page| _ = mtr.put(*page, vec![page.0 as u8; 16 << 10]));
+        mtr.commit().unwrap().wait().unwrap();
+        volume.close().unwrap();
+        let volume = Volume::open(dir.path(), &Options::default()).unwrap();
+        let (view, begun) = (volume.view(), Instant::now());
+        assert!(!pages.iter().any(|page| view.is_cached(*page)));
+        assert_eq!(view.start_prefetch(&pages), 40);
+        while !pages.iter().all(|page| view.is_cached(*page)) {
+            assert!(begun.elapsed() < Duration::from_secs(120));
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        assert!(pages.iter().all(|page| view.read(*page).unwrap()[9] == page.0 as u8));
+        volume.close().unwrap();
+        assert_eq!(view.start_prefetch(&pages), 0);
     }
 }

@@ -1,10 +1,13 @@
 """`quorate mount`, through the kernel."""
 
 import errno
+import json
 import mmap
 import os
 import shutil
+import subprocess
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from common import PATIENCE, QUORATE, Case, run, until
@@ -68,6 +71,39 @@ class Mount(Case):
             os.close(one), os.close(other)
             process, at = self.mount(volume)
             self.assertEqual((at / name).read_bytes(), b"kept" * 3, name)
+
+    def test_a_write_through_the_kernel_is_one_commit(self):
+        volume = self.volume(options=["--window", "1h"])
+        process, at = self.mount(volume)
+        writes = [(0, 8192), (4096, 16384), (100, 1020 << 10)]
+        want = [b""]
+        with open(at / "file", "wb", buffering=0) as file:
+            for letter, (offset, size) in zip([b"a", b"b", b"c"], writes):
+                # The memory is not aligned.
+                os.pwrite(file.fileno(), memoryview(letter * (size + 1))[1:], offset)
+                want.append(want[-1][:offset] + letter * size + want[-1][offset + size :])
+        self.stop(process)
+        records = map(json.loads, run(QUORATE, "log", volume, "--json").splitlines())
+        ends = [record["lsn"] + record["len"] for record in records if record["cpl"] and record["page"] is not None]
+        states = []
+        for end in ends:
+            shown = subprocess.run([QUORATE, "export", volume, "file", "-", "--at", str(end)], capture_output=True, timeout=PATIENCE)
+            if shown.returncode == 0 and states[-1:] != [shown.stdout]:
+                states.append(shown.stdout)
+        self.assertTrue(states == want, list(map(len, states)))
+
+    def test_a_file_that_is_read_in_order_is_read_ahead(self):
+        volume, contents = self.volume(), os.urandom(4 << 20)
+        (self.dir / "file").write_bytes(contents)
+        run(QUORATE, "import", volume, self.dir / "file")
+        process, at = self.mount(volume)
+        names = set()
+        with open(at / "file", "rb", buffering=0) as file:
+            for offset in range(0, len(contents), 8192):
+                self.assertEqual(file.read(8192), contents[offset : offset + 8192])
+                with suppress(OSError):
+                    names.update(name.read_text() for name in Path(f"/proc/{process.pid}/task").glob("*/comm"))
+        self.assertIn("quorate-prefetc\n", names)
 
     def test_settings_and_split_writes_are_told(self):
         process, at = self.mount(self.volume())

@@ -231,14 +231,29 @@ impl Pages {
         if let Some(entry) = root.pending.get(page) {
             return Ok(entry);
         }
-        let Some(upper) = root.upper(page) else { return Ok(PageEntry::default()) };
-        let upper = self.node(page, upper)?;
-        let leaf = Lsn(page_table::entry(&upper, page_table::in_upper(page)));
-        if leaf.is_none() {
-            return Ok(PageEntry::default());
+        let Some(leaf) = self.leaf_address(root, page)? else { return Ok(PageEntry::default()) };
+        Ok(PageEntry::from_raw(page_table::entry(&self.node(page, leaf)?, page_table::in_leaf(page))))
+    }
+
+    /// The address of the page table's leaf for a page, if one was written.
+    fn leaf_address(&self, root: &TableRoot, page: PageId) -> Result<Option<Lsn>, ReadError> {
+        let Some(upper) = root.upper(page) else { return Ok(None) };
+        let leaf = Lsn(page_table::entry(&self.node(page, upper)?, page_table::in_upper(page)));
+        Ok(Some(leaf).filter(|leaf| !leaf.is_none()))
+    }
+
+    /// The page table's leaves for some pages, with reads that are in flight at the same time. A leaf that was never written
+    /// is empty.
+    pub fn leaves(&self, root: &TableRoot, pages: &[PageId]) -> Result<Vec<Bytes>, ReadError> {
+        let addresses = pages.iter().map(|page| self.leaf_address(root, *page)).collect::<Result<Vec<_>, _>>()?;
+        let cold = addresses.iter().flatten().filter(|lsn| !self.is_cached(**lsn) && !self.is_in_buffer(**lsn));
+        for (lsn, record) in self.reader.records(&cold.map(|lsn| (*lsn, NODE)).collect::<Vec<_>>()) {
+            if is_node(&record) {
+                self.keep_node(lsn, record.payload);
+            }
         }
-        let leaf = self.node(page, leaf)?;
-        Ok(PageEntry::from_raw(page_table::entry(&leaf, page_table::in_leaf(page))))
+        let leaf = |(page, lsn): (&PageId, Option<Lsn>)| lsn.map_or(Ok(Bytes::new()), |lsn| self.node(*page, lsn));
+        pages.iter().zip(addresses).map(leaf).collect()
     }
 
     /// A node of the page table, from the cache or its record.
@@ -247,7 +262,7 @@ impl Pages {
             return Ok(node.contents.into_bytes());
         }
         let record = self.record(page, lsn, NODE)?;
-        if record.fields.kind != RecordKind::Table || !page_table::is_node(&record.payload) {
+        if !is_node(&record) {
             return Err(ReadError::Corrupt { page, lsn, what: "it is not a node of the page table" });
         }
         self.keep_node(lsn, record.payload.clone());
@@ -410,6 +425,10 @@ impl Pages {
         self.keep(head.lsn, made.clone());
         Ok(made)
     }
+}
+
+fn is_node(record: &OwnedRecord) -> bool {
+    record.fields.kind == RecordKind::Table && page_table::is_node(&record.payload)
 }
 
 /// The head that a version in a layer stands for; none if it frees the page.

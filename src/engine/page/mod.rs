@@ -9,5 +9,6 @@ pub(crate) mod entry_cache;
 pub(crate) mod log_reader;
 pub(crate) mod newest_freed;
 pub(crate) mod overlay;
+mod read_ahead;
 pub(crate) mod superseded;
 pub(crate) mod views;

@@ -6,6 +6,7 @@
 use crate::engine::checkpoint::page_table;
 use crate::engine::disk::opener::Opener;
 use crate::engine::page::cache::{PREFETCH_MAX, PageHead, PageIndex, Pages};
+use crate::engine::page::read_ahead::ReadAhead;
 use crate::error::ReadError;
 use crate::lsn::{Lsn, PageId};
 use crate::page::Page;
@@ -36,6 +37,7 @@ pub(crate) struct Reads {
     pub views: Mutex<OpenViews>,
     pub closed: AtomicBool,
     opener: Opener,
+    ahead: Arc<ReadAhead>,
 }
 
 /// How often a failed read is repeated.
@@ -48,7 +50,13 @@ pub(crate) fn with_read_point(e: ReadError, at: Lsn) -> ReadError {
 
 impl Reads {
     pub fn new(pages: Pages) -> Reads {
-        Reads { pages, views: Mutex::default(), closed: AtomicBool::new(false), opener: Opener::new() }
+        Reads {
+            pages,
+            views: Mutex::default(),
+            closed: AtomicBool::new(false),
+            opener: Opener::new(),
+            ahead: Arc::default(),
+        }
     }
 
     /// Fails once the volume is closed, and in a forked child of the process that opened it.
@@ -199,6 +207,16 @@ impl ReadPoint {
         }
     }
 
+    /// See [`View::start_prefetch`](crate::View::start_prefetch).
+    pub fn start_prefetch(&self, pages: &[PageId]) -> usize {
+        let start = |some: &&[PageId]| {
+            let (state, some) = (self.clone(), some.to_vec());
+            self.0.reads.ahead.add(move || state.prefetch(&some))
+        };
+        let pages = if self.map().is_ok() { pages } else { &[] };
+        pages.chunks(PREFETCH_MAX).take_while(start).map(<[_]>::len).sum()
+    }
+
     /// The read point: the view sees the records below it, and none at or above it.
     pub fn lsn(&self) -> Lsn {
         self.0.lsn
@@ -215,18 +233,47 @@ impl ReadPoint {
         Ok(all)
     }
 
+    /// The pages that changed since the page table was written, and whether they are freed.
+    fn changed(&self, map: &PageIndex) -> Result<BTreeMap<PageId, bool>, ReadError> {
+        // The newest layer comes last and wins.
+        let layers = map.frozen.iter().chain([&map.current]);
+        let changed = layers.flat_map(|l| l.sorted(self.0.lsn)).map(|(page, version)| (page, version.free)).collect();
+        self.check_not_revoked().map(|()| changed)
+    }
+
+    /// The number of pages in this state. The manifest counts those in the leaves of the page table, so only leaves with
+    /// later changes are read.
+    pub fn page_count(&self) -> Result<u64, ReadError> {
+        let map = self.map()?;
+        let (pages, changed, pending) = (&self.0.reads.pages, self.changed(&map)?, &map.root.pending);
+        let numbers = changed.keys().map(|page| page.0 / page_table::FANOUT).chain(pending.leaves(0, u64::MAX));
+        let numbers: Vec<u64> = numbers.collect::<BTreeSet<_>>().into_iter().collect();
+        let mut count = map.pages;
+        for some in numbers.chunks(PREFETCH_MAX) {
+            let first = |number: &u64| PageId(number * page_table::FANOUT);
+            for (number, leaf) in some.iter().zip(pages.leaves(&map.root, &some.iter().map(first).collect::<Vec<_>>())?)
+            {
+                let newest =
+                    changed.range(first(number)..).take_while(|(page, _)| page.0 / page_table::FANOUT == *number);
+                let newest = newest.map(|(page, freed)| (page_table::in_leaf(*page), *freed));
+                let all: BTreeMap<usize, bool> =
+                    pending.in_leaf(*number).map(|(k, e)| (k, e.is_empty())).chain(newest).collect();
+                for (k, freed) in all {
+                    count = count
+                        .saturating_add(u64::from(!freed))
+                        .saturating_sub(u64::from(page_table::entry(&leaf, k) != 0));
+                }
+            }
+        }
+        Ok(count)
+    }
+
     /// Calls `each` with the ids of all pages in this state, in order. It reads one node of the page table at a time,
     /// so the memory that it takes is bounded by the size of the layers.
     pub fn each_page(&self, mut each: impl FnMut(PageId) -> Result<(), ReadError>) -> Result<(), ReadError> {
         let map = self.map()?;
         let pages = &self.0.reads.pages;
-        // Pages that changed since the table was written, and whether they are freed. The newest layer comes last and
-        // wins.
-        let layers = map.frozen.iter().chain([&map.current]);
-        let changed: BTreeMap<PageId, bool> =
-            layers.flat_map(|l| l.sorted(self.0.lsn)).map(|(page, version)| (page, version.free)).collect();
-        self.check_not_revoked()?;
-        let mut changed = changed.into_iter().peekable();
+        let mut changed = self.changed(&map)?.into_iter().peekable();
         let pending = &map.root.pending;
         let uppers = (map.root.top.len() as u64).max(pending.leaves_end().div_ceil(page_table::FANOUT));
         for i in 0..uppers {

@@ -1,0 +1,85 @@
+//! Reads that their caller does not wait for. One thread does them in their order, and ends when it has been idle.
+
+use crate::engine::disk::limits::start_thread;
+use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most batches of reads that wait for the thread.
+const WAITING_MAX: usize = 64;
+/// The thread ends after this time without a batch.
+const IDLE_MAX: Duration = Duration::from_millis(100);
+
+type ReadBatch = Box<dyn FnOnce() + Send>;
+
+/// The queue of the thread.
+#[derive(Default)]
+pub struct ReadAhead {
+    queue: Mutex<Queue>,
+    added: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    batches: VecDeque<ReadBatch>,
+    has_thread: bool,
+}
+
+impl ReadAhead {
+    /// Hands a batch to the thread. False if the queue is full, or no thread can be started.
+    pub fn add(self: &Arc<Self>, batch: impl FnOnce() + Send + 'static) -> bool {
+        let mut queue = self.queue.lock();
+        if !queue.has_thread {
+            let own = self.clone();
+            queue.has_thread = start_thread("quorate-prefetch", 512 << 10, Duration::ZERO, move || own.run()).is_ok();
+        }
+        let has_room = queue.has_thread && queue.batches.len() < WAITING_MAX;
+        if has_room {
+            queue.batches.push_back(Box::new(batch));
+            self.added.notify_one();
+        }
+        has_room
+    }
+
+    fn run(&self) {
+        while let Some(batch) = self.next() {
+            batch();
+        }
+    }
+
+    fn next(&self) -> Option<ReadBatch> {
+        let mut queue = self.queue.lock();
+        self.added.wait_while_for(&mut queue, |queue| queue.batches.is_empty(), IDLE_MAX);
+        queue.has_thread = !queue.batches.is_empty();
+        queue.batches.pop_front()
+    }
+}
+
+#[cfg(all(test, not(quorate_loom)))]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::channel;
+
+    #[test]
+    fn a_caller_does_not_wait_for_a_batch_that_hangs_and_a_new_thread_follows_an_idle_one() {
+        let (ahead, patience) = (Arc::new(ReadAhead::default()), Duration::from_secs(120));
+        let ((release, released), (tell, told)) = (channel::<()>(), channel());
+        let add = |n: usize| {
+            let tell = tell.clone();
+            ahead.add(move || tell.send(n).unwrap())
+        };
+        let begins = tell.clone();
+        assert!(ahead.add(move || begins.send(0).map(|()| _ = released.recv()).unwrap()));
+        assert_eq!(told.recv_timeout(patience), Ok(0));
+        assert_eq!((1..100).filter(|n| add(*n)).count(), WAITING_MAX);
+        drop(release);
+        (1..=WAITING_MAX).for_each(|n| assert_eq!(told.recv_timeout(patience), Ok(n)));
+        let begun = std::time::Instant::now();
+        while ahead.queue.lock().has_thread {
+            assert!(begun.elapsed() < patience);
+            std::thread::sleep(IDLE_MAX / 10);
+        }
+        assert!(add(7) && told.recv_timeout(patience) == Ok(7));
+    }
+}
