@@ -134,6 +134,16 @@ proptest! {
     }
 }
 
+/// The payloads of all images in the log, by their lengths.
+fn image_lengths(reader: &quorate::Reader) -> Vec<usize> {
+    let mut images = Vec::new();
+    reader.log(Lsn(0), |record| {
+        images.extend(Some(record.unwrap()).filter(|r| r.kind == LogKind::Image).map(|r| r.payload));
+        ControlFlow::Continue(())
+    });
+    images
+}
+
 #[test]
 fn packed_images_and_merged_deltas_take_little_log_and_are_read_cold() {
     let dir = common::dir();
@@ -149,11 +159,7 @@ fn packed_images_and_merged_deltas_take_little_log_and_are_read_cold() {
     }
     volume.close().unwrap();
     let reader = Volume::open_read_only(dir.path(), &Options::default()).unwrap();
-    let mut images = Vec::new();
-    reader.log(quorate::Lsn(0), |record| {
-        images.extend(Some(record.unwrap()).filter(|r| r.kind == quorate::LogKind::Image).map(|r| r.payload));
-        std::ops::ControlFlow::Continue(())
-    });
+    let images = image_lengths(&reader);
     assert!(matches!(images[..], [0, 1..200]), "{images:?}");
     let view = reader.view();
     view.prefetch(&[PageId::ROOT]);
@@ -174,11 +180,7 @@ fn a_folded_page_is_logged_without_its_zeros() {
     }
     volume.close().unwrap();
     let reader = Volume::open_read_only(dir.path(), &Options::default()).unwrap();
-    let mut images = Vec::new();
-    reader.log(quorate::Lsn(0), |record| {
-        images.extend(Some(record.unwrap()).filter(|r| r.kind == quorate::LogKind::Image).map(|r| r.payload));
-        std::ops::ControlFlow::Continue(())
-    });
+    let images = image_lengths(&reader);
     assert!(images.len() > 2 && images[1..].iter().all(|len| (8192..8300).contains(len)), "{images:?}");
     assert!(reader.view().read(PageId::ROOT).unwrap()[..] == want[..]);
 }

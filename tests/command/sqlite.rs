@@ -42,3 +42,46 @@ fn a_database_is_imported_with_its_wal_and_exported() {
     ok(&["import", v, text(&source), &format!("{}-wal", text(&source))]);
     fails(&["sqlite", v, "source", "--export", text(&dir.path().join("half"))], 1, &["\"source-wal\" may hold"]);
 }
+
+#[test]
+fn pages_are_packed_unless_there_is_a_key_or_a_flag() {
+    let dir = common::dir();
+    let key = dir.path().join("key");
+    let mut cases = vec![(vec![], true), (vec!["--no-pack", "--no-stagger"], false)];
+    if cfg!(feature = "encrypt") {
+        ok(&["key", "new", text(&key)]);
+        cases.extend([(vec!["--key", text(&key)], false), (vec!["--key", text(&key), "--pack"], true)]);
+    }
+    for (i, (flags, packs)) in cases.into_iter().enumerate() {
+        let volume = dir.path().join(i.to_string());
+        let with_flags = |words: &[&str]| ok(&[words, &flags].concat());
+        with_flags(&["create", text(&volume)]);
+        with_flags(&["sqlite", text(&volume), "db", "CREATE TABLE t AS SELECT printf('%.2000000c', 'x')"]);
+        let logged = json(&with_flags(&["info", text(&volume), "--json"]))["space"]["copy"]["allocated"].as_u64();
+        assert_eq!(logged.unwrap() < 2_000_000, packs, "{flags:?}");
+    }
+}
+
+#[cfg(feature = "redb")]
+#[test]
+fn a_redb_database_is_imported_changed_and_exported() {
+    use redb::{ReadableDatabase, ReadableTable};
+    const USERS: redb::TableDefinition<u64, &str> = redb::TableDefinition::new("users");
+    let add = |database: redb::Database, key, name| {
+        let txn = database.begin_write().unwrap();
+        txn.open_table(USERS).unwrap().insert(key, name).unwrap();
+        txn.commit().unwrap();
+    };
+    let dir = common::dir();
+    let [volume, source, target] = ["volume", "users.redb", "out.redb"].map(|name| dir.path().join(name));
+    add(redb::Database::create(&source).unwrap(), 1, "Ada");
+    ok(&["create", text(&volume)]);
+    ok(&["import", text(&volume), text(&source)]);
+    let store = quorate::Store::open(&volume, &quorate::Options::default()).unwrap();
+    add(redb::Database::builder().create_with_backend(store.file("users.redb").unwrap()).unwrap(), 2, "Edsger");
+    store.close().unwrap();
+    ok(&["export", text(&volume), "users.redb", text(&target)]);
+    let database = redb::Database::open(target).unwrap();
+    let users = database.begin_read().unwrap().open_table(USERS).unwrap();
+    assert_eq!([1, 2].map(|key| users.get(key).unwrap().unwrap().value().to_owned()), ["Ada", "Edsger"]);
+}

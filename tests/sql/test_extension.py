@@ -1,4 +1,4 @@
-"""The loadable extension, in Python and in SQLite's shell."""
+"""The loadable extension, in Python, in Node.js and in SQLite's shell."""
 
 import hashlib
 import json
@@ -13,6 +13,7 @@ from pathlib import Path
 from common import PATIENCE, QUORATE, Case, run
 
 EXTENSION = str(QUORATE.parent / "examples/libquorate_sqlite")
+NODE = os.environ.get("QUORATE_NODE")
 LOGIC_TESTS = os.environ.get("QUORATE_SQLLOGICTEST")
 
 
@@ -82,6 +83,19 @@ class Extension(Case):
         self.assertGreater(logged[0], 4_000_000)
         self.assertLess(logged[1] - logged[0], 1_000_000)
         self.assertEqual(run(QUORATE, "sqlite", volume, "db", "SELECT count(*) FROM t0 JOIN t1 USING (x)"), "1")
+
+    @unittest.skipUnless(NODE, "QUORATE_NODE names no Node.js with node:sqlite")
+    def test_node(self):
+        volume = self.volume()
+        script = """
+            const { DatabaseSync } = require("node:sqlite");
+            new DatabaseSync(":memory:", { allowExtension: true }).loadExtension(process.argv[1]);
+            const db = new DatabaseSync(`file:db?vfs=quorate&volume=${process.argv[2]}`);
+            db.exec("CREATE TABLE t AS SELECT 'from Node'");
+            db.close();
+        """
+        run(NODE, "-e", script, EXTENSION, volume)
+        self.assertEqual(run(QUORATE, "sqlite", volume, "db", "SELECT * FROM t"), "from Node")
 
     def test_a_terminal_gets_the_shell_of_sqlite(self):
         volume, (keyboard, terminal) = self.volume(), os.openpty()

@@ -42,7 +42,7 @@ const KILLS_MIN: u32 = 3;
 
 /// The names of all measurements, in the order in which they run. Reads come first, because later the pages have
 /// deltas.
-pub const MEASUREMENTS: [&str; 9] = [
+pub const MEASUREMENTS: [&str; 10] = [
     "read_cold",
     "read_hot_1",
     "read_hot_2",
@@ -51,6 +51,7 @@ pub const MEASUREMENTS: [&str; 9] = [
     "commit_pipelined_64",
     "put_8_pages",
     "load_json",
+    "read_cold_json",
     REOPEN,
 ];
 const REOPEN: &str = "reopen_after_kill";
@@ -110,9 +111,9 @@ fn print_header(ctx: &Context) -> Result<(), CliError> {
     ctx.print_text(format_args!("{:<21}{a:>11}{b:>11}{c:>12}{d:>11}{e:>12}{f:>9}{g:>9}{h:>11}{i:>9}{j:>15}", ""))
 }
 
-/// Runs all measurements but `load_json`, or those that `only` names, for about `time` together.
+/// Runs all measurements but those of JSON, or those that `only` names, for about `time` together.
 pub fn run(ctx: &Context, path: &VolumePath, time: Duration, only: &[String]) -> Result<(), CliError> {
-    let is_wanted = |name: &&str| only.is_empty() && *name != "load_json" || only.iter().any(|o| o == name);
+    let is_wanted = |name: &&str| only.is_empty() && !name.ends_with("_json") || only.iter().any(|o| o == name);
     let wanted: Vec<&str> = MEASUREMENTS.into_iter().filter(is_wanted).collect();
     let time = time / wanted.len().max(1) as u32;
     let mut facts = Map::new();
@@ -148,6 +149,10 @@ fn store_file(volume: &Volume) -> Result<Vec<PageId>, CliError> {
     Ok(ReadTxn::of(volume.view())?.file(BENCH_FILE)?.pages()?)
 }
 
+fn record_addresses(volume: &Volume, pages: &[PageId]) -> Result<Vec<Lsn>, CliError> {
+    pages.iter().map(|page| Ok(volume.read(*page)?.lsn())).collect()
+}
+
 /// The state that all measurements of an open volume share.
 struct VolumeBench<'a> {
     ctx: &'a Context,
@@ -168,7 +173,7 @@ impl<'a> VolumeBench<'a> {
     ) -> Result<VolumeBench<'a>, CliError> {
         let health = volume.health();
         let floor = Floor::create(path, health.block_size, health.io == "io_uring")?;
-        let records = pages.iter().map(|page| Ok(volume.read(*page)?.lsn())).collect::<Result<_, CliError>>()?;
+        let records = record_addresses(volume, pages)?;
         let target = PatchTarget { volume, pages, page_size: health.page_size as usize };
         Ok(VolumeBench { ctx, path, target, records, random: Xorshift::new(1), floor })
     }
@@ -176,6 +181,7 @@ impl<'a> VolumeBench<'a> {
     fn measure(&mut self, name: &str, time: Duration) -> Result<Measurement, CliError> {
         match name {
             "read_cold" => self.read_cold(time),
+            "read_cold_json" => self.fill_with_json().and_then(|()| self.read_cold(time)),
             "read_hot_1" => self.read_hot(time, 1),
             "read_hot_2" => self.read_hot(time, 2),
             "commit_1" => self.commit_1(time),
@@ -280,6 +286,19 @@ impl<'a> VolumeBench<'a> {
         };
         let bytes = (count * page_size) as u64;
         self.measure_writes(time, volume, |floor, until, timings| one_by_one(floor, bytes, until, timings))
+    }
+
+    /// Writes all pages anew, with contents that pack.
+    fn fill_with_json(&mut self) -> Result<(), CliError> {
+        let PatchTarget { volume, pages, page_size } = self.target;
+        for some in pages.chunks(PUT_PAGES) {
+            let mut mtr = volume.begin();
+            some.iter().for_each(|page| _ = mtr.put(*page, pages::json(&mut self.random, page_size)));
+            drop(mtr.commit()?);
+        }
+        volume.sync().wait()?;
+        self.records = record_addresses(volume, pages)?;
+        Ok(())
     }
 
     /// Reads of cached pages. Floor: as many threads, each with one bare read of a page after the other.
