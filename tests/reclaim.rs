@@ -150,3 +150,25 @@ fn many_short_calls_finish_a_compaction() {
         std::thread::sleep(Duration::from_millis(5));
     }
 }
+
+#[test]
+#[ignore = "long: .ci/tests runs it"]
+fn dead_log_that_gathers_beside_commits_is_reclaimed_after_the_last_one() {
+    let dir = common::in_memory();
+    let volume = Volume::create(dir.path(), &quorate::Options::default().allow_volatile(true)).unwrap();
+    let image = bytes::Bytes::from(vec![7; 16 << 10]);
+    let mut mtr = volume.begin();
+    let pages: Vec<PageId> = (0..64).map(|_| mtr.alloc().unwrap()).collect();
+    mtr.commit().unwrap().wait().unwrap();
+    // A little more than lies between two checkpoints, so that nearly an extent below the redo point is dead.
+    for _ in 0..70 {
+        let mut mtr = volume.begin();
+        pages.iter().for_each(|page| _ = mtr.put(*page, image.clone()));
+        mtr.commit().unwrap().wait().unwrap();
+    }
+    let begun = Instant::now();
+    while volume.health().space.allocated > 32 << 20 {
+        assert!(begun.elapsed() < common::PATIENCE, "{:?}", volume.health().space);
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}

@@ -41,6 +41,8 @@ const LEAST_DEAD_NARROW: u64 = 6;
 const REST: u32 = 3;
 /// While commits are made the cleaner appends no more if this much log is not durable yet.
 const BESIDE: u64 = 128 << 10;
+/// Cleaning that was put off begins this long after the last commit.
+const PATIENCE: Duration = Duration::from_millis(500);
 /// The pause after a step that failed, or that waits for something that may take long.
 const AGAIN: Duration = Duration::from_secs(1);
 /// The most cleaned extents that wait for a checkpoint; fewer if an eighth of what is live is less.
@@ -116,6 +118,10 @@ pub struct CleanerState {
     beside: bool,
     /// The `progress` at which there was nothing to do.
     idle_at: Option<u64>,
+    /// An extent would be cleaned if no commits were made. They make more of it dead, so that less is relocated later.
+    put_off: bool,
+    /// The volume is about to close, so nothing is put off.
+    is_last_chance: bool,
     /// The `progress` at which a request found nothing to reclaim.
     nothing_at: Option<u64>,
     /// All log below this address is cleaned, because older keys have sealed it.
@@ -239,6 +245,9 @@ impl Cleaner {
         if now < reclaim.rests_until {
             return owed.into_iter().chain([reclaim.rests_until - now]).min();
         }
+        if reclaim.put_off && self.patience(w, &reclaim).is_none() {
+            (reclaim.put_off, reclaim.idle_at) = (false, None);
+        }
         let busy = std::mem::replace(&mut reclaim.appended, w.appender.appended()) < w.appender.appended();
         let left = self.left_until_behind(w, &reclaim);
         self.throttle.set(left);
@@ -265,7 +274,10 @@ impl Cleaner {
         let rest = match step {
             Ok(CleanerStep::More) if busy => took * REST,
             Ok(CleanerStep::More) => Duration::ZERO,
-            Ok(CleanerStep::Idle) => return owed,
+            Ok(CleanerStep::Idle) => {
+                let put_off = reclaim.put_off.then(|| self.patience(w, &reclaim).unwrap_or_default());
+                return owed.into_iter().chain(put_off).min();
+            }
             Ok(CleanerStep::Wait | CleanerStep::Checkpoint) => Duration::from_millis(5).max(took * REST),
             Ok(CleanerStep::Settling) => SETTLING,
             Ok(CleanerStep::Later) | Err(_) => AGAIN,
@@ -337,8 +349,10 @@ impl Cleaner {
             true => ((1, 1), 0, r.least_dead),
             false => (KEPT_PER_LIVE, unit, LEAST_DEAD),
         };
-        let wanted =
-            r.sampling_lags || self.has_many_pieces(w, &kept) || sum.kept > sum.live / share.1 * share.0 + slack;
+        let is_over = |slack: u64| sum.kept > sum.live / share.1 * share.0 + slack;
+        let is_urgent = r.sampling_lags || self.has_many_pieces(w, &kept);
+        r.put_off = is_over(slack) && !is_over(w.options.reclaim_unit) && !is_urgent && !narrow && self.can_wait(w, r);
+        let wanted = is_urgent || is_over(slack) && !r.put_off;
         // Without space little is relocated before it is freed.
         let most = if narrow { 1 } else { Self::cleaned_max(unit, r.estimate.live) };
         let full = r.queue.waiting().count() as u64 >= most || retention_is_full;
@@ -376,6 +390,19 @@ impl Cleaner {
         let requested = std::mem::replace(&mut r.requested, false);
         (r.idle_at, r.nothing_at) = (Some(progress), if requested { Some(progress) } else { r.nothing_at });
         Ok(CleanerStep::Idle)
+    }
+
+    /// Whether commits are being made, and the log's bound has room for a full queue of cleaned units.
+    fn can_wait(&self, w: &Writer, r: &CleanerState) -> bool {
+        let unit = self.unit(w, r);
+        let queue = Self::cleaned_max(unit, r.estimate.live) * unit;
+        !r.requested && self.patience(w, r).is_some() && self.below_bound(w, r) > queue
+    }
+
+    /// The time for which cleaning may still be put off; none unless commits are being made.
+    fn patience(&self, w: &Writer, r: &CleanerState) -> Option<Duration> {
+        let last = Some(w.appender.last_commit_us.load(Ordering::Relaxed)).filter(|us| *us > 0 && !r.is_last_chance)?;
+        (Duration::from_micros(last) + PATIENCE).checked_sub(w.clock.now())
     }
 
     /// Counts images that commits replaced or freed since the last step.
@@ -645,6 +672,7 @@ impl Cleaner {
         {
             return;
         }
+        self.state.lock().is_last_chance = true;
         let (mut from, mut look) = (begun, Duration::from_millis(2));
         if !quiet {
             if !settled {
@@ -655,7 +683,7 @@ impl Cleaner {
         }
         let deadline =
             from.saturating_add(if quiet { CATCH_UP } else { CATCH_UP_CHECKED }).min(begun.saturating_add(most));
-        let comes = |r: &CleanerState| r.requested || !r.stuck && r.idle_at.is_none();
+        let comes = |r: &CleanerState| r.requested || !r.stuck && (r.idle_at.is_none() || r.put_off);
         let doubts = || !quiet && w.replication.lock(w).repair_outcome().is_none();
         while keeps(w) && comes(&self.state.lock()) || w.replication.lock(w).has_new_ranges_to_punch() || doubts() {
             let turn = w.progress.turn();

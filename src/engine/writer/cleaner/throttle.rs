@@ -72,13 +72,17 @@ impl Cleaner {
         if r.estimate.kept == 0 || !under_way {
             return UNLIMITED;
         }
+        self.below_bound(w, r) as i64
+    }
+
+    /// The bytes by which the log is smaller than it may be.
+    pub(super) fn below_bound(&self, w: &Writer, r: &CleanerState) -> u64 {
         // Appends do not wait for log that only views keep,
         let all = freed::bytes_in(w.replication.lock(w).kept(), Lsn::NONE, w.front.tail());
         let (of, per) = BEHIND_PER_LIVE;
         // nor for log that past states or the backup keep.
         let held = w.timeline.retention.lock().retained_bytes();
         (r.estimate.live / per * of + self.reserve(w, r) + r.unshipped + held.window + held.pins).saturating_sub(all)
-            as i64
     }
 }
 
