@@ -45,7 +45,7 @@ pub struct Options {
     pub(crate) allow_remote: bool,
     pub(crate) rescue: bool,
     pub(crate) io_uring: bool,
-    pub(crate) writing_threads: bool,
+    pub(crate) stagger: bool,
     /// Bytes that one job zeroes ahead of the log; 0 turns zeroing off.
     pub(crate) zero_chunk: u64,
     pub(crate) merge_after: Duration,
@@ -119,7 +119,7 @@ impl Default for Options {
             allow_remote: false,
             rescue: false,
             io_uring: true,
-            writing_threads: false,
+            stagger: false,
             zero_chunk: ZERO_CHUNK,
             merge_after: MERGE_AFTER,
             repair_share: 12,
@@ -312,7 +312,7 @@ impl Options {
 
     /// Zeroes space ahead of the log on ext4 and xfs; on by default. Small commits then take half the time or less,
     /// because the file system need not change its metadata for them, and their blocks are written twice. A log that
-    /// grows by more than 48 MiB a second is not zeroed.
+    /// grows by more than 48 MiB a second, or by groups of more than 32 KiB, is not zeroed.
     #[doc(alias = "prezero_log")]
     pub fn zero_ahead(mut self, zero: bool) -> Options {
         self.zero_chunk = if zero { ZERO_CHUNK } else { 0 };
@@ -369,12 +369,14 @@ impl Options {
         self
     }
 
-    /// Lets a thread for each slot write the log, also where io_uring could. Off by default.
+    /// Writes a small commit to the four fastest slots at once, and to the other two together with the next commits. Off by
+    /// default.
     ///
-    /// A commit that comes alone, as those of SQLite do, then passes fewer threads and returns sooner. It takes up to half
-    /// more processor time. Pages are read through io_uring all the same.
-    pub fn writing_threads(mut self, on: bool) -> Options {
-        self.writing_threads = on;
+    /// Lone commits then return sooner, and take less processor time. A commit is acknowledged on four copies either way. The
+    /// other two lag by less than 64 KiB, and by up to about 20 ms. After a crash the next open for writing completes them. If
+    /// one of the four is late, a thread that waits for the commit has the other two written after 1 ms.
+    pub fn stagger(mut self, on: bool) -> Options {
+        self.stagger = on;
         self
     }
 

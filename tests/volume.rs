@@ -168,12 +168,18 @@ fn reads_of_a_hot_page_never_go_back() {
 }
 
 #[test]
-fn writing_threads_write_the_log_where_io_uring_could() {
+fn a_staggered_commit_and_its_filler_reach_all_six_slots_without_another_call() {
     let dir = common::dir();
-    let volume = Volume::create(dir.path(), &Options::default().writing_threads(true)).unwrap();
-    assert_eq!(volume.health().io, "threads");
-    common::patch(&volume, PageId::ROOT, 0, b"kept");
-    drop(volume);
-    let reader = Volume::open_read_only(dir.path(), &Options::default()).unwrap();
-    assert_eq!(&reader.view().read(PageId::ROOT).unwrap()[..4], b"kept");
+    let volume = Volume::create(dir.path(), &Options::default().stagger(true)).unwrap();
+    let mut mtr = volume.begin();
+    mtr.patch(PageId::ROOT, 0, b"last");
+    let (committed, begun) = (mtr.commit().unwrap().lsn(), std::time::Instant::now());
+    let has_all = |health: quorate::Health| {
+        health.vdl > committed && health.slots.iter().all(|slot| slot.scl == Some(health.vcl))
+    };
+    while !has_all(volume.health()) {
+        assert!(begun.elapsed() < common::PATIENCE, "{:#?}", volume.health());
+        std::thread::sleep(std::time::Duration::from_millis(10));
+    }
+    assert!(Volume::open_read_only(dir.path(), &Options::default()).unwrap().verify().is_clean());
 }

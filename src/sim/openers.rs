@@ -263,6 +263,7 @@ impl Sim {
             Box::new(SimDisk { world: self.world.clone(), process, pg_size: geometry.pg_size, seed: geometry.seed() });
         let clock: Arc<dyn VolumeClock> = Arc::new(SimClock(self.world.clone()));
         let mut options = Sim::options(self.profile.reclaims, self.profile.runs).pack(self.profile.packs);
+        options.stagger = self.profile.staggers;
         options.epochs_told = self.world.lock().epochs_told();
         let (mut parts, engine) = build(opened, fleet.dirs(), disk, clock, &options);
         let world = self.world.clone();

@@ -32,6 +32,8 @@ pub struct Profile {
     pub rewinds: bool,
     /// Pages are packed.
     pub packs: bool,
+    /// Two slots get small groups later than the others.
+    pub staggers: bool,
     /// Writers encrypt the volume, change its keys, and reseal it.
     pub seals: bool,
     /// A member follows the writers, and is the witness of openers.
@@ -130,6 +132,7 @@ impl Profile {
             high_addresses: (29..=58).contains(&rare),
             rewinds: false,
             packs: false,
+            staggers: false,
             seals: false,
             follows: false,
             loses_decisions: (9..=28).contains(&rare),

@@ -108,6 +108,7 @@ impl Sim {
         profile.rewinds = simulation.seed % 5 == 3;
         profile.reclaims |= simulation.seed % 10 == 3;
         (profile.packs, profile.seals) = (simulation.seed % 11 == 4, simulation.seed % 7 == 2);
+        profile.staggers = simulation.seed % 13 == 9;
         profile.follows = simulation.seed % 23 == 20 && simulation.mode != Mode::Restores;
         if simulation.mode == Mode::Restores {
             // Two openers at once, and past states, are left to the other runs.

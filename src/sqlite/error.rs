@@ -23,9 +23,9 @@ pub enum SqliteError {
     /// The loadable extension was not told where the volume is.
     #[error("no volume is named: open `file:NAME?vfs=quorate&volume=DIR`, or set QUORATE_VOLUME")]
     NoVolume,
-    /// The parameter `pack` of a URI has this value, which is neither true nor false.
-    #[error("the URI has pack={0:?}: write pack=1 or pack=0")]
-    Pack(String),
+    /// This parameter of a URI has this value, which is neither true nor false.
+    #[error("the URI has {0}={1:?}: write {0}=1 or {0}=0")]
+    Switch(&'static str, String),
     /// The name of a database is not UTF-8.
     #[error("the name of the database is not UTF-8: choose another")]
     Name,

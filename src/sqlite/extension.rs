@@ -42,8 +42,13 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
 }
 
 /// The store in one directory, or in three with commas between them. The last connection closes it. A connection that
-/// only reads joins the store, so that another process can write it. The first connection decides about `pack`.
-pub(super) fn open_source(volume: Option<&OsStr>, pack: Option<bool>, only_reads: bool) -> Result<Source, SqliteError> {
+/// only reads joins the store, so that another process can write it. The first connection decides about `pack` and
+/// `stagger`.
+pub(super) fn open_source(
+    volume: Option<&OsStr>,
+    [pack, stagger]: [Option<bool>; 2],
+    only_reads: bool,
+) -> Result<Source, SqliteError> {
     let volume = volume.map(OsStr::to_owned).or_else(|| std::env::var_os("QUORATE_VOLUME"));
     let volume = volume.ok_or(SqliteError::NoVolume)?;
     let is_one = Path::new(&volume).is_dir();
@@ -58,7 +63,7 @@ pub(super) fn open_source(volume: Option<&OsStr>, pack: Option<bool>, only_reads
     }
     let key = std::env::var_os("QUORATE_KEY_FILE").filter(|name| !name.is_empty());
     // The length of a packed page would tell something of encrypted contents.
-    let options = Options::default().pack(pack.unwrap_or(key.is_none())).writing_threads(true);
+    let options = Options::default().pack(pack.unwrap_or(key.is_none())).stagger(stagger.unwrap_or(true));
     #[cfg(feature = "encrypt")]
     let options = options.keys(key.map(crate::Keys::named));
     let at = Placement::new(paths.clone());

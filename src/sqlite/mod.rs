@@ -17,8 +17,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! [`Options::pack`](crate::Options::pack) and [`Options::writing_threads`](crate::Options::writing_threads) suit SQLite. The
-//! extension and the command use both. [The manual](crate::manual::sql) tells how transactions, locks and journals work here.
+//! [`Options::pack`](crate::Options::pack) and [`Options::stagger`](crate::Options::stagger) suit SQLite. The extension and the
+//! command use both. [The manual](crate::manual::sql) tells how transactions, locks and journals work here.
 
 mod access;
 mod database;

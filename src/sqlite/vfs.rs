@@ -83,11 +83,11 @@ fn add(
 }
 
 impl Vfs {
-    /// `volume` and `pack` are parameters of the database's URI.
+    /// `volume`, `pack` and `stagger` are parameters of the database's URI.
     fn open_database(
         &self,
         name: &CStr,
-        [volume, pack]: [Option<&CStr>; 2],
+        [volume, pack, stagger]: [Option<&CStr>; 3],
         flags: c_int,
     ) -> Result<Access, SqliteError> {
         let _opening = self.opening.lock();
@@ -95,7 +95,7 @@ impl Vfs {
             Some(store) => store.lock().upgrade().ok_or(SqliteError::StoreClosed)?,
             None => extension::open_source(
                 volume.map(|volume| OsStr::from_bytes(volume.to_bytes())),
-                pack.map(is_on).transpose()?,
+                [switch("pack", pack)?, switch("stagger", stagger)?],
                 flags & ffi::SQLITE_OPEN_READONLY != 0,
             )?,
         };
@@ -107,12 +107,13 @@ impl Vfs {
     }
 }
 
-/// The value of `pack`, in one of SQLite's words for true and false.
-fn is_on(value: &CStr) -> Result<bool, SqliteError> {
+/// The value of a parameter, in one of SQLite's words for true and false.
+fn switch(name: &'static str, value: Option<&CStr>) -> Result<Option<bool>, SqliteError> {
+    let Some(value) = value else { return Ok(None) };
     match &*value.to_bytes().to_ascii_lowercase() {
-        b"1" | b"yes" | b"true" | b"on" => Ok(true),
-        b"0" | b"no" | b"false" | b"off" => Ok(false),
-        _ => Err(SqliteError::Pack(value.to_string_lossy().into())),
+        b"1" | b"yes" | b"true" | b"on" => Ok(Some(true)),
+        b"0" | b"no" | b"false" | b"off" => Ok(Some(false)),
+        _ => Err(SqliteError::Switch(name, value.to_string_lossy().into())),
     }
 }
 
@@ -135,7 +136,7 @@ unsafe extern "C" fn open(
         }
         vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
-                let values = [c"volume", c"pack"].map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
+                let values = [c"volume", c"pack", c"stagger"].map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
                 let values = values.map(|value| (!value.is_null()).then(|| CStr::from_ptr(value)));
                 SqliteFile::Database(Box::new(vfs.open_database(CStr::from_ptr(name), values, flags)?))
             } else if flags & JOURNALS != 0 {

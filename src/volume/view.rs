@@ -78,7 +78,8 @@ impl View {
         self.state.pages()
     }
 
-    /// The number of pages that existed. Reads only those nodes of the page table that lack recent changes.
+    /// The number of pages that existed. Reads only those leaves of the page table whose pages have changed since the leaf
+    /// was written.
     ///
     /// # Errors
     /// The errors of [`View::read`].

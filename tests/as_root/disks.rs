@@ -200,6 +200,25 @@ fn a_hung_az_does_not_stall_commits() {
     }
 }
 
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn staggered_commits_go_on_beside_each_hung_az() {
+    let mut disks = Disks::new([128; 3]);
+    Volume::create(disks.at(), &options()).unwrap().close().unwrap();
+    for io_uring in [true, false] {
+        let volume = Volume::open(disks.at(), &options().stagger(true).io_uring(io_uring)).unwrap();
+        for disk in &mut disks.mounts {
+            disk.freeze();
+            let commit = |n| put(&volume, PageId::ROOT, n)?.wait_for(common::AT_ONCE);
+            let stalled = (0..10).map(commit).find(|result| !matches!(result, Ok(true)));
+            disk.thaw();
+            assert!(stalled.is_none(), "{stalled:?}");
+        }
+        volume.close().unwrap();
+        assert!(Volume::open_read_only(disks.at(), &options()).unwrap().verify().is_clean());
+    }
+}
+
 /// The device hangs while ext4 writes the segments' inodes to its journal. Then even a write with `RWF_NOWAIT` waits in
 /// the thread that submits it, because it changes the file's time.
 #[test]

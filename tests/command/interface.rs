@@ -42,6 +42,8 @@ const ACCEPTED: &str = "
     key set a new other --key old --key env:OLD
     key export a file
     reseal a --key file --pack
+    bench a --stagger
+    postgres a --no-pack --no-stagger
     backup run a url --rpo 1s --late hold --keep 1d --hold 1GiB --drill 1d --plain --adopt --anew --audit file
     backup run a url --once
     backup status a url --branch 2

@@ -46,6 +46,12 @@ pub struct Global {
     /// Do not pack the pages that are written
     #[arg(long, global = true, conflicts_with = "pack")]
     pub no_pack: bool,
+    /// Write small commits to four copies at once, and to the other two about 20 ms later [default for sqlite, postgres and mariadb]
+    #[arg(long, global = true)]
+    pub stagger: bool,
+    /// Write each commit to all six copies at once
+    #[arg(long, global = true, conflicts_with = "stagger")]
+    pub no_stagger: bool,
     /// Use threads for I/O, although io_uring is available
     #[arg(long, global = true, hide = true)]
     pub threads: bool,

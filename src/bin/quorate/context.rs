@@ -30,6 +30,8 @@ pub struct Context {
     pub key_files: Vec<std::path::PathBuf>,
     /// Whether `options` pack pages.
     pub packs: bool,
+    /// Whether `options` stagger the writes of small commits.
+    pub staggers: bool,
     /// The audit trail in `options`.
     pub audit: Option<quorate::backup::Audit>,
     /// The branch that is read, by the beginning of its name.
@@ -46,6 +48,7 @@ impl Context {
             rescue: false,
             key_files: Vec::new(),
             packs: false,
+            staggers: false,
             audit: None,
             branch: None,
         }

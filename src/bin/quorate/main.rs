@@ -120,7 +120,8 @@ fn run(cli: Cli) -> Result<(), CliError> {
     let is_sql = matches!(cli.verb, Verb::Sqlite(_) | Verb::Postgres(_) | Verb::Mariadb(_));
     // The length of a packed page would tell something of encrypted contents.
     ctx.packs = cli.global.pack || is_sql && ctx.key_files.is_empty() && !cli.global.no_pack;
-    ctx.options = ctx.options.pack(ctx.packs).writing_threads(is_sql);
+    ctx.staggers = cli.global.stagger || is_sql && !cli.global.no_stagger;
+    ctx.options = ctx.options.pack(ctx.packs).stagger(ctx.staggers);
     if let Some(path) = cli.global.audit.or(std::env::var_os(AUDIT).filter(|name| !name.is_empty()).map(Into::into)) {
         let audit = quorate::backup::Audit::open(&path).map_err(cli_error::at_path(&path))?;
         let unrecorded = |event: &Event| matches!(event, Event::Audited { recorded: false, .. });

@@ -86,7 +86,8 @@ fn become_sqlite3(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliE
     // After an open that fails, the shell would go on with a database in memory.
     ctx.with_writer(&arguments.volume, |volume| Ok(Store::over(volume.clone()).map(drop)?))?;
     let load: String = extension.as_os_str().as_bytes().iter().map(|byte| format!("\\{byte:03o}")).collect();
-    let open = format!(".open {}?vfs=quorate&pack={}", connection::uri(arguments.database.as_bytes()), ctx.packs);
+    let uri = connection::uri(arguments.database.as_bytes());
+    let open = format!(".open {uri}?vfs=quorate&pack={}&stagger={}", ctx.packs, ctx.staggers);
     let mut shell = std::process::Command::new("sqlite3");
     shell.envs(ctx.key_files.first().map(|key| (crate::keys::VARIABLE, key)));
     shell.env("QUORATE_VOLUME", arguments.volume.to_argument());

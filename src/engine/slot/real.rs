@@ -8,9 +8,9 @@ use crate::engine::slot::job::Job;
 use crate::engine::slot::workers::{Workers, write_blocking};
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crossbeam_channel::{Sender, bounded};
 use std::io;
 use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
 
 /// The disk of a volume that is open for writing.
 pub struct RealDisk {
@@ -21,8 +21,9 @@ pub struct RealDisk {
 
 /// The way of the log writes.
 pub enum LogWrites {
-    /// A thread for each slot, which calls `pwrite` with `RWF_DSYNC`.
-    Threads([Sender<LogWrite>; SLOTS]),
+    /// A thread for each slot, which calls `pwrite` with `RWF_DSYNC`. A channel of crossbeam would yield before it
+    /// sleeps, which takes the processor from the threads that the commit still needs.
+    Threads([SyncSender<LogWrite>; SLOTS]),
     #[cfg(feature = "io-uring")]
     Uring(Box<crate::engine::slot::uring::UringWriter>),
 }
@@ -102,7 +103,7 @@ impl LogWrites {
     pub fn threads(workers: &Workers, pg_size: u64) -> io::Result<LogWrites> {
         let mut senders = Vec::with_capacity(SLOTS);
         for slot in Slot::ALL {
-            let (send, queue) = bounded::<LogWrite>(1);
+            let (send, queue) = sync_channel::<LogWrite>(1);
             let (dir, completions) = (workers.dir(slot).clone(), workers.completions.clone());
             start_thread(&format!("quorate-w{slot}"), 256 << 10, PATIENCE, move || {
                 for write in queue {

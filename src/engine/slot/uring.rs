@@ -41,8 +41,9 @@ const ENTRIES: u32 = 32;
 /// Marks the completion of the eventfd's read: the thread was woken.
 const WOKEN: u64 = u64::MAX;
 
-/// The thread waits this long for several completions. After that it reports those that are there, so that a write that
-/// hangs does not hold up the others.
+/// The thread waits for several completions as long as the newest write has taken so far, within these bounds. After that
+/// it reports those that are there, so that a write that hangs does not hold up the others.
+const SEVERAL_MIN: Duration = Duration::from_millis(1);
 const SEVERAL_MAX: Duration = Duration::from_millis(100);
 /// A write that VCL does not need is waited for this long. After that the thread reports the others without it.
 const TRAILING_MAX: Duration = Duration::from_millis(1);
@@ -350,10 +351,10 @@ impl RingThread {
     fn wait(&mut self, busy: usize, closing: bool) -> io::Result<()> {
         let trailing = self.trailing();
         let needed = (self.shared.needed.load(Ordering::Relaxed) + trailing).clamp(1, busy.max(1));
-        let idle = busy == 0;
+        let (idle, newest) = (busy == 0, self.ring.in_flight.iter().flatten().map(|f| f.begun).max());
         let time = Timespec::from(match trailing {
             _ if idle => IDLE_MAX,
-            0 => SEVERAL_MAX,
+            0 => newest.map_or(SEVERAL_MAX, |begun| begun.elapsed().clamp(SEVERAL_MIN, SEVERAL_MAX)),
             _ => TRAILING_MAX,
         });
         // A wait for one completion needs no limit, because a wake-up is a completion, too.

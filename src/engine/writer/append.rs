@@ -200,6 +200,8 @@ impl Appender {
                 let end = self.finish(w, prepared);
                 self.filler_covers.store(end.0, Ordering::Relaxed);
                 w.replication.pump(w);
+                // Two slots may get it later.
+                w.background.wake();
                 Ok(end)
             }
             Err(AppendError::Wrong(e)) => Err(e),
@@ -215,6 +217,7 @@ impl Appender {
         }
         let end = prepared.ok().map(|prepared| self.finish(w, prepared));
         w.replication.pump(w);
+        w.background.wake();
         end
     }
 

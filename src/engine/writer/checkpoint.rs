@@ -393,6 +393,8 @@ impl Checkpoint {
     }
 
     fn manifest(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
+        // The superblocks would list log that is put off as a gap of its slots.
+        w.replication.lock(w).hurry();
         let history = w.replication.lock(w).history().clone();
         // Epochs are dropped by what earlier manifests freed: what this one frees counts once four superblocks name it.
         let history = w.replication.freed(w).listed_epochs(&history, self.redo, w.options.epochs_told);

@@ -53,6 +53,7 @@ fn behind_gate(w: &Writer, heir: &Seat, deadline: Duration) -> Result<u64, HandO
     // This takes the append lock, so each commit that has passed the gate lies below.
     let tail = w.front.tail();
     wait(w, deadline, || (w.front.published() >= tail).then_some(()))?;
+    w.replicator().hurry();
     w.pump();
     wait(w, deadline, || (w.tickets.is_over() || w.replicator().quorum().vcl() >= tail).then_some(()))?;
     w.check_open()?;

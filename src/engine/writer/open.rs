@@ -584,7 +584,6 @@ fn writes(
 ) -> Result<(LogWrites, &'static str), OpenError> {
     #[cfg(feature = "io-uring")]
     if options.io_uring
-        && !options.writing_threads
         && azs.probes.iter().flatten().all(|probe| uring::writes_side_by_side(probe.file_system))
         && let Ok(uring) = uring::UringWriter::new(pg_size, workers.clone(), locks)
     {

@@ -65,6 +65,10 @@ impl Writer {
             if slots == SLOTS && at <= beginning.end || late {
                 return Some(beginning).filter(|_| slots >= WRITE_QUORUM);
             }
+            if self.options.stagger {
+                self.replication.lock(self).hurry();
+                self.replication.pump(self);
+            }
             self.wait_for_progress(self.progress.turn(), LOOK);
         }
     }

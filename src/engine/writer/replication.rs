@@ -5,6 +5,7 @@ use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
 use crate::engine::writer::Writer;
 use crate::engine::writer::replicator::Replicator;
+use crate::engine::writer::replicator::stagger::LATE;
 use crate::engine::writer::slow_slots::SlowSlots;
 use crate::error::WriteError;
 use crate::lsn::{Lsn, format};
@@ -177,6 +178,7 @@ impl Replication {
     /// Waits until nothing is left to repair, for at most `most`. Returns whether every reachable slot has everything.
     pub fn wait_repaired(&self, w: &Writer, most: Duration) -> bool {
         let deadline = w.clock.now().saturating_add(most);
+        self.lock(w).hurry();
         // The directories may have been changed immediately before this call.
         self.lock(w).tick(w.clock.now());
         loop {
@@ -200,6 +202,8 @@ impl Replication {
         let deadline = w.clock.now().saturating_add(most);
         let parked = Arc::new(crate::engine::writer::tickets::Parked::new());
         let mut ticked = w.clock.now();
+        // Nothing else notices in time that one of the first four slots is late.
+        let mut pause = if w.options.stagger { LATE } else { AGAIN };
         loop {
             let now = w.clock.now();
             if w.tickets.vdl() >= end || w.tickets.is_over() || now >= deadline {
@@ -223,7 +227,8 @@ impl Replication {
             // The replicator may have gone idle just before the append was published.
             self.pump_soon(w);
             if w.tickets.vdl() < end {
-                parked.park((deadline - now).min(AGAIN));
+                parked.park((deadline - now).min(pause));
+                pause = AGAIN.min(2 * pause);
             }
             w.tickets.forget(key);
         }

@@ -17,6 +17,7 @@ mod repair;
 mod replica;
 mod requests;
 mod space;
+pub(super) mod stagger;
 mod stall;
 mod superblocks;
 mod zeroing;
@@ -52,6 +53,8 @@ pub struct Replicator {
     replicas: ReplicaSet,
     fence: FenceChecks,
     gathering: gather::Gathering,
+    /// None if all slots are written at once.
+    stagger: Option<stagger::Stagger>,
     space: SpaceAhead,
     zeroing: Zeroing,
     superblocks: Superblocks,
@@ -93,6 +96,7 @@ impl Replicator {
         Replicator {
             fence: FenceChecks::default(),
             gathering: gather::Gathering::default(),
+            stagger: options.stagger.then(stagger::Stagger::default),
             space: SpaceAhead::new(begin),
             zeroing: Zeroing::new(options.zero_chunk, begin),
             superblocks: Superblocks::default(),
@@ -196,7 +200,9 @@ impl Replicator {
             [self.repair.due(replicas), self.superblocks.due(replicas)]
         };
         let gathered = Some(self.gathering.until()).filter(|until| *until > replicas.now);
-        let others = [self.stall.due(), self.fence.due(replicas), gathered, self.drill.map(|(_, until)| until)];
+        let put_off = self.stagger.as_ref().and_then(|stagger| stagger.due(&replicas.quorum));
+        let drill = self.drill.map(|(_, until)| until);
+        let others = [self.stall.due(), self.fence.due(replicas), gathered, put_off, drill];
         retries.chain(others.into_iter().flatten()).chain(repair.into_iter().flatten()).min()
     }
 

@@ -42,6 +42,7 @@ impl Replicator {
     }
 
     fn log_written(&mut self, slot: Slot, result: io::Result<()>) {
+        self.stagger.iter_mut().for_each(|stagger| stagger.wrote(slot));
         let was_live = self.replicas.quorum.away(slot).is_none();
         let Err(e) = result else { return self.replicas.quorum.wrote(slot, None) };
         let why = unavailable_by(&e);

@@ -4,9 +4,9 @@
 use crate::engine::log::ring;
 use crate::engine::slot::writer_disk::LogWrite;
 use crate::engine::writer::replicator::Replicator;
-use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::health::Away;
-use crate::lsn::Slot;
+use crate::lsn::{Lsn, Slot, SlotSet};
 use crate::spans;
 
 impl Replicator {
@@ -15,13 +15,14 @@ impl Replicator {
         if self.replicas.tickets.is_over() {
             return false;
         }
-        let mut sealed = self.replicas.take_sealed();
+        let mut sealed = self.take_sealed();
         if self.replicas.quorum.wants_group() && !self.gathers() && self.replicas.log.seal() {
             self.gathering.sent(self.replicas.now, self.replicas.log.mtrs());
-            self.replicas.take_sealed();
+            self.take_sealed();
             sealed = true;
         }
-        for slot in Slot::ALL {
+        let later = self.put_off();
+        for slot in Slot::ALL.into_iter().filter(|slot| !later.contains(*slot)) {
             let Some((from, to)) = self.replicas.quorum.next_write(slot) else {
                 self.leave_behind(slot);
                 continue;
@@ -40,6 +41,15 @@ impl Replicator {
             }
         }
         sealed
+    }
+
+    /// The slots whose next write waits for more groups.
+    fn put_off(&mut self) -> SlotSet {
+        let (Some(stagger), replicas) = (&mut self.stagger, &self.replicas) else { return SlotSet::NONE };
+        if replicas.closing {
+            stagger.hurry(Lsn::MAX);
+        }
+        stagger.put_off(&replicas.quorum, replicas.which(Replica::has_any_job), replicas.now)
     }
 
     /// Whether the open group waits for more commits, although the slots are idle.
@@ -66,14 +76,13 @@ impl Replicator {
             self.replicas.retry_later(slot, self.replicas.now);
         }
     }
-}
 
-impl ReplicaSet {
     /// Hands sealed groups to the quorum state. True if there were any.
     fn take_sealed(&mut self) -> bool {
         let mut any = false;
-        while let Some(group) = self.log.next_sealed() {
-            self.quorum.seal(group);
+        while let Some(group) = self.replicas.log.next_sealed() {
+            self.replicas.quorum.seal(group);
+            self.zeroing.count_group();
             any = true;
         }
         any

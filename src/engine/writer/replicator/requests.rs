@@ -117,6 +117,11 @@ impl Replicator {
         self.superblocks.begin_round(&mut self.replicas, manifest, clean, self.repair.scrub_mark());
     }
 
+    /// No write of the log that was appended so far is put off any more. The next pump begins those that were.
+    pub fn hurry(&mut self) {
+        self.stagger.iter_mut().for_each(|stagger| stagger.hurry(self.replicas.log.tail()));
+    }
+
     /// True once four slots have the round's version, false if they cannot have it any more, none while the round is
     /// open.
     pub fn round(&self) -> Option<bool> {

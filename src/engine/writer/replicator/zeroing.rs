@@ -5,8 +5,8 @@
 //! space and 340 us into space that is only allocated; on RAM disks 33 and 146.
 //!
 //! Zeroing is a second, different write to a block, so [`QuorumState`](crate::engine::quorum::cursors::QuorumState)
-//! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a log that grows
-//! fast, and is limited by bytes, gets none.
+//! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a log that is
+//! limited by bytes gets none: one that grows fast, or by long groups.
 
 use crate::engine::slot::job::Job;
 use crate::engine::writer::replicator::replica::ReplicaSet;
@@ -16,6 +16,9 @@ use std::time::Duration;
 
 /// Nothing is zeroed for a log that grows faster, in bytes a second.
 const GROWTH_MAX: u64 = 48 << 20;
+
+/// Nothing is zeroed for groups that are longer on average. On a slow disk zeroing would keep them below [`GROWTH_MAX`].
+const GROUP_MAX: u64 = 32 << 10;
 
 /// A slot that takes longer holds up the next one no more.
 const TURN: Duration = Duration::from_millis(10);
@@ -28,6 +31,8 @@ pub struct Zeroing {
     slots: [SlotZeroing; SLOTS],
     /// The tail, and the time, when the growth was measured last.
     measured: (Lsn, Duration),
+    /// The groups that were sealed since.
+    groups: u64,
     grows_fast: bool,
 }
 
@@ -41,7 +46,13 @@ struct SlotZeroing {
 
 impl Zeroing {
     pub fn new(chunk: u64, begin: Lsn) -> Zeroing {
-        Zeroing { chunk, slots: [SlotZeroing::default(); SLOTS], measured: (begin, Duration::ZERO), grows_fast: false }
+        let (slots, measured) = ([SlotZeroing::default(); SLOTS], (begin, Duration::ZERO));
+        Zeroing { chunk, slots, measured, groups: 0, grows_fast: false }
+    }
+
+    /// A group was sealed.
+    pub fn count_group(&mut self) {
+        self.groups += 1;
     }
 
     /// Begins the next job if space ahead of the tail is to be zeroed.
@@ -87,8 +98,9 @@ impl Zeroing {
     fn measure_growth(&mut self, tail: Lsn, now: Duration) {
         let (bytes, time) = (tail.0.saturating_sub(self.measured.0.0), now.saturating_sub(self.measured.1));
         if bytes >= self.chunk {
-            self.grows_fast = u128::from(bytes) * 1_000_000 > u128::from(GROWTH_MAX) * time.as_micros();
-            self.measured = (tail, now);
+            let is_fast = u128::from(bytes) * 1_000_000 > u128::from(GROWTH_MAX) * time.as_micros();
+            self.grows_fast = is_fast || bytes > self.groups.max(1) * GROUP_MAX;
+            (self.measured, self.groups) = ((tail, now), 0);
         }
     }
 }
@@ -98,14 +110,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_zeroed_for_a_log_that_grows_fast() {
+    fn nothing_is_zeroed_for_a_log_that_grows_fast_or_by_long_groups() {
         let chunk = 256 << 10;
         let mut zeroing = Zeroing::new(chunk, Lsn(0));
         let mut tail = 0;
-        // (bytes, in ms, fast then)
-        for (bytes, ms, fast) in
-            [(chunk, 10, false), (chunk, 1, true), (chunk / 2, 1000, true), (chunk / 2, 1000, false)]
-        {
+        // (bytes, in groups, in ms, fast then)
+        for (bytes, groups, ms, fast) in [
+            (chunk, 64, 10, false),
+            (chunk, 64, 1, true),
+            (chunk / 2, 4, 1000, true),
+            (chunk / 2, 4, 1000, false),
+            (chunk, 2, 1000, true),
+        ] {
+            (0..groups).for_each(|_| zeroing.count_group());
             tail += bytes;
             let now = zeroing.measured.1 + Duration::from_millis(ms);
             zeroing.measure_growth(Lsn(tail), now);

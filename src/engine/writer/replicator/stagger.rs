@@ -1,0 +1,172 @@
+//! Decides which slots get a small group later, together with the next ones.
+//!
+//! A commit needs four slots. Writes to the other two compete with those four for processors and, on one disk, for the
+//! disk. So these two get several small groups in one write. They get them at once if one of the four is late.
+
+use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::quorum::cursors::QuorumState;
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use std::cmp::Reverse;
+use std::time::Duration;
+
+/// A slot that lacks this many bytes is written at once.
+const LAG_BYTES: u64 = 64 << 10;
+/// The longest time for which writes are put off.
+const LAG_MAX: Duration = Duration::from_millis(10);
+/// The time after which a group that four slots do not have yet goes to all slots.
+pub const LATE: Duration = Duration::from_millis(1);
+
+#[derive(Default)]
+pub struct Stagger {
+    /// For each slot, the number of its last write among all that have ended.
+    ended: [u64; SLOTS],
+    /// Since when writes are put off.
+    since: Option<Duration>,
+    /// The end of the sealed log, and since when it lies there.
+    sealed: (Lsn, Duration),
+    /// The log below this address is not put off.
+    urgent: Lsn,
+}
+
+impl Stagger {
+    /// A log write to the slot has ended.
+    pub fn wrote(&mut self, slot: Slot) {
+        self.ended[slot.index()] = self.ended.iter().max().map_or(0, |last| last + 1);
+    }
+
+    /// All slots are to get the log below `end` without a delay.
+    pub fn hurry(&mut self, end: Lsn) {
+        self.urgent = self.urgent.max(end);
+    }
+
+    /// The slots whose next write is put off. The `occupied` ones have other work, so they may be slow.
+    pub fn put_off(&mut self, quorum: &QuorumState, occupied: SlotSet, now: Duration) -> SlotSet {
+        let end = quorum.sealed_end();
+        if self.sealed.0 != end {
+            self.sealed = (end, now);
+        }
+        let is_due = self.due(quorum).is_some_and(|due| now >= due);
+        let is_sent = |slot: Slot| quorum.busy(slot).map_or(quorum.cursor(slot) == Some(end), |(_, to)| to == end);
+        let counts = |slot: Slot| quorum.cursor(slot).is_some_and(|cursor| cursor == end || !occupied.contains(slot));
+        // The slots that have the newest group, or can be expected to have it soon.
+        let mut sent = Slot::ALL.into_iter().filter(|slot| is_sent(*slot) && counts(*slot)).count();
+        let mut later = SlotSet::NONE;
+        for slot in self.ranking(quorum) {
+            let Some((from, to)) = quorum.next_write(slot) else { continue };
+            if sent >= WRITE_QUORUM && !is_due && from >= self.urgent && to == end && to - from < LAG_BYTES {
+                later.insert(slot);
+            } else if to == end && counts(slot) {
+                sent += 1;
+            }
+        }
+        self.since = (later != SlotSet::NONE).then(|| self.since.unwrap_or(now));
+        later
+    }
+
+    /// The slots, the fastest first: those that had the newest group first.
+    fn ranking(&self, quorum: &QuorumState) -> [Slot; SLOTS] {
+        let mut slots = Slot::ALL;
+        slots.sort_unstable_by_key(|slot| (Reverse(quorum.cursor(*slot)), self.ended[slot.index()], *slot));
+        slots
+    }
+
+    /// When the writes that are put off must begin.
+    pub fn due(&self, quorum: &QuorumState) -> Option<Duration> {
+        let late = if quorum.wants_group() { Duration::MAX } else { self.sealed.1 + LATE };
+        self.since.map(|since| late.min(since + LAG_MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::quorum::sealed::SealedGroup;
+    use crate::health::Away;
+
+    struct Log {
+        quorum: QuorumState,
+        stagger: Stagger,
+        occupied: SlotSet,
+        now: Duration,
+    }
+
+    impl Log {
+        fn new() -> Log {
+            let mut quorum = QuorumState::new(Lsn(4096), SlotSet::ALL);
+            Slot::ALL.into_iter().for_each(|slot| quorum.allocated(slot, Lsn(1 << 30)));
+            Log { quorum, stagger: Stagger::default(), occupied: SlotSet::NONE, now: Duration::ZERO }
+        }
+
+        /// Begins the writes that are not put off, and returns their slots.
+        fn send(&mut self) -> Vec<u8> {
+            let later = self.stagger.put_off(&self.quorum, self.occupied, self.now);
+            let mut send = |slot: Slot| {
+                let (from, to) = self.quorum.next_write(slot).filter(|_| !later.contains(slot))?;
+                self.quorum.submitted(slot, from, to);
+                Some(slot.0)
+            };
+            Slot::ALL.into_iter().filter_map(&mut send).collect()
+        }
+
+        fn commit(&mut self, bytes: u64) -> Vec<u8> {
+            let begin = self.quorum.sealed_end();
+            self.quorum.seal(SealedGroup { begin, end: begin + bytes, cpl: None });
+            self.send()
+        }
+
+        fn end(&mut self, slots: &[u8]) {
+            for slot in slots {
+                self.quorum.wrote(Slot(*slot), None);
+                self.stagger.wrote(Slot(*slot));
+            }
+        }
+    }
+
+    #[test]
+    fn two_slots_get_small_groups_later_by_a_bounded_time_and_number_of_bytes() {
+        let mut log = Log::new();
+        for _ in 1..LAG_BYTES / 4096 {
+            assert_eq!(log.commit(4096), [0, 1, 2, 3]);
+            log.end(&[0, 1, 2, 3]);
+        }
+        assert_eq!(log.commit(4096).len(), 6);
+        log.end(&[5, 4, 3, 2, 1, 0]);
+        assert_eq!((log.send(), log.stagger.due(&log.quorum)), (vec![], None));
+        assert_eq!(log.commit(4096), [2, 3, 4, 5], "the fastest ones");
+        log.end(&[2, 3, 4, 5]);
+        log.now = LAG_MAX / 2;
+        assert_eq!((log.send(), log.stagger.due(&log.quorum)), (vec![], Some(LAG_MAX)));
+        log.now = LAG_MAX;
+        assert_eq!((log.send(), log.stagger.due(&log.quorum)), (vec![0, 1], None));
+    }
+
+    #[test]
+    fn two_slots_that_hang_delay_one_commit() {
+        let mut log = Log::new();
+        log.commit(4096);
+        log.end(&[2, 3]);
+        assert_eq!((log.send(), log.stagger.due(&log.quorum)), (vec![], Some(LATE)));
+        log.now = LATE;
+        assert_eq!(log.send(), [4, 5]);
+        log.end(&[4, 5]);
+        assert_eq!(log.commit(4096), [2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn slots_that_fail_or_are_occupied_are_made_up_for_at_once() {
+        let mut log = Log::new();
+        log.occupied = SlotSet::NONE.with(Slot(1));
+        assert_eq!(log.commit(4096), [0, 1, 2, 3, 4]);
+        log.quorum.wrote(Slot(0), Some(Away::Error));
+        assert_eq!(log.send(), [5]);
+    }
+
+    #[test]
+    fn large_groups_and_urgent_ones_go_to_all_slots() {
+        assert_eq!(Log::new().commit(LAG_BYTES).len(), 6);
+        let mut log = Log::new();
+        log.commit(4096);
+        log.stagger.hurry(log.quorum.sealed_end());
+        assert_eq!(log.send(), [4, 5]);
+    }
+}
