@@ -184,3 +184,29 @@ fn a_folded_page_is_logged_without_its_zeros() {
     assert!(images.len() > 2 && images[1..].iter().all(|len| (8192..8300).contains(len)), "{images:?}");
     assert!(reader.view().read(PageId::ROOT).unwrap()[..] == want[..]);
 }
+
+#[test]
+fn tables_pack_and_pages_that_do_not_pack_take_no_more_log() {
+    const ORDERS: quorate::Table<u64, &[u8]> = quorate::Table::new("orders");
+    let logged = |pack: bool| {
+        let dir = common::dir();
+        let store = quorate::Store::create(dir.path(), &Options::default().pack(pack)).unwrap();
+        let ((), orders) = store
+            .update(|txn| {
+                let mut table = txn.table(ORDERS)?;
+                (0..5000)
+                    .try_for_each(|n| table.insert(n, format!("{{\"order\":{n},\"state\":\"shipped\"}}").as_bytes()))
+            })
+            .unwrap();
+        orders.wait().unwrap();
+        let (mut random, mut mtr) = (common::Random::seeded(), store.volume().begin());
+        let page = mtr.alloc().unwrap();
+        mtr.put(page, (0..16 << 10).map(|_| random.below(256) as u8).collect::<Vec<_>>());
+        mtr.commit().unwrap().wait().unwrap();
+        store.close().unwrap();
+        let images = image_lengths(&Volume::open_read_only(dir.path(), &Options::default()).unwrap());
+        (orders.lsn().0, images[images.len() - 1])
+    };
+    let (plain, packed) = (logged(false), logged(true));
+    assert!(packed.0 < plain.0 / 2 && packed.1 == plain.1, "{plain:?} {packed:?}");
+}

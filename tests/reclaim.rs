@@ -160,15 +160,23 @@ fn dead_log_that_gathers_beside_commits_is_reclaimed_after_the_last_one() {
     let mut mtr = volume.begin();
     let pages: Vec<PageId> = (0..64).map(|_| mtr.alloc().unwrap()).collect();
     mtr.commit().unwrap().wait().unwrap();
-    // A little more than lies between two checkpoints, so that nearly an extent below the redo point is dead.
-    for _ in 0..70 {
-        let mut mtr = volume.begin();
-        pages.iter().for_each(|page| _ = mtr.put(*page, image.clone()));
-        mtr.commit().unwrap().wait().unwrap();
-    }
-    let begun = Instant::now();
-    while volume.health().space.allocated > 32 << 20 {
-        assert!(begun.elapsed() < common::PATIENCE, "{:?}", volume.health().space);
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let write = |mib: u32| {
+        for _ in 0..mib {
+            let mut mtr = volume.begin();
+            pages.iter().for_each(|page| _ = mtr.put(*page, image.clone()));
+            mtr.commit().unwrap().wait().unwrap();
+        }
+    };
+    let until = |holds: fn(quorate::Health) -> bool| {
+        let begun = Instant::now();
+        while !holds(volume.health()) {
+            assert!(begun.elapsed() < common::PATIENCE, "{:?}", volume.health().space);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    };
+    // Nearly an extent below the redo point is dead then. The cleaner looks at it after some more log.
+    write(66);
+    until(|health| health.redo.0 >= 64 << 20);
+    write(5);
+    until(|health| health.space.allocated < 32 << 20);
 }

@@ -59,6 +59,7 @@ class Servers(Case):
         server = self.serve("postgres", volume)
         self.assertIn("--port", run(QUORATE, "postgres", volume, "--port", server.facts["port"], status=1))
         self.assertEqual(psql(server, "SHOW full_page_writes"), "off")
+        self.assertEqual(psql(server, "SHOW listen_addresses"), "127.0.0.1")
         self.assertEqual(psql(server, "SHOW shared_buffers"), "512MB")
         psql(server, "CREATE EXTENSION amcheck; CREATE TABLE t(n serial PRIMARY KEY, x text)")
         self.assertEqual(rust_driver(server), 3)
@@ -117,6 +118,7 @@ class Servers(Case):
         volume, script = self.volume(), self.dir / "script"
         server = self.serve("mariadb", volume)
         self.assertIn(mariadb(server, "SELECT @@innodb_doublewrite"), ["0", "OFF"])
+        self.assertEqual(mariadb(server, "SELECT @@bind_address"), "127.0.0.1")
         mariadb(server, "CREATE DATABASE d; CREATE TABLE d.t(n int PRIMARY KEY, x text)")
         script.write_text("".join(f"INSERT INTO d.t VALUES ({n}, repeat('x', 900)); SELECT {n};\n" for n in range(1, 99_999)))
         options = {"stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}

@@ -665,7 +665,8 @@ impl Cleaner {
         let settled = quiet || w.tail_merge.settles_in(w, begun).is_none();
         // This may be one of many short lives.
         let is_short = begun < w.opened_at + w.options.merge_after;
-        let keeps = |w: &Writer| is_short && settled && self.keeps_dead_log(w) || self.keeps_too_much(w, 1);
+        let is_strict = is_short || self.state.lock().put_off;
+        let keeps = |w: &Writer| is_strict && settled && self.keeps_dead_log(w) || self.keeps_too_much(w, 1);
         if !w.options.reclaim
             || !(if settled { keeps(w) } else { self.keeps_too_much(w, 2) })
             || !quiet && !w.tail_merge.earlier.are_gone()
