@@ -117,7 +117,7 @@ pub use crate::{
     store::since::{Change, Changes},
     store::stats::TableStats,
     store::stream::{StreamValue, ValueWriter},
-    store::types::{DecodeError, Decoder, Encoder, Key, KeyPrefix, Table, Value},
+    store::types::{DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, Table, Value},
     store::write::{Extract, WriteTable, WriteTxn},
     verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification},
     volume::Volume,

@@ -11,7 +11,7 @@ use crate::store::catalogue::Catalogue;
 use crate::store::error::StoreError;
 use crate::store::file::{CONTENTS, NAMES, TOP};
 use crate::store::read::{ReadTable, ReadTxn};
-use crate::store::types::{Table, encode_key};
+use crate::store::types::{Table, own_key};
 use crate::store::write::WriteTxn;
 use crate::volume::mtr::Mtr;
 use crate::volume::view::View;
@@ -126,7 +126,7 @@ impl FileSystem {
         attributes: &ReadTable<u64, AttributeFields>,
         number: u64,
     ) -> Result<Inode, StoreError> {
-        let stored = contents.get_stored(&encode_key::<u64>(&number))?;
+        let stored = contents.get_stored(&own_key::<u64>(&number))?;
         let mode = if stored.is_some() && number != TOP { libc::S_IFREG | 0o644 } else { libc::S_IFDIR | 0o755 };
         let plain = Attributes { mode, ..self.plain };
         let mut attributes = attributes.get(number)?.map_or(plain, |record| Attributes::of(record.value()));

@@ -12,7 +12,7 @@ use crate::store::old_files::{self, OldPart};
 use crate::store::pages::{PagesMut, ReadPages, is_zero};
 use crate::store::tree::range::Entries;
 use crate::store::tree::{Stored, Tree, check};
-use crate::store::types::{DecodeError, decode_key, decode_value, encode_key, encode_prefix, encode_value, prefix_end};
+use crate::store::types::{DecodeError, decode_key, decode_value, own_key, own_prefix, own_value, prefix_end};
 use std::ops::Bound;
 
 /// The begin of page 0: the mark, the version of the layout, and the catalogue's root.
@@ -65,7 +65,7 @@ pub(crate) enum Part {
 
 impl Part {
     fn encode(self) -> Vec<u8> {
-        encode_value::<(u8, u32, u64)>(&match self {
+        own_value::<(u8, u32, u64)>(&match self {
             Part::Tree(root) => (0, 0, root.0),
             Part::Blocks { level, root } => (1, level, root.0),
             Part::Draft(root) => (2, 0, root.0),
@@ -135,7 +135,7 @@ impl Part {
 }
 
 fn table_key(name: &str) -> Vec<u8> {
-    encode_key::<(u8, &str)>(&(TABLE, name))
+    own_key::<(u8, &str)>(&(TABLE, name))
 }
 
 impl Catalogue {
@@ -197,18 +197,18 @@ impl Catalogue {
 
     /// Counts one up, and returns the new number.
     fn count(&self, pages: &mut impl PagesMut, counter: u8) -> Result<u64, StoreError> {
-        let key = encode_key::<(u8, u8)>(&(COUNTER, counter));
+        let key = own_key::<(u8, u8)>(&(COUNTER, counter));
         let last = match self.get(pages, &key)? {
             Some(last) => decode_value::<u64>(&last)?,
             None => 0,
         };
-        self.put(pages, &key, &encode_value::<u64>(&(last + 1)))?;
+        self.put(pages, &key, &own_value::<u64>(&(last + 1)))?;
         Ok(last + 1)
     }
 
     /// The entries of one kind, in order of their keys.
     fn entries(&self, kind: u8) -> Entries {
-        let from = encode_prefix::<(u8,)>(&(kind,));
+        let from = own_prefix::<(u8,)>(&(kind,));
         let to = prefix_end(from.clone());
         Entries::new(self.tree, Bound::Included(&from), to.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
     }
@@ -262,7 +262,7 @@ impl Catalogue {
         pages.must_free();
         let last = self.entries(LIMBO).next_back(pages)?.map(|(key, _)| decode_key::<(u8, u64)>(&key)).transpose()?;
         let number = last.map_or(0, |(_, last)| last + 1);
-        self.put(pages, &encode_key::<(u8, u64)>(&(LIMBO, number)), &part.encode())
+        self.put(pages, &own_key::<(u8, u64)>(&(LIMBO, number)), &part.encode())
     }
 
     /// The parts that were detached last, `most` at most, and the keys of their entries.
@@ -279,7 +279,7 @@ impl Catalogue {
 
     /// The key of the entry of pages that are written ahead. `list` is their first list page.
     pub fn draft_key(list: PageId) -> Vec<u8> {
-        encode_key::<(u8, u64)>(&(DRAFT, list.0))
+        own_key::<(u8, u64)>(&(DRAFT, list.0))
     }
 
     /// Pages are being written ahead of a commit. `list` is their first list page.
@@ -325,7 +325,7 @@ impl TableEntry {
 
     fn encode(&self) -> Vec<u8> {
         let [key, value] = &self.types;
-        encode_value::<(u32, u64, &str, &str)>(&(self.number, self.root.0, key, value))
+        own_value::<(u32, u64, &str, &str)>(&(self.number, self.root.0, key, value))
     }
 
     fn decode(bytes: &[u8]) -> Result<TableEntry, StoreError> {

@@ -2,7 +2,7 @@
 
 use crate::error::{CloseError, HistoryError, OpenError, ReadError, WriteError};
 use crate::lsn::PageId;
-use crate::store::types::DecodeError;
+use crate::store::types::{DecodeError, EncodeError};
 
 /// Why a call on a table or a file failed.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +38,9 @@ pub enum StoreError {
     /// A key or value is not of the table's type.
     #[error(transparent)]
     Decode(#[from] DecodeError),
+    /// A key or value cannot be stored. The call has changed nothing, and its transaction can go on.
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
     /// The table has keys or values of other types.
     #[error(
         "table {table:?} has keys of type `{}` and values of type `{}`, and was opened for `{}` and `{}`: open it with \

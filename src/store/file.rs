@@ -18,7 +18,7 @@ use crate::store::rescue::{self, OnLoss};
 use crate::store::snapshot::{TxnSnapshot, fetch};
 use crate::store::stats::TableStats;
 use crate::store::tree::{Stored, Tree};
-use crate::store::types::{Table, decode_key, decode_value, encode_key};
+use crate::store::types::{Table, decode_key, decode_value, own_key};
 use crate::store::write::{WriteTable, WriteTxn};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -95,7 +95,7 @@ fn list_tables(names: &Names, contents: &Contents) -> Result<Vec<FileInfo>, Stor
         let entries = names.prefix((directory,));
         entries.map(|entry| entry.map(|(key, number)| (key.value().1.into(), number.value()))).collect()
     };
-    list(below, |number| Ok(contents.get_stored(&encode_key::<u64>(&number))?.map(|stored| blocks_of(stored).len)))
+    list(below, |number| Ok(contents.get_stored(&own_key::<u64>(&number))?.map(|stored| blocks_of(stored).len)))
 }
 
 /// The same, but for what lies in pages that cannot be read.
@@ -181,7 +181,7 @@ impl ReadTxn {
             return Ok(ReadFile { pages: self.snapshot().clone(), bytes: FileBytes::Old(file), position: 0 });
         };
         let number = find(&names, path)?.ok_or_else(missing)?;
-        let stored = contents.get_stored(&encode_key::<u64>(&number))?.ok_or_else(missing)?;
+        let stored = contents.get_stored(&own_key::<u64>(&number))?.ok_or_else(missing)?;
         Ok(ReadFile { pages: contents.pages.clone(), bytes: FileBytes::Blocks(blocks_of(stored)), position: 0 })
     }
 }
@@ -331,7 +331,7 @@ impl WriteTxn {
         let changes = match changes {
             Some(None) => return Err(StoreError::FileIsOpen(path.into())),
             Some(Some(changes)) => changes,
-            None => match contents.get_stored(&encode_key::<u64>(&number))? {
+            None => match contents.get_stored(&own_key::<u64>(&number))? {
                 Some(stored) => FileChanges::new(blocks_of(stored)),
                 None => {
                     contents.insert(number, &[][..])?;
@@ -566,7 +566,7 @@ pub(crate) fn contents_of(
     number: u64,
 ) -> Result<(Tree, Blocks), StoreError> {
     let tree = catalogue.table(pages, CONTENTS.name())?.ok_or(StoreError::FileIsGone)?.tree();
-    let stored = tree.get(pages, &encode_key::<u64>(&number))?.ok_or(StoreError::FileIsGone)?;
+    let stored = tree.get(pages, &own_key::<u64>(&number))?.ok_or(StoreError::FileIsGone)?;
     Ok((tree, blocks_of(stored)))
 }
 
@@ -583,7 +583,7 @@ pub(crate) fn change(
         catalogue.detach(edit, Part::Blocks { level: part.level, root: part.root })?;
     }
     if blocks != before {
-        tree.insert(edit, &encode_key::<u64>(&number), CellValue::Far { len: blocks.len, root: blocks.root })?;
+        tree.insert(edit, &own_key::<u64>(&number), CellValue::Far { len: blocks.len, root: blocks.root })?;
     }
     Ok(tree)
 }

@@ -365,14 +365,15 @@ impl Store {
     /// Writes one entry, and makes the table if there is none.
     ///
     /// # Errors
-    /// [`StoreError::OtherTypes`], [`StoreError::KeyTooLong`], or the volume cannot be written.
+    /// [`StoreError::OtherTypes`], [`StoreError::KeyTooLong`], [`StoreError::Encode`], or the volume cannot be written.
     pub fn insert<'k, 'v, K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
         key: impl Borrow<K::SelfType<'k>>,
         value: impl Borrow<V::SelfType<'v>>,
     ) -> Result<Commit, StoreError> {
-        let (key, value) = (encode_key::<K>(key.borrow()), Bytes::from(encode_value::<V>(value.borrow())));
+        let key = encode_key::<K>(key.borrow())?;
+        let value = Bytes::from(encode_value::<V>(value.borrow())?);
         if value.len() > draft::PART {
             let (_, commit) = self.update(|txn| txn.table(table)?.put(key.clone(), value.clone()))?;
             return Ok(commit);
@@ -390,7 +391,7 @@ impl Store {
         table: Table<'_, K, V>,
         key: impl Borrow<K::SelfType<'k>>,
     ) -> Result<Commit, StoreError> {
-        let key = encode_key::<K>(key.borrow());
+        let key = encode_key::<K>(key.borrow())?;
         self.change(table, &key, |catalogue, edit, tree| apply::remove(catalogue, edit, tree, &key))
     }
 

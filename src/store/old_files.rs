@@ -23,7 +23,7 @@ use crate::store::node::CellValue;
 use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::rescue::OnLoss;
 use crate::store::tree::Stored;
-use crate::store::types::{decode_value, encode_key, encode_value};
+use crate::store::types::{decode_value, own_key, own_value};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -313,12 +313,12 @@ impl PagesAhead<'_> {
 fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Result<u64, StoreError> {
     let mut above = TOP;
     for name in path.split('/') {
-        let key = encode_key::<(u64, &str)>(&(above, name));
+        let key = own_key::<(u64, &str)>(&(above, name));
         above = match names.tree().get(edit, &key)? {
             Some(Stored::Near(number)) => decode_value::<u64>(&number)?,
             _ => {
                 *last += 1;
-                names.tree().insert(edit, &key, CellValue::Near(&encode_value::<u64>(last)))?;
+                names.tree().insert(edit, &key, CellValue::Near(&own_value::<u64>(last)))?;
                 *last
             }
         };
@@ -339,7 +339,7 @@ pub(crate) fn move_over(inner: &Inner, batch: usize) -> Result<Catalogue, StoreE
     for (path, file) in files {
         let Blocks { len, root } = ahead.map(file)?;
         let number = name(&mut ahead.edit, &names, &path, &mut last)?;
-        contents.tree().insert(&mut ahead.edit, &encode_key::<u64>(&number), CellValue::Far { len, root })?;
+        contents.tree().insert(&mut ahead.edit, &own_key::<u64>(&number), CellValue::Far { len, root })?;
         ahead.write_if_large()?;
     }
     ahead.write()?;

@@ -10,7 +10,7 @@ use crate::store::small_bytes::SmallBytes;
 use crate::store::snapshot::{TxnSnapshot, fetch};
 use crate::store::tree::range::{Entries, SharedEntry};
 use crate::store::tree::{Stored, Tree};
-use crate::store::types::{DecodeError, Key, KeyPrefix, Table, Value, decode, encode_key, prefix_end};
+use crate::store::types::{DecodeError, EncodeError, Key, KeyPrefix, Table, Value, decode, encode_key, prefix_end};
 use crate::volume::view::View;
 use bytes::Bytes;
 use std::borrow::Borrow;
@@ -204,7 +204,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read, or its value is not of the type `V`.
     pub fn get<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Result<Option<Held<V>>, StoreError> {
-        self.get_encoded(&encode_key::<K>(key.borrow()))
+        self.get_encoded(&encode_key::<K>(key.borrow())?)
     }
 
     pub(crate) fn get_encoded(&self, key: &[u8]) -> Result<Option<Held<V>>, StoreError> {
@@ -217,12 +217,18 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn contains<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Result<bool, StoreError> {
-        Ok(self.get_stored(&encode_key::<K>(key.borrow()))?.is_some())
+        Ok(self.get_stored(&encode_key::<K>(key.borrow())?)?.is_some())
     }
 
     pub(crate) fn within(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Range<'_, K, V> {
         let entries = Merged::new(&self.pages, self.tree, &self.changes, from, to);
-        Range { entries, failed: false, types: PhantomData }
+        Range { entries, failed: false, refused: None, types: PhantomData }
+    }
+
+    /// A range that yields only the error of its bounds.
+    #[cold]
+    fn refused(&self, error: EncodeError) -> Range<'_, K, V> {
+        Range { failed: true, refused: Some(error), ..self.iter() }
     }
 
     /// All entries, in order of their keys.
@@ -232,13 +238,18 @@ impl<K: Key, V: Value> ReadTable<K, V> {
 
     /// The entries whose keys lie in a range, in order. The iterator has two ends: `rev` gives the last one first.
     pub fn range<'k, B: Borrow<K::SelfType<'k>>>(&self, keys: impl RangeBounds<B>) -> Range<'_, K, V> {
-        let (from, to) = encode_range::<K, B>(&keys);
-        self.within(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice))
+        match encode_range::<K, B>(&keys) {
+            Ok((from, to)) => self.within(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice)),
+            Err(e) => self.refused(e),
+        }
     }
 
     /// The entries whose keys begin with `prefix`: the first parts of a tuple, or the beginning of text or bytes.
     pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> Range<'_, K, V> {
-        let from = prefix.encode();
+        let from = match prefix.try_encode() {
+            Ok(from) => from,
+            Err(e) => return self.refused(e),
+        };
         let to = prefix_end(from.clone());
         self.within(Bound::Included(&from), to.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
     }
@@ -285,11 +296,17 @@ impl<K: Key, V: Value> ReadTable<K, V> {
 }
 
 /// The bounds of a range of keys, as bytes.
+pub(crate) type EncodedBounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
+
 pub(crate) fn encode_range<'k, K: Key, B: Borrow<K::SelfType<'k>>>(
     keys: &impl RangeBounds<B>,
-) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
-    let encode = |key: &B| encode_key::<K>(key.borrow());
-    (keys.start_bound().map(encode), keys.end_bound().map(encode))
+) -> Result<EncodedBounds, EncodeError> {
+    let encode = |bound: Bound<&B>| match bound {
+        Bound::Included(key) => encode_key::<K>(key.borrow()).map(Bound::Included),
+        Bound::Excluded(key) => encode_key::<K>(key.borrow()).map(Bound::Excluded),
+        Bound::Unbounded => Ok(Bound::Unbounded),
+    };
+    Ok((encode(keys.start_bound())?, encode(keys.end_bound())?))
 }
 
 /// Entries of a table in order of their keys. After an error there are no more.
@@ -297,6 +314,8 @@ pub struct Range<'t, K, V> {
     entries: Merged<'t, TxnSnapshot>,
     /// There was an error. It would come again for ever.
     failed: bool,
+    /// The error of a bound that could not be encoded, until it was yielded.
+    refused: Option<EncodeError>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -315,7 +334,7 @@ impl<K: Key, V: Value> Range<'_, K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn seek<'k>(&mut self, key: impl Borrow<K::SelfType<'k>>) -> Result<(), StoreError> {
-        self.entries.seek(&encode_key::<K>(key.borrow()))
+        self.entries.seek(&encode_key::<K>(key.borrow())?)
     }
 
     /// Calls `each` with the entries in order, as long as it returns true. This is the fastest way to read many
@@ -341,6 +360,9 @@ impl<K: Key, V: Value> Range<'_, K, V> {
     /// # Errors
     /// The table cannot be read, or an entry is not of its types.
     pub fn visit(mut self, mut each: impl FnMut(K::SelfType<'_>, V::SelfType<'_>) -> bool) -> Result<(), StoreError> {
+        if self.failed {
+            return self.refused.map_or(Ok(()), |e| Err(e.into()));
+        }
         let pages = self.entries.pages;
         let mut each = |key: &[u8], value: &[u8]| Ok(each(decode::<K>(key, true)?, decode::<V>(value, false)?));
         if let Some(entries) = self.entries.unchanged() {
@@ -361,7 +383,7 @@ impl<K: Key, V: Value> Iterator for Range<'_, K, V> {
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed {
-            return None;
+            return self.refused.take().map(|e| Err(e.into()));
         }
         let entry = self.entries.next();
         self.held(entry)
@@ -371,7 +393,7 @@ impl<K: Key, V: Value> Iterator for Range<'_, K, V> {
 impl<K: Key, V: Value> DoubleEndedIterator for Range<'_, K, V> {
     fn next_back(&mut self) -> Option<Self::Item> {
         if self.failed {
-            return None;
+            return self.refused.take().map(|e| Err(e.into()));
         }
         let entry = self.entries.next_back();
         self.held(entry)

@@ -44,7 +44,7 @@ impl<K: Key, V: StreamValue> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn reader<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Result<Option<ReadFile>, StoreError> {
-        let value = self.get_stored(&encode_key::<K>(key.borrow()))?;
+        let value = self.get_stored(&encode_key::<K>(key.borrow())?)?;
         Ok(value.map(|value| ReadFile::of_value(&self.pages, value)))
     }
 }
@@ -78,7 +78,7 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
     /// # Errors
     /// [`StoreError::KeyTooLong`].
     pub fn writer<'k>(&mut self, key: impl Borrow<K::SelfType<'k>>) -> Result<ValueWriter<'_, 't, K, V>, StoreError> {
-        let key = self.encoded_key(key);
+        let key = self.encoded_key(key)?;
         self.check_key(&key)?;
         Ok(ValueWriter { table: self, key, part: Vec::new(), ahead: None, has_failed: false })
     }

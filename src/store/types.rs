@@ -8,8 +8,11 @@ pub mod named;
 #[cfg(test)]
 mod tests;
 
-pub use coding::{DecodeError, Decoder, Encoder};
-pub(crate) use coding::{decode, decode_key, decode_value, encode_key, encode_prefix, encode_value, prefix_end};
+pub use coding::{DecodeError, Decoder, EncodeError, Encoder};
+pub(crate) use coding::{
+    decode, decode_key, decode_value, encode_key, encode_prefix, encode_value, own_key, own_prefix, own_value,
+    prefix_end,
+};
 
 use crate::store::error::StoreError;
 use std::borrow::Cow;
@@ -72,7 +75,7 @@ pub trait Value: 'static {
     /// name stays the same for as long as the bytes mean the same. Begin it with the name of your program or crate.
     fn type_name() -> Cow<'static, str>;
 
-    /// Writes the value.
+    /// Writes the value, or refuses it with [`Encoder::fail`].
     fn encode(value: &Self::SelfType<'_>, to: Encoder<'_>);
 
     /// Reads what [`encode`](Self::encode) has written. Bytes that cannot be a value of the type are an error.
@@ -122,6 +125,12 @@ pub trait KeyPrefix<K: Key> {
     /// The bytes with which the keys begin, and no others.
     #[doc(hidden)]
     fn encode(&self) -> Vec<u8>;
+
+    /// The same, or the error of a part that cannot be encoded. Tables call this one.
+    #[doc(hidden)]
+    fn try_encode(&self) -> Result<Vec<u8>, EncodeError> {
+        Ok(self.encode())
+    }
 }
 
 /// A table's name and types.

@@ -23,7 +23,7 @@ use crate::store::pages::ReadPages;
 use crate::store::read::{Held, HeldEntry, ReadTable, TableInfo, check_name, encode_range};
 use crate::store::snapshot::{SeenLeaves, TxnSnapshot};
 use crate::store::tree::Stored;
-use crate::store::types::{Key, Table, Value, encode_key, encode_value};
+use crate::store::types::{EncodeError, Key, Table, Value, encode_key, encode_value};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use crate::volume::view::View;
@@ -504,12 +504,12 @@ impl<K: Key, V: Value> Drop for WriteTable<'_, K, V> {
 }
 
 impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
-    pub(super) fn encoded_key<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Vec<u8> {
+    pub(super) fn encoded_key<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Result<Vec<u8>, EncodeError> {
         self.txn.guard(|| encode_key::<K>(key.borrow()))
     }
 
-    fn encoded_value<'v>(&self, value: impl Borrow<V::SelfType<'v>>) -> Bytes {
-        self.txn.guard(|| encode_value::<V>(value.borrow())).into()
+    fn encoded_value<'v>(&self, value: impl Borrow<V::SelfType<'v>>) -> Result<Bytes, EncodeError> {
+        self.txn.guard(|| encode_value::<V>(value.borrow())).map(Bytes::from)
     }
 
     pub(super) fn check_key(&self, key: &[u8]) -> Result<(), StoreError> {
@@ -536,13 +536,14 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// keys do not conflict.
     ///
     /// # Errors
-    /// [`StoreError::KeyTooLong`], or [`StoreError::TooLarge`].
+    /// [`StoreError::KeyTooLong`], [`StoreError::Encode`], or [`StoreError::TooLarge`].
     pub fn insert<'k, 'v>(
         &mut self,
         key: impl Borrow<K::SelfType<'k>>,
         value: impl Borrow<V::SelfType<'v>>,
     ) -> Result<(), StoreError> {
-        let (key, value) = (self.encoded_key(key), self.encoded_value(value));
+        let key = self.encoded_key(key)?;
+        let value = self.encoded_value(value)?;
         self.put(key, value)
     }
 
@@ -551,7 +552,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// # Errors
     /// [`StoreError::TooLarge`].
     pub fn remove<'k>(&mut self, key: impl Borrow<K::SelfType<'k>>) -> Result<(), StoreError> {
-        self.set(self.encoded_key(key), None)
+        self.set(self.encoded_key(key)?, None)
     }
 
     /// Writes a value, and returns the one that the key had.
@@ -563,9 +564,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         key: impl Borrow<K::SelfType<'k>>,
         value: impl Borrow<V::SelfType<'v>>,
     ) -> Result<Option<Held<V>>, StoreError> {
-        let key = self.encoded_key(key);
+        let key = self.encoded_key(key)?;
         let old = self.txn.guard(|| self.get_encoded(&key))?;
-        self.put(key, self.encoded_value(value))?;
+        self.put(key, self.encoded_value(value)?)?;
         Ok(old)
     }
 
@@ -574,7 +575,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// # Errors
     /// [`StoreError::TooLarge`], or the table cannot be read.
     pub fn take<'k>(&mut self, key: impl Borrow<K::SelfType<'k>>) -> Result<Option<Held<V>>, StoreError> {
-        let key = self.encoded_key(key);
+        let key = self.encoded_key(key)?;
         let old = self.txn.guard(|| self.get_encoded(&key))?;
         if old.is_some() {
             self.set(key, None)?;
@@ -594,10 +595,10 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     where
         V: for<'v> Value<SelfType<'v> = T>,
     {
-        let key = self.encoded_key(key);
+        let key = self.encoded_key(key)?;
         let old: Option<Held<V>> = self.txn.guard(|| self.get_encoded(&key))?;
         let new = self.txn.guard(|| change(old.as_ref().map(Held::value)).map(|new| encode_value::<V>(&new)));
-        match new {
+        match new.transpose()? {
             Some(new) => self.put(key, new.into()),
             None => self.set(key, None),
         }
@@ -651,7 +652,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         &mut self,
         keys: impl RangeBounds<B>,
     ) -> Result<(), StoreError> {
-        let (from, to) = self.txn.guard(|| encode_range::<K, B>(&keys));
+        let (from, to) = self.txn.guard(|| encode_range::<K, B>(&keys))?;
         let range = key_range(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
         self.remove_keys(range)
     }
@@ -716,7 +717,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
             }
         }
         for (key, value) in entries {
-            load.push(&encode_key::<K>(key.borrow()), &encode_value::<V>(value.borrow()))?;
+            load.push(&encode_key::<K>(key.borrow())?, &encode_value::<V>(value.borrow())?)?;
             if must_be_distinct && load.repeated.is_some() {
                 return Ok(load.repeated);
             }

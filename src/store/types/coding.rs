@@ -25,6 +25,18 @@ impl DecodeError {
     }
 }
 
+/// A key or value that cannot be stored: see [`Encoder::fail`].
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct EncodeError(Box<str>);
+
+impl EncodeError {
+    /// An error that says what is wrong with the value, and what to do.
+    pub fn new(what: impl Into<String>) -> EncodeError {
+        EncodeError(what.into().into())
+    }
+}
+
 /// Takes one value: see [`Value::encode`].
 pub struct Encoder<'e> {
     bytes: &'e mut Encoded,
@@ -38,9 +50,18 @@ struct Encoded {
     bytes: Vec<u8>,
     /// Texts as they were before 0 and 1 were replaced. The first one comes last.
     originals: Vec<u8>,
+    /// The first error. The bytes mean nothing then.
+    error: Option<EncodeError>,
 }
 
 impl Encoder<'_> {
+    /// Refuses the value, and with it each tuple, list or option that holds it. The call that was given the value
+    /// returns [`StoreError::Encode`](crate::StoreError::Encode) and writes nothing. Its transaction can go on.
+    #[cold]
+    pub fn fail(self, error: EncodeError) {
+        self.bytes.error.get_or_insert(error);
+    }
+
     /// For a part of the value.
     pub(super) fn item(&mut self, last: bool) -> Encoder<'_> {
         Encoder { bytes: self.bytes, last: self.last && last }
@@ -53,7 +74,7 @@ impl Encoder<'_> {
 
     /// Writes a part of any length.
     pub(super) fn variable(self, plain: &[u8]) {
-        let Encoded { is_key, bytes, originals } = self.bytes;
+        let Encoded { is_key, bytes, originals, .. } = self.bytes;
         if self.last && originals.is_empty() {
             bytes.extend_from_slice(plain);
         } else if *is_key {
@@ -75,6 +96,7 @@ impl Encoder<'_> {
         if !is_key {
             write_length(&mut self.bytes.bytes, len);
         }
+        let begin = self.bytes.bytes.len();
         for (n, item) in (1..).zip(items) {
             if is_key {
                 self.item(false).fixed(&[1]);
@@ -83,6 +105,8 @@ impl Encoder<'_> {
         }
         if is_key {
             self.fixed(&[0]);
+        } else if len > EMPTY_ITEMS_MAX && len > self.bytes.bytes.len() - begin {
+            self.fail(EncodeError::new("a list has more than 1,048,576 items without bytes: store their number"));
         }
     }
 }
@@ -219,13 +243,20 @@ fn length(bytes: &mut &[u8]) -> Result<usize, DecodeError> {
 }
 
 /// The bytes that a function writes. If a part follows, they are its beginning only.
-pub(super) fn write(is_key: bool, last: bool, write: impl FnOnce(Encoder<'_>)) -> Vec<u8> {
-    let mut encoded = Encoded { is_key, bytes: Vec::with_capacity(32), originals: Vec::new() };
+#[inline]
+pub(super) fn write(is_key: bool, last: bool, write: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
+    let (bytes, error) = write_all(is_key, last, write);
+    error.map_or(Ok(bytes), Err)
+}
+
+#[inline]
+fn write_all(is_key: bool, last: bool, write: impl FnOnce(Encoder<'_>)) -> (Vec<u8>, Option<EncodeError>) {
+    let mut encoded = Encoded { is_key, bytes: Vec::with_capacity(32), originals: Vec::new(), error: None };
     write(Encoder { bytes: &mut encoded, last });
     if last {
         encoded.bytes.extend(encoded.originals);
     }
-    encoded.bytes
+    (encoded.bytes, encoded.error)
 }
 
 /// Fails if the function leaves bytes over.
@@ -254,14 +285,35 @@ fn not_of_type(DecodeError(what): DecodeError, len: usize, name: &str) -> Decode
     ))
 }
 
+#[cold]
+fn not_stored(EncodeError(what): EncodeError, part: &str, name: &str) -> EncodeError {
+    EncodeError::new(format!("a {part} of type `{name}` cannot be stored: {what}"))
+}
+
 /// The bytes of a key. They are in the same order as the keys.
-pub(crate) fn encode_key<K: Key>(key: &K::SelfType<'_>) -> Vec<u8> {
-    write(true, true, |to| K::encode(key, to))
+#[inline]
+pub(crate) fn encode_key<K: Key>(key: &K::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
+    write(true, true, |to| K::encode(key, to)).map_err(|e| not_stored(e, "key", &K::type_name()))
 }
 
 /// The bytes with which each key begins that is a tuple whose first parts are those of the tuple `P`.
-pub(crate) fn encode_prefix<P: Key>(parts: &P::SelfType<'_>) -> Vec<u8> {
-    write(true, false, |to| P::encode(parts, to))
+pub(crate) fn encode_prefix<P: Key>(parts: &P::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
+    write(true, false, |to| P::encode(parts, to)).map_err(|e| not_stored(e, "key", &P::type_name()))
+}
+
+/// The bytes of a key of the store's own. It is made of numbers and text, whose encoding cannot fail.
+pub(crate) fn own_key<K: Key>(key: &K::SelfType<'_>) -> Vec<u8> {
+    write_all(true, true, |to| K::encode(key, to)).0
+}
+
+/// The same for a value.
+pub(crate) fn own_value<V: Value>(value: &V::SelfType<'_>) -> Vec<u8> {
+    write_all(false, true, |to| V::encode(value, to)).0
+}
+
+/// The same for the first parts of a key.
+pub(crate) fn own_prefix<P: Key>(parts: &P::SelfType<'_>) -> Vec<u8> {
+    write_all(true, false, |to| P::encode(parts, to)).0
 }
 
 /// The first bytes behind all that begin with the prefix. None if nothing lies behind them.
@@ -277,8 +329,9 @@ pub(crate) fn decode_key<K: Key>(bytes: &[u8]) -> Result<K::SelfType<'_>, Decode
 }
 
 /// The bytes of a value.
-pub(crate) fn encode_value<V: Value>(value: &V::SelfType<'_>) -> Vec<u8> {
-    write(false, true, |to| V::encode(value, to))
+#[inline]
+pub(crate) fn encode_value<V: Value>(value: &V::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
+    write(false, true, |to| V::encode(value, to)).map_err(|e| not_stored(e, "value", &V::type_name()))
 }
 
 /// The value that has these bytes.

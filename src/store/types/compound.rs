@@ -1,6 +1,6 @@
 //! Options, arrays, lists and tuples.
 
-use super::{DecodeError, Decoder, Encoder, Key, KeyPrefix, Value, encode_prefix};
+use super::{DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, Value, encode_prefix, own_prefix};
 use std::borrow::Cow;
 
 /// A 0 for `None`; a 1 and the value for `Some`.
@@ -108,6 +108,10 @@ macro_rules! tuple_prefix {
             for ($($first::SelfType<'a>,)*)
         {
             fn encode(&self) -> Vec<u8> {
+                own_prefix::<($($first,)*)>(self)
+            }
+
+            fn try_encode(&self) -> Result<Vec<u8>, EncodeError> {
                 encode_prefix::<($($first,)*)>(self)
             }
         }

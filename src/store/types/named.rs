@@ -129,7 +129,7 @@ impl NamedType {
     pub fn from_json(&self, json: &str, is_key: bool) -> Result<Vec<u8>, String> {
         let mut result = Ok(());
         let bytes = write(is_key, true, |to| result = self.0.encode(json, to));
-        result.map(|()| bytes)
+        result.and(bytes.map_err(|e| e.to_string()))
     }
 }
 
