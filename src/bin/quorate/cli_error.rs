@@ -1,4 +1,4 @@
-//! The error with which a verb ends: one line of text and an exit status.
+//! The error with which a command ends: one line of text and an exit status.
 
 use quorate::backup::BackupError;
 use quorate::{AskError, HistoryError, KeyError, OpenError, ReadError, ReplaceError, StoreError, WriteError};
@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 use std::time::SystemTime;
 
-/// Why a verb failed.
+/// Why a command failed.
 #[derive(Debug)]
 pub struct CliError {
     /// 2 for bad usage, 1 for everything else.
@@ -30,7 +30,7 @@ impl CliError {
         let local = |word: &str| {
             let text = word.trim_matches(['(', ')', ':', ',', ';', '.']);
             let time = text.parse::<jiff::Timestamp>().ok().and_then(|time| SystemTime::try_from(time).ok());
-            time.map_or(word.into(), |time| word.replace(text, &crate::render::local(time)))
+            time.map_or(word.into(), |time| word.replace(text, &crate::output::render::local(time)))
         };
         CliError::new(e.to_string().split(' ').map(local).collect::<Vec<_>>().join(" "))
     }
@@ -40,7 +40,7 @@ impl CliError {
         CliError { exit_status, ..CliError::new("") }
     }
 
-    /// The verb was understood, and could not be carried out.
+    /// The command was understood, and could not be carried out.
     pub fn new(message: impl Display) -> CliError {
         CliError { exit_status: 1, message: message.to_string(), is_of_key: false }
     }

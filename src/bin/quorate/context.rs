@@ -1,12 +1,12 @@
-//! The context of every verb: it opens volumes and prints results as the global options say.
+//! The context of every command: it opens volumes and prints results as the global options say.
 
-use crate::branches;
 use crate::cli_error::CliError;
-use crate::misnamed;
+use crate::commands::repair::branches;
+use crate::input::misnamed;
+use crate::input::unsettled::{self, StateChoice};
+use crate::input::volume_path::VolumePath;
 use crate::output;
-use crate::progress;
-use crate::unsettled::{self, StateChoice};
-use crate::volume_path::VolumePath;
+use crate::output::progress;
 use quorate::printable::printable;
 use quorate::{CloseError, Options, Reader, RunningWriter, Volume};
 use serde_json::Value;
@@ -240,7 +240,7 @@ pub fn print_to_stderr(label: &str, color: anstyle::AnsiColor, text: &str) {
     let _ = writeln!(anstream::stderr(), "{style}{label}{style:#}: {line}");
 }
 
-/// Prints a line of a verb that prints many. If the reader of the pipe has closed it (`head` does), the process ends
+/// Prints a line of a command that prints many. If the reader of the pipe has closed it (`head` does), the process ends
 /// with the exit status that SIGPIPE would give.
 #[cfg(feature = "sim")]
 pub fn print_or_exit(text: std::fmt::Arguments<'_>) {

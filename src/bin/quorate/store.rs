@@ -1,14 +1,14 @@
-//! The files of a volume, as the verbs use them.
+//! The files of a volume, as the commands use them.
 
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, warn};
-use crate::volume_path::VolumePath;
+use crate::input::volume_path::VolumePath;
 use quorate::{ReadTxn, Store, StoreError, View, Volume};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// The file that `quorate bench` works on. It is not listed, and the next verb that writes removes what a killed bench
+/// The file that `quorate bench` works on. It is not listed, and the next command that writes removes what a killed bench
 /// has left.
 pub const BENCH_FILE: &str = "quorate bench (temporary)";
 
@@ -38,7 +38,7 @@ pub fn free_unused(store: &Store) -> Result<(), CliError> {
     Ok(store.wait_freed()?)
 }
 
-/// Opens the files for writing, and frees the pages that an interrupted verb has left.
+/// Opens the files for writing, and frees the pages that an interrupted command has left.
 pub fn open(volume: &Volume) -> Result<Store, CliError> {
     let store = Store::over(volume.clone())?;
     remove(&store, BENCH_FILE)?;

@@ -1,0 +1,18 @@
+//! The commands for users, by topic. Each has its help, its arguments and its code in one file.
+
+pub mod backup;
+pub mod create;
+pub mod demo;
+pub mod files;
+pub mod history;
+pub mod info;
+pub mod keys;
+#[cfg(feature = "mount")]
+pub mod mount;
+pub mod processes;
+pub mod repair;
+#[cfg(feature = "mount")]
+pub mod server;
+#[cfg(feature = "sqlite")]
+pub mod sqlite;
+pub mod tables;

@@ -1,0 +1,270 @@
+//! The commands on a bucket: `backup`, `restore`, `follow` and `switch`.
+
+mod archive;
+pub mod standby;
+
+pub use archive::{of_url, view};
+
+use crate::cli_error::CliError;
+use crate::context::{Context, note, warn};
+use crate::input::parse;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::output::render;
+use crate::signals;
+use clap::{Args, Subcommand, ValueEnum};
+use quorate::backup::{self, Backup, Bucket, Late};
+use quorate::{BackupHealth, Event, LogKind, Lsn, Options, Volume};
+use serde_json::{Value, json};
+use std::io::{self, Read, Write};
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+/// Help for URL.
+const URL: &str = "The bucket: s3://bucket/prefix, gs://…, az://…, ssh://host/path, or file:///path";
+
+#[derive(Subcommand)]
+pub enum BucketCommand {
+    /// Ship the log to a bucket, and check what is there
+    Backup {
+        #[command(subcommand)]
+        what: BackupCommand,
+    },
+    Restore(archive::RestoreArguments),
+    Follow(standby::FollowArguments),
+    /// Give the volume up for a standby, without the loss of a commit
+    Switch {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+        /// The bucket [default: that of the volume's backup]
+        url: Option<String>,
+        /// Let pages that are not encrypted go to a bucket that the volume has not used before
+        #[arg(long)]
+        plain: bool,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum BackupCommand {
+    /// Ship the log until this is stopped, beside any program that writes the volume
+    Run(ShipArguments),
+    #[command(flatten)]
+    Archive(archive::ArchiveCommand),
+    /// End the volume's backup: its writers no longer keep log for it. The bucket stays
+    Stop {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+    },
+    /// Serve a bucket on standard input and output; ssh:// runs this on the other machine
+    Serve {
+        #[arg(help = URL)]
+        url: String,
+    },
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum WhenLate {
+    /// Commits go on, and a warning tells of it
+    Tell,
+    /// New commits wait for the backup
+    Hold,
+}
+
+#[derive(Args)]
+pub struct ShipArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    #[arg(help = URL)]
+    url: String,
+    /// End when all that is committed by now is in the bucket
+    #[arg(long)]
+    once: bool,
+    /// The recovery point objective: each commit is in the bucket within this time; at least 1s
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse::rpo)]
+    rpo: Duration,
+    /// The effect of a commit that is older than that, and not in the bucket
+    #[arg(long, value_enum, default_value = "tell", conflicts_with = "once")]
+    late: WhenLate,
+    /// Every state of this time can be restored [default: as in the last run; at first 7d]
+    #[arg(long, value_name = "TIME", value_parser = parse::time)]
+    keep: Option<Duration>,
+    /// The most log that the volume keeps only because it is not shipped, counted in one copy
+    #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size)]
+    hold: u64,
+    /// The time between two drills
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse::time)]
+    drill: Duration,
+    /// Let pages that are not encrypted leave this machine
+    #[arg(long)]
+    plain: bool,
+    /// Take the backup over from another copy of the volume, such as the one from which this one was restored
+    #[arg(long)]
+    adopt: bool,
+    /// Ship the whole volume again, because the bucket has lost objects or all of the backup
+    #[arg(long)]
+    anew: bool,
+}
+
+impl BucketCommand {
+    pub fn needs_no_key(&self) -> bool {
+        use BackupCommand::{Archive, Serve, Stop};
+        use archive::ArchiveCommand::{Status, Verify};
+        matches!(
+            self,
+            BucketCommand::Follow(_)
+                | BucketCommand::Backup { what: Archive(Status(_) | Verify { .. }) | Stop { .. } | Serve { .. } }
+        )
+    }
+}
+
+pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
+    match command {
+        BucketCommand::Backup { what: BackupCommand::Run(arguments) } => ship(ctx, &arguments),
+        BucketCommand::Backup { what: BackupCommand::Archive(command) } => archive::run(ctx, &command),
+        BucketCommand::Backup { what: BackupCommand::Stop { volume } } => {
+            // A volume that is not there gets the usual error.
+            ctx.open_reader(&volume)?;
+            let had = backup::stop(volume.0, &ctx.options)?;
+            ctx.print(json!({ "stopped": had }), if had { "the backup has ended" } else { "the volume has no backup" })
+        }
+        BucketCommand::Backup { what: BackupCommand::Serve { url } } => {
+            let served = backup::serve(&bucket(&url)?, Stdio(io::stdin().lock(), io::stdout().lock()), None);
+            served.map_err(|e| CliError::new(format!("the stream has failed: {e}")))
+        }
+        BucketCommand::Restore(arguments) => archive::restore(ctx, &arguments),
+        BucketCommand::Follow(arguments) => standby::follow(ctx, &arguments),
+        BucketCommand::Switch { volume, url, plain } => switch(ctx, &volume, url, plain),
+    }
+}
+
+fn bucket(url: &str) -> Result<Bucket, CliError> {
+    Bucket::url(url).map_err(CliError::usage)
+}
+
+/// The options, with the backup's events on stderr. A command that ships `once` tells a failure by its own error.
+fn telling(ctx: &Context, once: bool) -> Options {
+    telling_of(ctx, once, None)
+}
+
+/// The same for the backup of `volume`, which also fails if the volume has lost that name.
+fn telling_of(ctx: &Context, once: bool, volume: Option<VolumePath>) -> Options {
+    let is_gone = |volume: &&VolumePath| {
+        let paths = volume.0.paths();
+        2 * paths.iter().filter(|path| path.exists()).count() < paths.len()
+    };
+    ctx.options.clone().on_event(move |event| match event {
+        Event::BackupFailed if once => (),
+        Event::BackupFailed => match volume.as_ref().filter(is_gone) {
+            Some(volume) => warn(format!(
+                "{} is gone, so the volume is not told what is shipped; if it was moved, start the backup again with its \
+                 new name",
+                volume.to_argument().display()
+            )),
+            None => warn(event),
+        },
+        Event::BackupDrilled { passed: true, .. } | Event::BackupCaughtUp { .. } => note(event),
+        Event::Audited { recorded: true, .. } => (),
+        // The command ends with the error of a member that is stuck.
+        Event::ConditionBegan { kind: quorate::ConditionKind::MemberStuck } | Event::ConditionEnded { .. } => (),
+        _ => warn(event),
+    })
+}
+
+fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
+    let ShipArguments { volume, url, once, rpo, late, keep, hold, drill, plain, adopt, anew } = arguments;
+    let late = if matches!(late, WhenLate::Hold) { Late::Hold } else { Late::Tell };
+    let bucket = bucket(url)?;
+    let backup = Backup::to(bucket.clone()).rpo(*rpo).late(late).hold(*hold).drill(*drill);
+    let backup = keep.iter().fold(backup, |backup, keep| backup.keep(*keep));
+    let backup = backup.plain(*plain).adopt(*adopt).anew(*anew);
+    let is_stopped = (!once).then(signals::stop_flag).transpose()?;
+    if let Some(other) = ctx.open_reader(volume)?.health().backup.filter(|other| other.bucket != bucket.name()) {
+        warn(format!("the volume keeps log for one bucket, so the backup in {} may get a gap", other.bucket));
+    }
+    if !plain && has_plain_to_ship(ctx, volume, &bucket) {
+        warn(
+            "pages from before the volume's first key are plain, and go to the bucket as they are; `quorate reseal` \
+             replaces them, and `quorate backup status` tells when the bucket has none",
+        );
+    }
+    let options = telling_of(ctx, *once, Some(volume.clone()));
+    let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
+    let text = format!("{} has everything up to LSN {shipped}", bucket.name());
+    ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
+}
+
+/// Whether a volume with a key has plain pages that the bucket has not got yet. The backup itself tells of errors.
+fn has_plain_to_ship(ctx: &Context, volume: &VolumePath, bucket: &Bucket) -> bool {
+    // Only a reader without a key tells plain records from encrypted ones.
+    let options = ctx.options.clone().keys(None).caretaker(true);
+    let Ok(reader) = Volume::open_read_only(volume.0.clone(), &options) else { return false };
+    let health = reader.health();
+    let from = health.backup.filter(|own| own.bucket == bucket.name()).map_or(Lsn(0), |own| own.shipped);
+    let mut is_plain = false;
+    if health.sealing.is_some_and(|sealing| sealing.plain_bytes > 0) {
+        reader.log(from, |record| {
+            let kind = record.map(|record| record.kind).ok();
+            is_plain = matches!(kind, Some(LogKind::Image | LogKind::Delta));
+            let has_no_page =
+                matches!(kind, Some(LogKind::Filler | LogKind::Table | LogKind::Manifest | LogKind::Free));
+            if has_no_page { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+    }
+    is_plain
+}
+
+fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) -> Result<(), CliError> {
+    let own = ctx.open_reader(volume)?.health().backup.map(|backup| backup.bucket);
+    let bucket = bucket(&url.or(own.clone()).ok_or_else(|| no_backup(volume))?)?;
+    let is_own = own.as_deref() == Some(bucket.name());
+    if let Some(own) = own.filter(|_| !is_own) {
+        warn(format!(
+            "the volume's backup is in {own}, and the rest goes to {}, so standbys of {own} will lack commits; if that \
+             is a mistake, run `switch` again with {own} before you promote",
+            bucket.name()
+        ));
+    }
+    let backup = Backup::to(bucket).plain(plain || is_own).drill(Duration::MAX);
+    let end = backup::switch_over(volume.0.clone(), &backup, &telling(ctx, true))?;
+    let text = format!("the volume has ended at LSN {end}; on the standby run `quorate promote DIR --end {end}`");
+    ctx.print(json!({ "switched": end.0 }), text)
+}
+
+fn no_backup(volume: &VolumePath) -> CliError {
+    CliError::new(format!("{}: the volume has no backup; name a bucket", volume.to_argument().display()))
+}
+
+/// The line of `quorate info`.
+pub fn line(backup: &BackupHealth) -> String {
+    let [lag, rpo] = [backup.lag, backup.rpo].map(render::duration);
+    let (bucket, left) = (&backup.bucket, render::bytes(backup.bytes_left));
+    let not_deleted = backup.not_deleted.as_ref().map(|why| format!("old objects cannot be deleted: {why}"));
+    let trouble = backup.trouble.clone().or(not_deleted).map(|trouble| format!("; {trouble}")).unwrap_or_default();
+    format!("{bucket} has LSN {}; lag {lag} of at most {rpo}, {left} to ship{trouble}", backup.shipped)
+}
+
+pub fn facts(backup: &BackupHealth) -> Value {
+    json!({
+        "bucket": backup.bucket, "lag": backup.lag.as_secs_f64(), "rpo": backup.rpo.as_secs_f64(),
+        "shipped": backup.shipped.0, "bytes_left": backup.bytes_left, "proved": backup.proved.map(render::rfc3339),
+        "trouble": backup.trouble, "not_deleted": backup.not_deleted,
+    })
+}
+
+struct Stdio(io::StdinLock<'static>, io::StdoutLock<'static>);
+
+impl Read for Stdio {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl Write for Stdio {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.1.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.1.flush()
+    }
+}

@@ -1,0 +1,286 @@
+//! The commands that read a backup.
+
+use super::{URL, bucket, no_backup};
+use crate::cli_error::CliError;
+use crate::commands::create::in_new_directory;
+use crate::commands::info::print_labelled;
+use crate::context::{Context, close, note, warn};
+use crate::input::restore_point;
+use crate::input::volume_path::VolumePath;
+use crate::output::progress::wait_until_repaired;
+use crate::output::render;
+use quorate::backup::{Archive, BackupError, Drilled, record_drill, record_verify};
+use quorate::{Clock, ConditionKind, Health, Moment, Options, Placement, Point, Reader, View};
+use serde_json::json;
+use std::time::{Duration, SystemTime};
+
+/// A restore that is not to wait for its copies still gives them this time, which is enough for a small volume.
+const COPIES_MAX: Duration = Duration::from_secs(1);
+
+/// These words of [`BackupError::Differs`] tell that a recorded drill has failed at a comparison.
+const DIFFERS: &str = "differs between the backup and the volume";
+
+#[derive(clap::Subcommand)]
+pub enum ArchiveCommand {
+    /// Tell which states the backup has, and when a restore was last proved
+    Status(Named),
+    /// Check that every object is there and whole; with --audit, that the audit trail has what the backup has seen
+    Verify {
+        #[command(flatten)]
+        named: Named,
+        /// Read only the headers, and one piece in a hundred whole
+        #[arg(long)]
+        quick: bool,
+    },
+    /// Read 1,000 random pages from the bucket alone, compare them with the volume's, and leave a proof
+    Drill(Named),
+}
+
+pub fn run(ctx: &Context, command: &ArchiveCommand) -> Result<(), CliError> {
+    match command {
+        ArchiveCommand::Status(named) => status(ctx, named),
+        ArchiveCommand::Verify { named, quick } => verify(ctx, named, !quick),
+        ArchiveCommand::Drill(named) => drill(ctx, named),
+    }
+}
+
+/// A backup, by its bucket or by its volume.
+#[derive(clap::Args)]
+pub struct Named {
+    /// The bucket's URL, or a volume that has a backup
+    #[arg(value_name = "URL_OR_VOLUME")]
+    target: VolumePath,
+    /// The bucket's URL, after a volume [default: that of its backup]
+    url: Option<String>,
+}
+
+impl Named {
+    /// The backup, and the volume if one is named.
+    fn open(&self, ctx: &Context) -> Result<(Archive, Option<Reader>), CliError> {
+        if let Some(url) = self.target.url() {
+            return Ok((open(ctx, url, &ctx.options)?, None));
+        }
+        let reader = ctx.open_reader(&self.target)?;
+        let health = reader.health();
+        let url = self.url.clone().or(health.backup.map(|b| b.bucket)).or(health.upstream.map(|upstream| upstream.url));
+        Ok((open(ctx, &url.ok_or_else(|| no_backup(&self.target))?, &ctx.options)?, Some(reader)))
+    }
+
+    /// The health of the volume, if one is named and the backup is its own.
+    fn health_of_owner(&self, ctx: &Context) -> Option<Health> {
+        if self.target.url().is_some() || !ctx.reads_as_writer() {
+            return None;
+        }
+        // The check tells why the volume cannot be opened.
+        let health = ctx.open_reader(&self.target).ok()?.health();
+        let own =
+            health.backup.as_ref().map(|b| &b.bucket).or(health.upstream.as_ref().map(|upstream| &upstream.url))?;
+        self.url.as_ref().is_none_or(|url| bucket(url).is_ok_and(|named| named.name() == own)).then_some(health)
+    }
+
+    /// Gives the result of a check to `record`, if it is about the backup of the volume that is named.
+    fn record(
+        &self,
+        ctx: &Context,
+        result: &Result<(), CliError>,
+        record: fn(Placement, &Options, Option<&str>) -> Result<(), BackupError>,
+    ) {
+        let is_own = self.health_of_owner(ctx).is_some();
+        let failure = result.as_ref().err().map(|e| e.message.as_str());
+        if is_own && let Err(e) = record(self.target.0.clone(), &ctx.options, failure) {
+            warn(format!("`quorate info --check` will not show this result: {e}"));
+        }
+    }
+}
+
+fn open(ctx: &Context, url: &str, options: &Options) -> Result<Archive, CliError> {
+    let no_term = |_| CliError::usage("a branch of a backup is named by its term: `quorate backup status` lists them");
+    let archive = match ctx.branch() {
+        Some(branch) => Archive::open_branch(bucket(url)?, branch.parse().map_err(no_term)?, options)?,
+        None => Archive::open(bucket(url)?, options)?,
+    };
+    if let Some(damage) = archive.damage() {
+        warn(format!("rescue: the newest states are missing, and an earlier one counts as the newest: {damage}"));
+    }
+    if let Some(term) = archive.unfinished() {
+        warn(format!(
+            "a new upload (term {term}) has not caught up, so this is the backup as it was before; `quorate backup run` \
+             finishes the upload"
+        ));
+    }
+    Ok(archive)
+}
+
+/// Fails unless the backup is that of the volume, if one is named. A branch and a rescue are older on purpose.
+fn check_volume(ctx: &Context, archive: &Archive, reader: Option<&Reader>) -> Result<(), CliError> {
+    Ok(reader.filter(|_| ctx.reads_as_writer()).map_or(Ok(()), |reader| archive.check_volume(reader))?)
+}
+
+/// The backup that `path` names, if that is a bucket's URL.
+pub fn of_url(ctx: &Context, path: &VolumePath) -> Result<Option<Archive>, CliError> {
+    path.url().map(|url| open(ctx, url, &ctx.options)).transpose()
+}
+
+/// The state that `text` names.
+fn point(archive: &Archive, text: Option<&str>) -> Result<Option<Point>, CliError> {
+    let Some(text) = text else { return Ok(None) };
+    // The newest state may have another key than the one that is asked for.
+    let snapshots = archive.snapshots();
+    let parsed = restore_point::parse(text, snapshots.as_deref().unwrap_or_default());
+    let (point, description) = parsed.map_err(|e| snapshots.map_or_else(CliError::from, |_| CliError::usage(e)))?;
+    if matches!(point, Point::Time(time) if time > SystemTime::now()) {
+        let [oldest, newest] =
+            archive.status().map(|kept| [kept.oldest, kept.newest].map(|m| render::local(m.time)))?;
+        return Err(CliError::new(format!("{description} is in the future: the states are from {oldest} to {newest}")));
+    }
+    if let Clock::WentBack { by, at } = archive.find(Some(point.clone()))?.clock {
+        let by = render::duration(by);
+        warn(format!("the system clock was set back by {by} at LSN {at}: check that this is the state you mean"));
+    }
+    Ok(Some(point))
+}
+
+/// A view of a state in the bucket `url`.
+pub fn view(ctx: &Context, url: &str, at: Option<&str>) -> Result<View, CliError> {
+    let archive = open(ctx, url, &ctx.options)?;
+    Ok(archive.view(point(&archive, at)?)?)
+}
+
+/// Make a new volume from a backup. It opens within seconds, and fetches the rest while a program has it open
+#[derive(clap::Args)]
+pub struct RestoreArguments {
+    #[arg(help = URL)]
+    url: String,
+    /// Where to make the volume: one directory, or three separated by commas, best on three disks
+    target: VolumePath,
+    /// The state: a snapshot's name, an LSN, or a time (see `backtrack --help`) [default: the newest]
+    #[arg(long, value_name = "RESTORE_POINT")]
+    at: Option<String>,
+    /// End when all six copies are whole
+    #[arg(long)]
+    wait: bool,
+}
+
+pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliError> {
+    let RestoreArguments { ref url, ref target, ref at, wait } = *arguments;
+    let archive = open(ctx, url, &ctx.options.clone().whole_max(COPIES_MAX))?;
+    let point = point(&archive, at.as_deref())?;
+    let Moment { lsn, time, .. } = archive.find(point.clone())?;
+    let volume = in_new_directory(target, || Ok(archive.restore(point, target.0.clone())?))?;
+    let waited = wait.then(|| wait_until_repaired(ctx, &volume, "restore", Duration::MAX)).transpose();
+    let health = volume.health();
+    close(volume);
+    if waited?.is_some_and(|(_, is_whole)| !is_whole || health.whole() < 6) {
+        let why = health.upstream.and_then(|upstream| upstream.trouble).unwrap_or("`quorate info` tells why".into());
+        return Err(CliError::new(format!("the volume is there, but not whole: {why}; `quorate repair` goes on")));
+    }
+    let is_whole = ctx.open_reader(target)?.health().upstream.is_none();
+    if !is_whole {
+        note("older pages come from the bucket while a program has the volume open; `quorate repair` fetches them now");
+    }
+    let facts = json!({ "restored": health.volume.to_string(), "lsn": lsn.0, "time": render::rfc3339(time), "whole": is_whole });
+    ctx.print(
+        facts,
+        format_args!("restored the state of {} (LSN {lsn}) to volume {}", render::local(time), health.volume),
+    )
+}
+
+pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
+    let (archive, reader) = named.open(ctx)?;
+    if let failed @ Err(_) = check_volume(ctx, &archive, reader.as_ref()) {
+        named.record(ctx, &failed, record_verify);
+        return failed;
+    }
+    let (status, own) = (archive.status()?, reader.and_then(|reader| reader.health().backup));
+    if ctx.json {
+        let state = |state: Moment| json!({ "lsn": state.lsn.0, "time": render::rfc3339(state.time) });
+        let facts = json!({
+            "volume": status.volume.to_string(), "term": status.term, "oldest": state(status.oldest),
+            "newest": state(status.newest), "unbroken_from": status.unbroken_from.0, "encrypted": status.encrypted,
+            "partly_encrypted": status.partly_encrypted,
+            "objects": status.objects, "bytes": status.bytes, "proved": status.proved.map(render::rfc3339),
+            "branches": status.branches, "unfinished": archive.unfinished(), "backup": own.as_ref().map(super::facts),
+        });
+        return ctx.print(facts, "");
+    }
+    let line = |label, text: String| print_labelled(ctx, label, text);
+    line("volume", format!("{} (term {})", status.volume, status.term))?;
+    for (label, state) in [("oldest", status.oldest), ("newest", status.newest)] {
+        line(label, format!("{} (LSN {})", render::local(state.time), state.lsn))?;
+    }
+    if status.unbroken_from > status.oldest.lsn {
+        line("gap", format!("some states below LSN {} are missing: the backup fell behind", status.unbroken_from))?;
+    }
+    let kind = match (status.encrypted, status.partly_encrypted) {
+        (true, _) => "encrypted",
+        (_, true) => "partly encrypted: pages from before the first key are plain",
+        _ => "not encrypted",
+    };
+    line("log", format!("{} in {}, {kind}", render::bytes(status.bytes), render::count(status.objects, "object")))?;
+    line("proved", status.proved.map_or("never: run `quorate backup drill`".into(), render::local))?;
+    status.branches.iter().try_for_each(|term| line("branch", format!("read or restore it with --branch {term}")))?;
+    own.iter().try_for_each(|own| line("backup", super::line(own)))
+}
+
+pub fn verify(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError> {
+    let result = check_objects(ctx, named, all);
+    // A quick check may pass over the damage that a whole one has found.
+    if all || result.is_err() {
+        named.record(ctx, &result, record_verify);
+    }
+    result
+}
+
+fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError> {
+    let (archive, reader) = named.open(ctx)?;
+    check_volume(ctx, &archive, reader.as_ref())?;
+    drop(reader);
+    let checked = archive.verify(all)?;
+    let seen = ctx.audit.as_ref().map(|_| archive.status()).transpose()?.and_then(|status| status.audit);
+    let lines = ctx.audit.as_ref().map(|audit| audit.verify(seen)).transpose().map_err(CliError::new)?;
+    let trail =
+        lines.map(|lines| format!("; the audit trail has {}", render::count(lines, "line"))).unwrap_or_default();
+    let text =
+        format!("OK: {}, and {} verified{trail}", render::count(checked.pieces, "piece"), render::bytes(checked.bytes));
+    ctx.print(json!({ "ok": true, "pieces": checked.pieces, "bytes": checked.bytes, "audit_lines": lines }), text)
+}
+
+pub fn drill(ctx: &Context, named: &Named) -> Result<(), CliError> {
+    let failed = named.health_of_owner(ctx).and_then(|health| health.condition(ConditionKind::DrillFailed).cloned());
+    let has_differed = failed.is_some_and(|failed| failed.cause.contains(DIFFERS));
+    let result = compare_pages(ctx, named, has_differed);
+    // Another failure must not take the place of a difference, which only a comparison ends.
+    if result.is_ok() || !has_differed {
+        named.record(ctx, &result, record_drill);
+    }
+    result
+}
+
+fn compare_pages(ctx: &Context, named: &Named, must_compare: bool) -> Result<(), CliError> {
+    let (archive, reader) = named.open(ctx)?;
+    check_volume(ctx, &archive, reader.as_ref())?;
+    let lsn = archive.find(None)?.lsn;
+    let own = match reader.map(|reader| reader.view_at(lsn)).transpose() {
+        Ok(own) => own,
+        Err(e) if must_compare => {
+            return Err(CliError::new(format!(
+                "an earlier drill has found a difference, and this one cannot compare: {e}; run `quorate backup run`, and \
+                 then the drill again"
+            )));
+        }
+        Err(e) => {
+            warn(format!("nothing is compared: {e}"));
+            None
+        }
+    };
+    let Drilled { pages, no_proof, .. } = archive.drill_report(own.as_ref())?;
+    if let Some(refusal) = &no_proof {
+        note(format!("the drill has passed, but `backup status` will not show it: {refusal}"));
+    }
+    let compared = if own.is_some() { ", and equal the volume's" } else { ", and not compared" };
+    let text =
+        format!("OK: {} of the state at LSN {lsn} were read from the bucket{compared}", render::count(pages, "page"));
+    let facts =
+        json!({ "ok": true, "lsn": lsn.0, "pages": pages, "compared": own.is_some(), "proof": no_proof.is_none() });
+    ctx.print(facts, text)
+}

@@ -1,0 +1,120 @@
+//! The command `follow`, and `promote` for a standby.
+
+use super::{URL, bucket};
+use crate::cli_error::CliError;
+use crate::commands::create::in_new_directory;
+use crate::context::{Context, close, note, warn};
+use crate::input::parse;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::signals;
+use quorate::backup::{Archive, StandbyHealth};
+use quorate::{Condition, ConditionKind, EpochNumber, Lsn, Volume};
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// How often the command looks whether it is to stop.
+const LOOK: Duration = Duration::from_millis(500);
+/// The longest wait until a process that follows has stopped. It may be in a call to the bucket.
+const STOP_MAX: Duration = Duration::from_secs(60);
+
+/// Keep a read-only copy that follows a backup, until it is stopped or promoted
+///
+/// The directories are empty, or hold a standby, or the volume that a standby has replaced. That one catches up, and
+/// its commits that never reached the bucket are discarded.
+#[derive(clap::Args)]
+pub struct FollowArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    #[arg(long, value_name = "URL", help = URL)]
+    from: String,
+    /// End when the copy has all that the bucket has
+    #[arg(long)]
+    once: bool,
+    /// The time between two requests
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse::time)]
+    poll: Duration,
+    /// Double that time up to this one while nothing comes [default: it stays]
+    #[arg(long, value_name = "TIME", value_parser = parse::time)]
+    poll_max: Option<Duration>,
+}
+
+pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError> {
+    let FollowArguments { volume, from, once, poll, poll_max } = arguments;
+    let (options, bucket) = (ctx.options.clone().poll(*poll, poll_max.unwrap_or(*poll)), bucket(from)?);
+    let is_stopped = signals::stop_flag()?;
+    let standby = in_new_directory(volume, || Ok(Volume::follow(volume.0.clone(), bucket.clone(), &options)?))?;
+    let (mut told, lsn) = (StandbyHealth::default(), standby.health().lsn);
+    ctx.print(
+        json!({ "following": bucket.name(), "lsn": lsn.0 }),
+        format_args!("following {} from LSN {lsn}", bucket.name()),
+    )?;
+    let is_done = |health: &StandbyHealth| health.stopped || *once && health.level.is_some() && health.bytes_left == 0;
+    while !is_done(&told) && !is_stopped() {
+        standby.wait(LOOK, is_done);
+        let health = standby.health();
+        if let Some((from, to)) = health.dropped.filter(|_| health.dropped != told.dropped) {
+            warn(format!("the log from LSN {from} to {to} is not in the bucket's history, and was discarded"));
+        }
+        match &health.trouble {
+            Some(trouble) if *once || health.stopped => return Err(CliError::new(trouble)),
+            Some(trouble) if health.trouble != told.trouble => warn(trouble),
+            None if told.trouble.is_some() => note("following again"),
+            _ => (),
+        }
+        // The trouble is told above, and a stop below.
+        let is_new = |c: &&Condition| {
+            c.kind() != Some(ConditionKind::StandbyFailing) && told.conditions.iter().all(|old| old.name != c.name)
+        };
+        health.conditions.iter().filter(|_| !health.stopped).filter(is_new).for_each(warn);
+        told = health;
+    }
+    let why = if told.stopped { ", for a promotion" } else { "" };
+    ctx.print(json!({ "stopped": told.lsn.0 }), format_args!("stopped at LSN {}{why}", told.lsn))
+}
+
+/// Makes a standby of the bucket `url` a writer. With `alone` the bucket is not asked.
+pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, alone: bool) -> Result<(), CliError> {
+    let options = ctx.options.clone().caretaker(false);
+    // A missing key must not stop the standby.
+    let reader = Volume::open_read_only(path.0.clone(), &options)?;
+    if let Some(following) = reader.running_writer() {
+        // Nor must a bucket that is out of reach, or lacks the state.
+        let newest = (!alone).then(|| Archive::open(bucket(url)?, &options)?.find(None).map_err(CliError::from));
+        if let Some((newest, end)) = newest.transpose()?.zip(end).filter(|(newest, end)| newest.lsn < *end) {
+            let (name, lsn) = (bucket(url)?.name().to_string(), newest.lsn);
+            return Err(CliError::new(format!("{name} ends at LSN {lsn}, below {end}: check --end, and the bucket")));
+        }
+        following.stop_following()?;
+        let begun = Instant::now();
+        while reader.health().holder.is_some() && begun.elapsed() < STOP_MAX {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+    // The promotion itself fails if the bucket cannot be read.
+    let newest = (!alone).then(|| Archive::open(bucket(url).ok()?, &options).ok()?.find(None).ok()).flatten();
+    let own = reader.view().lsn();
+    if let Some(newest) = newest.filter(|newest| newest.lsn < own) {
+        warn(format!(
+            "the bucket ends at LSN {}, and the standby has LSN {own}: the bucket is an older copy, and may have lost \
+             later commits, too; stop the old writer, and save what only its volume has",
+            newest.lsn
+        ));
+    }
+    let volume = match alone {
+        true => Volume::promote_alone(path.0.clone(), &options)?,
+        false => Volume::follow(path.0.clone(), bucket(url)?, &options)?.promote(end)?,
+    };
+    let (epoch, plain) = (volume.health().epoch, if volume.health().sealing.is_none() { " --plain" } else { "" });
+    close(volume);
+    note(match alone {
+        true => "nothing fences the old writer: see to it that it takes no more commits; then give this volume a new \
+                 backup, or the old one with `backup run --adopt`"
+            .into(),
+        false => format!("go on with the backup: quorate backup run {} {url}{plain}", path.to_argument().display()),
+    });
+    ctx.print(
+        json!({ "promoted": epoch }),
+        format_args!("the volume can be written now (epoch {})", EpochNumber(epoch)),
+    )
+}

@@ -1,0 +1,265 @@
+//! The commands `ls`, `export` and `rm`: the files that `import` has stored.
+
+pub mod import;
+
+use crate::cli_error::{CliError, at_path};
+use crate::context::{Context, warn};
+use crate::input::shared::{SOURCE, VOLUME};
+use crate::input::volume_path::VolumePath;
+use crate::input::{parse, past_state};
+use crate::output::render;
+use crate::output::{DataOutput, stdout};
+use crate::store::{self, BENCH_FILE};
+use import::STDIO;
+use quorate::{FileInfo, ReadFile, ReadTxn, Reader, StoreError, View};
+use rustix::fs::{AtFlags, CWD, OFlags};
+use serde_json::json;
+use std::fs::File;
+use std::io::{ErrorKind, IsTerminal, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+/// Help for `--at` of the commands that read files.
+const AT: &str =
+    "Use the files as they were at this restore point: a snapshot's name, an LSN, or a time (see `backtrack --help`)";
+
+/// The state that is listed or exported: the restore point `at`, or the newest one. A backup has no reader.
+pub fn view(ctx: &Context, path: &VolumePath, at: Option<&str>) -> Result<(View, Option<Reader>), CliError> {
+    if let Some(url) = path.url() {
+        return Ok((crate::commands::backup::view(ctx, url, at)?, None));
+    }
+    let reader = ctx.open_state(path)?;
+    Ok((past_state::view(&reader, at)?, Some(reader)))
+}
+
+/// The parts that were lost. Each is reported, and stops nothing else if this is a rescue.
+struct Losses {
+    is_rescue: bool,
+    count: u64,
+    /// The last error. A lost page can be in the way of many blocks.
+    last: String,
+}
+
+impl Losses {
+    fn new(ctx: &Context) -> Losses {
+        Losses { is_rescue: ctx.rescue, count: 0, last: String::new() }
+    }
+
+    fn add(&mut self, e: StoreError) -> Result<(), CliError> {
+        if !self.is_rescue {
+            return Err(e.into());
+        }
+        let text = e.to_string();
+        if text != self.last {
+            self.count += 1;
+            warn(&text);
+            self.last = text;
+        }
+        Ok(())
+    }
+
+    /// Fails if something was lost. `what`: the result, which is there all the same.
+    fn finish(&self, what: &str) -> Result<(), CliError> {
+        match self.count {
+            0 => Ok(()),
+            n => Err(CliError::new(format!("{what}, without {} that no slot in reach has", render::count(n, "part")))),
+        }
+    }
+}
+
+fn no_such_file(name: &str, hint: &str) -> CliError {
+    CliError::new(format!("{name}: no such file in the volume; {hint}"))
+}
+
+const LIST_HINT: &str = "`quorate ls` lists the files";
+
+/// List the stored files
+#[derive(clap::Args)]
+pub struct LsArguments {
+    #[arg(help = SOURCE)]
+    volume: VolumePath,
+    #[arg(long, value_name = "RESTORE_POINT", help = AT)]
+    at: Option<String>,
+}
+
+/// `quorate ls`: size and name of each file.
+pub fn ls(ctx: &Context, arguments: &LsArguments) -> Result<(), CliError> {
+    let LsArguments { volume: path, at } = arguments;
+    let (view, _reader) = view(ctx, path, at.as_deref())?;
+    let txn = ReadTxn::of(view)?;
+    let mut losses = Losses::new(ctx);
+    // Without a rescue the first loss ends the command.
+    let files = if ctx.rescue { txn.files_left(|e| drop(losses.add(e)))? } else { txn.files()? };
+    for FileInfo { path, len, .. } in files.into_iter().filter(|file| file.path != BENCH_FILE) {
+        ctx.print(json!({ "name": path, "bytes": len }), format_args!("{len:>15}  {path}"))?;
+    }
+    losses.finish("the files were listed")
+}
+
+/// Write a stored file to FILE
+#[derive(clap::Args)]
+pub struct ExportArguments {
+    #[arg(help = SOURCE)]
+    volume: VolumePath,
+    /// The name of the stored file
+    #[arg(value_parser = parse::name)]
+    name: String,
+    /// Where to write it; replaced if it exists. `-` is standard output
+    file: PathBuf,
+    #[arg(long, value_name = "RESTORE_POINT", help = AT)]
+    at: Option<String>,
+}
+
+pub fn export(ctx: &Context, arguments: &ExportArguments) -> Result<(), CliError> {
+    let ExportArguments { volume, name, file, at } = arguments;
+    export_file(ctx, volume, name, file, at.as_deref())
+}
+
+/// `quorate export`: writes a stored file to `target`.
+pub fn export_file(
+    ctx: &Context,
+    path: &VolumePath,
+    name: &str,
+    target: &Path,
+    at: Option<&str>,
+) -> Result<(), CliError> {
+    let (view, reader) = view(ctx, path, at)?;
+    let page_size = view.page_size();
+    let file = match ReadTxn::of(view)?.file(name) {
+        Err(StoreError::NoSuchFile(_)) => {
+            let newer = reader.filter(|_| at.is_none());
+            let is_newer = newer.map_or(Ok(false), |reader| store::has(reader.view_visible(), name))?;
+            let newer_hint = "it is among the newest changes, which the next writer may still discard: add --visible to \
+                              export it all the same, or make an unavailable disk available again";
+            return Err(no_such_file(name, if is_newer { newer_hint } else { LIST_HINT }));
+        }
+        file => file?,
+    };
+    let mut source = ExportedFile { file, page_size, losses: Losses::new(ctx) };
+    let lost = format!("{name} was exported, with zeros in place of what is lost");
+    if target == Path::new(STDIO) {
+        write_to_stdout(&mut source)?;
+        return source.losses.finish(&lost);
+    }
+    write_file(&mut source, target)?;
+    source.losses.finish(&lost)?;
+    // Any message would become part of the exported file.
+    if is_stdout(target) {
+        return Ok(());
+    }
+    let facts = json!({ "exported": name, "bytes": source.file.len() });
+    ctx.print(facts, format_args!("exported {name} {}", source.file.len()))
+}
+
+/// A stored file that is exported.
+struct ExportedFile {
+    file: ReadFile,
+    page_size: usize,
+    losses: Losses,
+}
+
+impl ExportedFile {
+    /// Passes the file's bytes to `consume`, in order, with zeros in place of what is lost.
+    fn read(&mut self, mut consume: impl FnMut(&[u8]) -> Result<(), CliError>) -> Result<(), CliError> {
+        let (mut at, mut block) = (0, vec![0; self.page_size]);
+        while at < self.file.len() {
+            let len = (self.file.len() - at).min(self.page_size as u64) as usize;
+            if let Err(e) = self.file.read_at(at, &mut block) {
+                self.losses.add(e)?;
+                block.fill(0);
+            }
+            consume(&block[..len])?;
+            at += len as u64;
+        }
+        Ok(())
+    }
+}
+
+fn write_to_stdout(source: &mut ExportedFile) -> Result<(), CliError> {
+    let (mut stdout, mut closed) = (stdout(), false);
+    let written = source.read(|bytes| {
+        stdout.write_all(bytes).map_err(|e| {
+            closed = e.kind() == ErrorKind::BrokenPipe;
+            CliError::new(format!("cannot write to stdout: {e}"))
+        })
+    });
+    // The reader of the pipe has closed it, as `head` does.
+    if closed { Ok(()) } else { written.and_then(|()| stdout.flush().map_err(at_path("standard output".as_ref()))) }
+}
+
+/// Writes a temporary file and gives it the target's name at the end, so that the target is never there in part. A link
+/// at the target's place is replaced, and never followed: it may lead to a file that the user did not name.
+///
+/// A pipe, a device, and what the system names for open files (`/dev/stdout`) are written in place.
+fn write_file(source: &mut ExportedFile, target: &Path) -> Result<(), CliError> {
+    if target.is_dir() {
+        return Err(CliError::new(format!("{}: is a directory; name a file in it", target.display())));
+    }
+    let is_of_system = target.starts_with("/dev") || target.starts_with("/proc");
+    let is_special = |metadata: std::fs::Metadata| !metadata.is_file() && (!metadata.is_symlink() || is_of_system);
+    if std::fs::symlink_metadata(target).is_ok_and(is_special) {
+        let mut output = File::options().write(true).truncate(true).open(target).map_err(at_path(target))?;
+        return copy(source, &mut output, target);
+    }
+    let mut partial = target.as_os_str().to_owned();
+    partial.push(format!(".{}.partial", std::process::id()));
+    let partial = PathBuf::from(partial);
+    // A file of this name was left by a process that is gone, or is a link.
+    let _ = std::fs::remove_file(&partial);
+    // A file without a name vanishes if this process is killed. Some file systems have none, and without /proc it could
+    // not get its name.
+    let above = target.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let unnamed = File::options().write(true).custom_flags(OFlags::TMPFILE.bits() as i32).open(above);
+    let unnamed = unnamed.ok().filter(|_| Path::new("/proc/self/fd").exists());
+    let is_unnamed = unnamed.is_some();
+    let mut output = unnamed.map_or_else(|| File::create_new(&partial), Ok).map_err(at_path(target))?;
+    let give_name = |output: &File| {
+        let file = format!("/proc/self/fd/{}", output.as_raw_fd());
+        rustix::fs::linkat(CWD, file, CWD, &partial, AtFlags::SYMLINK_FOLLOW).map_err(|e| at_path(target)(e.into()))
+    };
+    copy(source, &mut output, target)
+        .and_then(|()| output.sync_all().map_err(at_path(target)))
+        .and_then(|()| if is_unnamed { give_name(&output) } else { Ok(()) })
+        .and_then(|()| std::fs::rename(&partial, target).map_err(at_path(target)))
+        .inspect_err(|_| {
+            let _ = std::fs::remove_file(&partial);
+        })
+}
+
+/// Whether the target is the file, pipe or terminal to which this process prints.
+fn is_stdout(target: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    let identity = |path: &Path| std::fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
+    let stdout = identity(Path::new("/proc/self/fd/1"));
+    stdout.is_some() && identity(target) == stdout
+}
+
+fn copy(source: &mut ExportedFile, output: &mut File, target: &Path) -> Result<(), CliError> {
+    let mut output = DataOutput::new(output.is_terminal(), output);
+    source.read(|bytes| output.write_all(bytes).map_err(at_path(target)))?;
+    output.flush().map_err(at_path(target))
+}
+
+/// Remove a stored file
+#[derive(clap::Args)]
+pub struct RmArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The name of the stored file
+    #[arg(value_parser = parse::name)]
+    name: String,
+}
+
+/// `quorate rm`: removes a stored file and frees its pages.
+pub fn rm(ctx: &Context, arguments: &RmArguments) -> Result<(), CliError> {
+    let RmArguments { volume: path, name } = arguments;
+    ctx.with_writer(path, |volume| {
+        let store = store::open(volume)?;
+        if !store::remove(&store, name)? {
+            return Err(no_such_file(name, LIST_HINT));
+        }
+        ctx.print(json!({ "removed": name }), format_args!("removed {name}"))?;
+        Ok(store.wait_freed()?)
+    })
+}

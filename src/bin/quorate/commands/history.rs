@@ -1,0 +1,306 @@
+//! The commands `snapshot`, `snapshots`, `forget`, `window`, `backtrack`, `diff` and `history`: past states of a
+//! volume.
+
+pub mod clone;
+
+use crate::cli_error::CliError;
+use crate::commands::backup;
+use crate::context::Context;
+use crate::input::past_state::Found;
+use crate::input::shared::{SOURCE, VOLUME, WINDOW_BYTES};
+use crate::input::volume_path::VolumePath;
+use crate::input::{parse, past_state};
+use crate::output::render;
+use quorate::{Clock, EpochNumber, HistoryHealth, Lsn, PastCheckpoint, RunningWriter, Snapshot, Volume};
+use serde_json::{Value, json};
+use std::io::IsTerminal;
+use std::time::{Duration, SystemTime};
+
+/// Help for an argument that names a past state.
+const RESTORE_POINT: &str = "A snapshot's name, an LSN, or a time: see `backtrack --help`";
+
+/// Give the newest state a name; it is kept until the snapshot is deleted
+#[derive(clap::Args)]
+pub struct SnapshotArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The name of the snapshot: 1 to 255 bytes
+    #[arg(value_parser = parse::snapshot_name)]
+    name: String,
+}
+
+/// `quorate snapshot`: names the newest state, so that it is kept.
+pub fn snapshot(ctx: &Context, arguments: &SnapshotArguments) -> Result<(), CliError> {
+    let SnapshotArguments { volume: path, name } = arguments;
+    let snapshot = ctx.with_any_writer(path, |volume| Ok(volume.snapshot(name)?), |w| Ok(w.snapshot(name)?))?;
+    let facts = json!({ "snapshot": snapshot.name, "lsn": snapshot.lsn.0, "time": render::rfc3339(snapshot.time) });
+    ctx.print(facts, format_args!("snapshot {name} at LSN {}", snapshot.lsn))
+}
+
+/// List the snapshots, and how much log each of them holds
+#[derive(clap::Args)]
+pub struct SnapshotsArguments {
+    #[arg(help = SOURCE)]
+    volume: VolumePath,
+}
+
+/// `quorate snapshots`: one line for each snapshot, oldest first.
+pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), CliError> {
+    let SnapshotsArguments { volume: path } = arguments;
+    let snapshots = match backup::of_url(ctx, path)? {
+        Some(archive) => archive.snapshots()?,
+        None => ctx.open_state(path)?.snapshots(),
+    };
+    for s in snapshots {
+        let facts = json!({ "snapshot": s.name, "lsn": s.lsn.0, "time": render::rfc3339(s.time), "held": s.held });
+        let (time, held) = (render::time_column(s.time), render::bytes(s.held));
+        ctx.print(facts, format_args!("{:>16}  {time}  holds {held:>10}  {}", s.lsn.0, s.name))?;
+    }
+    Ok(())
+}
+
+/// Delete a snapshot; space that only it used is reclaimed in the background
+#[derive(clap::Args)]
+#[command(visible_alias = "delete-snapshot")]
+pub struct ForgetArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The name of the snapshot
+    #[arg(value_parser = parse::name)]
+    name: String,
+}
+
+/// `quorate forget`: deletes a snapshot.
+pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(), CliError> {
+    let ForgetArguments { volume: path, name } = arguments;
+    ctx.with_any_writer(path, |volume| Ok(volume.forget(name)?), |w| Ok(w.delete_snapshot(name)?))?;
+    ctx.print(json!({ "forgot": name }), format_args!("deleted snapshot {name}"))
+}
+
+/// Set the history window: how long past states are kept
+#[derive(clap::Args)]
+pub struct WindowArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// 90s, 2h30m, 7d, or off
+    #[arg(value_parser = parse::window)]
+    time: Duration,
+    #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size, help = WINDOW_BYTES)]
+    bytes: u64,
+}
+
+/// `quorate window`: sets how far back states are kept.
+pub fn set_window(ctx: &Context, arguments: &WindowArguments) -> Result<(), CliError> {
+    let WindowArguments { volume: ref path, time, bytes } = *arguments;
+    ctx.with_any_writer(path, |volume| Ok(volume.set_window(time, bytes)?), |w| Ok(w.set_window(time, bytes)?))?;
+    let facts = json!({ "window_seconds": time.as_secs(), "window_bytes": bytes });
+    if time.is_zero() {
+        return ctx.print(facts, "the history window is off");
+    }
+    let (time, bytes) = (render::duration(time), render::bytes(bytes));
+    ctx.print(facts, format_args!("history window: {time}, as long as it holds at most {bytes} of log"))
+}
+
+/// The state that `backtrack` went back to, or would go back to.
+struct RestoreOutcome {
+    lsn: u64,
+    time: SystemTime,
+    clock: Clock,
+    /// The LSN that undoes the change; none after a dry run.
+    undo: Option<u64>,
+}
+
+impl RestoreOutcome {
+    fn facts(&self) -> Value {
+        let mut facts = json!({ "lsn": self.lsn, "time": render::rfc3339(self.time) });
+        if let Some(clock) = past_state::clock_facts(self.clock) {
+            facts["clock"] = clock;
+        }
+        if let Some(undo) = self.undo {
+            facts["undo"] = json!(undo);
+        }
+        facts
+    }
+
+    /// Prints the state; `description` says how the command line was understood.
+    fn print(&self, ctx: &Context, description: &str) -> Result<(), CliError> {
+        let state = format!("{description}: LSN {}, {}", self.lsn, render::local(self.time));
+        match self.undo {
+            None => ctx.print(self.facts(), format_args!("would go back to {state}")),
+            Some(undo) => ctx.print(self.facts(), format_args!("went back to {state}; undo this with --to {undo}")),
+        }
+    }
+}
+
+/// Go back to a past state. It takes no longer for a large volume, and the output says how to undo it
+#[derive(clap::Args)]
+#[command(visible_alias = "rewind")]
+pub struct BacktrackArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The restore point to go back to: a snapshot's name, an LSN, or a time such as 2026-11-26T16:00:00Z, "2h30m
+    /// ago" or "yesterday 16:00"
+    #[arg(long, value_name = "RESTORE_POINT")]
+    to: String,
+    /// Print the state that it would go back to, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// `quorate backtrack`: goes back to a restore point, or with `dry_run` only prints where it would go.
+pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), CliError> {
+    let BacktrackArguments { volume: ref path, ref to, dry_run } = *arguments;
+    if dry_run {
+        let Found { moment, description, .. } = past_state::find(&ctx.open_state(path)?, to)?;
+        return RestoreOutcome { lsn: moment.lsn.0, time: moment.time, clock: moment.clock, undo: None }
+            .print(ctx, &description);
+    }
+    let here = |volume: &Volume| {
+        let Found { point, description, .. } = past_state::find(volume, to)?;
+        Ok((volume.backtrack(point)?, description))
+    };
+    let there = |writer: &RunningWriter| {
+        let Found { point, description, .. } = past_state::find(&ctx.open_state(path)?, to)?;
+        Ok((writer.backtrack(point)?, description))
+    };
+    let (state, description) = ctx.with_any_writer(path, here, there)?;
+    RestoreOutcome { lsn: state.lsn.0, time: state.time, clock: state.clock, undo: Some(state.undo.0) }
+        .print(ctx, &description)
+}
+
+/// List the pages in which two states differ
+#[derive(clap::Args)]
+pub struct DiffArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    #[arg(help = RESTORE_POINT)]
+    a: String,
+    #[arg(help = RESTORE_POINT)]
+    b: String,
+}
+
+/// `quorate diff`: the pages in which two states differ, as ranges.
+pub fn diff(ctx: &Context, arguments: &DiffArguments) -> Result<(), CliError> {
+    let DiffArguments { volume: path, a, b } = arguments;
+    let reader = ctx.open_state(path)?;
+    let pages = past_state::view(&reader, Some(a))?.diff(&past_state::view(&reader, Some(b))?)?;
+    for range in pages.chunk_by(|x, y| x.0 + 1 == y.0) {
+        let (first, last) = (range[0].0, range[range.len() - 1].0);
+        ctx.print(json!({ "from": first, "to": last }), format_args!("pages {first} to {last}"))?;
+    }
+    let verb = if pages.len() == 1 { "differs" } else { "differ" };
+    ctx.print(json!({ "differ": pages.len() }), format_args!("{} {verb}", render::count(pages.len(), "page")))
+}
+
+/// One line of `quorate history`.
+struct HistoryLine {
+    lsn: u64,
+    facts: Value,
+    text: String,
+    /// Drawn on a terminal, so that the column looks like a line through time.
+    mark: char,
+}
+
+/// List epochs, checkpoints, rewinds and snapshots, oldest first
+#[derive(clap::Args)]
+pub struct HistoryArguments {
+    #[arg(help = SOURCE)]
+    volume: VolumePath,
+}
+
+/// `quorate history`: checkpoints, rewinds, snapshots and epochs, oldest first.
+pub fn history(ctx: &Context, arguments: &HistoryArguments) -> Result<(), CliError> {
+    let HistoryArguments { volume: path } = arguments;
+    let mut lines = match backup::of_url(ctx, path)? {
+        Some(archive) => history_lines(archive.history()?, archive.snapshots()?, archive.epochs()),
+        None => {
+            let reader = ctx.open_state(path)?;
+            history_lines(reader.history(), reader.snapshots(), reader.epochs())
+        }
+    };
+    lines.sort_by_key(|line| line.lsn);
+    let draw_marks = std::io::stdout().is_terminal() && !ctx.json;
+    for HistoryLine { lsn, facts, text, mark } in lines {
+        let mark = if draw_marks { format!("{mark} ") } else { String::new() };
+        ctx.print(facts, format_args!("{mark}{lsn:>16}  {text}"))?;
+    }
+    Ok(())
+}
+
+fn history_lines(
+    checkpoints: Vec<PastCheckpoint>,
+    snapshots: Vec<Snapshot>,
+    epochs: Vec<(u64, Lsn)>,
+) -> Vec<HistoryLine> {
+    let mut lines = Vec::new();
+    for c in checkpoints {
+        let (event, text, mark) = match c.rewound {
+            Some(to) => ("rewind", format!("went back to LSN {to}"), '↶'),
+            None if c.lsn.0 == 0 => ("begin", "the empty volume".into(), '○'),
+            None => ("checkpoint", "checkpoint".into(), '│'),
+        };
+        let facts = json!({ "event": event, "lsn": c.from.0, "time": render::rfc3339(c.time),
+            "to": c.rewound.map(|l| l.0) });
+        // The time of the empty volume is not known.
+        let time = if event == "begin" { render::no_time() } else { render::time_column(c.time) };
+        lines.push(HistoryLine { lsn: c.from.0, facts, text: format!("{time}  {text}"), mark });
+    }
+    for s in snapshots {
+        let facts = json!({ "event": "snapshot", "lsn": s.lsn.0, "time": render::rfc3339(s.time), "name": s.name });
+        let text = format!("{}  snapshot {}", render::time_column(s.time), s.name);
+        lines.push(HistoryLine { lsn: s.lsn.0, facts, text, mark: '●' });
+    }
+    for (epoch, begin) in epochs {
+        let facts = json!({ "event": "epoch", "lsn": begin.0, "epoch": epoch });
+        lines.push(HistoryLine {
+            lsn: begin.0,
+            facts,
+            text: format!("{}  epoch {}", render::no_time(), EpochNumber(epoch)),
+            mark: '┬',
+        });
+    }
+    lines
+}
+
+/// The `past` object of `quorate info --json`.
+pub fn info_facts(h: &HistoryHealth) -> Value {
+    json!({ "window_seconds": h.window.map(|w| w.as_secs()), "window_bytes": h.window_bytes, "oldest": h.oldest.0,
+        "cut_short": h.cut_short, "held_by_window": h.held_by_window, "held_by_snapshots": h.held_by_snapshots,
+        "snapshots": h.snapshots.len() })
+}
+
+/// The line of `quorate info` about the history window and the snapshots; none if there is neither.
+pub fn info_line(h: &HistoryHealth) -> Option<String> {
+    let mut parts = Vec::new();
+    if let Some(time) = h.window {
+        let (time, held) = (render::duration(time), render::bytes(h.held_by_window));
+        let cut_short = if h.cut_short { ", cut short by its limit of bytes" } else { "" };
+        parts.push(format!("window {time}, from LSN {} on{cut_short}, holds {held}", h.oldest));
+    }
+    let held = render::bytes(h.held_by_snapshots);
+    match h.snapshots.len() {
+        0 if h.held_by_snapshots == 0 => (),
+        0 => parts.push(format!("{held} kept to undo a rewind")),
+        1 => parts.push(format!("1 snapshot holds {held}")),
+        many => parts.push(format!("{many} snapshots hold {held}")),
+    }
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn facts_have_the_clock_only_if_it_was_set_back() {
+        let facts =
+            |clock, undo| RestoreOutcome { lsn: 9, time: SystemTime::UNIX_EPOCH, clock, undo }.facts().to_string();
+        let time = "1970-01-01T00:00:00";
+        let steady = facts(Clock::Steady, None);
+        assert!(steady.starts_with(&format!("{{\"lsn\":9,\"time\":\"{time}")) && !steady.contains("clock"), "{steady}");
+        let back = facts(Clock::WentBack { by: Duration::from_millis(1500), at: Lsn(77) }, Some(5));
+        for part in ["\"undo\":5", "\"went_back_ms\":1500", "\"at\":77", time] {
+            assert!(back.contains(part), "{back} lacks {part}");
+        }
+    }
+}

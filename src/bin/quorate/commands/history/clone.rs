@@ -1,0 +1,98 @@
+//! The command `clone`: makes a new volume with the pages of a past state.
+//!
+//! Only the process that has the origin open for writing can share disk blocks with a clone, because it must keep them
+//! from being reclaimed meanwhile. Where it cannot, the pages are read and copied. The newest state is then read
+//! by a member, because a running writer keeps the log for its members.
+
+use crate::cli_error::CliError;
+use crate::commands::create::in_new_directory;
+use crate::context::{Context, close, note};
+use crate::input::past_state;
+use crate::input::shared::{PARENT, VOLUME};
+use crate::input::volume_path::VolumePath;
+use crate::output::render;
+use quorate::{HistoryError, Lsn, Member, ReadError, Reader, Via, View, Volume};
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// The bytes that a modest disk writes in a second.
+const DISK_RATE: u64 = 200 << 20;
+/// A copy of fewer bytes begins without a word.
+const TOLD_MIN: u64 = 64 << 20;
+/// The longest wait for the board of a running writer, and for its newest state.
+const BOARD_MAX: Duration = Duration::from_secs(5);
+
+/// Make a new volume with the pages of a past state, in empty directories
+#[derive(clap::Args)]
+pub struct CloneArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    #[arg(help = PARENT)]
+    target: VolumePath,
+    /// The state to clone: a snapshot's name, an LSN, or a time (see `backtrack --help`) [default: the newest]
+    #[arg(long, value_name = "RESTORE_POINT")]
+    at: Option<String>,
+}
+
+pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
+    let CloneArguments { volume: origin, target, at } = arguments;
+    let lsn = in_new_directory(target, || make_clone(ctx, origin, target, at.as_deref()))?.0;
+    let id = Volume::open_read_only(target.0.clone(), &ctx.options)?.health().volume.to_string();
+    ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))
+}
+
+/// Makes a clone in empty directories, and returns the address of its state.
+pub fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Option<&str>) -> Result<Lsn, CliError> {
+    if let Ok(volume) = ctx.open_writer(origin) {
+        let cloned = past_state::view(&volume, at).and_then(|view| {
+            match view.share_to(target.0.clone(), &ctx.options)? {
+                Some(clone) => close(clone),
+                None => copy(ctx, &view, volume.health().page_size, target)?,
+            }
+            Ok(view.lsn())
+        });
+        close(volume);
+        return cloned;
+    }
+    let reader = ctx.open_state(origin)?;
+    let point = at.map(|at| past_state::find(&reader, at)).transpose()?.map(|found| found.point);
+    // A writer that cannot be asked is no obstacle, and the copy meets any fault of the target again.
+    if let Some(writer) = reader.running_writer().filter(|_| ctx.reads_as_writer())
+        && let Ok(Some(lsn)) = writer.share_to(point.clone(), &target.0)
+    {
+        return Ok(lsn);
+    }
+    let held = (point.is_none() && ctx.reads_as_writer()).then(|| held_view(ctx, origin, &reader)).flatten();
+    let view = match (point, &held) {
+        (Some(point), _) => reader.view_at(point)?,
+        (None, Some((view, _member))) => view.clone(),
+        (None, None) => reader.view(),
+    };
+    match copy(ctx, &view, reader.health().page_size, target) {
+        Err(HistoryError::Read(ReadError::ReadPointGone(_))) => Err(CliError::new(
+            "the running writer has reclaimed this state during the copy: take a snapshot, and name it with --at",
+        )),
+        copied => Ok(copied.map(|()| view.lsn())?),
+    }
+}
+
+/// The newest state of a running writer, which keeps it for as long as the member lives. None without a board.
+fn held_view(ctx: &Context, origin: &VolumePath, reader: &Reader) -> Option<(View, Member)> {
+    // A writer that cannot be asked gives no board either.
+    reader.running_writer()?.members().ok()?;
+    let (member, begun) = (Volume::join(origin.0.clone(), &ctx.options).ok()?, Instant::now());
+    while member.health().via != Via::Board && begun.elapsed() < BOARD_MAX {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Some((member.view_fresh(BOARD_MAX).ok()?, member))
+}
+
+fn copy(ctx: &Context, view: &View, page_size: u32, target: &VolumePath) -> Result<(), HistoryError> {
+    let bytes = 6 * view.page_count()? * u64::from(page_size);
+    if bytes >= TOLD_MIN {
+        let time = render::duration(Duration::from_secs(bytes.div_ceil(DISK_RATE)));
+        let [bytes, rate] = [bytes, DISK_RATE].map(render::bytes);
+        note(format!("blocks cannot be shared here: the six copies take up to {bytes}, and {time} at {rate}/s"));
+    }
+    view.clone_to(target.0.clone(), &ctx.options).map(close)
+}

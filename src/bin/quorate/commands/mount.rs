@@ -1,0 +1,58 @@
+//! The command `mount`: serves the stored files as a file system, in the foreground.
+
+pub mod memory;
+
+use crate::cli_error::CliError;
+use crate::context::{Context, note, warn};
+use crate::input::parse;
+use crate::input::shared::{CACHE, VOLUME};
+use crate::input::volume_path::VolumePath;
+use crate::signals::stop_signals;
+use crate::store::freeing_after;
+use quorate::Store;
+use quorate::mount::{Mount, Notice};
+use serde_json::json;
+use std::path::PathBuf;
+
+/// Opens a store for a long time, runs `work` on it, and closes it.
+pub fn with_store(
+    mut ctx: Context,
+    path: &VolumePath,
+    cache: u64,
+    work: impl FnOnce(&Context, &Store) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    ctx.options = ctx.options.cache_bytes(cache).on_event(|event| note(event));
+    let volume = ctx.open_writer(path)?;
+    let store = Store::over(volume.clone()).map_err(CliError::from);
+    let result = store.and_then(|store| freeing_after(&store, |store| work(&ctx, store)));
+    crate::context::close(volume);
+    result
+}
+
+/// Mount the stored files as a file system, until it is unmounted or the command is stopped
+#[derive(clap::Args)]
+pub struct MountArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// An empty directory
+    directory: PathBuf,
+    #[arg(long, value_name = "SIZE", value_parser = parse::size, help = CACHE)]
+    cache: Option<u64>,
+}
+
+pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
+    let MountArguments { volume: ref path, ref directory, cache } = *arguments;
+    with_store(ctx, path, crate::commands::mount::memory::cache(cache, 4), |ctx, store| {
+        let mut signals = stop_signals(&[])?;
+        let waiting = signals.handle();
+        let mount = Mount::new(store, directory, move |notice| match notice {
+            Notice::Unmounted => waiting.close(),
+            Notice::PostgreSql | Notice::MariaDb => note(notice),
+            _ => warn(notice),
+        })?;
+        let at = directory.display().to_string();
+        ctx.print(json!({ "mounted": at }), format_args!("mounted at {at}; stop with Ctrl-C, or unmount it"))?;
+        signals.forever().next();
+        Ok(mount.unmount()?)
+    })
+}

@@ -1,0 +1,139 @@
+//! The commands for the processes on a volume: its writer and its members.
+
+mod drill;
+mod heir;
+mod metrics;
+mod top;
+
+use crate::cli_error::CliError;
+use crate::commands::backup::standby;
+use crate::context::Context;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::output::render;
+use clap::Subcommand;
+use quorate::{EpochNumber, Lsn, MemberInfo, RunningWriter};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// The longest wait for a hand-over.
+const HAND_OVER_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Subcommand)]
+pub enum ProcessCommand {
+    /// Name the process that writes the volume, and its address; fails if there is none
+    Who {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+    },
+    /// List the writer, and the processes that follow it
+    Members {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+    },
+    /// Have the writer give the volume to its first heir
+    HandOver {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+    },
+    /// Make an heir the writer, or a standby a volume that can be written
+    Promote {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+        /// The heir's process, as `members` lists it [default: the first heir]
+        pid: Option<u32>,
+        /// Fence a writer that does not answer or is an older release. The heirs then choose by their tiers. Promote a
+        /// standby without its bucket
+        #[arg(long, conflicts_with = "pid")]
+        force: bool,
+        /// For a standby: refuse unless the bucket has this state, which `switch` has printed
+        #[arg(long, value_name = "LSN", conflicts_with_all = ["pid", "force"])]
+        end: Option<u64>,
+    },
+    Run(heir::RunArguments),
+    Drill(drill::DrillArguments),
+    Top(top::TopArguments),
+    Metrics(metrics::MetricsArguments),
+}
+
+pub fn run(ctx: &Context, command: ProcessCommand) -> Result<(), CliError> {
+    match command {
+        ProcessCommand::Who { volume } => print_writer(ctx, &writer(ctx, &volume)?),
+        ProcessCommand::Members { volume } => {
+            let writer = writer(ctx, &volume)?;
+            print_writer(ctx, &writer)?;
+            writer.members()?.iter().map(describe).try_for_each(|(facts, text)| ctx.print(facts, text))
+        }
+        ProcessCommand::HandOver { volume } => hand_over(ctx, &volume, None),
+        ProcessCommand::Promote { volume, pid, force, end } => match ctx.open_reader(&volume)?.health().upstream {
+            Some(upstream) if upstream.follows => standby::promote(ctx, &volume, &upstream.url, end.map(Lsn), force),
+            _ if end.is_some() => Err(CliError::new("the volume is no standby: `quorate follow` makes one")),
+            _ if force => fence(ctx, &volume),
+            _ => hand_over(ctx, &volume, pid),
+        },
+        ProcessCommand::Run(arguments) => heir::run(ctx, &arguments),
+        ProcessCommand::Drill(arguments) => drill::run(ctx, &arguments),
+        ProcessCommand::Top(arguments) => top::run(ctx, &arguments),
+        ProcessCommand::Metrics(arguments) => metrics::run(ctx, &arguments),
+    }
+}
+
+fn writer(ctx: &Context, path: &VolumePath) -> Result<RunningWriter, CliError> {
+    ctx.running_writer(path)?.ok_or_else(|| {
+        let conditions = ctx.open_reader(path).map(|reader| reader.health().conditions).unwrap_or_default();
+        let why = match conditions.iter().find(|c| ["volume_fenced", "switch_unfinished"].contains(&&*c.name)) {
+            Some(fence) => {
+                format!("no process writes the volume, because it is fenced: {}; {}", fence.cause, fence.action)
+            }
+            None => "no process writes the volume; start one".into(),
+        };
+        CliError::new(format!("{}: {why}", path.to_argument().display()))
+    })
+}
+
+fn at_address(address: &str) -> String {
+    if address.is_empty() { String::new() } else { format!(", at {}", address.escape_debug()) }
+}
+
+fn print_writer(ctx: &Context, writer: &RunningWriter) -> Result<(), CliError> {
+    let (holder, address) = (writer.holder(), writer.address());
+    let text = format!("writer    {holder}, epoch {}{}", EpochNumber(holder.epoch), at_address(&address));
+    ctx.print(json!({ "role": "writer", "pid": holder.pid, "epoch": holder.epoch, "address": address }), text)
+}
+
+fn describe(member: &MemberInfo) -> (Value, String) {
+    let MemberInfo { pid, tier, address, bytes_behind, .. } = member;
+    let role = if tier.is_some() { "heir" } else { "follower" };
+    let of_tier = tier.map(|tier| format!(", tier {tier}")).unwrap_or_default();
+    let stuck = member.stuck.as_ref().map(ToString::to_string);
+    let why = stuck.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+    let text =
+        format!("{role:10}process {pid}{of_tier}, {} behind{}{why}", render::bytes(*bytes_behind), at_address(address));
+    (
+        json!({ "role": role, "pid": pid, "tier": tier, "address": address, "bytes_behind": bytes_behind, "stuck": stuck }),
+        text,
+    )
+}
+
+fn hand_over(ctx: &Context, path: &VolumePath, to: Option<u32>) -> Result<(), CliError> {
+    let before = writer(ctx, path)?;
+    if let Some(pid) = to
+        && !before.members()?.iter().any(|member| member.pid == pid && member.tier.is_some())
+    {
+        return Err(CliError::new(format!("process {pid} is no heir of the volume: `quorate members` lists them")));
+    }
+    before.hand_over(to, HAND_OVER_MAX)?;
+    print_writer(ctx, &writer(ctx, path)?)
+}
+
+/// Takes the volume by force, and gives it to the first heir that connects.
+fn fence(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+    let (volume, begun) = (quorate::Volume::take_over(path.0.clone(), &ctx.options)?, std::time::Instant::now());
+    while begun.elapsed() < HAND_OVER_MAX / 3 && !volume.health().members.iter().any(MemberInfo::can_take_over) {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let handed = volume.hand_over(HAND_OVER_MAX);
+    crate::context::close(volume);
+    handed.map_err(|e| CliError::new(format!("the last writer is fenced, but {e}")))?;
+    print_writer(ctx, &writer(ctx, path)?)
+}

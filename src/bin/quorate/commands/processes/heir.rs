@@ -1,0 +1,155 @@
+//! The command `run`: a member that runs a command for as long as it is the writer.
+
+use crate::cli_error::{CliError, at_path};
+use crate::context::{Context, note, warn};
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::input::{misnamed, parse};
+use crate::signals::{guard_group, stop_signals, tie};
+use quorate::{EpochNumber, Member, Volume};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+use serde_json::json;
+use signal_hook::iterator::Signals;
+use std::ffi::OsString;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// The time between two looks at the role, the command and the signals.
+const TURN: Duration = Duration::from_millis(100);
+/// The time from SIGTERM to SIGKILL.
+const GRACE: Duration = Duration::from_secs(30);
+
+/// Join as an heir, and run a command whenever this process is the writer
+#[derive(clap::Args)]
+pub struct RunArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The tier, from 0 (the first to take over) to 15
+    #[arg(long, value_name = "TIER", num_args = 0..=1, default_value = "0", default_missing_value = "0")]
+    heir: u8,
+    /// Where others reach the command: `quorate who` prints it
+    #[arg(long, default_value = "", hide_default_value = true)]
+    address: String,
+    /// Take over from a writer that does not answer for this time
+    #[arg(long, value_name = "TIME", default_value = "300ms", value_parser = parse::time)]
+    silent_after: Duration,
+    /// Mount the volume's files there while the command runs. Each heir needs a directory of its own
+    #[arg(long, value_name = "DIR")]
+    mount: Option<PathBuf>,
+    /// It gets QUORATE_EPOCH, and is killed when another process takes over. If it ends, this process leaves with its
+    /// exit status
+    #[arg(last = true)]
+    command: Vec<OsString>,
+}
+
+pub fn run(ctx: &Context, arguments: &RunArguments) -> Result<(), CliError> {
+    #[cfg(not(feature = "mount"))]
+    if arguments.mount.is_some() {
+        return Err(crate::not_built_in("mount"));
+    }
+    let mut signals = stop_signals(&[])?;
+    let options =
+        ctx.options.clone().heir(arguments.heir).address(&arguments.address).silent_after(arguments.silent_after);
+    let member = Volume::join(arguments.volume.0.clone(), &options.on_event(|event| note(event)));
+    let member = member.map_err(|e| misnamed::explain(&arguments.volume, e))?;
+    let result = take_turns(ctx, arguments, &member, &mut signals);
+    member.leave().unwrap_or_else(warn);
+    result
+}
+
+fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals: &mut Signals) -> Result<(), CliError> {
+    loop {
+        if member.writer().is_err() {
+            ctx.print(json!({ "role": "heir" }), "following")?;
+        }
+        let mut told = None;
+        let volume = loop {
+            match member.wait_writer(TURN) {
+                _ if signals.pending().next().is_some() => return Ok(()),
+                Ok(volume) => break volume,
+                Err(_) => {
+                    let trouble = member.health().trouble;
+                    trouble.iter().filter(|_| trouble != told).for_each(warn);
+                    told = trouble;
+                }
+            }
+        };
+        // It frees what earlier writers have left. Without the key there is none.
+        let store = quorate::Store::existing(volume.clone()).ok().flatten();
+        #[cfg(feature = "mount")]
+        let mount = match &arguments.mount {
+            Some(at) => Some(quorate::mount::Mount::new(&quorate::Store::over(volume.clone())?, at, note)?),
+            None => None,
+        };
+        let epoch = volume.sync().id().epoch;
+        ctx.print(
+            json!({ "role": "writer", "epoch": epoch }),
+            format_args!("writing in epoch {}", EpochNumber(epoch)),
+        )?;
+        let is_writer = || member.writer().is_ok() && member.health().epoch == epoch;
+        let goes_on = supervise(&arguments.command, epoch, is_writer, signals);
+        #[cfg(feature = "mount")]
+        mount.map_or(Ok(()), |mount| mount.unmount()).unwrap_or_else(warn);
+        let is_last = !matches!(goes_on, Ok(true)) && is_writer();
+        // A mount may have made the first files.
+        let store = store.or_else(|| quorate::Store::existing(volume.clone()).ok().flatten());
+        let goes_on = match store.filter(|_| is_last) {
+            Some(store) => crate::store::freeing_after(&store, |_| goes_on),
+            None => goes_on,
+        };
+        if !goes_on? {
+            return Ok(());
+        }
+    }
+}
+
+/// Runs the command. Returns true if it has ended only because another process writes now.
+fn supervise(
+    command: &[OsString],
+    epoch: u64,
+    is_writer: impl Fn() -> bool,
+    signals: &mut Signals,
+) -> Result<bool, CliError> {
+    let mut is_stopped = false;
+    let mut goes_on = || {
+        is_stopped |= signals.pending().next().is_some();
+        !is_stopped && is_writer()
+    };
+    let Some((program, arguments)) = command.split_first() else {
+        while goes_on() {
+            std::thread::sleep(TURN);
+        }
+        return Ok(!is_stopped);
+    };
+    let (mut command, failed) = (Command::new(program), at_path(Path::new(program)));
+    tie(&mut command).args(arguments).env("QUORATE_EPOCH", epoch.to_string()).stdin(Stdio::null());
+    let mut child = command.spawn().map_err(&failed)?;
+    let guard =
+        guard_group(child.id()).inspect_err(|e| warn(format!("a kill would leave the command's children: {e}")));
+    // The child is reaped last, so that its number names no other group.
+    let (pid, peek) = (Pid::from_child(&child), WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT);
+    let runs = || matches!(waitid(WaitId::Pid(pid), peek), Ok(None));
+    while runs() && goes_on() {
+        std::thread::sleep(TURN);
+    }
+    let begun = Instant::now();
+    kill_process_group(pid, Signal::TERM).unwrap_or_else(warn);
+    while runs() && is_writer() && begun.elapsed() < GRACE {
+        std::thread::sleep(TURN);
+    }
+    kill_process_group(pid, Signal::KILL).unwrap_or_else(warn);
+    if let Ok(mut guard) = guard {
+        guard.wait().map_err(&failed)?;
+    }
+    match child.wait().map_err(&failed)? {
+        _ if is_stopped || !is_writer() => Ok(!is_stopped),
+        status if status.success() => Ok(false),
+        status => {
+            let message = format!("{} has ended with {status}", program.display());
+            let code = status.code().or(status.signal().map(|signal| 128 + signal));
+            Err(CliError { exit_status: code.unwrap_or(1) as u8, ..CliError::new(message) })
+        }
+    }
+}

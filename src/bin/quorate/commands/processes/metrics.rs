@@ -1,0 +1,230 @@
+//! The command `metrics`, and the readings that `top` and `drill` compare.
+
+mod exposition;
+
+use crate::cli_error::CliError;
+use crate::context::{Context, warn};
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use quorate::{AskError, Condition, ConditionKind, Health, Reader, RunningWriter};
+use serde_json::{Map, Value, json};
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::time::{Duration, Instant};
+
+/// The time and the bytes that a client gets for its request. Clients are served one after the other.
+const REQUEST_TIME: Duration = Duration::from_secs(2);
+const REQUEST_BYTES: usize = 16 << 10;
+/// An open reads the end of the log. So beside one writer, readings in quick succession share a reader for this time.
+const READER_KEPT: Duration = Duration::from_secs(10);
+
+/// Reads the slots, and asks the process that is the writer at the time.
+pub struct Meter<'a> {
+    ctx: &'a Context,
+    path: &'a VolumePath,
+    pub writer: Option<RunningWriter>,
+    /// The reader beside that writer, and the time of its open.
+    reader: Option<(Reader, Instant)>,
+    /// The last reading that lacked nothing. It stands in for what cannot be read, so that no alert ends for lack of news.
+    last: Sighting,
+}
+
+#[derive(Default)]
+struct Sighting {
+    text: String,
+    conditions: Vec<Condition>,
+}
+
+/// The metrics at one moment.
+pub struct Reading {
+    pub conditions: Vec<Condition>,
+    text: String,
+    epoch: u64,
+    at: Instant,
+}
+
+/// The commits between two readings. The times are the upper limits of buckets, in seconds.
+pub struct Commits {
+    pub per_second: f64,
+    times: [Option<f64>; 3],
+}
+
+impl<'a> Meter<'a> {
+    pub fn new(ctx: &'a Context, path: &'a VolumePath) -> Meter<'a> {
+        Meter { ctx, path, writer: None, reader: None, last: Sighting::default() }
+    }
+
+    /// A volume that cannot be opened gives a reading, too.
+    pub fn read(&mut self) -> Reading {
+        let (mut conditions, on_slots, is_writer_asked) = match self.health() {
+            Ok(health) => {
+                let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
+                let is_asked = !is_standby && health.condition(ConditionKind::WriterSilent).is_none();
+                (health.conditions.clone(), health.prometheus(), is_asked)
+            }
+            Err(e) => {
+                let unreadable = crate::commands::info::check::unreadable(&e.message, e.is_of_key);
+                (vec![unreadable], exposition::of_unreadable_volume(), true)
+            }
+        };
+        let told = self.writer.as_ref().filter(|_| is_writer_asked).map(RunningWriter::prometheus);
+        let hides_others = |condition: &Condition| {
+            use ConditionKind::{StandbySilent, VolumeUnreadable, WriterSilent};
+            matches!(condition.kind(), Some(VolumeUnreadable | WriterSilent | StandbySilent))
+        };
+        let is_blind = conditions.iter().any(hides_others);
+        if is_blind {
+            let earlier = self.last.conditions.iter().filter(|old| conditions.iter().all(|new| new.name != old.name));
+            conditions.extend(earlier.cloned().collect::<Vec<_>>());
+        }
+        let lacks_values = is_blind || matches!(told, Some(Err(AskError::Io { .. } | AskError::Stopped { .. })));
+        let earlier = if lacks_values { self.last.text.as_str() } else { "" };
+        let told = told.and_then(Result::ok).unwrap_or_default();
+        let text = exposition::merged([&Condition::prometheus(&conditions), &told, &on_slots, earlier]);
+        if !is_blind {
+            self.last = Sighting { text: text.clone(), conditions: conditions.clone() };
+        }
+        let epoch = self.writer.as_ref().map_or(0, |writer| writer.holder().epoch);
+        Reading { conditions, text, epoch, at: Instant::now() }
+    }
+
+    /// The first reading. It fails if no slot's directory is there, because the path may be wrong.
+    pub fn read_first(&mut self) -> Result<Reading, CliError> {
+        let reading = self.read();
+        match reading.unreadable() {
+            Some(e) if !self.path.slots().iter().any(|slot| slot.exists()) => Err(e),
+            _ => Ok(reading),
+        }
+    }
+
+    fn health(&mut self) -> Result<Health, CliError> {
+        if let Some((reader, opened)) = self.reader.take().filter(|(_, opened)| opened.elapsed() < READER_KEPT) {
+            let health = reader.health();
+            if health.holder == self.writer.as_ref().map(RunningWriter::holder) {
+                self.reader = Some((reader, opened));
+                return Ok(health);
+            }
+        }
+        let reader = self.ctx.open_reader(self.path)?;
+        let health = reader.health();
+        self.writer = reader.running_writer();
+        self.reader = self.writer.is_some().then(|| (reader, Instant::now()));
+        Ok(health)
+    }
+}
+
+impl Reading {
+    fn unreadable(&self) -> Option<CliError> {
+        let condition = self.conditions.iter().find(|c| c.kind() == Some(ConditionKind::VolumeUnreadable));
+        condition.map(|condition| CliError::new(&condition.cause))
+    }
+
+    fn samples(&self) -> impl Iterator<Item = (&str, f64)> {
+        let pairs = self.text.lines().filter_map(|line| line.strip_prefix("quorate_")?.split_once(' '));
+        pairs.filter_map(|(name, value)| Some((name, value.parse().ok()?)))
+    }
+
+    pub fn facts(&self) -> Value {
+        self.samples().map(|(name, value)| (name.into(), value.into())).collect::<Map<_, _>>().into()
+    }
+
+    pub fn get(&self, name: &str) -> f64 {
+        self.samples().find(|sample| sample.0 == name).map_or(0.0, |sample| sample.1)
+    }
+
+    /// The growth of a counter in a second. Each writer counts from 0.
+    pub fn rate(&self, before: &Reading, name: &str) -> f64 {
+        let old = if before.epoch == self.epoch { before.get(name) } else { 0.0 };
+        (self.get(name) - old).max(0.0) / (self.at - before.at).as_secs_f64()
+    }
+
+    pub fn commits(&self, before: &Reading) -> Commits {
+        let timed = self.rate(before, "commit_seconds_count");
+        let quantile = |share: f64| {
+            let mut buckets = self.samples().filter(|(name, _)| name.starts_with("commit_seconds_bucket"));
+            buckets
+                .find(|(name, _)| timed > 0.0 && self.rate(before, name) >= timed * share)?
+                .0
+                .split('"')
+                .nth(1)?
+                .parse()
+                .ok()
+        };
+        Commits { per_second: self.rate(before, "commits_total"), times: [0.5, 0.99, 1.0].map(quantile) }
+    }
+}
+
+impl Commits {
+    pub fn facts(&self) -> Value {
+        let [p50, p99, longest] = self.times;
+        json!({ "per_second": self.per_second, "p50_below": p50, "p99_below": p99, "longest_below": longest })
+    }
+}
+
+impl std::fmt::Display for Commits {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:.0} commits a second", self.per_second)?;
+        let mut times = ["p50", "p99", "longest"].into_iter().zip(self.times.into_iter().flatten());
+        times.try_for_each(|(name, seconds)| write!(f, ", {name} < {:.2} ms", seconds * 1e3))
+    }
+}
+
+/// Print the metrics for Prometheus, or serve them
+#[derive(clap::Args)]
+pub struct MetricsArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// Serve them by HTTP at this address, such as 127.0.0.1:9187. No password is asked
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
+}
+
+pub fn run(ctx: &Context, arguments: &MetricsArguments) -> Result<(), CliError> {
+    let MetricsArguments { volume: ref path, listen } = *arguments;
+    let mut meter = Meter::new(ctx, path);
+    let first = meter.read_first()?;
+    let Some(address) = listen else {
+        ctx.print_lines(first.facts(), first.text.lines())?;
+        return first.unreadable().map_or(Ok(()), Err);
+    };
+    first.unreadable().into_iter().for_each(|e| warn(e.message));
+    let failed = |e| CliError::new(format!("cannot listen at {address}: {e}; name another address"));
+    let listener = TcpListener::bind(address).map_err(failed)?;
+    let address = listener.local_addr().map_err(failed)?;
+    ctx.print(json!({ "listening": address.to_string() }), format_args!("serving http://{address}/metrics"))?;
+    loop {
+        // Each scrape sees the slots as they are then, and no file stays open to keep a disk from being unmounted.
+        meter.reader = None;
+        match listener.accept() {
+            // A client that hangs up or is too slow gets no answer.
+            Ok((client, _)) => drop(serve(client, &mut meter)),
+            Err(e) => {
+                warn(format!("{address}: {e}"));
+                std::thread::sleep(REQUEST_TIME);
+            }
+        }
+    }
+}
+
+fn serve(mut client: TcpStream, meter: &mut Meter<'_>) -> io::Result<()> {
+    let (begun, mut request, mut len) = (Instant::now(), vec![0; REQUEST_BYTES], 0);
+    while !request[..len].windows(4).any(|end| end == b"\r\n\r\n") {
+        // A time of zero is an error.
+        client.set_read_timeout(Some(REQUEST_TIME.saturating_sub(begun.elapsed())))?;
+        match client.read(&mut request[len..]) {
+            Ok(0) => return Ok(()),
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => (),
+            read => len += read?,
+        }
+    }
+    let is_known =
+        ["GET /metrics ", "GET /metrics?", "GET / "].iter().any(|start| request.starts_with(start.as_bytes()));
+    let (status, body) = match is_known.then(|| meter.read()) {
+        Some(reading) => ("200 OK", reading.text),
+        None => ("404 Not Found", "ask for /metrics\n".into()),
+    };
+    let headers =
+        format!("Content-Type: text/plain; version=0.0.4\r\nContent-Length: {}\r\nConnection: close", body.len());
+    client.set_write_timeout(Some(REQUEST_TIME))?;
+    client.write_all(format!("HTTP/1.1 {status}\r\n{headers}\r\n\r\n{body}").as_bytes())
+}

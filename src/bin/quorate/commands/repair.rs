@@ -1,0 +1,344 @@
+//! The commands `repair` and `scrub`: compare the six copies, repair what is missing or damaged, and report whether all
+//! are whole.
+
+pub mod branches;
+pub mod compact;
+pub mod moving;
+pub mod replace;
+pub mod upkeep;
+pub mod verify;
+
+use crate::cli_error::CliError;
+use crate::commands::info;
+use crate::commands::info::check;
+use crate::context::{Context, close, warn};
+use crate::input::shared::{DAY, VOLUME};
+use crate::input::volume_path::VolumePath;
+use crate::input::{misnamed, parse};
+use crate::output::progress::{self, RepairProgress, wait_until_repaired};
+use crate::output::render;
+use compact::check_takes_writes;
+use quorate::backup::Bucket;
+use quorate::{Condition, ConditionKind, Event, Health, OpenError, SlotHealth, Volume};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use upkeep::{Elsewhere, Upkeep};
+
+/// How often the superblocks are read while another process repairs.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The most problems that are listed.
+const PROBLEMS_MAX: usize = 1000;
+
+/// Reports of the volume during a repair.
+#[derive(Default)]
+struct RepairFindings {
+    repaired_bytes: BTreeMap<u8, u64>,
+    /// Slots with a repaired superblock.
+    superblocks: BTreeSet<u8>,
+    /// Damage that cannot be repaired, in words.
+    problems: Vec<String>,
+}
+
+impl RepairFindings {
+    fn add(&mut self, event: &Event) {
+        match event {
+            Event::Mended { slot, bytes, .. } => *self.repaired_bytes.entry(slot.0).or_default() += bytes,
+            Event::SuperblockMended { slot } => {
+                self.superblocks.insert(slot.0);
+            }
+            Event::Differs { .. } | Event::NoCopy { .. } => {
+                let problem = event.to_string();
+                // The volume tries the same range several times.
+                if self.problems.len() < PROBLEMS_MAX && !self.problems.contains(&problem) {
+                    self.problems.push(problem);
+                }
+            }
+            _ => (),
+        }
+    }
+
+    fn print(&self, ctx: &Context) -> Result<(), CliError> {
+        for (slot, bytes) in &self.repaired_bytes {
+            let text = format!("slot {slot}: repaired {} that were missing or damaged", render::bytes(*bytes));
+            ctx.print(json!({ "slot": slot, "mended_bytes": bytes }), text)?;
+        }
+        for slot in &self.superblocks {
+            ctx.print(
+                json!({ "slot": slot, "superblock": "mended" }),
+                format!("slot {slot}: repaired its superblock"),
+            )?;
+        }
+        self.problems.iter().try_for_each(|problem| ctx.print(json!({ "wrong": problem }), problem))
+    }
+}
+
+/// Compare the six copies, repair them, and wait until all are whole
+///
+/// Exit status 0 means that all six copies are whole. If another process has the volume open for writing, that
+/// process does the repair, and this command reports what is left; with --wait it has all copies compared now.
+#[derive(clap::Args)]
+pub struct RepairArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// Where the bucket of a restore that has not ended is now. The volume remembers it
+    #[arg(long, value_name = "URL")]
+    upstream: Option<String>,
+    /// If another process does the repair, wait until it is complete
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this many seconds
+    #[arg(long, value_name = "SECONDS", default_value = DAY, value_parser = parse::seconds)]
+    timeout: Duration,
+}
+
+/// `quorate repair`: repairs the volume. If another process has it open for writing, that process does the repair, and
+/// this one reports what is left. With `wait` it asks that process to compare all copies now.
+pub fn repair(ctx: &Context, arguments: &RepairArguments) -> Result<(), CliError> {
+    let RepairArguments { volume: ref path, ref upstream, wait, timeout } = *arguments;
+    upstream.iter().try_for_each(|url| set_upstream(ctx, path, url))?;
+    if let Some(writer) = ctx.running_writer(path)? {
+        let start = Instant::now();
+        // A process that takes no requests repairs by itself, and compares everything once a week.
+        if wait && writer.scrub().is_ok() {
+            let (health, repaired) = wait_until_repaired(ctx, &Elsewhere { ctx, path, writer }, "repair", timeout)?;
+            end_scrub(ctx, path, &health, repaired)?;
+        }
+        return watch_writer(ctx, path, wait, timeout.saturating_sub(start.elapsed()), None);
+    }
+    scrub_and_repair(ctx, path, "repair", timeout)
+}
+
+/// `quorate repair --upstream`: tells the volume's writer, or else the volume, where its bucket is now.
+pub fn set_upstream(ctx: &Context, path: &VolumePath, url: &str) -> Result<(), CliError> {
+    let bucket = Bucket::url(url).map_err(CliError::usage)?;
+    // An open may need the bucket already. The repair follows, so the close does not wait for it.
+    let mut ctx = ctx.clone();
+    ctx.options = ctx.options.upstream(bucket.clone()).whole_max(Duration::ZERO);
+    if let Some(writer) = ctx.running_writer(path)? {
+        return Ok(writer.set_upstream(bucket.name())?);
+    }
+    let volume = ctx.open_writer(path)?;
+    let set = volume.set_upstream(bucket);
+    close(volume);
+    set.map_err(CliError::new)
+}
+
+/// Compare the six copies now, and repair what is missing or damaged
+#[derive(clap::Args)]
+pub struct ScrubArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+}
+
+/// `quorate scrub`: compares all copies now, in the process that has the volume open for writing, or else in this one.
+pub fn scrub(ctx: &Context, arguments: &ScrubArguments) -> Result<(), CliError> {
+    let ScrubArguments { volume: path } = arguments;
+    let Some(writer) = ctx.running_writer(path)? else {
+        return scrub_and_repair(ctx, path, "scrub", Duration::MAX);
+    };
+    writer.scrub()?;
+    finish(ctx, path, &Elsewhere { ctx, path, writer }, &Mutex::default(), "scrub", Duration::MAX)
+}
+
+fn scrub_and_repair(
+    ctx: &Context,
+    path: &VolumePath,
+    command: &'static str,
+    timeout: Duration,
+) -> Result<(), CliError> {
+    let findings = Arc::new(Mutex::new(RepairFindings::default()));
+    let shared = findings.clone();
+    let on_event = move |event: &Event| shared.lock().unwrap_or_else(PoisonError::into_inner).add(event);
+    // The repair has a time limit of its own, so the close does not wait for the rest.
+    let options = ctx.options.clone().on_event(on_event).whole_max(Duration::ZERO);
+    let volume = Volume::open(path.0.clone(), &options).map_err(|e| match e {
+        OpenError::Standby(url) => CliError::new(format!(
+            "the volume is a standby of {url}, and can only be read; `quorate follow` fills its slots"
+        )),
+        e => misnamed::explain(path, e),
+    })?;
+    // Without a scrub, damage that no read has met would not be found.
+    volume.scrub();
+    let result = finish(ctx, path, &volume, &findings, command, timeout);
+    close(volume);
+    result
+}
+
+/// Waits for the end of the repair and reports the result.
+fn finish(
+    ctx: &Context,
+    path: &VolumePath,
+    volume: &dyn Upkeep,
+    findings: &Mutex<RepairFindings>,
+    command: &'static str,
+    timeout: Duration,
+) -> Result<(), CliError> {
+    let (health, repaired) = wait_until_repaired(ctx, volume, command, timeout)?;
+    let findings = std::mem::take(&mut *findings.lock().unwrap_or_else(PoisonError::into_inner));
+    findings.print(ctx)?;
+    check_takes_writes(&health)?;
+    let unavailable = unavailable_slots(ctx, path, &health);
+    let r = &health.repair;
+    let damage = end_scrub(ctx, path, &health, repaired)?;
+    let whole =
+        repaired && unavailable.is_empty() && findings.problems.is_empty() && r.unmendable == 0 && damage.is_empty();
+    let facts = json!({ "whole": whole, "mends": r.mends, "mended_bytes": r.mended_bytes,
+        "superblocks_mended": r.superblocks_mended, "differences": r.differences, "unmendable": r.unmendable,
+        "bytes_left": r.bytes_left, "missing": slot_numbers(&unavailable) });
+    if whole {
+        let text = match (r.mends, r.superblocks_mended) {
+            (0, 0) => "whole: six copies, and nothing was wrong".into(),
+            (0, _) => "whole: six copies; only superblocks had to be repaired".into(),
+            _ => format!("whole: six copies; {} were repaired", render::bytes(r.mended_bytes)),
+        };
+        return ctx.print(facts, text);
+    }
+    if ctx.json {
+        ctx.print(facts, "")?;
+    }
+    let mut obstacles = describe(&unavailable);
+    if r.unmendable > 0 {
+        let hint = match &health.upstream {
+            Some(upstream) => upstream.trouble.clone().unwrap_or_else(|| {
+                format!("it is still in {}; if that has moved, name its new place with --upstream", upstream.url)
+            }),
+            None if unavailable.is_empty() && r.differences == 0 => {
+                "all slots are in reach, so restore the backup".into()
+            }
+            None => "make an unavailable disk available again".into(),
+        };
+        obstacles.push(format!("{} MiB of log have a part without a good copy: {hint}", r.unmendable));
+    }
+    if r.differences > 0 {
+        let groups = render::count(r.differences, "log group");
+        let text = "with valid checksums on two slots but different contents (neither copy was changed)";
+        obstacles.push(format!("{groups} {text}: compare the two files"));
+    }
+    if obstacles.is_empty() && repaired {
+        obstacles.extend(damage.iter().map(check::line));
+    }
+    Err(not_whole(obstacles, r.bytes_left))
+}
+
+/// Ends the finding of `verify` if the scrub has compared all six copies. Returns the conditions of damage that remain.
+fn end_scrub(ctx: &Context, path: &VolumePath, health: &Health, repaired: bool) -> Result<Vec<Condition>, CliError> {
+    let reader = ctx.open_reader(path)?;
+    if repaired && health.slots.iter().all(|slot| slot.away.is_none()) {
+        verify::record(ctx, &reader, &reader.health(), ConditionKind::CopiesDamaged, None);
+    }
+    Ok(damage(&reader.health()))
+}
+
+/// The conditions of damaged copies, which no superblock shows.
+fn damage(health: &Health) -> Vec<Condition> {
+    let kinds = [ConditionKind::NoGoodCopy, ConditionKind::CopiesDiffer, ConditionKind::CopiesDamaged];
+    kinds.into_iter().filter_map(|kind| health.condition(kind).cloned()).collect()
+}
+
+/// An error that names what is in the way, unless all six copies are whole.
+pub fn check_whole(ctx: &Context, path: &VolumePath, health: &Health, repaired: bool) -> Result<(), CliError> {
+    let unavailable = unavailable_slots(ctx, path, health);
+    if repaired && unavailable.is_empty() {
+        return Ok(());
+    }
+    Err(not_whole(describe(&unavailable), health.repair.bytes_left))
+}
+
+/// The error of a repair that is not complete. Without an obstacle it only needs more time.
+fn not_whole(mut obstacles: Vec<String>, bytes_left: u64) -> CliError {
+    if obstacles.is_empty() {
+        obstacles.push(format!("{} left to check and repair: give it more time", render::bytes(bytes_left)));
+    }
+    CliError::new(format!("not whole: {}", obstacles.join("; ")))
+}
+
+/// A slot that takes no part in the repair, and why.
+struct UnavailableSlot {
+    slot: u8,
+    reason: String,
+}
+
+fn slot_numbers(slots: &[UnavailableSlot]) -> Vec<u8> {
+    slots.iter().map(|unavailable| unavailable.slot).collect()
+}
+
+fn describe(slots: &[UnavailableSlot]) -> Vec<String> {
+    slots.iter().map(|unavailable| format!("slot {}: {}", unavailable.slot, unavailable.reason)).collect()
+}
+
+/// The slots that are unavailable in `health`. The reasons come from a new reader, because it examines the directories.
+fn unavailable_slots(ctx: &Context, path: &VolumePath, health: &Health) -> Vec<UnavailableSlot> {
+    let examined = ctx.open_reader(path).map(|reader| reader.health().slots).unwrap_or_default();
+    let reason = |slot: &SlotHealth| {
+        let fault = examined.iter().find(|s| s.slot == slot.slot).and_then(|s| s.fault.clone());
+        fault.unwrap_or_else(|| info::render_slot_state(slot))
+    };
+    let unavailable = health.slots.iter().filter(|slot| slot.away.is_some() || slot.fault.is_some());
+    unavailable.map(|slot| UnavailableSlot { slot: slot.slot.0, reason: reason(slot) }).collect()
+}
+
+/// Reports how far the repair by another process is, as its superblocks record it. With `wait`, returns when that
+/// repair is complete. With `only`, it is about that slot alone.
+pub fn watch_writer(
+    ctx: &Context,
+    path: &VolumePath,
+    wait: bool,
+    timeout: Duration,
+    only: Option<u8>,
+) -> Result<(), CliError> {
+    let start = Instant::now();
+    let mut progress = RepairProgress::new(ctx, "repair");
+    let mut bytes_left_at_start = 0;
+    let mut told = Vec::new();
+    loop {
+        let health = match ctx.open_reader(path) {
+            Ok(reader) => reader.health(),
+            Err(e) if !wait || start.elapsed() > timeout => return Err(e),
+            // While another writer opens the volume, a reader can fail for a moment.
+            Err(_) => {
+                std::thread::sleep(POLL_INTERVAL);
+                continue;
+            }
+        };
+        let is_watched = |slot: u8| only.is_none_or(|only| only == slot);
+        let mut unavailable = unavailable_slots(ctx, path, &health);
+        unavailable.retain(|unavailable| is_watched(unavailable.slot));
+        let has_gaps = health.slots.iter().any(|slot| is_watched(slot.slot.0) && !slot.gaps.is_empty());
+        let mut repair = health.repair;
+        let whole = unavailable.is_empty() && !has_gaps && (only.is_some() || repair.unchecked.is_empty());
+        // The superblocks record only what is left: the rest of the numbers is estimated here.
+        bytes_left_at_start = bytes_left_at_start.max(repair.bytes_left);
+        repair.bytes_done = bytes_left_at_start - repair.bytes_left;
+        repair.bytes_per_second = repair.bytes_done.checked_div(start.elapsed().as_secs()).unwrap_or(0);
+        repair.left = repair.bytes_left.checked_div(repair.bytes_per_second).map(Duration::from_secs);
+        if !whole && wait && start.elapsed() <= timeout && health.holder.is_some() {
+            let obstacles = describe(&unavailable);
+            let new = obstacles.iter().filter(|obstacle| !told.contains(*obstacle));
+            new.for_each(|obstacle| warn(format!("the repair waits for {obstacle}")));
+            told = obstacles;
+            progress.show(&repair)?;
+            std::thread::sleep(POLL_INTERVAL);
+            continue;
+        }
+        progress.finish();
+        let writer = health.holder.map(|writer| writer.pid);
+        let damage = if only.is_none() { damage(&health) } else { Vec::new() };
+        if whole && damage.is_empty() {
+            return ctx.print(json!({ "whole": true, "writer": writer }), "whole, according to the superblocks");
+        }
+        if ctx.json {
+            let facts = json!({ "whole": false, "writer": writer, "repair": progress::repair_facts(&repair),
+                "missing": slot_numbers(&unavailable) });
+            ctx.print(facts, Value::Null)?;
+        }
+        let obstacles = describe(&unavailable).into_iter().chain(damage.iter().map(check::line)).collect();
+        let mut error = not_whole(obstacles, repair.bytes_left);
+        error.message += &match health.holder {
+            Some(writer) => format!("; {writer} has the volume open for writing, and repairs what it can"),
+            None => "; the process that repaired it has closed it: run `quorate repair` again".into(),
+        };
+        return Err(error);
+    }
+}

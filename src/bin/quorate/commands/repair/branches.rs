@@ -1,0 +1,80 @@
+//! `quorate branches` and `quorate choose`: the ways in which a volume has gone on after older copies were put back.
+
+use crate::cli_error::CliError;
+use crate::context::Context;
+use crate::input::misnamed;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::output::render;
+use quorate::{Branch, EpochNumber, Options, Slot, Volume};
+use serde_json::json;
+
+/// List the ways in which the volume has gone on, after older copies of some disks were put back
+#[derive(clap::Args)]
+pub struct BranchesArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+}
+
+/// `quorate branches`: each branch with its slots and its last commit.
+pub fn list(ctx: &Context, arguments: &BranchesArguments) -> Result<(), CliError> {
+    let BranchesArguments { volume: path } = arguments;
+    misnamed::check(path)?;
+    for branch in Volume::branches(path.0.clone(), &ctx.options)? {
+        let name = EpochNumber(branch.epoch).to_string();
+        let state = if branch.in_work { "in work" } else { "apart" };
+        let slots = |slots: &[Slot]| slots.iter().map(Slot::to_string).collect::<Vec<_>>().join(", ");
+        let time = branch.last_commit.map_or("unknown".into(), render::local);
+        let facts = json!({ "branch": name, "epoch": branch.epoch, "in_work": branch.in_work,
+            "slots": branch.slots.iter().map(|s| s.0).collect::<Vec<_>>(), "last_commit": branch.last_commit.map(render::rfc3339) });
+        let text = format!("{name:18} {state:8} slots {}; last commit {time}", slots(&branch.slots));
+        ctx.print(facts, text)?;
+    }
+    Ok(())
+}
+
+/// Let the volume go on with one branch; the other disks' copies are renamed, and filled anew by the next open
+#[derive(clap::Args)]
+pub struct ChooseArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The branch: its name, or the beginning of it
+    #[arg(value_name = "BRANCH")]
+    name: String,
+}
+
+/// `quorate choose`: the volume goes on with one branch.
+pub fn choose(ctx: &Context, arguments: &ChooseArguments) -> Result<(), CliError> {
+    let ChooseArguments { volume: path, name } = arguments;
+    let branch = find(path, &ctx.options, name)?;
+    let aside = Volume::choose_branch(path.0.clone(), &ctx.options, branch.epoch)?;
+    let name = EpochNumber(branch.epoch).to_string();
+    let paths: Vec<String> = aside.iter().map(|p| p.display().to_string()).collect();
+    ctx.print(json!({ "branch": name, "set_aside": paths }), format_args!("the volume goes on with branch {name}"))?;
+    if !ctx.json {
+        for path in paths {
+            ctx.print_text(format_args!("{path} has what went on apart: delete it once you do not need it"))?;
+        }
+    }
+    Ok(())
+}
+
+/// The branch whose name begins with `name`. Otherwise the one that alone has an epoch of that name: a branch was called
+/// by that epoch until the volume was opened again.
+pub fn find(path: &VolumePath, options: &Options, name: &str) -> Result<Branch, CliError> {
+    misnamed::check(path)?;
+    let all = Volume::branches(path.0.clone(), options)?;
+    let names: Vec<String> = all.iter().map(|b| EpochNumber(b.epoch).to_string()).collect();
+    let is_called = |epoch: &u64| EpochNumber(*epoch).to_string().starts_with(name);
+    let mut found: Vec<&Branch> = all.iter().filter(|branch| is_called(&branch.epoch)).collect();
+    if found.is_empty() {
+        found = all.iter().filter(|branch| branch.own_epochs.iter().any(is_called)).collect();
+    }
+    match found[..] {
+        [branch] => Ok(branch.clone()),
+        _ => {
+            let what = if found.is_empty() { "no branch is" } else { "more than one branch is" };
+            Err(CliError::usage(format!("{what} called {name}; there are: {}", names.join(", "))))
+        }
+    }
+}

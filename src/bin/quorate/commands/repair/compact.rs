@@ -1,0 +1,107 @@
+//! The command `compact`: reclaims all dead space of the log now, without waiting until it is a fifth.
+
+use crate::cli_error::CliError;
+use crate::commands::repair::upkeep::{Elsewhere, Upkeep};
+use crate::context::{Context, warn};
+use crate::input::parse;
+use crate::input::shared::{DAY, VOLUME};
+use crate::input::volume_path::VolumePath;
+use crate::output::progress::Spinner;
+use crate::output::render;
+use crate::store;
+use quorate::{Health, ReadTxn, Space, Store};
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+/// Time between two reports of progress.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Reclaim all dead space now; a running writer does so by itself once there is more than a fifth of it
+#[derive(clap::Args)]
+pub struct CompactArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// Stop after this many seconds
+    #[arg(long, value_name = "SECONDS", default_value = DAY, value_parser = parse::seconds)]
+    timeout: Duration,
+}
+
+pub fn run(ctx: &Context, arguments: &CompactArguments) -> Result<(), CliError> {
+    let CompactArguments { volume: ref path, timeout } = *arguments;
+    let Some(writer) = ctx.running_writer(path)? else {
+        return ctx.with_writer(path, |volume| match Store::existing(volume.clone())? {
+            // An open store frees its unused pages first.
+            Some(store) => {
+                #[cfg(feature = "mount")]
+                store.remove_unlinked_files()?;
+                compact(ctx, volume, timeout)?;
+                store::free_unused(&store)
+            }
+            None => compact(ctx, volume, timeout),
+        });
+    };
+    // A volume of other pages than those of a store has none.
+    let has_unfreed = || {
+        let txn = ctx.open_reader(path).ok().and_then(|reader| ReadTxn::of(reader.view()).ok());
+        txn.is_some_and(|txn| matches!(txn.has_unfreed_pages(), Ok(true)))
+    };
+    let (had_unfreed, holder) = (has_unfreed(), writer.holder());
+    compact(ctx, &Elsewhere { ctx, path, writer }, timeout)?;
+    if had_unfreed && has_unfreed() {
+        warn(format!(
+            "removed data still takes space, because {holder} has not freed its pages: run this again when it has ended"
+        ));
+    }
+    Ok(())
+}
+
+/// Compacts an open volume and prints the result.
+pub fn compact(ctx: &Context, volume: &dyn Upkeep, timeout: Duration) -> Result<(), CliError> {
+    let (start, before) = (Instant::now(), volume.compact(Duration::ZERO)?.1.device_bytes);
+    let mut progress = Spinner::new(ctx, "compact");
+    let (finished, health) = loop {
+        let (finished, health) = volume.compact(REPORT_INTERVAL.min(timeout.saturating_sub(start.elapsed())))?;
+        check_takes_writes(&health)?;
+        if finished || start.elapsed() >= timeout {
+            break (finished, health);
+        }
+        let space = health.space;
+        let (reclaimed, relocated) = (render::bytes(space.given_back), render::bytes(space.moved));
+        progress.show(&facts(&space), &format!("{reclaimed} reclaimed, {relocated} relocated"))?;
+    };
+    progress.finish();
+    let after = health.device_bytes;
+    let [was, is] = [before, after].map(render::bytes);
+    if !finished {
+        let timeout = render::duration(timeout);
+        return Err(CliError::new(format!(
+            "stopped after {timeout} before everything was reclaimed: disk use went from {was} to {is}; run it again"
+        )));
+    }
+    let no_holes: Vec<String> =
+        health.slots.iter().filter(|slot| slot.punches_refused > 0).map(|slot| slot.slot.to_string()).collect();
+    let facts = json!({ "before": before, "after": after, "space": facts(&health.space), "punches_refused": no_holes });
+    ctx.print(facts, format_args!("disk use on all slots: {is}, before {was}"))?;
+    if !ctx.json && !no_holes.is_empty() {
+        ctx.print_text(format_args!(
+            "slots {}: their file systems punch no holes, so space is reclaimed there only when a whole protection group \
+             is dead",
+            no_holes.join(" ")
+        ))?;
+    }
+    Ok(())
+}
+
+/// Fails if the volume takes no more writes, because then no work on it will finish.
+pub fn check_takes_writes(health: &Health) -> Result<(), CliError> {
+    match &health.ended {
+        None => Ok(()),
+        Some(why) => Err(CliError::new(format!("the volume takes no more writes: {why}; run this again"))),
+    }
+}
+
+/// The space that one copy of the log takes.
+pub fn facts(s: &Space) -> Value {
+    json!({ "allocated": s.allocated, "live": s.live, "dead": s.dead, "pinned": s.pinned, "moved": s.moved,
+        "given_back": s.given_back, "reserve": s.reserve })
+}

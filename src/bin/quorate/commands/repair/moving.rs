@@ -1,0 +1,140 @@
+//! The command `move`: moves a volume from one directory to three, with or without a running writer.
+//!
+//! Each slot in turn gets an empty directory in its new AZ, and is filled from the other five. Once both slots of an AZ
+//! lie there, the AZ's old path becomes a link to it. So the volume opens after a crash at any moment, under its old
+//! name, and the same command goes on.
+
+use crate::cli_error::{CliError, at_path};
+use crate::commands::repair;
+use crate::commands::repair::upkeep::{Elsewhere, Upkeep};
+use crate::context::{Context, warn};
+use crate::input::misnamed::quoted;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::output::progress::wait_until_repaired;
+use quorate::Slot;
+use serde_json::json;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Move a volume from one directory to three, best on three disks, also while a program has it open
+///
+/// Run it again if it was interrupted: it goes on. The volume keeps its old name as well, and the old copies are kept
+/// until you delete them.
+#[derive(clap::Args)]
+pub struct MoveArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The three directories, empty and separated by commas
+    directories: VolumePath,
+}
+
+pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
+    let MoveArguments { volume: path, directories: target } = arguments;
+    let [old] = path.0.paths() else {
+        return Err(CliError::usage(
+            "the volume lies in three directories already: move one slot after the other with `quorate replace`",
+        ));
+    };
+    let [a, b, c] = target.0.paths() else {
+        return Err(CliError::usage("name three directories separated by commas, best on three disks"));
+    };
+    let new = [a, b, c].map(|directory| check(old, directory));
+    let [a, b, c] = new;
+    let new = [a?, b?, c?];
+    if new[0] == new[1] || new[1] == new[2] || new[0] == new[2] {
+        return Err(CliError::usage("a directory is named twice: name three different ones"));
+    }
+    finish_interrupted_step(ctx, path, old, &new)?;
+    match ctx.running_writer(path)? {
+        Some(writer) => move_azs(ctx, path, &new, &Elsewhere { ctx, path, writer })?,
+        None => ctx.with_writer(path, |volume| move_azs(ctx, path, &new, volume))?,
+    }
+    let health = ctx.open_reader(path)?.health();
+    if let Some((a, b)) = health.shared_devices.first() {
+        warn(format!("AZ {a} and AZ {b} are on one device, which is one failure domain"));
+    }
+    let name = VolumePath(quorate::Placement::new(new)).to_argument();
+    let facts = json!({ "moved": name.to_string_lossy(), "old": old.display().to_string() });
+    let (name, old) = (quoted(&name), quoted(old.as_os_str()));
+    let lines = [
+        format!("the volume is in {name}: use this name from now on"),
+        format!("to delete the old copies: rm -r {old}/*.replaced-*"),
+        format!("the old name {old} has only links left: delete it once no program uses it"),
+    ];
+    ctx.print_lines(facts, lines)
+}
+
+/// The directory without links, if a volume can be moved there.
+fn check(old: &Path, directory: &Path) -> Result<PathBuf, CliError> {
+    let real = fs::canonicalize(directory).map_err(|e| match e.kind() {
+        std::io::ErrorKind::NotFound => {
+            CliError::new(format!("{}: no such directory; create it, or mount its disk", directory.display()))
+        }
+        _ => at_path(directory)(e),
+    })?;
+    if fs::canonicalize(old).is_ok_and(|old| real.starts_with(old)) {
+        return Err(CliError::new(format!("{}: lies in the volume's own directory", directory.display())));
+    }
+    for entry in fs::read_dir(&real).map_err(at_path(&real))? {
+        let name = entry.map_err(at_path(&real))?.file_name();
+        let is_of_volume = name
+            .to_str()
+            .is_some_and(|name| ["slot-", "lock-", "condition-"].iter().any(|start| name.starts_with(start)));
+        if !["lost+found", "backup", "fenced"].iter().any(|known| name == *known) && !is_of_volume {
+            return Err(CliError::new(format!("{}: is not empty; name an empty directory", directory.display())));
+        }
+    }
+    Ok(real)
+}
+
+/// Finishes the step of an earlier call that died between two renames: the old directory has lost its name, and the
+/// link to the new one has not got it yet. Repair cannot bring such a slot back.
+fn finish_interrupted_step(ctx: &Context, path: &VolumePath, old: &Path, new: &[PathBuf; 3]) -> Result<(), CliError> {
+    let is_interrupted = |place: &Path| place.symlink_metadata().is_err() && place.with_extension("new").is_symlink();
+    for (az, directory) in new.iter().enumerate() {
+        let old_az = old.join(format!("az-{az}"));
+        if is_interrupted(&old_az) {
+            ctx.open_reader(path)?.replace_az(az, directory)?;
+        }
+        for slot in [2 * az, 2 * az + 1] {
+            let name = format!("slot-{slot}");
+            if is_interrupted(&old_az.join(&name)) {
+                ctx.open_reader(path)?.replace(Slot(slot as u8), directory.join(name))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf; 3], writer: &dyn Upkeep) -> Result<(), CliError> {
+    wait_until_whole(ctx, path, writer)?;
+    for (az, directory) in new.iter().enumerate() {
+        for slot in [2 * az, 2 * az + 1] {
+            let place = directory.join(format!("slot-{slot}"));
+            // An earlier call may have moved it.
+            if fs::read_dir(&place).is_ok_and(|mut files| files.next().is_some()) {
+                continue;
+            }
+            ctx.open_reader(path)?.replace(Slot(slot as u8), &place)?;
+            wait_until_whole(ctx, path, writer)?;
+            ctx.print(
+                json!({ "slot": slot, "directory": place.display().to_string() }),
+                format_args!("moved slot {slot} to {}", place.display()),
+            )?;
+        }
+        ctx.open_reader(path)?.replace_az(az, directory)?;
+        wait_until_whole(ctx, path, writer)?;
+    }
+    Ok(())
+}
+
+/// Waits until all six copies are whole, so that the next step takes only one of them away.
+fn wait_until_whole(ctx: &Context, path: &VolumePath, writer: &dyn Upkeep) -> Result<(), CliError> {
+    let (health, repaired) = wait_until_repaired(ctx, writer, "move", Duration::MAX)?;
+    repair::check_whole(ctx, path, &health, repaired).map_err(|mut e| {
+        e.message += "; then run this command again, and it goes on";
+        e
+    })
+}

@@ -1,0 +1,99 @@
+//! The command `replace`: moves a slot to another directory, with or without a running writer.
+
+use crate::cli_error::CliError;
+use crate::commands::repair;
+use crate::context::Context;
+use crate::input::parse;
+use crate::input::shared::{DAY, VOLUME};
+use crate::input::volume_path::VolumePath;
+use crate::output::progress::wait_until_repaired;
+use crate::output::render;
+use quorate::{Slot, Volume};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// How long a running writer may take until it uses the new directory.
+const WRITER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Move a slot to another directory, also while a writer runs
+///
+/// The slot's data is copied from the other slots. The old directory is kept, beside the link that takes its name:
+/// delete it once the slot is whole.
+#[derive(clap::Args)]
+pub struct ReplaceArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The number of the slot, 0 to 5
+    #[arg(value_parser = clap::value_parser!(u8).range(0..6))]
+    slot: u8,
+    /// An empty directory, made if missing; best below the mount point of another disk
+    directory: PathBuf,
+    /// Wait until the slot is whole
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this many seconds
+    #[arg(long, value_name = "SECONDS", default_value = DAY, value_parser = parse::seconds)]
+    timeout: Duration,
+}
+
+/// `quorate replace`: puts the slot into `directory`. Its contents are copied from the other slots by the running
+/// writer, or else by the next process that opens the volume for writing. With `wait` that is this one.
+pub fn run(ctx: &Context, arguments: &ReplaceArguments) -> Result<(), CliError> {
+    let ReplaceArguments { volume: ref path, slot, ref directory, wait, timeout } = *arguments;
+    let reader = ctx.open_reader(path)?;
+    let writer = reader.health().holder;
+    let old = reader.replace(Slot(slot), directory)?;
+    drop(reader);
+    print_replaced(ctx, slot, directory, old.as_deref())?;
+    match writer {
+        Some(writer) if !wait_until_used(ctx, path, slot) => {
+            let timeout = render::duration(WRITER_TIMEOUT);
+            Err(CliError::new(format!(
+                "{writer} has not begun to use the directory within {timeout}: `quorate info` shows the state of the \
+                 slot; the next process that opens the volume for writing will use it"
+            )))
+        }
+        Some(_) if wait => repair::watch_writer(ctx, path, true, timeout, Some(slot)),
+        Some(_) => Ok(()),
+        None if wait => ctx.with_writer(path, |volume| repair_slot(ctx, volume, slot, timeout)),
+        None => {
+            let text =
+                "the next process that opens the volume for writing will copy the data there; `quorate repair` does so";
+            ctx.print(json!({ "slot": slot, "whole": false }), text)
+        }
+    }
+}
+
+fn repair_slot(ctx: &Context, volume: &Volume, slot: u8, timeout: Duration) -> Result<(), CliError> {
+    let (health, repaired) = wait_until_repaired(ctx, volume, "repair", timeout)?;
+    let slot_health = &health.slots[usize::from(slot)];
+    if repaired && slot_health.away.is_none() && slot_health.gaps.is_empty() {
+        return ctx.print(json!({ "slot": slot, "whole": true }), format!("slot {slot} is whole"));
+    }
+    Err(CliError::new(format!("slot {slot} is not whole yet: run `quorate repair` to continue, and to see the reason")))
+}
+
+fn print_replaced(ctx: &Context, slot: u8, directory: &Path, old: Option<&Path>) -> Result<(), CliError> {
+    let old = old.map(|old| old.display().to_string());
+    let hint = match &old {
+        Some(old) => format!("; its old directory is now {old}: delete it once the slot is whole"),
+        None => String::new(),
+    };
+    let directory = directory.display().to_string();
+    let facts = json!({ "slot": slot, "directory": directory, "old": old });
+    ctx.print(facts, format!("slot {slot} is now in {directory}{hint}"))
+}
+
+/// Waits until the running writer has formatted the new directory. Returns false if it does not do so in time.
+fn wait_until_used(ctx: &Context, path: &VolumePath, slot: u8) -> bool {
+    let start = Instant::now();
+    while start.elapsed() < WRITER_TIMEOUT {
+        let slots = ctx.open_reader(path).map(|reader| reader.health().slots).unwrap_or_default();
+        if slots.get(usize::from(slot)).is_some_and(|slot| slot.fault.is_none()) {
+            return true;
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    false
+}

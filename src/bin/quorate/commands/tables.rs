@@ -1,0 +1,307 @@
+//! The commands on tables: `tables`, `put`, `get`, `delete`, `scan` and `dump`.
+
+pub mod load;
+pub mod stored;
+pub mod text;
+
+use crate::cli_error::CliError;
+use crate::context::Context;
+use crate::input::parse;
+use crate::input::shared::{SOURCE, VOLUME};
+use crate::input::volume_path::VolumePath;
+use crate::output::stdout;
+use crate::store::with_tables;
+use quorate::named::{from_hex, to_hex};
+use quorate::printable::printable;
+use quorate::{HeldEntry, ReadTxn, Table, TableInfo};
+use serde_json::json;
+use std::io::{self, BufWriter, Write};
+use std::ops::Bound;
+use stored::{StoredType, unquoted};
+use text::{Field, to_line, types_line};
+
+/// Help for `--at` of the commands that read tables.
+const TABLES_AT: &str =
+    "Use the tables as they were at this restore point: a snapshot's name, an LSN, or a time (see `backtrack --help`)";
+
+/// Help for KEY.
+const KEY: &str = "The key: text, a number, or JSON for a key of several parts, such as '[\"Ada\",7]'";
+
+/// The type of keys and of values in a table that is made here.
+pub const TEXT: &str = "str";
+
+/// Stands before the digits of bytes that are no text.
+const HEX: &str = "hex:";
+
+/// Keys and values as they are stored.
+pub type RawBytes = &'static [u8];
+
+/// A table of any types.
+pub struct AnyTable {
+    pub name: String,
+    pub types: [String; 2],
+    pub key: StoredType,
+    pub value: StoredType,
+}
+
+impl AnyTable {
+    pub fn new(name: &str, types: [String; 2]) -> AnyTable {
+        let (key, value) = (StoredType::new(&types[0], true), StoredType::new(&types[1], false));
+        AnyTable { name: name.into(), types, key, value }
+    }
+
+    /// Finds a table among those that there are.
+    pub fn find(tables: Vec<TableInfo>, name: &str) -> Option<AnyTable> {
+        let info = tables.into_iter().find(|info| info.name == name)?;
+        Some(AnyTable::new(name, [info.key_type, info.value_type]))
+    }
+
+    pub fn table(&self) -> Table<'_, RawBytes, RawBytes> {
+        Table::with_types(&self.name, [&self.types[0], &self.types[1]])
+    }
+
+    /// The stored bytes of a key that was typed on the command line.
+    fn key(&self, text: &str) -> Result<Vec<u8>, CliError> {
+        let bytes = text.strip_prefix(HEX).filter(|_| self.types[0] != TEXT).and_then(from_hex);
+        self.key.store(bytes.map_or_else(|| Field::Text(text.into()), Field::Stored)).map_err(CliError::usage)
+    }
+
+    /// The line of an entry in JSON.
+    fn line(&self, key: &[u8], value: &[u8]) -> Result<String, CliError> {
+        to_line(self.key.show(key), self.value.show(value)).map_err(|what| {
+            let key = self.readable_key(key);
+            CliError::new(format!("key {key}: {what}; `quorate get` prints a value of any length"))
+        })
+    }
+
+    /// A stored key in one line, for people.
+    pub fn readable_key(&self, key: &[u8]) -> String {
+        readable(self.key.show(key))
+    }
+}
+
+fn no_table(name: &str) -> CliError {
+    CliError::new(format!("there is no table {name:?}: `quorate tables` lists those that there are"))
+}
+
+fn no_key(table: &str, key: &str) -> CliError {
+    CliError::new(format!("table {table:?} has no key {key:?}: `quorate scan` lists the keys"))
+}
+
+/// A key or a value in one line, for people.
+fn readable(field: Field) -> String {
+    let text = match field {
+        Field::Text(text) => text,
+        Field::Json(json) => unquoted(json),
+        Field::Stored(bytes) => return format!("{HEX}{}", to_hex(&bytes)),
+    };
+    printable(text)
+}
+
+/// Runs `read` on all tables of the state `at`, or of the newest one.
+fn with_reader(
+    ctx: &Context,
+    path: &VolumePath,
+    at: Option<&str>,
+    read: impl FnOnce(&ReadTxn) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let (view, _reader) = crate::commands::files::view(ctx, path, at)?;
+    read(&ReadTxn::of(view)?)
+}
+
+fn not_printed(e: io::Error) -> CliError {
+    match e.kind() {
+        // The reader has enough, as `head` has. The status is that of SIGPIPE.
+        io::ErrorKind::BrokenPipe => CliError::printed(141),
+        _ => CliError::new(format!("cannot write to stdout: {e}")),
+    }
+}
+
+/// List the tables with the types of their keys and values
+#[derive(clap::Args)]
+pub struct TablesArguments {
+    #[arg(help = SOURCE)]
+    volume: VolumePath,
+    #[arg(long, value_name = "RESTORE_POINT", help = TABLES_AT)]
+    at: Option<String>,
+}
+
+/// `quorate tables`: the name and the types of each table.
+pub fn list(ctx: &Context, arguments: &TablesArguments) -> Result<(), CliError> {
+    let TablesArguments { volume: path, at } = arguments;
+    with_reader(ctx, path, at.as_deref(), |txn| {
+        for TableInfo { name, key_type, value_type, .. } in txn.tables()? {
+            let facts = json!({ "table": name, "key_type": key_type, "value_type": value_type });
+            ctx.print(facts, format_args!("{name}  (keys: {key_type}, values: {value_type})"))?;
+        }
+        Ok(())
+    })
+}
+
+/// Print the value of a key, and nothing else
+#[derive(clap::Args)]
+pub struct GetArguments {
+    #[arg(help = SOURCE)]
+    volume: VolumePath,
+    table: String,
+    #[arg(allow_negative_numbers = true, help = KEY)]
+    key: String,
+    #[arg(long, value_name = "RESTORE_POINT", help = TABLES_AT)]
+    at: Option<String>,
+}
+
+/// `quorate get`: prints a value. A pipe gets it as it is.
+pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
+    let GetArguments { volume: path, table, key, at } = arguments;
+    with_reader(ctx, path, at.as_deref(), |txn| {
+        let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
+        let stored = any.key(key)?;
+        let entries = txn.table(any.table())?;
+        let mut output = stdout();
+        if any.value.is_plain() && !ctx.json {
+            // It may be longer than memory.
+            let value = entries.reader(&stored[..])?.ok_or_else(|| no_key(table, key))?;
+            let (mut at, mut part) = (0, vec![0; value.len().min(1 << 20) as usize]);
+            while at < value.len() {
+                let len = value.read_at(at, &mut part)?;
+                output.write_all(&part[..len]).map_err(not_printed)?;
+                at += len as u64;
+            }
+        } else {
+            let value = entries.get(&stored[..])?.ok_or_else(|| no_key(table, key))?;
+            if ctx.json {
+                return ctx.print_data(any.line(&stored, value.value())?);
+            }
+            let text = match any.value.show(value.value()) {
+                Field::Json(json) => unquoted(json).into_bytes(),
+                Field::Text(_) | Field::Stored(_) => value.value().to_vec(),
+            };
+            output.write_all(&text).map_err(not_printed)?;
+        }
+        let end = if output.is_terminal() { "\n" } else { "" };
+        output.write_all(end.as_bytes()).and_then(|()| output.flush()).map_err(not_printed)
+    })
+}
+
+/// Write an entry into a table, in place of one with the same key; a table of text is made if there is none
+#[derive(clap::Args)]
+pub struct PutArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    #[arg(value_parser = parse::name)]
+    table: String,
+    #[arg(allow_negative_numbers = true, help = KEY)]
+    key: String,
+    /// The value, likewise
+    #[arg(allow_negative_numbers = true)]
+    value: String,
+}
+
+/// `quorate put`: writes an entry, and makes the table if there is none.
+pub fn put(ctx: &Context, arguments: &PutArguments) -> Result<(), CliError> {
+    let PutArguments { volume: path, table, key, value } = arguments;
+    with_tables(ctx, path, |store| {
+        let any = AnyTable::find(store.read()?.tables()?, table);
+        let any = any.unwrap_or_else(|| AnyTable::new(table, [TEXT.into(), TEXT.into()]));
+        let stored = any.value.store(Field::Text(value.into())).map_err(CliError::usage)?;
+        store.insert(any.table(), &any.key(key)?[..], &stored[..])?.wait()?;
+        ctx.print(json!({ "put": key, "table": table }), format_args!("put {key}"))
+    })
+}
+
+/// Remove an entry from a table
+#[derive(clap::Args)]
+pub struct DeleteArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    table: String,
+    #[arg(allow_negative_numbers = true, help = KEY)]
+    key: String,
+}
+
+/// `quorate delete`: removes an entry.
+pub fn delete(ctx: &Context, arguments: &DeleteArguments) -> Result<(), CliError> {
+    let DeleteArguments { volume: path, table, key } = arguments;
+    with_tables(ctx, path, |store| {
+        let txn = store.read()?;
+        let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
+        let stored = any.key(key)?;
+        if !txn.table(any.table())?.contains(&stored[..])? {
+            return Err(no_key(table, key));
+        }
+        store.remove(any.table(), &stored[..])?.wait()?;
+        ctx.print(json!({ "deleted": key, "table": table }), format_args!("deleted {key}"))
+    })
+}
+
+/// Print the entries of a table in order of their keys, a line each
+///
+/// Bytes that are no text are shown as hex:00ff. The other commands take a key in that form, too.
+#[derive(clap::Args)]
+pub struct ScanArguments {
+    #[arg(help = SOURCE)]
+    volume: VolumePath,
+    table: String,
+    /// The first key
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
+    from: Option<String>,
+    /// The key before which to stop
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
+    to: Option<String>,
+    #[arg(long, value_name = "RESTORE_POINT", help = TABLES_AT)]
+    at: Option<String>,
+}
+
+/// `quorate scan`: a line for each entry.
+pub fn scan(ctx: &Context, arguments: &ScanArguments) -> Result<(), CliError> {
+    let ScanArguments { volume: path, table, from, to, at } = arguments;
+    with_reader(ctx, path, at.as_deref(), |txn| {
+        let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
+        print_entries(txn, &any, [from.as_deref(), to.as_deref()], |key, value| match ctx.json {
+            true => any.line(key, value),
+            false => Ok(format!("{}\t{}", readable(any.key.show(key)), readable(any.value.show(value)))),
+        })
+    })
+}
+
+/// Print a table as JSON, a line for each entry, from which `load` makes it again
+#[derive(clap::Args)]
+pub struct DumpArguments {
+    #[arg(help = SOURCE)]
+    volume: VolumePath,
+    table: String,
+    #[arg(long, value_name = "RESTORE_POINT", help = TABLES_AT)]
+    at: Option<String>,
+}
+
+/// `quorate dump`: the lines from which `load` makes the same table.
+pub fn dump(ctx: &Context, arguments: &DumpArguments) -> Result<(), CliError> {
+    let DumpArguments { volume: path, table, at } = arguments;
+    with_reader(ctx, path, at.as_deref(), |txn| {
+        let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
+        if any.types != [TEXT, TEXT] {
+            ctx.print_data(types_line([&any.types[0], &any.types[1]]))?;
+        }
+        print_entries(txn, &any, [None, None], |key, value| any.line(key, value))
+    })
+}
+
+/// Prints the entries from the first of `keys` on, and below the second.
+fn print_entries(
+    txn: &ReadTxn,
+    any: &AnyTable,
+    keys: [Option<&str>; 2],
+    line: impl Fn(&[u8], &[u8]) -> Result<String, CliError>,
+) -> Result<(), CliError> {
+    let [from, to] = keys.map(|key| key.map(|key| any.key(key)).transpose());
+    let (from, to) = (from?, to?);
+    let from = from.as_deref().map_or(Bound::Unbounded, Bound::Included);
+    let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+    let table = txn.table(any.table())?;
+    let mut output = BufWriter::new(stdout());
+    for entry in table.range::<&[u8]>((from, to)) {
+        let (key, value): HeldEntry<RawBytes, RawBytes> = entry?;
+        writeln!(output, "{}", line(key.value(), value.value())?).map_err(not_printed)?;
+    }
+    output.flush().map_err(not_printed)
+}

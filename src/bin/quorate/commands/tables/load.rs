@@ -1,0 +1,146 @@
+//! The command `load`: writes the entries of a text into a table.
+
+use crate::cli_error::CliError;
+use crate::commands::files::import::{self, STDIO};
+use crate::commands::tables::text::{TextEntries, TextEntry};
+use crate::commands::tables::{AnyTable, TEXT};
+use crate::context::{Context, note, warn};
+use crate::input::parse;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::store::with_tables;
+use encoding_rs::Encoding;
+use quorate::{Store, StoreError, Table};
+use serde_json::json;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// A load that has freed less than this leaves the space to the volume's own reclaiming.
+const GIVEN_BACK_MIN: u64 = 16 << 20;
+/// The time that a load may take to give space back, beyond the time that it took itself.
+const GIVING_BACK: Duration = Duration::from_secs(15);
+
+/// Write all entries of a text into a table, or none if a line is wrong
+///
+/// FILE holds JSON Lines, {"key": ..., "value": ...}, or a table of text (CSV) whose first line names the columns. Its
+/// first column is the key, and the others become a JSON object. Commas, semicolons or tabs separate the columns.
+/// A line has 64 MiB at most.
+#[derive(clap::Args)]
+pub struct LoadArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    #[arg(value_parser = parse::name)]
+    table: String,
+    /// The file; `-` is standard input
+    file: PathBuf,
+    /// The encoding of a text that is neither UTF-8 nor UTF-16, such as windows-1252 or shift_jis
+    #[arg(long, value_parser = parse::encoding)]
+    encoding: Option<&'static Encoding>,
+}
+
+/// `quorate load`: writes all entries of a text into a table, or none of them.
+pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
+    let LoadArguments { volume: ref path, ref table, ref file, encoding } = *arguments;
+    let name = file.display().to_string();
+    // Standard input and pipes can be read once.
+    let again = || {
+        let is_file = file != Path::new(STDIO) && file.metadata().is_ok_and(|metadata| metadata.is_file());
+        is_file.then(|| TextEntries::new(&name, import::open(file).ok()?, encoding).ok()).flatten()
+    };
+    let mut entries = TextEntries::new(&name, import::open(file)?, encoding)?;
+    with_tables(ctx, path, |store| {
+        let begun = Instant::now();
+        let any = AnyTable::find(store.read()?.tables()?, table);
+        let types = entries.types.take();
+        if let (Some(any), Some(types)) = (&any, &types)
+            && any.types != *types
+        {
+            let [[key, value], [other_key, other_value]] = [types, &any.types];
+            return Err(CliError::new(format!(
+                "{name}: has keys of type `{key}` and values of type `{value}`, and table {table:?} has `{other_key}` \
+                 and `{other_value}`: load it into another table"
+            )));
+        }
+        let any = any.unwrap_or_else(|| AnyTable::new(table, types.unwrap_or([TEXT.into(), TEXT.into()])));
+        let count = match write(store, &any, &mut entries)? {
+            LoadOutcome::All(count) => count,
+            LoadOutcome::Repeated(key) => return Err(explain_repeated(&any, &key, &name, again())),
+        };
+        if entries.is_windows_1252() {
+            warn(format!(
+                "{name} is no UTF-8, and was read as Windows-1252: check letters that are not English, or name its \
+                 encoding with --encoding"
+            ));
+        }
+        ctx.print(json!({ "loaded": table, "entries": count }), format_args!("loaded {table} {count}"))?;
+        give_back(store, GIVING_BACK + begun.elapsed());
+        Ok(())
+    })
+}
+
+/// Gives the space of the sorted runs and of the table's old tree back to the file systems, if it is a fifth of the log.
+fn give_back(store: &Store, most: Duration) {
+    // The end of the command tells of an error.
+    let is_freed = store.wait_freed().is_ok();
+    let health = store.volume().health();
+    let is_much = store.bytes_freed() >= GIVEN_BACK_MIN.max(health.space.allocated / 5);
+    // A history window keeps that log anyway.
+    if is_freed && is_much && health.history.window.is_none() && !store.volume().compact(most) {
+        note("some space that the load needed is not given back yet: `quorate compact` does that");
+    }
+}
+
+enum LoadOutcome {
+    /// The number of entries.
+    All(u64),
+    /// Nothing was written, because several entries have this key.
+    Repeated(Vec<u8>),
+}
+
+/// The key and the value that the table stores for an entry. A key has `most` bytes at most.
+fn stored(any: &AnyTable, most: usize, entry: TextEntry) -> Result<(Vec<u8>, Vec<u8>), String> {
+    let key = any.key.store(entry.key)?;
+    if key.len() > most {
+        return Err(StoreError::KeyTooLong { len: key.len(), most }.to_string());
+    }
+    Ok((key, any.value.store(entry.value)?))
+}
+
+/// Writes the entries in one transaction.
+fn write(store: &Store, any: &AnyTable, entries: &mut TextEntries<File>) -> Result<LoadOutcome, CliError> {
+    let (mut count, mut failure) = (0, None);
+    let all = std::iter::from_fn(|| {
+        let entry = entries.next()?.and_then(|entry| {
+            let line = entry.line;
+            stored(any, store.key_max(), entry).map_err(|what| entries.error(line, &what))
+        });
+        count += 1;
+        entry.map_err(|e| failure = Some(e)).ok()
+    });
+    let txn = store.write()?;
+    let table = Table::<Vec<u8>, Vec<u8>>::with_types(&any.name, [&any.types[0], &any.types[1]]);
+    let loaded = txn.table(table)?.load_distinct(all);
+    if let Some(failure) = failure {
+        return Err(failure);
+    }
+    if let Some(key) = loaded? {
+        return Ok(LoadOutcome::Repeated(key));
+    }
+    txn.commit()?.wait()?;
+    Ok(LoadOutcome::All(count))
+}
+
+/// Finds the lines of a key that several entries have, if the text can be read again.
+fn explain_repeated(any: &AnyTable, key: &[u8], name: &str, again: Option<TextEntries<File>>) -> CliError {
+    let mut first = None;
+    for TextEntry { line, key: other, .. } in again.into_iter().flatten().map_while(Result::ok) {
+        if any.key.store(other).is_ok_and(|other| other == key) {
+            if let Some(first) = first {
+                return CliError::new(format!("{name}, line {line}: its key is in line {first}, too: leave one out"));
+            }
+            first = Some(line);
+        }
+    }
+    CliError::new(format!("{name}: several entries have the key {}: leave one", any.readable_key(key)))
+}

@@ -1,0 +1,12 @@
+//! The commands that measure and test quorate itself.
+
+pub mod bench;
+#[cfg(all(feature = "sim", quorate_bugs))]
+pub mod bugs;
+#[cfg(feature = "sim")]
+pub mod explore;
+pub mod random;
+pub mod scratch;
+#[cfg(feature = "sim")]
+pub mod sim;
+pub mod torture;

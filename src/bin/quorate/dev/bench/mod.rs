@@ -1,0 +1,63 @@
+//! The command `bench`: measures what a volume does, and in the same run what its disks allow (the floor).
+
+mod checkpoint;
+pub mod child;
+mod churn;
+mod churn_samples;
+mod commit_steps;
+mod floor;
+mod floor_reads;
+mod group_commit;
+mod heal;
+mod pages;
+mod scale;
+mod svg;
+mod timings;
+mod volume;
+
+use crate::cli_error::CliError;
+use crate::context::Context;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use std::time::Duration;
+
+/// Measure commits and reads, and what the disks allow (the floor); the log that it writes stays in the volume
+#[derive(clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct BenchArguments {
+    #[command(subcommand)]
+    what: Option<BenchCommand>,
+    #[arg(help = VOLUME, required = true)]
+    volume: Option<VolumePath>,
+    /// How long all measurements take together, approximately
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: u64,
+    /// Measure only these, separated by commas
+    #[arg(long, value_name = "MEASUREMENTS", value_delimiter = ',', value_parser = volume::MEASUREMENTS)]
+    only: Vec<String>,
+}
+
+// Measurements that make a volume of their own.
+#[derive(clap::Subcommand)]
+enum BenchCommand {
+    Heal(heal::HealArguments),
+    Checkpoint(checkpoint::CheckpointArguments),
+    Scale(scale::ScaleArguments),
+    Churn(churn::ChurnArguments),
+}
+
+pub fn run(mut ctx: Context, arguments: BenchArguments) -> Result<(), CliError> {
+    let BenchArguments { what, volume, seconds, only } = arguments;
+    let Some(what) = what else {
+        // Clap requires VOLUME where there is no subcommand.
+        return volume.map_or(Ok(()), |volume| volume::run(&ctx, &volume, Duration::from_secs(seconds), &only));
+    };
+    // Their pages repeat a few bytes, and would pack to nothing.
+    ctx.options = ctx.options.pack(false);
+    match what {
+        BenchCommand::Heal(arguments) => heal::run(&ctx, arguments),
+        BenchCommand::Checkpoint(arguments) => checkpoint::run(&ctx, arguments),
+        BenchCommand::Scale(arguments) => scale::run(&ctx, &arguments),
+        BenchCommand::Churn(arguments) => churn::run(&ctx, arguments),
+    }
+}

@@ -1,0 +1,80 @@
+//! The command `bugs`: switches on one seeded bug after the other, and counts the simulated runs until a check notices it.
+
+use crate::cli_error::CliError;
+use crate::context::{Context, outln};
+use crate::dev::sim::without_panic_messages;
+use crate::output::render;
+use quorate::bugs::{Bug, with};
+use quorate::sim::{Life, Mode};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// The run that noticed a bug.
+struct Detection {
+    /// How many runs it took.
+    runs: u64,
+    /// The failure that the check reported.
+    what: String,
+}
+
+/// Does runs with the bug, from seed 0 on, until one fails. A panic counts as well.
+fn detect(bug: Bug, runs_max: u64) -> Option<Detection> {
+    (0..runs_max).find_map(|seed| {
+        // By turns with faults that six copies survive, and with more.
+        let mode = if seed % 2 == 0 { Mode::Atlas } else { Mode::Beyond };
+        let run = || with(bug, || Life::new(seed).mode(mode).run());
+        let what = match catch_unwind(AssertUnwindSafe(run)) {
+            Ok(Ok(_)) => return None,
+            Ok(Err(failure)) => failure.what.clone(),
+            Err(_) => "it panics".into(),
+        };
+        Some(Detection { runs: seed + 1, what })
+    })
+}
+
+/// Run simulated volumes with each seeded bug, until a check notices it
+#[derive(clap::Args)]
+pub struct BugsArguments {
+    /// The most runs for each bug
+    #[arg(long, value_name = "RUNS", default_value_t = 2000)]
+    lives: u64,
+    /// Only these bugs [default: all]
+    only: Vec<String>,
+}
+
+/// `quorate bugs`: tests all bugs, or those that `only` names. It fails if one of those named is not noticed.
+pub fn run(ctx: &Context, arguments: &BugsArguments) -> Result<(), CliError> {
+    let BugsArguments { lives: runs_max, ref only } = *arguments;
+    let mut missed = Vec::new();
+    without_panic_messages(|| {
+        let is_chosen = |bug: &&Bug| match only {
+            // Simulated runs have no tables.
+            [] => !Bug::OF_TABLES.contains(bug) && !Bug::OF_UNITS.contains(bug),
+            only => only.contains(&format!("{bug:?}")),
+        };
+        for bug in Bug::ALL.iter().filter(is_chosen) {
+            let name = format!("{bug:?}");
+            let detection = detect(*bug, runs_max);
+            print(ctx, &name, detection.as_ref(), runs_max);
+            missed.extend(detection.is_none().then_some(name));
+        }
+    });
+    if missed.is_empty() || only.is_empty() {
+        return Ok(());
+    }
+    let runs = render::count(runs_max, "simulated run");
+    Err(CliError::new(format!("{runs} did not notice {}: allow more with --lives", missed.join(", "))))
+}
+
+fn print(ctx: &Context, name: &str, detection: Option<&Detection>, runs_max: u64) {
+    if ctx.json {
+        let (runs, what) = detection.map(|detection| (detection.runs, &detection.what)).unzip();
+        outln!("{}", serde_json::json!({ "bug": name, "lives": runs, "what": what }));
+        return;
+    }
+    match detection {
+        Some(Detection { runs, what }) => {
+            outln!("{name:<24} {runs:>6}  {}", what.chars().take(120).collect::<String>());
+        }
+        None => outln!("{name:<24}      -  not noticed in {runs_max} runs"),
+    }
+}

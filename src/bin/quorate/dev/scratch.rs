@@ -1,0 +1,49 @@
+//! Temporary directories for `demo` and `bench`, removed when the command ends, even if it fails.
+
+use crate::cli_error::{CliError, at_path};
+use crate::input::volume_path::VolumePath;
+use quorate::Placement;
+use std::path::{Path, PathBuf};
+
+/// A directory that is removed when this is dropped.
+pub struct ScratchDir(PathBuf);
+
+impl ScratchDir {
+    /// Makes a directory in `parent` that no other running process uses. `command` is part of its name.
+    pub fn create(parent: &Path, command: &str) -> Result<ScratchDir, CliError> {
+        let path = parent.join(format!("quorate-{command}-{}", std::process::id()));
+        std::fs::create_dir(&path).map_err(at_path(parent))?;
+        Ok(ScratchDir(path))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for ScratchDir {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+/// The directories of a temporary volume.
+pub struct ScratchVolume {
+    dirs: Vec<ScratchDir>,
+    /// The argument for creating the volume.
+    pub path: VolumePath,
+}
+
+impl ScratchVolume {
+    /// Makes one directory in each of those that `parents` names.
+    pub fn create(parents: &VolumePath, command: &str) -> Result<ScratchVolume, CliError> {
+        let parents = parents.0.paths().iter();
+        let dirs = parents.map(|parent| ScratchDir::create(parent, command)).collect::<Result<Vec<_>, CliError>>()?;
+        let path = VolumePath(Placement::new(dirs.iter().map(ScratchDir::path)));
+        Ok(ScratchVolume { dirs, path })
+    }
+
+    pub fn dirs(&self) -> impl Iterator<Item = &Path> {
+        self.dirs.iter().map(ScratchDir::path)
+    }
+}

@@ -1,0 +1,175 @@
+//! A process of the torture test that links the library as a user's program does. It takes calls on standard input.
+
+#[cfg(feature = "sqlite")]
+mod sql;
+
+use super::lists::{self, ListEnd, ListSet};
+use super::wire::{CallKind, NodeAnswer, NodeCall};
+use crate::cli_error::CliError;
+use crate::context::{Context, note};
+use crate::input::volume_path::VolumePath;
+use parking_lot::Mutex;
+use quorate::backup::{Backup, Bucket};
+use quorate::{ReadError, ReadTxn, Store, StoreError, StoreMember, WriteError};
+use std::time::Duration;
+
+/// The calls that a node works on at a time.
+const THREADS: usize = 4;
+/// The longest wait for a fresh state, and for the backup.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// A process of `torture`
+#[derive(clap::Args)]
+#[command(hide = true)]
+pub struct NodeArguments {
+    volume: VolumePath,
+    /// Open the store for writing, and end when it takes no more writes [default: join it]
+    #[arg(long)]
+    open: bool,
+    /// Join as an heir of this tier
+    #[arg(long)]
+    tier: Option<u8>,
+    /// Ship the log to this bucket while this process writes
+    #[arg(long)]
+    backup: Option<String>,
+}
+
+enum NodeStore {
+    Opened(Store),
+    /// A node that was the writer keeps that handle, and goes on using it. Each such commit must fail.
+    Joined(StoreMember, Mutex<Option<Store>>),
+}
+
+struct TortureNode {
+    store: NodeStore,
+    #[cfg(feature = "sqlite")]
+    sql: sql::SqlList,
+}
+
+/// Answers calls until standard input ends, and then closes the store.
+pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
+    let mut options = ctx.options.clone().checkpoint_bytes(1 << 20).cache_bytes(2 << 20);
+    options = options.stall_max(WAIT_MAX).on_event(|event| note(event));
+    if let Some(tier) = arguments.tier {
+        options = options.heir(tier);
+    }
+    if let Some(url) = &arguments.backup {
+        options = options.backup(Backup::to(Bucket::url(url).map_err(CliError::usage)?).rpo(super::RPO));
+    }
+    let at = arguments.volume.0.clone();
+    let store = match arguments.open {
+        true => NodeStore::Opened(Store::open(at, &options)?),
+        false => NodeStore::Joined(Store::join(at, &options)?, Mutex::default()),
+    };
+    let node = TortureNode {
+        #[cfg(feature = "sqlite")]
+        sql: sql::SqlList::new(&store)?,
+        store,
+    };
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(|| node.serve(ctx))).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|e| std::panic::resume_unwind(e)))
+    })?;
+    match node.store {
+        NodeStore::Opened(store) => Ok(store.close()?),
+        NodeStore::Joined(member, _) => member.member().clone().leave().map_err(CliError::new),
+    }
+}
+
+/// Makes the lists in a new store.
+pub fn create_lists(store: &Store) -> Result<(), CliError> {
+    store.update(lists::create)?.1.wait()?;
+    #[cfg(feature = "sqlite")]
+    sql::create(store)?;
+    Ok(())
+}
+
+impl TortureNode {
+    fn serve(&self, ctx: &Context) -> Result<(), CliError> {
+        let mut line = String::new();
+        while std::io::stdin().read_line(&mut line).map_err(CliError::new)? > 0 {
+            let (id, call) = NodeCall::parse(&line).ok_or_else(|| CliError::usage("only `torture` starts a node"))?;
+            let answer = self.answer(id, call).unwrap_or_else(failure);
+            ctx.print_text(answer.to_line(id))?;
+            if let NodeStore::Opened(store) = &self.store
+                && !answer.failure().is_empty()
+                && let Some(why) = store.volume().health().ended
+            {
+                // The other threads wait for their next line. The test starts this program again.
+                note(why);
+                std::process::exit(1);
+            }
+            line.clear();
+        }
+        Ok(())
+    }
+
+    fn answer(&self, id: u64, call: NodeCall) -> Result<NodeAnswer, StoreError> {
+        #[cfg(feature = "sqlite")]
+        if call.reads == ListSet::SQL {
+            return Ok(self.sql.answer(id, call));
+        }
+        let read = |txn: ReadTxn| Ok(NodeAnswer::Done { seen: lists::read_ends(&txn, call.reads)?, lsn: txn.lsn().0 });
+        match (call.kind, &self.store) {
+            (CallKind::Commit | CallKind::Ship | CallKind::Ballast, NodeStore::Opened(store)) => {
+                commit(store, id, call)
+            }
+            (CallKind::Commit | CallKind::Ship | CallKind::Ballast, NodeStore::Joined(member, kept)) => {
+                let last = kept.lock().clone();
+                let store = member.writer().or_else(|elsewhere| last.ok_or(elsewhere))?;
+                *kept.lock() = Some(store.clone());
+                commit(&store, id, call)
+            }
+            (CallKind::FreshRead, NodeStore::Joined(member, _)) => read(member.read_fresh(WAIT_MAX)?),
+            (CallKind::FreshRead, NodeStore::Opened(store)) => {
+                store.volume().sync().wait()?;
+                read(store.read()?)
+            }
+            (CallKind::Read, _) => read(self.read()?),
+            (CallKind::Audit, _) => self.audit(),
+            (CallKind::Clock(seconds), _) => {
+                quorate::shift_wall_clock(seconds);
+                Ok(NodeAnswer::Done { seen: Vec::new(), lsn: 0 })
+            }
+        }
+    }
+
+    fn read(&self) -> Result<ReadTxn, StoreError> {
+        match &self.store {
+            NodeStore::Opened(store) => store.read(),
+            NodeStore::Joined(member, _) => member.read(),
+        }
+    }
+
+    fn audit(&self) -> Result<NodeAnswer, StoreError> {
+        let answer = lists::read_all(&self.read()?)?.map_or_else(NodeAnswer::Damaged, NodeAnswer::Audited);
+        #[cfg(feature = "sqlite")]
+        let answer = self.sql.complete(answer);
+        Ok(answer)
+    }
+}
+
+fn commit(store: &Store, id: u64, call: NodeCall) -> Result<NodeAnswer, StoreError> {
+    let (seen, commit): (Vec<(usize, ListEnd)>, _) = store.update(|txn| {
+        if call.kind == CallKind::Ballast || !call.appends.is_empty() {
+            lists::write_ballast(txn, id)?;
+        }
+        let reads = if call.kind == CallKind::Ballast { ListSet::default() } else { call.reads };
+        lists::append(txn, id, reads, call.appends)
+    })?;
+    let waited = if call.kind == CallKind::Ship { commit.wait_shipped(WAIT_MAX) } else { commit.wait() };
+    Ok(waited.map_or_else(|e| NodeAnswer::Unknown(e.to_string()), |()| NodeAnswer::Done { seen, lsn: commit.lsn().0 }))
+}
+
+fn failure(error: StoreError) -> NodeAnswer {
+    let why = error.to_string();
+    match error {
+        StoreError::Write(WriteError::Unknown { .. }) => NodeAnswer::Unknown(why),
+        StoreError::Damaged { .. }
+        | StoreError::Decode(_)
+        | StoreError::NoSuchTable(_)
+        | StoreError::NoSuchFile(_)
+        | StoreError::Read(ReadError::Corrupt { .. } | ReadError::NoSuchPage(_)) => NodeAnswer::Damaged(why),
+        _ => NodeAnswer::Refused(why),
+    }
+}

@@ -1,0 +1,95 @@
+//! The list that a node keeps in SQLite.
+
+use super::NodeStore;
+use crate::cli_error::CliError;
+use crate::commands::sqlite::connection::Connection;
+use crate::dev::torture::lists::{ListEnd, SQL_LIST};
+use crate::dev::torture::wire::{CallKind, NodeAnswer, NodeCall};
+use quorate::Store;
+use serde_json::Value;
+use std::cell::RefCell;
+
+const DATABASE: &str = "list.db";
+
+thread_local! {
+    /// Each thread has a connection of its own. It is dropped after an error, which also ends its transaction.
+    static CONNECTION: RefCell<Option<Connection>> = const { RefCell::new(None) };
+}
+
+pub struct SqlList {
+    vfs: &'static str,
+}
+
+pub fn create(store: &Store) -> Result<(), CliError> {
+    let db = Connection::open(DATABASE, quorate::sqlite::register(store).map_err(CliError::new)?)?;
+    rows(&db, "CREATE TABLE list(place INTEGER PRIMARY KEY, id INTEGER UNIQUE, ballast)").map(drop)
+}
+
+fn rows(db: &Connection, sql: &str) -> Result<Vec<Vec<Value>>, CliError> {
+    let mut rows = Vec::new();
+    db.execute(sql.as_bytes(), |row| {
+        rows.push(row.into_iter().map(|cell| cell.value).collect());
+        Ok(())
+    })?;
+    Ok(rows)
+}
+
+fn end(db: &Connection) -> Result<ListEnd, CliError> {
+    let last = rows(db, "SELECT place, id FROM list ORDER BY place DESC LIMIT 1")?;
+    let number = |column: usize| last.first().and_then(|row| row[column].as_u64()).unwrap_or(0);
+    Ok(ListEnd { len: number(0) as usize, id: number(1) })
+}
+
+fn failure(error: CliError) -> NodeAnswer {
+    match error.message.contains("malformed") || error.message.contains("not a database") {
+        true => NodeAnswer::Damaged(error.message),
+        false => NodeAnswer::Refused(error.message),
+    }
+}
+
+impl SqlList {
+    pub fn new(store: &NodeStore) -> Result<SqlList, CliError> {
+        let vfs = match store {
+            NodeStore::Opened(store) => quorate::sqlite::register(store),
+            NodeStore::Joined(member, _) => quorate::sqlite::register_member(member),
+        };
+        Ok(SqlList { vfs: vfs.map_err(CliError::new)? })
+    }
+
+    fn with(&self, work: impl FnOnce(&Connection) -> Result<NodeAnswer, CliError>) -> NodeAnswer {
+        let db = match CONNECTION.take().map_or_else(|| Connection::open(DATABASE, self.vfs), Ok) {
+            Ok(db) => db,
+            Err(e) => return failure(e),
+        };
+        let answer = work(&db).unwrap_or_else(failure);
+        CONNECTION.set(answer.failure().is_empty().then_some(db));
+        answer
+    }
+
+    pub fn answer(&self, id: u64, call: NodeCall) -> NodeAnswer {
+        let done = |end| NodeAnswer::Done { seen: vec![(SQL_LIST, end)], lsn: 0 };
+        self.with(|db| {
+            if call.kind == CallKind::Read {
+                return Ok(done(end(db)?));
+            }
+            rows(db, "BEGIN IMMEDIATE")?;
+            let end = end(db)?;
+            rows(db, &format!("INSERT INTO list VALUES ({}, {id}, zeroblob(500))", end.len + 1))?;
+            Ok(rows(db, "COMMIT").map_or_else(|e| NodeAnswer::Unknown(e.message), |_| done(end)))
+        })
+    }
+
+    /// Adds this list to an audit of the others.
+    pub fn complete(&self, audit: NodeAnswer) -> NodeAnswer {
+        let NodeAnswer::Audited(mut lists) = audit else { return audit };
+        self.with(|db| {
+            let findings = rows(db, "PRAGMA integrity_check")?;
+            if findings != [["ok"]] {
+                return Ok(NodeAnswer::Damaged(format!("SQLite's integrity check says {}", Value::from(findings))));
+            }
+            let ids = rows(db, "SELECT id FROM list ORDER BY place")?;
+            lists[SQL_LIST] = ids.iter().map(|row| row[0].as_u64().unwrap_or(0)).collect();
+            Ok(NodeAnswer::Audited(lists))
+        })
+    }
+}

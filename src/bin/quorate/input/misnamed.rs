@@ -1,0 +1,131 @@
+//! Explains why a volume was not found where the command line says: one of its three directories was named, or all
+//! three in the wrong order. The explanation contains the right command.
+
+use crate::cli_error::CliError;
+use crate::input::volume_path::VolumePath;
+use quorate::{OpenError, Placement, SlotFault};
+use std::ffi::OsStr;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The most directories among which the other two are searched.
+const SEARCHED_MAX: usize = 200;
+
+/// The URL is not repeated, because it may have a password.
+const NO_URL: &str = "this command needs a volume's directories, and not a bucket's URL";
+
+/// An open's error, with what the user may have meant.
+pub fn explain(path: &VolumePath, e: OpenError) -> CliError {
+    let misnamed = match &e {
+        _ if path.url().is_some() => Some(NO_URL.into()),
+        OpenError::Locked { .. } | OpenError::Outbid { .. } | OpenError::UnfinishedClone(_) => None,
+        _ => rightly_named(path),
+    };
+    match misnamed {
+        Some(misnamed) => CliError::new(misnamed),
+        None => match &e {
+            OpenError::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
+                CliError::new(format!("{e}; run this as the user to whom the volume belongs"))
+            }
+            OpenError::Quorum { slots, .. }
+                if !slots.0.is_empty() && slots.0.iter().all(|(_, fault)| is_denied(fault)) =>
+            {
+                let volume = path.to_argument();
+                CliError::new(format!(
+                    "{}: Permission denied; run this as the user to whom the volume belongs",
+                    volume.to_string_lossy()
+                ))
+            }
+            _ => e.into(),
+        },
+    }
+}
+
+/// Fails for a URL, if a directory is left out, or if the order is wrong. An open would not succeed then, but a survey may.
+pub fn check(path: &VolumePath) -> Result<(), CliError> {
+    if path.url().is_some() {
+        return Err(CliError::new(NO_URL));
+    }
+    rightly_named(path).map_or(Ok(()), |misnamed| Err(CliError::new(misnamed)))
+}
+
+fn is_denied(fault: &SlotFault) -> bool {
+    matches!(fault, SlotFault::Io(e) if e.kind() == io::ErrorKind::PermissionDenied)
+}
+
+/// The AZ whose slots lie directly in a directory.
+fn az_in(directory: &Path) -> Option<usize> {
+    (0..3).find(|az| [2 * az, 2 * az + 1].iter().any(|slot| directory.join(format!("slot-{slot}")).is_dir()))
+}
+
+fn rightly_named(path: &VolumePath) -> Option<String> {
+    match path.0.paths() {
+        [one] => {
+            let az = az_in(one)?;
+            let which = ["first", "second", "third"][az];
+            let what = format!("{}: is the {which} of a volume's three directories", one.display());
+            let command = match others(one, az) {
+                Some(all) => command(path, &VolumePath(Placement::new(all)).to_argument()),
+                None => {
+                    let mut all = ["FIRST".to_string(), "SECOND".into(), "THIRD".into()];
+                    all[az] = one.display().to_string();
+                    command(path, all.join(",").as_ref())
+                }
+            };
+            Some(format!("{what}: name all three: {command}"))
+        }
+        three => {
+            let mut right = vec![None; 3];
+            for directory in three {
+                right[az_in(directory)?] = Some(directory.clone());
+            }
+            let right: Vec<PathBuf> = right.into_iter().collect::<Option<_>>()?;
+            let command = command(path, &VolumePath(Placement::new(right.clone())).to_argument());
+            (right != three).then(|| format!("the three directories are in the wrong order: {command}"))
+        }
+    }
+}
+
+/// The volume's three directories, found beside the one that was named (`/data/a`, `/data/b`) or in the same place on
+/// other disks (`/disk-a/vol`, `/disk-b/vol`). None unless exactly one directory holds each of the others.
+fn others(one: &Path, own: usize) -> Option<Vec<PathBuf>> {
+    let one = std::path::absolute(one).ok()?;
+    let (parent, name) = (one.parent()?, one.file_name()?);
+    let list = |directory: &Path| {
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+        entries.take(SEARCHED_MAX).map(|entry| entry.path()).collect::<Vec<_>>()
+    };
+    let beside = list(parent);
+    let on_other_disks = parent.parent().map(list).unwrap_or_default().into_iter().map(|disk| disk.join(name));
+    let mut all = [const { Vec::new() }; 3];
+    for directory in beside.into_iter().chain(on_other_disks).filter(|directory| *directory != one) {
+        if let Some(az) = az_in(&directory)
+            && !all[az].contains(&directory)
+        {
+            all[az].push(directory);
+        }
+    }
+    all[own] = vec![one];
+    all.into_iter().map(|mut found| if found.len() == 1 { found.pop() } else { None }).collect()
+}
+
+/// The present command line with another volume.
+fn command(path: &VolumePath, right: &OsStr) -> String {
+    let is_volume = |arg: &OsStr| VolumePath::parse(arg).is_ok_and(|volume| volume == *path);
+    let mut replaced = false;
+    let words = std::env::args_os().skip(1).map(|arg| {
+        let word = if !replaced && is_volume(&arg) { right } else { &arg };
+        replaced |= word == right;
+        quoted(word)
+    });
+    format!("quorate {}", words.collect::<Vec<_>>().join(" "))
+}
+
+/// A word as a shell reads it.
+pub fn quoted(word: &OsStr) -> String {
+    let Some(word) = word.to_str().filter(|word| !word.contains(quorate::printable::steers)) else {
+        return format!("$'{}'", word.as_encoded_bytes().escape_ascii());
+    };
+    let is_plain = word.bytes().all(|b| b.is_ascii_alphanumeric() || b"/.,-_:=+@%".contains(&b));
+    if is_plain && !word.is_empty() { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
