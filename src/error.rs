@@ -2,12 +2,17 @@
 
 use crate::keys::KeyError;
 use crate::lsn::{EpochNumber, Lsn, PageId, Slot, format};
-use crate::printable::PrintablePath;
-use crate::remote::RemoteError;
+use crate::printable::{PrintablePath, readable};
+use crate::remote::{GIVEN_UP, RemoteError};
 use crate::states::{Branch, micros_of, utc};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
+
+/// Begins the message of a handle that takes no writes.
+pub(crate) const NO_WRITES: &str = "the volume takes no more writes: ";
+/// Begins the reason for that, if it is another writer.
+pub(crate) const TAKEN_OVER: &str = "another process has taken over";
 
 /// Why a slot takes no part in an open, or what is wrong with its copy of a record.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +32,7 @@ pub enum SlotFault {
     )]
     NotMounted(PathBuf),
     /// It did not answer in time.
-    #[error("it did not answer within {0:?}: the disk hangs")]
+    #[error("it did not answer within {}: the disk hangs", readable(*.0))]
     TimedOut(Duration),
     /// The operating system refused.
     #[error("{0}{hint}", hint = files_hint(.0))]
@@ -143,7 +148,7 @@ pub enum OpenError {
         why: &'static str,
     },
     /// Another process has the volume open for writing.
-    #[error("{} has the volume open for writing (epoch {}); close it there, or take it over with `quorate promote --force` or `take_over`", describe_holder(*.pid), EpochNumber(*.epoch))]
+    #[error("{} has the volume open for writing (epoch {}); close it there, or take it over with `quorate promote --force` or `Volume::take_over`", describe_holder(*.pid), EpochNumber(*.epoch))]
     Locked {
         /// The process; 0 if it cannot be told here, because it runs in another container or on another machine.
         pid: u32,
@@ -152,7 +157,7 @@ pub enum OpenError {
     },
     /// The process that had the volume open for writing has ended, but a process that it forked still holds its lock.
     #[error(
-        "the volume's lock (epoch {}) is left over: its process has ended, but {} was forked from it and still holds the lock; end that process, or call `take_over`",
+        "the volume's lock (epoch {}) is left over: its process has ended, but {} was forked from it and still holds the lock; end that process, or call `Volume::take_over`",
         EpochNumber(*.epoch),
         match .pid { 0 => "a process".into(), pid => format!("process {pid}") }
     )]
@@ -193,7 +198,7 @@ pub enum OpenError {
         /// The page that it changes, according to most of the damaged copies' headers. None if they disagree or say
         /// nothing, or if the record belongs to no page.
         page: Option<PageId>,
-        /// VDL had reached at least this address.
+        /// Commits were acknowledged up to this address at least.
         known: Lsn,
         /// The fault of each slot's copy.
         slots: SlotFaults,
@@ -239,6 +244,15 @@ fn files_hint(e: &io::Error) -> &'static str {
     if matches!(e.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) { "; raise `ulimit -n`" } else { "" }
 }
 
+/// The message of a handle that takes no writes for this reason. That of a volume that was given up has its own advice.
+fn read_only(why: &str) -> String {
+    match why {
+        _ if why.starts_with(GIVEN_UP) => why.into(),
+        _ if why.starts_with(TAKEN_OVER) => format!("{NO_WRITES}{why}; send writes there, or reopen it"),
+        _ => format!("{NO_WRITES}{why}; reopen it"),
+    }
+}
+
 /// Names the process that has a volume open.
 pub(crate) fn describe_holder(pid: u32) -> String {
     match pid {
@@ -255,7 +269,9 @@ pub enum ReadError {
     #[error(transparent)]
     Backup(RemoteError),
     /// The page was never allocated, or was freed.
-    #[error("page {0} does not exist: allocate it first")]
+    #[error(
+        "page {0} does not exist: if a table or file leads to it, run `quorate verify`; otherwise allocate it first"
+    )]
     NoSuchPage(PageId),
     /// No slot has a good copy.
     #[error(
@@ -284,7 +300,7 @@ pub enum ReadError {
     /// The view's state is gone: the view was revoked because it was too old or held too much, or a writer in another
     /// process freed the log that it needs.
     #[error(
-        "the view's state at LSN {0} is gone: the view was too old or held too much, or another process freed the log that it needs; take a new view"
+        "the state at LSN {0} is gone: its transaction or view was too old or held too much (`Options::view_max`), or another process freed the log that it needs; begin a new transaction or view"
     )]
     ReadPointGone(Lsn),
     /// The member cannot follow the log, so its last state may not be the newest.
@@ -299,18 +315,18 @@ pub enum ReadError {
     /// The commit's outcome can no longer be determined: its epoch is not among the newest 2,048, and everything that
     /// the epoch wrote was relocated or freed since.
     #[error(
-        "the outcome can no longer be determined: epoch {} is not among the newest 2,048, and all that it wrote was relocated or freed; next time, call `outcome` at the first open after the failure",
+        "the outcome can no longer be determined: epoch {} is not among the newest 2,048, and all that it wrote was relocated or freed; next time, call `Volume::outcome` at the first open after the failure",
         EpochNumber(*.0)
     )]
     Forgotten(u64),
-    /// An earlier call on the MTR was wrong.
+    /// An earlier call on the [`Mtr`](crate::Mtr) was wrong, or the volume was rewound since it began.
     #[error(transparent)]
     Mtr(Box<WriteError>),
     /// This process was forked from the one that opened the volume, and has none of its threads.
     #[error("the volume was opened before this process was forked from another: open the volume after the fork")]
     Forked,
     /// The volume was closed.
-    #[error("the volume is closed")]
+    #[error("the volume is closed: open it again")]
     Closed,
     /// The volume is encrypted, and was opened without a key.
     #[error(transparent)]
@@ -321,7 +337,7 @@ pub enum ReadError {
 /// [`Volume::outcome`](crate::Volume::outcome).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct CommitId {
-    /// The end of the MTR's last record.
+    /// The end of the commit in the log.
     pub lsn: Lsn,
     /// The writer's epoch.
     pub epoch: u64,
@@ -330,14 +346,14 @@ pub struct CommitId {
 /// The former name of [`CommitId`].
 pub type Unknown = CommitId;
 
-/// Why an MTR was not appended, or a commit was not acknowledged.
+/// Why a commit was refused, or was not acknowledged. [`kind`](WriteError::kind) tells a program what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
     /// The commit has waited too long for a backup that is late. It is not in the log.
     #[error("commits wait for the backup: {0}")]
     Backup(RemoteError),
-    /// The commit is in the log, and not in the backup.
+    /// The commit is in the log, and not in the backup. [`Commit::wait`](crate::Commit::wait) tells whether it is durable.
     #[error("the commit is not in the backup: {0}")]
     NotShipped(RemoteError),
     /// A page image does not have the length of the volume's pages.
@@ -375,33 +391,35 @@ pub enum WriteError {
         end: u32,
     },
     /// The page was never allocated, or was freed.
-    #[error("page {0} does not exist: allocate it first")]
+    #[error(
+        "page {0} does not exist: if a table or file leads to it, run `quorate verify`; otherwise allocate it first"
+    )]
     NoSuchPage(PageId),
     /// Page 0 cannot be freed.
     #[error("page 0 always exists and cannot be freed")]
     RootPage,
     /// All page ids are in use.
-    #[error("all page ids are in use: free pages first")]
+    #[error("the volume has as many pages as it can have: remove data first")]
     OutOfPages,
-    /// The MTR would take more of the log than one MTR may.
-    #[error("the MTR is longer than {most} bytes of log: split it")]
+    /// The [`Mtr`](crate::Mtr) would take more of the log than one commit may.
+    #[error("the commit is longer than {most} bytes of log: split it")]
     MtrTooLarge {
         /// The limit.
         most: u64,
     },
-    /// A page that the MTR expected has changed: read it again, and retry.
+    /// A page that the commit expected has changed: read it again, and retry.
     #[error("page {0} has changed since it was read: read it again, and retry")]
     Conflict(PageId),
-    /// Fewer than four slots have space for the MTR.
+    /// Fewer than four slots have space for the commit.
     #[error("no space: fewer than four slots can take {needed} more bytes; free space on their disks")]
     OutOfSpace {
-        /// The bytes that the MTR needs.
+        /// The bytes that the commit needs.
         needed: u64,
     },
-    /// The log has reached [`Options::max_bytes`](crate::Options::max_bytes). Nothing of the MTR was accepted. Reading,
-    /// freeing pages and closing still work.
+    /// The log has reached [`Options::max_bytes`](crate::Options::max_bytes). Nothing of the commit was accepted. Reading,
+    /// removing data and closing still work.
     #[error(
-        "the volume is full: its log takes {holds} of {most} bytes; free pages, or open the volume with a higher `max_bytes`"
+        "the volume is full: its log takes {holds} of {most} bytes; remove data to free pages, delete snapshots, or open the volume with a higher `max_bytes`"
     )]
     VolumeFull {
         /// Bytes of log in one copy, counted in extents of 64 MiB.
@@ -409,12 +427,14 @@ pub enum WriteError {
         /// The limit.
         most: u64,
     },
-    /// The volume was rewound after the MTR began.
-    #[error("the volume was rewound after the MTR began: read the pages again, and begin another MTR")]
+    /// The volume went back to a past state after the transaction began.
+    #[error(
+        "the volume was rewound to a past state after the transaction began, and nothing was written: run the transaction again"
+    )]
     Rewound,
     /// The commit was appended, but whether it survives is not known. Reopen the volume, and call
     /// [`outcome`](crate::Volume::outcome).
-    #[error("the outcome of the commit at LSN {} (epoch {}) is not known: {why}; reopen the volume, and call `outcome`", .unknown.lsn, EpochNumber(.unknown.epoch))]
+    #[error("the outcome of the commit at LSN {} (epoch {}) is not known: {why}; reopen the volume, and call `Volume::outcome`", .unknown.lsn, EpochNumber(.unknown.epoch))]
     Unknown {
         /// The commit.
         unknown: Unknown,
@@ -423,18 +443,18 @@ pub enum WriteError {
     },
     /// This handle takes no more writes, because too few slots could be written for too long, or another process took
     /// over.
-    #[error("the volume takes no more writes: {0}; reopen it")]
+    #[error("{}", read_only(.0))]
     ReadOnly(String),
-    /// A page that the MTR needs could not be read.
+    /// A page that the commit needs could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
     /// This process was forked from the one that opened the volume, and has none of its threads.
     #[error("{}", ReadError::Forked)]
     Forked,
     /// The volume was closed.
-    #[error("the volume is closed")]
+    #[error("the volume is closed: open it again")]
     Closed,
-    /// The volume was handed over to another process. Nothing of the MTR was logged.
+    /// The volume was handed over to another process. Nothing of the commit was logged.
     #[error("the volume was handed over to another process, and nothing was written: send the write there")]
     Moved,
 }
@@ -528,13 +548,13 @@ pub enum ReplaceError {
     #[error("another call is replacing slot {0}; wait for it, and check the slot's directory")]
     Busy(Slot),
     /// The volume takes no more writes.
-    #[error("the volume takes no more writes: {0}; reopen it")]
+    #[error("{}", read_only(.0))]
     ReadOnly(String),
     /// This process was forked from the one that opened the volume, and has none of its threads.
     #[error("{}", ReadError::Forked)]
     Forked,
     /// The volume was closed.
-    #[error("the volume is closed")]
+    #[error("the volume is closed: open it again")]
     Closed,
     /// A simulated volume has no directories.
     #[error(
@@ -609,13 +629,15 @@ pub enum CloseError {
     #[error("the last commits are safe on the disks, but not in the backup: {0}")]
     NotShipped(RemoteError),
     /// A commit's outcome is not known.
-    #[error("the outcome of the last commits is not known: {0}; acknowledged commits are safe")]
+    #[error(
+        "the outcome of the last commits is not known: {0}; acknowledged commits are safe; for the others reopen the volume, and call `Volume::outcome`"
+    )]
     NotDurable(String),
-    /// The clean mark was not written, so the next open scans the end of the log.
-    #[error("closed without a clean mark ({0}); nothing is lost, and the next open recovers")]
+    /// The volume could not be marked as closed, so the next open scans the end of the log.
+    #[error("the close was not clean ({0}); nothing is lost, and the next open recovers")]
     NotClean(String),
     /// The volume was already closed.
-    #[error("the volume is closed")]
+    #[error("the volume is closed already: close only one of its handles")]
     Closed,
 }
 
@@ -633,7 +655,7 @@ pub enum SuperFault {
     #[error("it uses features {0:#x} that this library does not know: open it with a newer one")]
     Features(u64),
     /// It was written with another LSN allocation limit, which belongs to another format.
-    #[error("it was written with another LSN allocation limit ({0}): open it with the release that wrote it")]
+    #[error("it was written with another limit of unacknowledged log ({0}): open it with the release that wrote it")]
     Lal(u64),
 }
 
@@ -686,8 +708,8 @@ pub enum HistoryError {
     /// Another call is rewinding the volume.
     #[error("another call is rewinding the volume: wait for it")]
     Busy,
-    /// The call did not end in time. It may still take effect: look at [`Volume::history`](crate::Volume::history).
-    #[error("it did not end in time: {0}")]
+    /// The call did not end in time, or before the handle ended. It may still take effect: look at [`Volume::history`](crate::Volume::history).
+    #[error("it did not end in time, and may still take effect: {0}")]
     Late(String),
     /// A page or record that the call needs could not be read.
     #[error(transparent)]
@@ -701,4 +723,11 @@ pub enum HistoryError {
     /// The keys cannot be used.
     #[error(transparent)]
     Key(#[from] KeyError),
+}
+
+impl HistoryError {
+    /// The error of a change that had begun. A refusal of writes would say that it had no effect.
+    pub(crate) fn after_begin(self) -> HistoryError {
+        if let HistoryError::Write(e) = self { HistoryError::Late(e.to_string()) } else { self }
+    }
 }

@@ -196,7 +196,7 @@ impl Event {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Event::SlotLeft { slot, why } => write!(f, "slot {slot} is unavailable: {why:?}"),
+            Event::SlotLeft { slot, why } => write!(f, "slot {slot} is unavailable: {why}"),
             Event::SlotApart { slot, epoch } => {
                 let epoch = EpochNumber(*epoch);
                 write!(f, "slot {slot} went on apart from this volume, up to epoch {epoch}: it is left alone")

@@ -1,5 +1,6 @@
 //! The keys that a user holds, and their errors.
 
+use crate::printable::readable;
 use crate::secret::Secret;
 use std::fmt;
 use std::sync::Arc;
@@ -99,7 +100,8 @@ fn in_time<R: Send + 'static>(call: impl FnOnce() -> Result<R, KeyFault> + Send 
     let run = move || drop(answer.send(crate::secret::without_traces(call)));
     let started = std::thread::Builder::new().name("quorate-key".into()).spawn(run);
     started.map_err(|e| KeyFault::Unavailable(format!("no thread can be started: {e}")))?;
-    let silent = |_| KeyFault::Unavailable(format!("its provider panicked, or gave no answer in {ANSWER_MAX:?}"));
+    let silent =
+        |_| KeyFault::Unavailable(format!("its provider panicked, or gave no answer in {}", readable(ANSWER_MAX)));
     answered.recv_timeout(ANSWER_MAX).map_err(silent)?
 }
 

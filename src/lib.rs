@@ -25,6 +25,8 @@ mod engine;
 #[cfg(not(quorate_loom))]
 mod error;
 #[cfg(not(quorate_loom))]
+mod error_kind;
+#[cfg(not(quorate_loom))]
 mod event;
 #[cfg(all(any(test, feature = "sim"), not(quorate_loom)))]
 pub mod explore;
@@ -97,6 +99,7 @@ pub use crate::{
         AskError, Branches, CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError, SlotFault,
         SlotFaults, SuperFault, Unknown, WriteError,
     },
+    error_kind::ErrorKind,
     event::Event,
     health::{Away, AzHealth, Gap, Health, HistoryHealth, Holder, Limit, RepairHealth, Rescue, SlotHealth, Space},
     keys::{KeyError, KeyFault, KeyProvider, KeyUse, Keys, Sealing},

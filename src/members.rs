@@ -3,6 +3,7 @@
 use crate::condition::Condition;
 use crate::error::{OpenError, ReadError, WriteError};
 use crate::lsn::{EpochNumber, Lsn};
+use crate::printable::readable;
 use std::time::{Duration, SystemTime};
 
 /// The source of a member's newest state.
@@ -27,7 +28,7 @@ pub struct MemberHealth {
     pub epoch: u64,
     /// The address of that state.
     pub seen: Lsn,
-    /// The distance from there to the board's VDL.
+    /// The distance from there to the writer's last acknowledged commit.
     pub bytes_behind: u64,
     /// The distance from the oldest page table that its views read to the newest one.
     pub bytes_held: u64,
@@ -87,7 +88,8 @@ pub struct MemberInfo {
     pub tier: Option<u8>,
     /// See [`Options::address`](crate::Options::address).
     pub address: String,
-    /// The distance to VDL from the state that it has last reported. It reports up to ten times a second.
+    /// The distance from the state that it has last reported to the last acknowledged commit. It reports up to ten
+    /// times a second.
     pub bytes_behind: u64,
     /// The state that it has last reported; 0 if the writer runs an older release.
     pub seen: Lsn,
@@ -115,7 +117,10 @@ pub enum NotHere {
         address: String,
     },
     /// No writer is known.
-    #[error("the volume has had no writer for {since:.1?}: wait for an heir, or call `promote`")]
+    #[error(
+        "the volume has {}: wait for a fail-over candidate (`Options::heir`), or call `Member::promote`",
+        match .since.as_secs() { 0 => "no writer".into(), _ => format!("had no writer for {}", readable(*.since)) }
+    )]
     Vacant {
         /// The time since this member noticed it.
         since: Duration,
@@ -133,7 +138,9 @@ pub enum FollowError {
         seen: Lsn,
     },
     /// The files do not tell whether the last commit was acknowledged.
-    #[error("a fresh view needs a writer's board, and this member follows the files: use `view` or `view_at_least`")]
+    #[error(
+        "a fresh read needs the writer's shared memory, and this member follows the files: use `read` or `read_at_least` (`view` or `view_at_least` of a `Member`), or turn on `Options::door` in the writer"
+    )]
     NoBoard,
     /// The log went on without commits that this member has shown: a standby has discarded them, or more copies were
     /// lost than a volume can bear. [`Member::last_view`](crate::Member::last_view) may still read them.
@@ -161,14 +168,14 @@ pub enum FollowError {
 pub enum HandOverError {
     /// No member has a tier, or each such member is stuck.
     #[error(
-        "no heir has joined the volume, or each is stuck: start a process with `Options::heir`, or `quorate run --heir`"
+        "no heir has joined the volume as a fail-over candidate, or each is stuck: start a process with `Options::heir`, or `quorate run --heir`"
     )]
     NoHeir,
     /// The time is over. This process goes on writing, unless the heir has claimed the volume.
     #[error("no heir has opened the volume in time: see which process writes it, and try again")]
     Late,
     /// The heir has died, or its open has failed.
-    #[error("the heir could not open the volume: {0}")]
+    #[error("the heir could not open the volume: {0}; see which process writes it, and try again")]
     Heir(String),
     /// This handle takes no writes.
     #[error(transparent)]

@@ -1,7 +1,8 @@
-//! Users' text in messages. It must not steer a terminal, or pass for a line of its own.
+//! Users' text and durations in messages. Text must not steer a terminal, or pass for a line of its own.
 
 use std::fmt::Display;
 use std::path::Path;
+use std::time::Duration;
 
 /// Whether a terminal acts on the character: control characters, line separators, and those that reorder a line.
 pub fn steers(c: char) -> bool {
@@ -15,6 +16,25 @@ pub fn printable(text: impl Display) -> String {
         if steers(c) { line.extend(c.escape_default()) } else { line.push(c) }
     }
     line
+}
+
+/// A duration for people, in its two largest units: `250 ms`, `1.5 s`, `30 s`, `2 min 5 s`, `3 d`. The rest is cut off.
+pub(crate) fn readable(time: Duration) -> String {
+    const UNITS: [(u64, &str); 4] = [(86_400, "d"), (3_600, "h"), (60, "min"), (1, "s")];
+    let seconds = time.as_secs();
+    for (&(large, name), &(small, small_name)) in UNITS.iter().zip(&UNITS[1..]) {
+        match (seconds / large, seconds % large / small) {
+            (0, _) => (),
+            (count, 0) => return format!("{count} {name}"),
+            (count, rest) => return format!("{count} {name} {rest} {small_name}"),
+        }
+    }
+    match (seconds, time.subsec_millis()) {
+        (0, 0) => "less than 1 ms".into(),
+        (0, millis) => format!("{millis} ms"),
+        (..10, millis @ 100..) => format!("{seconds}.{} s", millis / 100),
+        _ => format!("{seconds} s"),
+    }
 }
 
 /// Paths in messages.
@@ -45,6 +65,25 @@ mod tests {
             assert_eq!(printable(text), line);
             assert_eq!(printable(line), line);
         }
+    }
+
+    #[test]
+    fn durations_have_two_units_at_most() {
+        let table = [
+            (0, "less than 1 ms"),
+            (999, "999 ms"),
+            (1_099, "1 s"),
+            (1_550, "1.5 s"),
+            (59_999, "59 s"),
+            (60_000, "1 min"),
+            (125_000, "2 min 5 s"),
+            (3_601_000, "1 h"),
+            (90_060_000, "1 d 1 h"),
+        ];
+        for (millis, text) in table {
+            assert_eq!(readable(Duration::from_millis(millis)), text);
+        }
+        assert_eq!(readable(Duration::MAX), "213503982334601 d 7 h");
     }
 
     #[test]

@@ -150,6 +150,9 @@ const MEND: &str =
 pub(crate) const MOVED: &str =
     "if it has moved, name its new place with `quorate repair VOLUME --upstream URL` (`Options::upstream`)";
 
+/// Begins the messages of a volume that makes way for a standby.
+pub(crate) const GIVEN_UP: &str = "the volume takes no commits";
+
 /// Why a bucket could not be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -212,13 +215,13 @@ pub enum RemoteError {
     Outbid { bucket: String, term: u64, by: String },
     /// A standby was promoted, or is about to be.
     #[error(
-        "the volume takes no commits: it was given up for a standby of {bucket}, which has all up to LSN {shipped}; \
+        "{GIVEN_UP}: it was given up for a standby of {bucket}, which has all up to LSN {shipped}; \
          read what lies above with `quorate diff`, then let it catch up with `quorate follow`"
     )]
     Fenced { bucket: String, shipped: Lsn },
     /// A switch has begun. It is still running, has failed, or was killed.
     #[error(
-        "the volume takes no commits: a switch to a standby of {bucket} has begun; unless `quorate switch` has printed \
+        "{GIVEN_UP}: a switch to a standby of {bucket} has begun; unless `quorate switch` has printed \
          the last LSN, run it again before you promote"
     )]
     Switching { bucket: String },
@@ -235,7 +238,6 @@ pub enum RemoteError {
 
 impl RemoteError {
     /// The store has no room for an object.
-    #[cfg(feature = "backup")]
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, RemoteError::Unavailable { call, .. } if call.starts_with("find room for"))
     }

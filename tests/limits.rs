@@ -265,7 +265,7 @@ fn without_sockets_a_member_follows_the_files_and_takes_over() {
     let volume = Volume::create(at.as_path(), &Options::default()).unwrap();
     forbid(libc::SYS_socket);
     is_followed_by_files_and_replaced(&at, volume, "not permitted");
-    is_followed_by_files_and_replaced(&at, Volume::open(at.as_path(), &Options::default()).unwrap(), "no board");
+    is_followed_by_files_and_replaced(&at, Volume::open(at.as_path(), &Options::default()).unwrap(), "no log tail");
 }
 
 /// Some file systems refuse to share blocks with EBADF.

@@ -36,7 +36,7 @@ fn pages() -> Vec<(String, Markdown)> {
     names.map(|name| (name.clone(), Markdown::parse(&read(&manual().join(name))))).collect()
 }
 
-/// What the checks need of a Markdown file.
+/// The parts of a Markdown file that the checks need.
 #[derive(Default)]
 struct Markdown {
     /// The text of a first line `# Title`.
@@ -158,7 +158,7 @@ fn data_url(svg: &str) -> String {
     url
 }
 
-/// What a definition on a page of the manual becomes in rustdoc.
+/// The target in rustdoc of a definition on a page of the manual.
 fn for_rustdoc(page: &str, label: &str, target: &str) -> Result<String, &'static str> {
     let (path, anchor) = target.split_at(target.find('#').unwrap_or(target.len()));
     let path = if path.is_empty() { page } else { path };

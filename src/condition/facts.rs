@@ -5,6 +5,7 @@ use crate::error::SlotFault;
 use crate::health::{Health, Limit, RepairHealth};
 use crate::lsn::{SLOTS, Slot};
 use crate::members::Stuck;
+use crate::printable::readable;
 use crate::remote::{BackupHealth, Upstream};
 use std::time::{Duration, SystemTime};
 
@@ -153,7 +154,7 @@ impl Facts {
         if let Some(why) = &self.ended {
             holds(ConditionKind::WriterEnded, Duration::ZERO, format!("the writer takes no more commits: {why}"));
         } else if self.stalled >= STANDSTILL_MAX {
-            let cause = format!("for {} s no write has reached four slots", self.stalled.as_secs());
+            let cause = format!("for {} no write has reached four slots", readable(self.stalled));
             holds(ConditionKind::CommitsStalled, self.stalled, cause);
         } else if self.is_held_for_backup {
             holds(ConditionKind::CommitsStalled, Duration::ZERO, "new commits wait for the backup".into());
@@ -180,7 +181,7 @@ impl Facts {
             (now.duration_since(stuck.since).unwrap_or_default(), format!("process {pid}: {stuck}"))
         });
         let still = self.members_behind.iter().filter(|(_, lasted)| *lasted >= STANDSTILL_MAX).map(|(pid, lasted)| {
-            (*lasted, format!("process {pid}: the member is behind, and has not moved for {} s", lasted.as_secs()))
+            (*lasted, format!("process {pid}: the member is behind, and has not moved for {}", readable(*lasted)))
         });
         let silent = self
             .members_silent
@@ -209,9 +210,9 @@ impl Facts {
             Some(BackupHealth { bucket, lag, rpo, trouble, not_deleted, .. }) => {
                 if lag > rpo {
                     let cause = format!(
-                        "the backup is late: {bucket} lacks a commit that is {} s old, and the objective is {} s",
-                        lag.as_secs(),
-                        rpo.as_secs()
+                        "the backup is late: {bucket} lacks a commit that is {} old, and the objective is {}",
+                        readable(*lag),
+                        readable(*rpo)
                     );
                     holds(ConditionKind::BackupLate, *lag - *rpo, cause);
                 }
@@ -231,7 +232,7 @@ impl Facts {
         }
         let (lag, poll) = self.standby_lag;
         if let Some(over) = lag.checked_sub(STANDBY_LAG_MAX.saturating_add(poll.saturating_mul(2))) {
-            let cause = format!("the standby has not caught up with {bucket} for {} s", lag.as_secs());
+            let cause = format!("the standby has not caught up with {bucket} for {}", readable(lag));
             holds(ConditionKind::StandbyBehind, over, cause);
         }
         match trouble {

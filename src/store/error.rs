@@ -4,7 +4,7 @@ use crate::error::{CloseError, HistoryError, OpenError, ReadError, WriteError};
 use crate::lsn::PageId;
 use crate::store::types::{DecodeError, EncodeError};
 
-/// Why a call on a table or a file failed.
+/// Why a call on a table or a file failed. [`kind`](StoreError::kind) tells a program what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
@@ -33,7 +33,9 @@ pub enum StoreError {
         what: &'static str,
     },
     /// A page is in use, although no table or file leads to it.
-    #[error("page {0} is in use, and no table or file leads to it: another program has written it, or it was lost")]
+    #[error(
+        "page {0} is in use, and no table or file leads to it: another program has written it, or it was lost; go back to a state before that, or load the tables anew from a dump"
+    )]
     Unreached(PageId),
     /// A key or value is not of the table's type.
     #[error(transparent)]
@@ -56,7 +58,9 @@ pub enum StoreError {
         asked: [String; 2],
     },
     /// The key is longer than a quarter of a page.
-    #[error("a key has {len} bytes, and the longest that fits this volume's pages has {most}")]
+    #[error(
+        "a key has {len} bytes, and the longest that fits this volume's pages has {most}: shorten it, or use its hash as the key"
+    )]
     KeyTooLong {
         /// Its length.
         len: usize,
@@ -64,7 +68,7 @@ pub enum StoreError {
         most: usize,
     },
     /// A file or value would be longer than any can be.
-    #[error("{len} bytes are more than a file or value can have: {most}")]
+    #[error("{len} bytes are more than a file or value can have ({most}): split it")]
     TooLong {
         /// The length that it would have.
         len: u64,
@@ -100,19 +104,19 @@ pub enum StoreError {
     #[error("the volume holds the pages of another program, and no tables: create another volume for them")]
     NoStore,
     /// There is no such table.
-    #[error("there is no table {0:?}")]
+    #[error("there is no table {0:?}: check the name, or write to it first")]
     NoSuchTable(String),
     /// The transaction has this table open already.
     #[error("table {0:?} is open in this transaction already: drop the first handle before you open it again")]
     TableIsOpen(String),
     /// The target of a rename exists.
-    #[error("there is a table {0:?} already")]
+    #[error("there is a table {0:?} already: remove it first, or choose another name")]
     TableExists(String),
     /// Names that begin with a zero byte belong to the store's own tables.
     #[error("{0:?} begins with a zero byte, as the names of the store's own tables do: choose another name")]
     TableName(String),
     /// There is no such file.
-    #[error("there is no file {0:?}")]
+    #[error("there is no file {0:?}: check the path, or write it first")]
     NoSuchFile(String),
     /// The transaction has this file open already.
     #[error("file {0:?} is open in this transaction already: drop the first handle before you open it again")]
@@ -126,10 +130,10 @@ pub enum StoreError {
     #[error("{0:?} is a directory with files in it: move or remove them first")]
     DirectoryExists(String),
     /// A directory cannot lie below itself.
-    #[error("{0:?} lies below the directory that should be moved there")]
+    #[error("{0:?} lies below the directory that should be moved there: choose a place outside of it")]
     WithinItself(String),
     /// The file was removed while it was open.
-    #[error("the file was removed while it was open")]
+    #[error("the file was removed while it was open: open its path again to make a new one")]
     FileIsGone,
     /// All numbers of tables were used.
     #[error("the volume has had 4,294,967,295 tables, and can have no more: copy those that you need to another one")]
@@ -155,16 +159,10 @@ impl StoreError {
     }
 }
 
+/// The error keeps its kind: [`ErrorKind::of`](crate::ErrorKind::of) finds it again.
 impl From<StoreError> for std::io::Error {
     fn from(e: StoreError) -> std::io::Error {
-        let kind = match &e {
-            StoreError::NoSuchFile(_) | StoreError::FileIsGone => std::io::ErrorKind::NotFound,
-            StoreError::TooLong { .. } => std::io::ErrorKind::FileTooLarge,
-            StoreError::Write(WriteError::OutOfSpace { .. } | WriteError::VolumeFull { .. }) => {
-                std::io::ErrorKind::StorageFull
-            }
-            _ => std::io::ErrorKind::Other,
-        };
+        let kind = if let StoreError::TooLong { .. } = e { std::io::ErrorKind::FileTooLarge } else { e.kind().into() };
         std::io::Error::new(kind, e)
     }
 }

@@ -7,6 +7,7 @@ use crate::engine::slot::lock_holder::is_stopped;
 use crate::engine::slot::locks;
 use crate::health::{Gap, Health, Holder};
 use crate::lsn::Lsn;
+use crate::printable::readable;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -89,7 +90,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
                 }
                 Ok(Err(_)) => return Ok(None),
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                    return Err(format!("holds the volume, and has not answered in {} s", SILENT_AFTER.as_secs()));
+                    return Err(format!("holds the volume, and has not answered in {}", readable(SILENT_AFTER)));
                 }
                 Err(e) if e.kind() == ErrorKind::NotFound => (),
                 Err(e) => failure = format!("cannot be asked: {e}"),

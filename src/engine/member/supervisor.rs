@@ -312,8 +312,8 @@ impl Supervisor {
         let mut status = m.status.lock();
         status.expects_board = is_mute || has_no_door && !(works && is_overdue(OPENER_MAX));
         status.trouble = Some(match is_mute {
-            true => "the writer gives no board: it does not answer".into(),
-            false => format!("the writer gives no board: {why}"),
+            true => "the writer shares no log tail: it does not answer".into(),
+            false => format!("the writer shares no log tail: {why}"),
         });
         drop(status);
         m.progress.moved();
@@ -328,7 +328,7 @@ impl Supervisor {
             return Err(io::Error::new(ErrorKind::NotFound, "another process has claimed the volume"));
         }
         if !writer.has_door || !m.options.door {
-            return Err(io::Error::other("the door is switched off, or the writer is an older release"));
+            return Err(io::Error::other("its control socket is off (`Options::door`), or it is an older release"));
         }
         let (link, history) = Link::connect(m, writer)?;
         let attach = || m.follower.attach(history.clone(), Some(link.board.clone()));

@@ -234,9 +234,11 @@ pub fn fence_check<F: Fleet>(fleet: &F, number: u64, slots: SlotSet) -> Result<(
     match FenceCheck::judge(number, &claims) {
         FenceCheck::Clear => Ok(()),
         FenceCheck::Claimed(epoch) => Err(OpenError::Outbid { epoch }),
-        FenceCheck::Unsure => {
-            Err(too_few(&format!("fewer than {READ_QUORUM} slots answered the last look"), answers, None))
-        }
+        FenceCheck::Unsure => Err(too_few(
+            &format!("fewer than {READ_QUORUM} slots answered the last check for another writer"),
+            answers,
+            None,
+        )),
     }
 }
 

@@ -10,6 +10,7 @@ use crate::engine::writer::content::MtrContent;
 use crate::engine::writer::prepare::{AppendError, PreparedMtr};
 use crate::error::WriteError;
 use crate::lsn::Lsn;
+use crate::printable::readable;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -138,7 +139,7 @@ impl Appender {
                     if w.clock.now() < deadline {
                         continue;
                     }
-                    let why = format!("a rewind or a hand-over has taken more than {:?}", w.options.stall_max);
+                    let why = format!("a rewind or a hand-over has taken more than {}", readable(w.options.stall_max));
                     return Err(WriteError::ReadOnly(why));
                 }
                 Err(AppendError::RingFull) => 0,
@@ -180,7 +181,7 @@ impl Appender {
                 if needed > 0 {
                     return Err(WriteError::OutOfSpace { needed });
                 }
-                let why = format!("nothing could be appended for {:?}", w.options.stall_max);
+                let why = format!("no commit could be written for {}", readable(w.options.stall_max));
                 return Err(WriteError::ReadOnly(why));
             }
             w.background.wake();

@@ -173,12 +173,13 @@ impl Checkpointer {
     /// commit.
     pub fn take_with(&self, w: &Writer, change: RetentionChange, deadline: Duration) -> Result<(), HistoryError> {
         let (mut change, mut before) = (Some(change), None);
-        self.wait(w, deadline, || {
+        let taken = self.wait(w, deadline, || {
             if before.is_none() {
                 before = self.begin_alone(w, || Checkpoint::begin_with(w, change.take()))?;
             }
             Ok(before.filter(|before| w.reads.pages.map().generation > *before).map(|_| ()))
-        })
+        });
+        taken.map_err(|e| if before.is_some() { e.after_begin() } else { e })
     }
 
     /// Calls `look` until it returns a value, while the background thread drives checkpoints.

@@ -157,9 +157,11 @@ impl Closing {
                         Some(true) if engine.writes_superblocks() && now < by => None,
                         Some(true) => Some(Ok(())),
                         Some(false) => {
-                            Some(Err(CloseError::NotClean("fewer than four slots took the clean mark".into())))
+                            Some(Err(CloseError::NotClean("fewer than four slots could be marked as closed".into())))
                         }
-                        None => late.then(|| Err(CloseError::NotClean("the clean mark took too long".into()))),
+                        None => {
+                            late.then(|| Err(CloseError::NotClean("marking the slots as closed took too long".into())))
+                        }
                     };
                 }
             }

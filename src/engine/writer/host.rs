@@ -64,7 +64,7 @@ impl Host {
     /// Answers a hello, and keeps the connection.
     pub fn admit(self: &Arc<Self>, w: &Arc<Writer>, socket: &OwnedFd, hello: &str) -> io::Result<()> {
         let Some(MemberMessage::Hello { volume, tier, address }) = MemberMessage::decode(hello) else {
-            return Err(io::Error::other("it runs a release with another board"));
+            return Err(io::Error::other("it runs a release with another layout of shared memory"));
         };
         let mut state = self.0.lock();
         if volume != w.geometry.volume || state.is_stopped {

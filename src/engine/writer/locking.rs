@@ -47,7 +47,7 @@ impl Locking<'_> {
             (LockStep::Claim { epoch, slots }, _) => self.take(epoch, slots),
             (LockStep::Decide { previous, whole }, Some((epoch, locks))) => {
                 if haste::is_on() && self.mode.heir.is_none_or(|(heir, _)| heir.history().last().epoch != previous) {
-                    return Err(refusal("an open in haste needs a witness of the last epoch"));
+                    return Err(refusal("a quick fail-over needs a slot that the last writer has written"));
                 }
                 // The writer before an heir has hardly ended yet. The merge of tail files asks again.
                 if !haste::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {

@@ -104,7 +104,7 @@ impl Writer {
         self.checkpointer.wait(self, deadline, || Ok(self.keys.begin(self, ring)?.then_some(())))?;
         let ended = self.checkpointer.wait(self, deadline, || Ok((!self.keys.step(self)).then_some(())));
         // A close ends the steps, too.
-        let ended = ended.and_then(|()| Ok(self.check_open()?));
+        let ended = ended.and_then(|()| Ok(self.check_open()?)).map_err(HistoryError::after_begin);
         self.record(Action::KeyChanged, &ring.list.ids().join(" "), ended.as_ref().err().map(ToString::to_string));
         ended
     }

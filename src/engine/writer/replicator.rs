@@ -46,6 +46,7 @@ use crate::event::{Event, Events};
 use crate::health::Away;
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::options::Options;
+use crate::printable::readable;
 use crate::spans;
 use crate::sync::Arc;
 use std::time::Duration;
@@ -186,8 +187,8 @@ impl Replicator {
             let limits = self.replicas.disk.limits().map_or_else(Vec::new, |limits| limits.now());
             let limits: String = limits.iter().map(|limit| format!("; {limit}")).collect();
             let why = match quorum.vcl() < tail {
-                true => format!("only {able} of six slots could be written for {:?}{limits}", self.stall.max()),
-                false => format!("fewer than three slots could be read for {:?}{limits}", self.stall.max()),
+                true => format!("only {able} of six slots could be written for {}{limits}", readable(self.stall.max())),
+                false => format!("fewer than three slots could be read for {}{limits}", readable(self.stall.max())),
             };
             self.replicas.tickets.end(EndReason::Stalled(why));
             self.pump(now);

@@ -177,7 +177,9 @@ impl Scene {
             // The stage has judged the open already.
             Some(Own::Open) => true,
             // The error of an overtaken writer.
-            Some(Own::Write(WriteError::ReadOnly(_) | WriteError::Closed) | Own::Close) if overtaken => true,
+            Some(Own::Write(WriteError::ReadOnly(_) | WriteError::Closed) | Own::Close | Own::Late) if overtaken => {
+                true
+            }
             // Errors that a user must expect while slots fail and rejoin.
             Some(Own::Write(WriteError::OutOfSpace { .. } | WriteError::ReadOnly(_)) | Own::Close) => {
                 !self.sim.faults_over.get()
@@ -251,6 +253,8 @@ enum Own<'a> {
     Read(&'a ReadError),
     Open,
     Close,
+    /// A change of the history that may still take effect.
+    Late,
 }
 
 /// The error of this crate that `e` is or comes from.
@@ -281,6 +285,7 @@ fn find<'a>(e: &'a (dyn Error + 'static)) -> Option<Own<'a>> {
         return match e {
             HistoryError::Read(e) => find(e),
             HistoryError::Write(e) => find(e),
+            HistoryError::Late(_) => Some(Own::Late),
             _ => None,
         };
     }
