@@ -52,6 +52,7 @@ mod rewind;
 mod slots;
 mod tables;
 mod takeover;
+mod temporary;
 mod tidy;
 mod views;
 mod volume;

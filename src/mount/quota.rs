@@ -81,7 +81,8 @@ impl RoomWatch {
         });
         let slots: Vec<_> = slots.collect();
         let taken = health.space.allocated.max(health.device_bytes / slots.len().max(1) as u64);
-        let log = (taken + room(&slots)).min(health.log_bytes_max);
+        let on_disks = if volume.is_temporary() { u64::MAX } else { taken + room(&slots) };
+        let log = on_disks.min(health.log_bytes_max);
         let past = health.history.held_by_window + health.history.held_by_snapshots;
         // The log grows to 1.35 times the pages with their deltas.
         let pages = log.saturating_sub(past + SPARE) / 3 * 2 / u64::from(health.page_size);

@@ -79,6 +79,30 @@ impl Volume {
         Volume::opened_by(Action::Opened, options, || OpenVolume::open(&at.into(), options, false))
     }
 
+    /// An empty volume in memory, for tests: see [`temporary_with`](Volume::temporary_with).
+    ///
+    /// # Errors
+    /// The process may start no more threads.
+    pub fn temporary() -> Result<Volume, OpenError> {
+        Volume::temporary_with(&Options::default())
+    }
+
+    /// An empty volume in memory, with options. It is gone once it is closed or dropped, or the process ends.
+    ///
+    /// It is the same engine: each record is written to six segment files, and acknowledged on four. But these files
+    /// are in the memory of this process. So the volume needs no file system and no file descriptor, and:
+    ///
+    /// - It has no path. It cannot be opened again or joined, and its slots cannot be replaced.
+    ///   [`View::clone_to`] copies it to directories.
+    /// - [`Options::max_bytes`] is at most a twelfth of the process's [memory limit](Options::cache_bytes), or 128 MiB
+    ///   if that is more.
+    ///
+    /// # Errors
+    /// An option is out of range, a key cannot be used, or the process may start no more threads.
+    pub fn temporary_with(options: &Options) -> Result<Volume, OpenError> {
+        Volume::opened_by(Action::Opened, options, || OpenVolume::temporary(options))
+    }
+
     /// Opens the volume for writing although another process, running or stopped, still has it open. From then on that
     /// other process acknowledges no commits.
     ///
@@ -134,8 +158,8 @@ impl Volume {
         self.handle.writer.read_newest(page)
     }
 
-    /// Bytes in a page.
-    pub(crate) fn page_size(&self) -> usize {
+    /// Bytes in a page: the [`Options::page_size`] that the volume was created with.
+    pub fn page_size(&self) -> usize {
         self.handle.writer.geometry.page_size as usize
     }
 
@@ -158,6 +182,11 @@ impl Volume {
     /// The directory at which the volume's files are mounted.
     pub(crate) fn mounted(&self) -> &Mutex<Option<std::path::PathBuf>> {
         &self.handle.mounted
+    }
+
+    /// The slots are in memory.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.handle.is_temporary()
     }
 
     /// The volume is simulated, and has no threads.
@@ -341,7 +370,7 @@ impl Volume {
         self.handle.replace(slot, directory.as_ref())
     }
 
-    /// The directory of a slot.
+    /// The directory of a slot. For a temporary volume it is only a name.
     ///
     /// # Panics
     /// If the slot is not one of 0 to 5.

@@ -2,6 +2,7 @@
 
 use crate::audit::Action;
 use crate::engine::slot::backup_files;
+use crate::engine::slot::placement::Azs;
 use crate::engine::writer::open::OpenVolume;
 use crate::error::OpenError;
 use crate::lsn::Lsn;
@@ -56,7 +57,8 @@ impl Volume {
 
 /// Takes up the backup that the options ask for, or that another process runs.
 pub(super) fn begin(volume: &OpenVolume) {
-    let (w, Some(azs)) = (&volume.writer, volume.azs()) else { return };
+    let none = volume.is_temporary().then(Azs::none);
+    let (w, Some(azs)) = (&volume.writer, volume.azs().or(none.as_ref())) else { return };
     // After a failure another AZ still has the note, and the next open or upload tries again.
     drop(backup_files::spread(azs));
     #[cfg(feature = "backup")]

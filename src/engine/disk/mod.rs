@@ -12,6 +12,7 @@ pub(crate) mod file;
 pub(crate) mod file_system;
 pub(crate) mod haste;
 pub(crate) mod limits;
+pub(crate) mod memory_files;
 pub(crate) mod mount;
 pub(crate) mod opener;
 #[cfg(feature = "io-uring")]

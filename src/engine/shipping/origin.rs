@@ -111,8 +111,10 @@ impl Origin for OwnWriter {
     }
 
     fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
-        // After a fail-over the files are the heir's.
-        let written = (is_own && self.order() != Order::Quit).then(|| backup_files::write(&self.azs, note));
+        // After a fail-over the files are the heir's. A temporary volume has none.
+        let has_files = self.azs.present().iter().any(Option::is_some);
+        let written =
+            (is_own && has_files && self.order() != Order::Quit).then(|| backup_files::write(&self.azs, note));
         // A shipper that was outbid must not hide how far the other one has come.
         let is_ahead = |other: &BackupNote| !is_own && other.bucket == note.bucket && other.position > note.position;
         let note = self.writer.backup.note().filter(is_ahead).unwrap_or_else(|| note.clone());

@@ -5,7 +5,7 @@
 //! | files | |
 //! |---|---|
 //! | `placement`, `left_over`, `locks`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
-//! | `writer_disk`, `real`, `uring`, `submit_queue`, `workers` | the writer's way to the slots: log writes, and jobs for the workers |
+//! | `writer_disk`, `real`, `uring`, `submit_queue`, `workers`, `in_memory` | the writer's way to the slots: log writes, and jobs for the workers |
 //! | `job` | the jobs; `rejoin`, `merge`, `punch` and `frames` (repair) do the longer ones |
 //! | `reserve` | space that a full disk gives back to an open |
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
@@ -17,6 +17,7 @@ pub(crate) mod blank;
 pub(crate) mod condition_files;
 pub(crate) mod earlier_writes;
 pub(crate) mod frames;
+pub(crate) mod in_memory;
 pub(crate) mod job;
 pub(crate) mod left_over;
 pub(crate) mod lock_holder;

@@ -140,6 +140,19 @@ impl Azs {
         Ok(Azs { paths, probes, silent, allow_volatile, allow_remote, file_mode, backup: BackupFiles::of_all(notes) })
     }
 
+    /// The AZs of a temporary volume: none is present.
+    pub fn none() -> Azs {
+        Azs {
+            paths: Default::default(),
+            probes: Default::default(),
+            silent: SlotSet::NONE,
+            allow_volatile: false,
+            allow_remote: false,
+            file_mode: 0o600,
+            backup: BackupFiles::default(),
+        }
+    }
+
     /// Removes the slots' directories again, after a volume could not be created.
     pub fn remove(&self, placement: &Placement) -> Result<(), (PathBuf, io::Error)> {
         left_over::clear(&self.slots())?;

@@ -1,5 +1,7 @@
 //! Creates, opens and closes a volume on real disks, and puts the parts of a writer together.
 
+mod temporary;
+
 use crate::bugs::seeded_bug;
 use crate::condition::Condition;
 use crate::condition::status::{ProcessStatus, STATUS};
@@ -62,8 +64,9 @@ const DROP_MAX: Duration = Duration::from_secs(1);
 /// An open volume: the writer, and everything that only opening, closing and replacing need.
 pub(crate) struct OpenVolume {
     pub writer: Arc<Writer>,
-    /// None if the disks are simulated.
+    /// None if the disks are simulated, or the volume is temporary.
     real: Option<RealParts>,
+    memory: Option<temporary::MemoryParts>,
     closing: AtomicBool,
     host: Arc<Host>,
     /// See [`OpenVolume::retire`]. It is locked during a hand-over.
@@ -123,13 +126,17 @@ impl OpenVolume {
         Locks::tell_quiet(&locks);
         let create = if clone { open::create_clone::<Workers> } else { open::create::<Workers> };
         let opened = create(&workers, geometry, Durability::Dsync)?;
-        let handle = OpenVolume::assemble(opened, azs, workers, locks, options, false)?;
+        OpenVolume::assemble(opened, azs, workers, locks, options, false)?.begin_new(keyring, options)
+    }
+
+    /// Gives a new volume its keys, page 0 and its history window.
+    fn begin_new(self, keyring: Option<Keyring>, options: &Options) -> Result<OpenVolume, OpenError> {
         if let Some(keyring) = keyring {
-            handle.writer.rekey_to(&keyring).map_err(|e| refusal(format!("the keys could not be written: {e}")))?;
+            self.writer.rekey_to(&keyring).map_err(|e| refusal(format!("the keys could not be written: {e}")))?;
         }
-        handle.make_root()?;
-        handle.set_window(options)?;
-        Ok(handle)
+        self.make_root()?;
+        self.set_window(options)?;
+        Ok(self)
     }
 
     pub fn open(at: &Placement, options: &Options, force: bool) -> Result<OpenVolume, OpenError> {
@@ -201,20 +208,30 @@ impl OpenVolume {
     /// A volume on simulated disks.
     #[cfg(feature = "sim")]
     pub fn simulated(writer: Arc<Writer>, recovery_bytes: u64) -> OpenVolume {
+        OpenVolume::without_directories(writer, "simulated", recovery_bytes)
+    }
+
+    fn without_directories(writer: Arc<Writer>, io: &'static str, recovery_bytes: u64) -> OpenVolume {
         OpenVolume {
             writer,
             real: None,
+            memory: None,
             closing: AtomicBool::new(false),
             host: Arc::default(),
             retired: Mutex::default(),
-            io: "simulated",
+            io,
             recovery_bytes,
             structure: Mutex::default(),
             mounted: Mutex::default(),
         }
     }
 
-    /// Its directories; none if the disks are simulated.
+    /// Its slots are in memory.
+    pub fn is_temporary(&self) -> bool {
+        self.memory.is_some()
+    }
+
+    /// Its directories; none if the disks are simulated, or the volume is temporary.
     pub fn azs(&self) -> Option<&Azs> {
         self.real.as_ref().map(|real| &real.azs)
     }
@@ -223,7 +240,7 @@ impl OpenVolume {
     pub fn slot_path(&self, slot: Slot) -> std::path::PathBuf {
         match &self.real {
             Some(real) => real.azs.slot(slot),
-            None => format!("simulated/slot-{slot}").into(),
+            None => format!("{}/slot-{slot}", self.io).into(),
         }
     }
 
@@ -400,6 +417,7 @@ impl OpenVolume {
         Ok(OpenVolume {
             writer,
             real,
+            memory: None,
             closing: AtomicBool::new(false),
             host,
             retired: Mutex::default(),
@@ -441,7 +459,10 @@ impl OpenVolume {
     /// Waits until no thread has a file of the volume open, so that its disks can be unmounted. A disk may hang, so this
     /// takes [`FILES_CLOSED_MAX`] at most. `release` is called once the slots' files are closed.
     fn free_disks(&self, release: impl FnOnce()) {
-        let Some(real) = &self.real else { return release() };
+        let Some(real) = &self.real else {
+            release();
+            return self.memory.iter().for_each(|memory| memory.free(&self.writer));
+        };
         let deadline = std::time::Instant::now() + FILES_CLOSED_MAX;
         self.writer.background.stop();
         self.writer.tickets.end(EndReason::Closed);
@@ -522,6 +543,7 @@ impl OpenVolume {
         let engine = writer.replicator();
         let slots = Slot::ALL.map(|slot| {
             let meter = self.real.as_ref().map(|real| &real.workers.dir(slot).meter);
+            let meter = meter.or(self.memory.as_ref().map(|memory| &memory.slots.meters[slot.index()]));
             let count = |of: fn(&IoMeter) -> &AtomicU64| meter.map_or(0, |m| of(m).load(Ordering::Relaxed));
             SlotHealth {
                 slot,
@@ -591,7 +613,10 @@ impl OpenVolume {
         health.backup = writer.backup.health(writer, &kept);
         health.upstream.iter_mut().for_each(|upstream| upstream.trouble.clone_from(&writer.fetch_trouble.lock()));
         health.conditions = self.conditions();
-        health.device_bytes = Slot::ALL.iter().map(|s| device_bytes(&self.slot_path(*s))).sum();
+        health.device_bytes = match &self.memory {
+            Some(memory) => memory.slots.files.iter().map(|files| files.bytes()).sum(),
+            None => Slot::ALL.iter().map(|s| device_bytes(&self.slot_path(*s))).sum(),
+        };
         health
     }
 }

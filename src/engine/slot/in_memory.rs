@@ -1,0 +1,124 @@
+//! The writer's disk of a temporary volume: six slots in memory, and one thread that does their log writes and jobs.
+
+use crate::engine::disk::file::IoMeter;
+use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::memory_files::MemoryFiles;
+use crate::engine::disk::work_end::WorkEnd;
+use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
+use crate::engine::format::file_name::FileName;
+use crate::engine::quorum::cursors::FenceCheck;
+use crate::engine::seal::vault::Vault;
+use crate::engine::slot::job::{self, Job};
+use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite, WriterDisk};
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+
+/// The six slots.
+#[derive(Default)]
+pub(crate) struct MemorySlots {
+    pub files: [Arc<MemoryFiles>; SLOTS],
+    /// They count log writes.
+    pub meters: [IoMeter; SLOTS],
+    pub vault: Arc<Vault>,
+    pub completions: Completions,
+}
+
+impl Fleet for MemorySlots {
+    fn each<T: Send + 'static>(
+        &self,
+        set: SlotSet,
+        call: impl Fn(Slot, &dyn SlotDir) -> io::Result<T> + Send + Sync + 'static,
+    ) -> [Option<io::Result<T>>; SLOTS] {
+        Slot::ALL.map(|slot| set.contains(slot).then(|| call(slot, &*self.files[slot.index()])))
+    }
+
+    fn dirs(&self) -> SlotDirs {
+        self.files.clone().map(|files| Some(files as Arc<dyn SlotDir>))
+    }
+
+    fn vault(&self) -> Option<Arc<Vault>> {
+        Some(self.vault.clone())
+    }
+}
+
+enum MemoryWork {
+    Write(LogWrite),
+    Job(Slot, Job),
+}
+
+impl MemorySlots {
+    fn carry_out(&self, work: MemoryWork, pg_size: u64) -> Completion {
+        match work {
+            MemoryWork::Write(LogWrite { slot, from, to, frame }) => {
+                let (name, offset) = FileName::segment_of(from, pg_size);
+                let write = |bytes: &[u8]| self.files[slot.index()].write_at(name, offset, bytes);
+                self.meters[slot.index()].count_writes(1, to - from);
+                // SAFETY: the writer hands out only ranges that it has seen published, and a published range is never
+                // written again. `frame` is alive during the call.
+                #[allow(unsafe_code)]
+                let result = unsafe { frame.read(from, (to - from) as usize, write) };
+                Completion::Wrote { slot, result }
+            }
+            MemoryWork::Job(slot, job) => {
+                Completion::Job { slot, kind: job.kind(), output: job::run(&*self.files[slot.index()], job) }
+            }
+        }
+    }
+}
+
+/// The disk of a temporary volume. Once it is closed or dropped its thread removes all files, and ends.
+pub(crate) struct MemoryDisk {
+    slots: Arc<MemorySlots>,
+    /// None once it is closed. The writer bounds it: a slot has one write at a time, and few jobs.
+    queue: Option<Sender<MemoryWork>>,
+    end: WorkEnd,
+}
+
+impl MemoryDisk {
+    pub fn start(slots: Arc<MemorySlots>, pg_size: u64) -> io::Result<MemoryDisk> {
+        let (queue, waiting) = channel();
+        let own = slots.clone();
+        let serve = move || {
+            waiting.into_iter().for_each(|work| own.completions.push(own.carry_out(work, pg_size)));
+            own.files.iter().for_each(|files| files.clear());
+        };
+        let (guard, end) = WorkEnd::new();
+        start_thread("quorate-memory", 256 << 10, PATIENCE, move || guard.run(serve))?;
+        Ok(MemoryDisk { slots, queue: Some(queue), end })
+    }
+
+    fn send(&self, work: MemoryWork) {
+        if let Some(queue) = &self.queue {
+            // Only a panic ends the thread early. Commits then end as they do on disks that hang.
+            let _ = queue.send(work);
+        }
+    }
+}
+
+impl WriterDisk for MemoryDisk {
+    fn write(&mut self, write: LogWrite) {
+        self.send(MemoryWork::Write(write));
+    }
+
+    fn submit(&mut self) {}
+
+    fn job(&mut self, slot: Slot, job: Job) {
+        self.send(MemoryWork::Job(slot, job));
+    }
+
+    fn reap(&mut self, done: &mut Vec<Completion>) {
+        self.slots.completions.take(done);
+    }
+
+    /// No other writer can reach the slots.
+    fn fence_check(&mut self, _quorum: Lsn) -> Option<FenceCheck> {
+        Some(FenceCheck::Clear)
+    }
+
+    fn close(&mut self) -> Option<WorkEnd> {
+        self.queue = None;
+        Some(self.end.clone())
+    }
+}

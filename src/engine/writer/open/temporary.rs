@@ -1,0 +1,73 @@
+//! Puts a temporary volume together: the writer of every volume, over six slots in memory.
+
+use crate::engine::disk::Fleet;
+use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
+use crate::engine::format::superblock::{Durability, Geometry};
+use crate::engine::recovery::open::create;
+use crate::engine::seal::keyring::Keyring;
+use crate::engine::seal::vault::Vault;
+use crate::engine::slot::in_memory::{MemoryDisk, MemorySlots};
+use crate::engine::writer::clock::SystemClock;
+use crate::engine::writer::open::{OpenVolume, build, new_id};
+use crate::engine::writer::{Writer, background};
+use crate::error::OpenError;
+use crate::lsn::{SLOTS, format};
+use crate::memory;
+use crate::options::Options;
+use std::io;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The parts that only a temporary volume has.
+pub(super) struct MemoryParts {
+    pub slots: Arc<MemorySlots>,
+    /// The end of the background thread.
+    background: WorkEnd,
+}
+
+impl MemoryParts {
+    /// Waits until the files are gone, and the threads have ended. The writer must have been stopped.
+    pub fn free(&self, writer: &Writer) {
+        let deadline = Instant::now() + FILES_CLOSED_MAX;
+        let disk = writer.replicator().close_disk();
+        for end in disk.iter().chain([&self.background]) {
+            end.wait(deadline);
+        }
+    }
+}
+
+impl OpenVolume {
+    /// See [`Volume::temporary_with`](crate::Volume::temporary_with).
+    pub fn temporary(options: &Options) -> Result<OpenVolume, OpenError> {
+        options.check()?;
+        // The six copies take half of the memory at most, or the least that a log needs.
+        let most = (memory::limit() / 2 / SLOTS as u64).max(2 * format::EXTENT);
+        let options = &options.clone().max_bytes(options.max_bytes.min(most)).zero_ahead(false);
+        let volume = new_id()?;
+        let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
+        let slots = Arc::new(MemorySlots { vault: Vault::new(options), ..MemorySlots::default() });
+        let Options { page_size, pg_size, .. } = *options;
+        let geometry = Geometry { volume, log: volume, page_size, block_size: format::BLOCK_MIN as u32, pg_size };
+        let opened = create(&*slots, geometry, Durability::Dsync)?;
+        let disk = Box::new(MemoryDisk::start(slots.clone(), pg_size).map_err(no_thread)?);
+        let (parts, replicator) = build(opened, slots.dirs(), disk, Arc::new(SystemClock::new()), options);
+        let writer = Arc::new(Writer::new(parts, replicator));
+        writer.backup.hold_at_open(options, None);
+        let weak = Arc::downgrade(&writer);
+        slots.completions.hook.get_or_init(|| Box::new(move || weak.upgrade().iter().for_each(|w| w.pump())));
+        writer.pump();
+
+        let mut handle = OpenVolume::without_directories(writer.clone(), "memory", 0);
+        let surroundings = handle.surroundings();
+        let (guard, background) = WorkEnd::new();
+        handle.memory = Some(MemoryParts { slots, background });
+        let run = move || guard.run(move || background::run(&writer, &surroundings));
+        start_thread("quorate-bg", 512 << 10, PATIENCE, run).map_err(|none| no_thread(none.into()))?;
+        handle.begin_new(keyring, options)
+    }
+}
+
+fn no_thread(source: io::Error) -> OpenError {
+    OpenError::Io { path: "a thread".into(), source }
+}
