@@ -41,6 +41,7 @@ mod limits;
 mod lost_records;
 mod manual;
 mod members;
+mod obvious_lines;
 mod old_volumes;
 mod panics;
 mod public_api;

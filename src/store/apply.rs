@@ -76,7 +76,7 @@ pub(crate) fn apply(
             detach_far(catalogue, pages, len, root)?;
         }
     }
-    for (key, value) in changes.written(Bound::Unbounded, Bound::Unbounded) {
+    for (key, value) in changes.written(&(Vec::new(), None)) {
         match value {
             Some(value) => insert(catalogue, pages, tree, key, value)?,
             None => remove(catalogue, pages, tree, key)?,

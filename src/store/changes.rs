@@ -1,14 +1,14 @@
 //! The changes that a transaction makes to a table, before they are in the table's tree.
 
 use crate::store::tree::Stored;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 
 /// Bytes that an entry takes in memory beside its key and value.
 const OVERHEAD: usize = 64;
 
 /// Keys that were written, and ranges that were removed whole.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TableChanges {
     /// Ranges whose old entries are gone, by their begins. Each ends before its second key; None is the end of the
     /// table. They do not overlap.
@@ -20,10 +20,10 @@ pub(crate) struct TableChanges {
 }
 
 /// A key range: from the first key on, up to and without the second. None is the end of the table.
-pub(crate) type KeyRange = (Vec<u8>, Option<Vec<u8>>);
+pub(crate) type ByteRange = (Vec<u8>, Option<Vec<u8>>);
 
 /// The key range within two bounds.
-pub(crate) fn key_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> KeyRange {
+pub(crate) fn key_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> ByteRange {
     // The key that follows another one directly.
     let after = |key: &[u8]| [key, &[0]].concat();
     let from = match from {
@@ -90,12 +90,12 @@ impl TableChanges {
     }
 
     /// The ranges that overlap or touch a range, and the one that all of them become together.
-    fn joined(&self, range: &KeyRange) -> (Vec<KeyRange>, KeyRange) {
+    fn joined(&self, range: &ByteRange) -> (Vec<ByteRange>, ByteRange) {
         let (from, to) = range;
         let touches = |(a, b): &(&Vec<u8>, &Option<Vec<u8>>)| {
             b.as_ref().is_none_or(|b| b >= from) && to.as_ref().is_none_or(|to| *a <= to)
         };
-        let old: Vec<KeyRange> = self.removed.iter().filter(touches).map(|(a, b)| (a.clone(), b.clone())).collect();
+        let old: Vec<ByteRange> = self.removed.iter().filter(touches).map(|(a, b)| (a.clone(), b.clone())).collect();
         let joined = old
             .iter()
             .cloned()
@@ -104,20 +104,19 @@ impl TableChanges {
     }
 
     /// The bytes that `remove_range` takes more, or less if it is negative.
-    pub fn range_growth(&self, range: &KeyRange) -> isize {
+    pub fn range_growth(&self, range: &ByteRange) -> isize {
         let (from, to) = range;
         if to.as_ref().is_some_and(|to| to <= from) {
             return 0;
         }
-        let written = self.written(Bound::Included(from), to.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
-        let gone: usize = written.map(|(key, value)| size(key, in_memory(value.as_ref()))).sum();
+        let gone: usize = self.written(range).map(|(key, value)| size(key, in_memory(value.as_ref()))).sum();
         let (old, joined) = self.joined(range);
         let ranges: usize = old.iter().map(|(from, to)| size(from, to.as_deref())).sum();
         size(&joined.0, joined.1.as_deref()) as isize - (gone + ranges) as isize
     }
 
     /// Removes all entries of a range.
-    pub fn remove_range(&mut self, range: KeyRange) {
+    pub fn remove_range(&mut self, range: ByteRange) {
         if range.1.as_ref().is_some_and(|to| *to <= range.0) {
             return;
         }
@@ -134,17 +133,13 @@ impl TableChanges {
         self.removed.iter()
     }
 
-    /// The keys that were written, with their values.
-    pub fn written(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Written<'_> {
+    /// The keys of a range that were written, with their values, in order.
+    pub fn written(&self, (from, to): &ByteRange) -> btree_map::Range<'_, Vec<u8>, Option<Stored>> {
         // A range whose end lies before its begin is empty, and would panic.
-        let (begin, end) = key_range(from, to);
-        let to = end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(end.max(&begin)));
-        self.written.range::<Vec<u8>, _>((Bound::Included(&begin), to))
+        let to = to.as_ref().map_or(Bound::Unbounded, |to| Bound::Excluded(to.max(from)));
+        self.written.range::<Vec<u8>, _>((Bound::Included(from), to))
     }
 }
-
-/// Written keys with their values, in order.
-pub(crate) type Written<'c> = std::collections::btree_map::Range<'c, Vec<u8>, Option<Stored>>;
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,6 @@
 //! The entries of a table as a transaction sees it: those of the table's tree, with the transaction's changes.
 
-use crate::store::changes::{TableChanges, Written};
+use crate::store::changes::{ByteRange, TableChanges, key_range};
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
 use crate::store::tree::Tree;
@@ -8,28 +8,26 @@ use crate::store::tree::range::{Entries, SharedEntry};
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-/// Entries in order, from both ends.
-pub(crate) struct Merged<'t, P> {
-    pub pages: &'t P,
-    changes: &'t TableChanges,
+/// Entries in order, from both ends. Between two calls the transaction may remove entries that were returned.
+pub(crate) struct Merged {
     tree: Option<Entries>,
-    written: Written<'t>,
+    /// The range of the written keys that were not looked at yet.
+    written: ByteRange,
     /// Entries that were read from the tree at either end, and not returned yet.
     first: Option<SharedEntry>,
     last: Option<SharedEntry>,
 }
 
-impl<'t, P: ReadPages> Merged<'t, P> {
+impl Merged {
     /// The entries within two bounds. A table that is new has no tree.
-    pub fn new(
-        pages: &'t P,
-        tree: Option<Tree>,
-        changes: &'t TableChanges,
-        from: Bound<&[u8]>,
-        to: Bound<&[u8]>,
-    ) -> Merged<'t, P> {
+    pub fn new(tree: Option<Tree>, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Merged {
         let tree = tree.map(|tree| Entries::new(tree, from, to));
-        Merged { pages, changes, tree, written: changes.written(from, to), first: None, last: None }
+        Merged { tree, written: key_range(from, to), first: None, last: None }
+    }
+
+    /// No entries.
+    pub fn empty() -> Merged {
+        Merged::new(None, Bound::Unbounded, Bound::Excluded(&[]))
     }
 
     /// Leaves out all entries below the key.
@@ -39,33 +37,33 @@ impl<'t, P: ReadPages> Merged<'t, P> {
             self.last.take_if(|last| &last.0[..] < key);
             self.tree.as_mut().map_or(Ok(()), |tree| tree.seek(key))?;
         }
-        while self.written.clone().next().is_some_and(|(written, _)| &written[..] < key) {
-            self.written.next();
+        if &self.written.0[..] < key {
+            key.clone_into(&mut self.written.0);
         }
         Ok(())
     }
 
     /// The first entry of the tree that is left, and was not removed with its range.
-    fn first_of_tree(&mut self) -> Result<Option<SharedEntry>, StoreError> {
+    fn first_of_tree(&mut self, pages: &impl ReadPages, changes: &TableChanges) -> NextEntry {
         if let Some(entry) = self.first.take() {
             return Ok(Some(entry));
         }
         let Some(tree) = &mut self.tree else { return Ok(None) };
-        while let Some((key, value)) = tree.next(self.pages)? {
-            if !self.changes.is_removed(&key) {
+        while let Some((key, value)) = tree.next(pages)? {
+            if !changes.is_removed(&key) {
                 return Ok(Some((key, value)));
             }
         }
         Ok(self.last.take())
     }
 
-    fn last_of_tree(&mut self) -> Result<Option<SharedEntry>, StoreError> {
+    fn last_of_tree(&mut self, pages: &impl ReadPages, changes: &TableChanges) -> NextEntry {
         if let Some(entry) = self.last.take() {
             return Ok(Some(entry));
         }
         let Some(tree) = &mut self.tree else { return Ok(None) };
-        while let Some((key, value)) = tree.next_back(self.pages)? {
-            if !self.changes.is_removed(&key) {
+        while let Some((key, value)) = tree.next_back(pages)? {
+            if !changes.is_removed(&key) {
                 return Ok(Some((key, value)));
             }
         }
@@ -73,24 +71,26 @@ impl<'t, P: ReadPages> Merged<'t, P> {
     }
 
     /// The entries of the tree, if the transaction has changed none.
-    pub fn unchanged(&mut self) -> Option<&mut Entries> {
-        self.tree.as_mut().filter(|_| self.changes.is_empty())
+    pub fn unchanged(&mut self, changes: &TableChanges) -> Option<&mut Entries> {
+        self.tree.as_mut().filter(|_| changes.is_empty())
     }
 
     /// The first entry that is left.
-    pub fn next(&mut self) -> Result<Option<SharedEntry>, StoreError> {
-        if let (true, Some(tree)) = (self.changes.is_empty(), &mut self.tree) {
-            return tree.next(self.pages);
+    pub fn next(&mut self, pages: &impl ReadPages, changes: &TableChanges) -> NextEntry {
+        if let Some(tree) = self.unchanged(changes) {
+            return tree.next(pages);
         }
         loop {
-            let old = self.first_of_tree()?;
-            let Some((key, value)) = self.written.clone().next() else { return Ok(old) };
+            let old = self.first_of_tree(pages, changes)?;
+            let Some((key, value)) = changes.written(&self.written).next() else { return Ok(old) };
             match old.as_ref().map_or(Ordering::Greater, |old| old.0[..].cmp(key)) {
                 Ordering::Less => return Ok(old),
                 Ordering::Equal => (),
                 Ordering::Greater => self.first = old,
             }
-            self.written.next();
+            // The key that follows it directly.
+            key.clone_into(&mut self.written.0);
+            self.written.0.push(0);
             if let Some(value) = value {
                 return Ok(Some((key.clone().into(), value.clone())));
             }
@@ -98,25 +98,28 @@ impl<'t, P: ReadPages> Merged<'t, P> {
     }
 
     /// The last entry that is left.
-    pub fn next_back(&mut self) -> Result<Option<SharedEntry>, StoreError> {
-        if let (true, Some(tree)) = (self.changes.is_empty(), &mut self.tree) {
-            return tree.next_back(self.pages);
+    pub fn next_back(&mut self, pages: &impl ReadPages, changes: &TableChanges) -> NextEntry {
+        if let Some(tree) = self.unchanged(changes) {
+            return tree.next_back(pages);
         }
         loop {
-            let old = self.last_of_tree()?;
-            let Some((key, value)) = self.written.clone().next_back() else { return Ok(old) };
+            let old = self.last_of_tree(pages, changes)?;
+            let Some((key, value)) = changes.written(&self.written).next_back() else { return Ok(old) };
             match old.as_ref().map_or(Ordering::Less, |old| old.0[..].cmp(key)) {
                 Ordering::Greater => return Ok(old),
                 Ordering::Equal => (),
                 Ordering::Less => self.last = old,
             }
-            self.written.next_back();
+            key.clone_into(self.written.1.get_or_insert_default());
             if let Some(value) = value {
                 return Ok(Some((key.clone().into(), value.clone())));
             }
         }
     }
 }
+
+/// The next entry, if one is left.
+pub(crate) type NextEntry = Result<Option<SharedEntry>, StoreError>;
 
 #[cfg(test)]
 mod tests {
@@ -161,7 +164,7 @@ mod tests {
                 }
             }
             let bounds = (Bound::Included(&[from][..]), Bound::Excluded(&[to][..]));
-            let mut merged = Merged::new(&pages, Some(tree), &changes, bounds.0, bounds.1);
+            let mut merged = Merged::new(Some(tree), bounds.0, bounds.1);
             let mut right: std::collections::VecDeque<_> =
                 model.into_iter().filter(|(key, _)| (from..to).contains(key)).collect();
             for (turn, to) in turns {
@@ -171,8 +174,8 @@ mod tests {
                         right.retain(|(key, _)| *key >= to);
                         continue;
                     }
-                    1..5 => (merged.next().unwrap(), right.pop_front()),
-                    _ => (merged.next_back().unwrap(), right.pop_back()),
+                    1..5 => (merged.next(&pages, &changes).unwrap(), right.pop_front()),
+                    _ => (merged.next_back(&pages, &changes).unwrap(), right.pop_back()),
                 };
                 let right = right.map(|(key, value)| (vec![key].into(), Stored::Near(Bytes::copy_from_slice(&[value]))));
                 prop_assert_eq!(got, right);

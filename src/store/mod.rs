@@ -22,6 +22,7 @@ mod more_tests;
 pub(crate) mod node;
 pub(crate) mod old_files;
 pub(crate) mod pages;
+pub(crate) mod range;
 pub(crate) mod read;
 pub(crate) mod recent;
 #[cfg(feature = "redb")]
@@ -49,10 +50,11 @@ use crate::store::commit::Applied;
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
 use crate::store::free::{Freeing, Handles};
-use crate::store::read::{ReadTxn, check_name};
+use crate::store::range::Range;
+use crate::store::read::{Held, ReadTxn, check_name};
 use crate::store::recent::Recent;
 use crate::store::tree::Stored;
-use crate::store::types::{Key, Table, Value, encode_key, encode_value};
+use crate::store::types::{AsValue, Key, KeyRange, Table, Value, encode_key, encode_value};
 use crate::store::write::WriteTxn;
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
@@ -289,6 +291,35 @@ impl Store {
         ReadTxn::of(self.inner.volume.view())
     }
 
+    /// The value of a key in the newest durable state. A table that was never written has none.
+    ///
+    /// To read your own write, [wait](Commit::wait) for it first. For several keys of one state, call
+    /// [`read`](Store::read).
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`], or the table cannot be read.
+    pub fn get<'k, K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, How>,
+    ) -> Result<Option<Held<V>>, StoreError> {
+        self.read()?.table_or_empty(table)?.get(key)
+    }
+
+    /// The entries within a range of keys in the newest durable state, or all for `..`. A table that was never written
+    /// has none.
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`], or the catalogue cannot be read.
+    pub fn range<K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        keys: impl KeyRange<K, How>,
+    ) -> Result<Range<'static, K, V>, StoreError> {
+        let table = self.read()?.table_or_empty(table)?;
+        Ok(Range::within(&table, KeyRange::encode_range(&keys)).into_owned())
+    }
+
     /// Reads a past state: of a time, a snapshot, or an address in the log.
     ///
     /// # Errors
@@ -310,25 +341,63 @@ impl Store {
     /// `transaction` returns [`StoreError::Conflict`]. Returns the result of `transaction`, and the ticket of its commit.
     /// Nothing is written if `transaction` returns another error.
     ///
+    /// For `?` on errors of your own, call [`try_update`](Store::try_update).
+    ///
     /// # Errors
     /// Those of `transaction` and of [`WriteTxn::commit`].
     pub fn update<R>(
         &self,
-        mut transaction: impl FnMut(&WriteTxn) -> Result<R, StoreError>,
+        transaction: impl FnMut(&WriteTxn) -> Result<R, StoreError>,
     ) -> Result<(R, Commit), StoreError> {
-        for conflicts in 0.. {
+        self.run_again_on_conflict(transaction, |e| matches!(e, StoreError::Conflict))
+    }
+
+    /// Like [`update`](Store::update), for a closure that fails with an error type of your own. `Box<dyn Error>` and
+    /// `anyhow::Error` are such types, too.
+    ///
+    /// ```
+    /// # use quorate::{Options, Store, Table};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// const STOCK: Table<&str, u32> = Table::new("stock");
+    /// let sold = store.try_update(|txn| -> Result<(), Box<dyn std::error::Error>> {
+    ///     let mut stock = txn.table(STOCK)?;
+    ///     let left = stock.get("tea")?.map_or(0, |left| left.value());
+    ///     Ok(stock.insert("tea", left.checked_sub(1).ok_or("sold out")?)?)
+    /// });
+    /// assert_eq!(sold.unwrap_err().to_string(), "sold out");
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of `transaction` as they are, and those of [`WriteTxn::commit`].
+    pub fn try_update<R, E: From<StoreError>>(
+        &self,
+        transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
+    ) -> Result<(R, Commit), E> {
+        self.run_again_on_conflict(transaction, |_| false)
+    }
+
+    fn run_again_on_conflict<R, E: From<StoreError>>(
+        &self,
+        mut transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
+        is_conflict: impl Fn(&E) -> bool,
+    ) -> Result<(R, Commit), E> {
+        for conflicts in 0..=CONFLICTS_MAX {
             let alone = if conflicts < CONFLICTS { None } else { self.inner.turns.try_write_for(TURN_MAX) };
             let txn = self.write()?;
-            let done = transaction(&txn).and_then(|result| {
-                let commit = if alone.is_some() { txn.commit_in_turn() } else { txn.commit() };
-                Ok((result, commit?))
-            });
-            match done {
-                Err(StoreError::Conflict) if conflicts < CONFLICTS_MAX => (),
-                done => return done,
+            let result = match transaction(&txn) {
+                Ok(result) => result,
+                Err(e) if is_conflict(&e) || txn.has_met_conflict() => continue,
+                Err(e) => return Err(e),
+            };
+            match if alone.is_some() { txn.commit_in_turn() } else { txn.commit() } {
+                Err(StoreError::Conflict) => (),
+                commit => return Ok((result, commit?)),
             }
         }
-        Err(StoreError::Conflict)
+        Err(StoreError::Conflict.into())
     }
 
     /// Changes one entry outside of a transaction.
@@ -362,7 +431,8 @@ impl Store {
         })
     }
 
-    /// Writes one entry, and makes the table if there is none.
+    /// Writes one entry, and makes the table if there is none. The key and the value have the table's types, or are
+    /// references to them. So declare text as `&str`, and pass a `String` by `as_str`.
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], [`StoreError::KeyTooLong`], [`StoreError::Encode`], or the volume cannot be written.

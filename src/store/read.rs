@@ -5,17 +5,20 @@ use crate::store::catalogue::Catalogue;
 use crate::store::changes::TableChanges;
 use crate::store::error::StoreError;
 use crate::store::merged::Merged;
-use crate::store::node;
+use crate::store::range::{Range, RangeKeys};
 use crate::store::small_bytes::SmallBytes;
 use crate::store::snapshot::{TxnSnapshot, fetch};
-use crate::store::tree::range::{Entries, SharedEntry};
+use crate::store::tree::range::Entries;
 use crate::store::tree::{Stored, Tree};
-use crate::store::types::{DecodeError, EncodeError, Key, KeyPrefix, Table, Value, decode, encode_key, prefix_end};
+use crate::store::types::{
+    AsValue, DecodeError, Exact, Key, KeyPrefix, KeyRange, Table, Value, decode, encode_bounds, key_bytes,
+};
 use crate::volume::view::View;
 use bytes::Bytes;
 use std::borrow::Borrow;
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 
 /// All tables in one state, which later commits do not change. Reading never waits for writing.
 pub struct ReadTxn {
@@ -89,7 +92,7 @@ impl ReadTxn {
         Ok(TableInfo::all(all.map(|(name, entry)| (name, entry.types))))
     }
 
-    /// Opens a table.
+    /// Opens a table that exists. [`table_or_empty`](Self::table_or_empty) also opens one that was never written.
     ///
     /// # Errors
     /// [`StoreError::NoSuchTable`], or [`StoreError::OtherTypes`] if its keys or values have other types.
@@ -98,7 +101,18 @@ impl ReadTxn {
         self.open(table)
     }
 
-    /// The same, for the store's own tables, too.
+    /// Opens a table. One that was never written has no entries.
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`] if its keys or values have other types.
+    pub fn table_or_empty<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<ReadTable<K, V>, StoreError> {
+        match self.table(table) {
+            Err(StoreError::NoSuchTable(_)) => Ok(ReadTable::new(self.snapshot.clone(), None, TableChanges::default())),
+            opened => opened,
+        }
+    }
+
+    /// Opens a table that exists, also one of the store's own.
     pub(crate) fn open<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<ReadTable<K, V>, StoreError> {
         let entry = self.catalogue.map(|catalogue| catalogue.table(&self.snapshot, table.name())).transpose()?;
         let Some(entry) = entry.flatten() else { return Err(StoreError::NoSuchTable(table.name().into())) };
@@ -116,10 +130,10 @@ impl std::fmt::Debug for ReadTxn {
 /// A table, for reading.
 pub struct ReadTable<K, V> {
     pub(crate) pages: TxnSnapshot,
-    /// None for a table that the transaction has made.
+    /// None for a table that the transaction has made, or that was never written.
     pub(crate) tree: Option<Tree>,
-    /// Of the transaction. Empty for a reader.
-    pub(crate) changes: TableChanges,
+    /// Of the transaction. Empty for a reader. Iterators share them, and a change copies them if one still does.
+    pub(crate) changes: Arc<TableChanges>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -148,7 +162,7 @@ impl<T: Value> Held<T> {
         Held::new(SmallBytes::Long(value), false)
     }
 
-    fn of_value(pages: &TxnSnapshot, value: Stored) -> Result<Held<T>, StoreError> {
+    pub(super) fn of_value(pages: &TxnSnapshot, value: Stored) -> Result<Held<T>, StoreError> {
         Held::of_bytes(fetch(pages, value)?)
     }
 
@@ -188,7 +202,7 @@ pub type HeldEntry<K, V> = (Held<K>, Held<V>);
 
 impl<K: Key, V: Value> ReadTable<K, V> {
     pub(crate) fn new(pages: TxnSnapshot, tree: Option<Tree>, changes: TableChanges) -> ReadTable<K, V> {
-        ReadTable { pages, tree, changes, types: PhantomData }
+        ReadTable { pages, tree, changes: Arc::new(changes), types: PhantomData }
     }
 
     pub(crate) fn get_stored(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {
@@ -203,8 +217,8 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     ///
     /// # Errors
     /// The table cannot be read, or its value is not of the type `V`.
-    pub fn get<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Result<Option<Held<V>>, StoreError> {
-        self.get_encoded(&encode_key::<K>(key.borrow())?)
+    pub fn get<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<Option<Held<V>>, StoreError> {
+        self.get_encoded(&key_bytes(&key)?)
     }
 
     pub(crate) fn get_encoded(&self, key: &[u8]) -> Result<Option<Held<V>>, StoreError> {
@@ -216,42 +230,38 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     ///
     /// # Errors
     /// The table cannot be read.
-    pub fn contains<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Result<bool, StoreError> {
-        Ok(self.get_stored(&encode_key::<K>(key.borrow())?)?.is_some())
-    }
-
-    pub(crate) fn within(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Range<'_, K, V> {
-        let entries = Merged::new(&self.pages, self.tree, &self.changes, from, to);
-        Range { entries, failed: false, refused: None, types: PhantomData }
-    }
-
-    /// A range that yields only the error of its bounds.
-    #[cold]
-    fn refused(&self, error: EncodeError) -> Range<'_, K, V> {
-        Range { failed: true, refused: Some(error), ..self.iter() }
+    pub fn contains<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<bool, StoreError> {
+        Ok(self.get_stored(&key_bytes(&key)?)?.is_some())
     }
 
     /// All entries, in order of their keys.
-    pub fn iter(&self) -> Range<'_, K, V> {
-        self.within(Bound::Unbounded, Bound::Unbounded)
+    ///
+    /// The iterator borrows nothing, so a function can return it. It holds the table's state until it is dropped.
+    pub fn iter(&self) -> Range<'static, K, V> {
+        Range::all(self).into_owned()
+    }
+
+    /// The entries within any [`KeyRange`], in order.
+    pub fn iter_in<How>(&self, keys: impl KeyRange<K, How>) -> Range<'static, K, V> {
+        Range::within(self, KeyRange::encode_range(&keys)).into_owned()
+    }
+
+    /// All keys, in order. Long values are not read.
+    pub fn keys(&self) -> RangeKeys<'static, K, V> {
+        self.iter().keys()
     }
 
     /// The entries whose keys lie in a range, in order. The iterator has two ends: `rev` gives the last one first.
-    pub fn range<'k, B: Borrow<K::SelfType<'k>>>(&self, keys: impl RangeBounds<B>) -> Range<'_, K, V> {
-        match encode_range::<K, B>(&keys) {
-            Ok((from, to)) => self.within(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice)),
-            Err(e) => self.refused(e),
-        }
+    ///
+    /// The bounds have the type of the keys. [`iter_in`](Self::iter_in) also takes a bare `..`, from which the compiler
+    /// cannot infer `B`, and `&str` for keys of `String`.
+    pub fn range<'k, B: Borrow<K::SelfType<'k>>>(&self, keys: impl RangeBounds<B>) -> Range<'static, K, V> {
+        Range::within(self, encode_bounds::<K, Exact, B>(&keys)).into_owned()
     }
 
     /// The entries whose keys begin with `prefix`: the first parts of a tuple, or the beginning of text or bytes.
-    pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> Range<'_, K, V> {
-        let from = match prefix.try_encode() {
-            Ok(from) => from,
-            Err(e) => return self.refused(e),
-        };
-        let to = prefix_end(from.clone());
-        self.within(Bound::Included(&from), to.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
+    pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> Range<'static, K, V> {
+        Range::with_prefix(self, prefix).into_owned()
     }
 
     /// The entry with the lowest key.
@@ -259,7 +269,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn first(&self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
-        self.iter().next().transpose()
+        Range::all(self).next().transpose()
     }
 
     /// The entry with the highest key.
@@ -267,7 +277,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn last(&self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
-        self.iter().next_back().transpose()
+        Range::all(self).next_back().transpose()
     }
 
     /// The number of entries. It is counted leaf by leaf, so the time grows with the table.
@@ -276,8 +286,9 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// The table cannot be read.
     pub fn len(&self) -> Result<u64, StoreError> {
         let Some(tree) = self.tree.filter(|_| self.changes.is_empty()) else {
-            let (mut entries, mut count) = (self.iter().entries, 0);
-            while entries.next()?.is_some() {
+            let mut entries = Merged::new(self.tree, Bound::Unbounded, Bound::Unbounded);
+            let mut count = 0;
+            while entries.next(&self.pages, &self.changes)?.is_some() {
                 count += 1;
             }
             return Ok(count);
@@ -290,112 +301,25 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn is_empty(&self) -> Result<bool, StoreError> {
-        let mut entries = self.iter().entries;
-        Ok(entries.next()?.is_none())
+        let mut entries = Merged::new(self.tree, Bound::Unbounded, Bound::Unbounded);
+        Ok(entries.next(&self.pages, &self.changes)?.is_none())
     }
 }
 
-/// The bounds of a range of keys, as bytes.
-pub(crate) type EncodedBounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
-
-pub(crate) fn encode_range<'k, K: Key, B: Borrow<K::SelfType<'k>>>(
-    keys: &impl RangeBounds<B>,
-) -> Result<EncodedBounds, EncodeError> {
-    let encode = |bound: Bound<&B>| match bound {
-        Bound::Included(key) => encode_key::<K>(key.borrow()).map(Bound::Included),
-        Bound::Excluded(key) => encode_key::<K>(key.borrow()).map(Bound::Excluded),
-        Bound::Unbounded => Ok(Bound::Unbounded),
-    };
-    Ok((encode(keys.start_bound())?, encode(keys.end_bound())?))
-}
-
-/// Entries of a table in order of their keys. After an error there are no more.
-pub struct Range<'t, K, V> {
-    entries: Merged<'t, TxnSnapshot>,
-    /// There was an error. It would come again for ever.
-    failed: bool,
-    /// The error of a bound that could not be encoded, until it was yielded.
-    refused: Option<EncodeError>,
-    types: PhantomData<fn() -> (K, V)>,
-}
-
-impl<K: Key, V: Value> Range<'_, K, V> {
-    fn held(&mut self, entry: Result<Option<SharedEntry>, StoreError>) -> Option<Result<HeldEntry<K, V>, StoreError>> {
-        let pages = self.entries.pages;
-        let held = entry.transpose()?.and_then(|(key, value)| Ok((Held::of_key(key)?, Held::of_value(pages, value)?)));
-        self.failed = held.is_err();
-        Some(held)
-    }
-}
-
-impl<K: Key, V: Value> Range<'_, K, V> {
-    /// Leaves out all entries below a key, without reading them.
-    ///
-    /// # Errors
-    /// The table cannot be read.
-    pub fn seek<'k>(&mut self, key: impl Borrow<K::SelfType<'k>>) -> Result<(), StoreError> {
-        self.entries.seek(&encode_key::<K>(key.borrow())?)
-    }
-
-    /// Calls `each` with the entries in order, as long as it returns true. This is the fastest way to read many
-    /// entries, because they are borrowed and not [`Held`].
-    ///
-    /// ```
-    /// # use quorate::{Options, Store, Table};
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let store = Store::create(dir.path(), &Options::default())?;
-    /// const SQUARES: Table<u64, u64> = Table::new("squares");
-    /// store.load(SQUARES, (0..10).map(|n| (n, n * n)))?.wait()?;
-    /// let mut sum = 0;
-    /// store.read()?.table(SQUARES)?.range(..4).visit(|_, square| {
-    ///     sum += square;
-    ///     true
-    /// })?;
-    /// assert_eq!(sum, 14);
-    /// # store.close()?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// The table cannot be read, or an entry is not of its types.
-    pub fn visit(mut self, mut each: impl FnMut(K::SelfType<'_>, V::SelfType<'_>) -> bool) -> Result<(), StoreError> {
-        if self.failed {
-            return self.refused.map_or(Ok(()), |e| Err(e.into()));
-        }
-        let pages = self.entries.pages;
-        let mut each = |key: &[u8], value: &[u8]| Ok(each(decode::<K>(key, true)?, decode::<V>(value, false)?));
-        if let Some(entries) = self.entries.unchanged() {
-            return entries.visit(pages, |key, value| match value {
-                node::CellValue::Near(value) => each(key, value),
-                node::CellValue::Far { len, root } => each(key, &fetch(pages, Stored::Far { len, root })?),
-            });
-        }
-        while let Some((key, value)) = self.entries.next()?
-            && each(&key, &fetch(pages, value)?)?
-        {}
-        Ok(())
-    }
-}
-
-impl<K: Key, V: Value> Iterator for Range<'_, K, V> {
+impl<K: Key, V: Value> IntoIterator for ReadTable<K, V> {
     type Item = Result<HeldEntry<K, V>, StoreError>;
+    type IntoIter = Range<'static, K, V>;
 
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.failed {
-            return self.refused.take().map(|e| Err(e.into()));
-        }
-        let entry = self.entries.next();
-        self.held(entry)
+    fn into_iter(self) -> Range<'static, K, V> {
+        self.iter()
     }
 }
 
-impl<K: Key, V: Value> DoubleEndedIterator for Range<'_, K, V> {
-    fn next_back(&mut self) -> Option<Self::Item> {
-        if self.failed {
-            return self.refused.take().map(|e| Err(e.into()));
-        }
-        let entry = self.entries.next_back();
-        self.held(entry)
+impl<'t, K: Key, V: Value> IntoIterator for &'t ReadTable<K, V> {
+    type Item = Result<HeldEntry<K, V>, StoreError>;
+    type IntoIter = Range<'t, K, V>;
+
+    fn into_iter(self) -> Range<'t, K, V> {
+        Range::all(self)
     }
 }

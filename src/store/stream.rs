@@ -6,9 +6,8 @@ use crate::store::error::StoreError;
 use crate::store::file::ReadFile;
 use crate::store::read::ReadTable;
 use crate::store::tree::Stored;
-use crate::store::types::{Key, Value, decode_value, encode_key};
+use crate::store::types::{AsValue, Key, Value, decode_value, key_bytes};
 use crate::store::write::WriteTable;
-use std::borrow::Borrow;
 use std::io;
 use std::sync::Arc;
 
@@ -43,8 +42,8 @@ impl<K: Key, V: StreamValue> ReadTable<K, V> {
     ///
     /// # Errors
     /// The table cannot be read.
-    pub fn reader<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Result<Option<ReadFile>, StoreError> {
-        let value = self.get_stored(&encode_key::<K>(key.borrow())?)?;
+    pub fn reader<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<Option<ReadFile>, StoreError> {
+        let value = self.get_stored(&key_bytes(&key)?)?;
         Ok(value.map(|value| ReadFile::of_value(&self.pages, value)))
     }
 }
@@ -77,7 +76,7 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
     ///
     /// # Errors
     /// [`StoreError::KeyTooLong`].
-    pub fn writer<'k>(&mut self, key: impl Borrow<K::SelfType<'k>>) -> Result<ValueWriter<'_, 't, K, V>, StoreError> {
+    pub fn writer<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<ValueWriter<'_, 't, K, V>, StoreError> {
         let key = self.encoded_key(key)?;
         self.check_key(&key)?;
         Ok(ValueWriter { table: self, key, part: Vec::new(), ahead: None, has_failed: false })

@@ -1,5 +1,6 @@
 //! The types of keys and values, and tables that have them.
 
+mod arguments;
 mod basic;
 mod coding;
 mod compound;
@@ -8,10 +9,12 @@ pub mod named;
 #[cfg(test)]
 mod tests;
 
+pub use arguments::{AsValue, KeyRange, Updatable};
+pub(crate) use arguments::{EncodedBounds, Exact, encode_bounds, key_bytes, value_bytes};
 pub use coding::{DecodeError, Decoder, EncodeError, Encoder};
 pub(crate) use coding::{
-    decode, decode_key, decode_value, encode_key, encode_prefix, encode_value, own_key, own_prefix, own_value,
-    prefix_end,
+    decode, decode_key, decode_value, encode_key, encode_prefix, encode_value, encode_value_by, own_key, own_prefix,
+    own_value, prefix_end,
 };
 
 use crate::store::error::StoreError;

@@ -5,33 +5,32 @@
 //! are put into the newest trees. So transactions are serializable in the order of their commits, and writing a key
 //! that was not read conflicts with nobody.
 
+mod extract;
+mod table;
+
+pub use extract::Extract;
+pub use table::WriteTable;
+
 use crate::lsn::PageId;
 use crate::store::Store;
 use crate::store::apply;
 use crate::store::catalogue::{Catalogue, Part, TableEntry};
-use crate::store::changes::{KeyRange, TableChanges, key_range};
+use crate::store::changes::TableChanges;
 use crate::store::commit::Applied;
-use crate::store::draft::{Ahead, Draft, PART};
+use crate::store::draft::{Ahead, Draft};
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
-use crate::store::file::{self, ReadFile};
+use crate::store::file;
 use crate::store::file_changes::FileChanges;
-use crate::store::load::{Load, Loaded};
-use crate::store::merged::Merged;
-use crate::store::node;
-use crate::store::pages::ReadPages;
-use crate::store::read::{Held, HeldEntry, ReadTable, TableInfo, check_name, encode_range};
+use crate::store::read::{ReadTable, TableInfo, check_name};
 use crate::store::snapshot::{SeenLeaves, TxnSnapshot};
 use crate::store::tree::Stored;
-use crate::store::types::{EncodeError, Key, Table, Value, encode_key, encode_value};
+use crate::store::types::{Key, Table, Value};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use crate::volume::view::View;
-use bytes::Bytes;
 use parking_lot::{Mutex, ReentrantMutex};
-use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::ops::{Bound, Deref, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicIsize, Ordering};
 
@@ -71,6 +70,8 @@ pub struct WriteTxn {
     makes_room: AtomicBool,
     /// See [`WriteTxn::guard`].
     is_poisoned: AtomicBool,
+    /// See [`WriteTxn::has_met_conflict`].
+    has_met_conflict: AtomicBool,
 }
 
 /// Sets the flag when it is dropped.
@@ -122,6 +123,7 @@ impl WriteTxn {
             bytes: AtomicIsize::new(0),
             makes_room: AtomicBool::new(false),
             is_poisoned: AtomicBool::new(false),
+            has_met_conflict: AtomicBool::new(false),
         })
     }
 
@@ -347,6 +349,16 @@ impl WriteTxn {
         Ok(())
     }
 
+    /// Remembers a conflict that a call returns before the commit.
+    fn note_conflict(&self, error: &StoreError) {
+        self.has_met_conflict.fetch_or(matches!(error, StoreError::Conflict), Ordering::Relaxed);
+    }
+
+    /// Whether a call has returned a conflict. The caller may have wrapped it in an error of its own.
+    pub(super) fn has_met_conflict(&self) -> bool {
+        self.has_met_conflict.load(Ordering::Relaxed)
+    }
+
     /// Whether the catalogue led to this tree when the transaction began.
     fn is_named(&self, root: PageId) -> bool {
         self.tables.lock().values().any(|table| table.before.as_ref().is_some_and(|entry| entry.root == root))
@@ -474,323 +486,4 @@ fn apply_all(
         applied.trees.insert(entry.number, entry.tree());
     }
     Ok(applied)
-}
-
-/// A table within a transaction, for reading and writing. It reads the transaction's own changes.
-pub struct WriteTable<'t, K: Key, V: Value> {
-    pub(super) txn: &'t WriteTxn,
-    name: String,
-    entry: Option<TableEntry>,
-    /// The names of the types of its keys and values.
-    types: [String; 2],
-    read: ReadTable<K, V>,
-}
-
-impl<K: Key, V: Value> Deref for WriteTable<'_, K, V> {
-    type Target = ReadTable<K, V>;
-
-    fn deref(&self) -> &ReadTable<K, V> {
-        &self.read
-    }
-}
-
-impl<K: Key, V: Value> Drop for WriteTable<'_, K, V> {
-    fn drop(&mut self) {
-        let changes = std::mem::take(&mut self.read.changes);
-        if let Some(table) = self.txn.tables.lock().get_mut(&self.name) {
-            table.now = Now::Changed(self.entry.take(), std::mem::take(&mut self.types), changes);
-        }
-    }
-}
-
-impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
-    pub(super) fn encoded_key<'k>(&self, key: impl Borrow<K::SelfType<'k>>) -> Result<Vec<u8>, EncodeError> {
-        self.txn.guard(|| encode_key::<K>(key.borrow()))
-    }
-
-    fn encoded_value<'v>(&self, value: impl Borrow<V::SelfType<'v>>) -> Result<Bytes, EncodeError> {
-        self.txn.guard(|| encode_value::<V>(value.borrow())).map(Bytes::from)
-    }
-
-    pub(super) fn check_key(&self, key: &[u8]) -> Result<(), StoreError> {
-        let most = node::key_max(self.read.pages.page_size());
-        if key.len() > most { Err(StoreError::KeyTooLong { len: key.len(), most }) } else { Ok(()) }
-    }
-
-    pub(super) fn set(&mut self, key: Vec<u8>, value: Option<Stored>) -> Result<(), StoreError> {
-        self.check_key(&key)?;
-        let changes = &mut self.read.changes;
-        self.txn.take_memory(changes.growth(&key, value.as_ref()))?;
-        changes.set(key, value);
-        Ok(())
-    }
-
-    /// Writes the bytes of a value. Long ones are written ahead, and take no memory.
-    pub(super) fn put(&mut self, key: Vec<u8>, value: Bytes) -> Result<(), StoreError> {
-        self.check_key(&key)?;
-        let value = if value.len() > PART { self.txn.write_ahead(&value)? } else { Stored::Near(value) };
-        self.set(key, Some(value))
-    }
-
-    /// Writes a value, in place of one that the key may have. It reads nothing, so transactions that write different
-    /// keys do not conflict.
-    ///
-    /// # Errors
-    /// [`StoreError::KeyTooLong`], [`StoreError::Encode`], or [`StoreError::TooLarge`].
-    pub fn insert<'k, 'v>(
-        &mut self,
-        key: impl Borrow<K::SelfType<'k>>,
-        value: impl Borrow<V::SelfType<'v>>,
-    ) -> Result<(), StoreError> {
-        let key = self.encoded_key(key)?;
-        let value = self.encoded_value(value)?;
-        self.put(key, value)
-    }
-
-    /// Removes a key, if it is there. It reads nothing.
-    ///
-    /// # Errors
-    /// [`StoreError::TooLarge`].
-    pub fn remove<'k>(&mut self, key: impl Borrow<K::SelfType<'k>>) -> Result<(), StoreError> {
-        self.set(self.encoded_key(key)?, None)
-    }
-
-    /// Writes a value, and returns the one that the key had.
-    ///
-    /// # Errors
-    /// Those of [`insert`](Self::insert), or the table cannot be read.
-    pub fn replace<'k, 'v>(
-        &mut self,
-        key: impl Borrow<K::SelfType<'k>>,
-        value: impl Borrow<V::SelfType<'v>>,
-    ) -> Result<Option<Held<V>>, StoreError> {
-        let key = self.encoded_key(key)?;
-        let old = self.txn.guard(|| self.get_encoded(&key))?;
-        self.put(key, self.encoded_value(value)?)?;
-        Ok(old)
-    }
-
-    /// Removes a key, and returns its value.
-    ///
-    /// # Errors
-    /// [`StoreError::TooLarge`], or the table cannot be read.
-    pub fn take<'k>(&mut self, key: impl Borrow<K::SelfType<'k>>) -> Result<Option<Held<V>>, StoreError> {
-        let key = self.encoded_key(key)?;
-        let old = self.txn.guard(|| self.get_encoded(&key))?;
-        if old.is_some() {
-            self.set(key, None)?;
-        }
-        Ok(old)
-    }
-
-    /// Makes a new value from the old one. `None` stands for a key that is not there, and removes it.
-    ///
-    /// # Errors
-    /// Those of [`replace`](Self::replace).
-    pub fn update<'k, T>(
-        &mut self,
-        key: impl Borrow<K::SelfType<'k>>,
-        change: impl FnOnce(Option<T>) -> Option<T>,
-    ) -> Result<(), StoreError>
-    where
-        V: for<'v> Value<SelfType<'v> = T>,
-    {
-        let key = self.encoded_key(key)?;
-        let old: Option<Held<V>> = self.txn.guard(|| self.get_encoded(&key))?;
-        let new = self.txn.guard(|| change(old.as_ref().map(Held::value)).map(|new| encode_value::<V>(&new)));
-        match new.transpose()? {
-            Some(new) => self.put(key, new.into()),
-            None => self.set(key, None),
-        }
-    }
-
-    /// Removes the entry with the lowest key, and returns it.
-    ///
-    /// # Errors
-    /// The table cannot be read.
-    pub fn pop_first(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
-        let first = self.txn.guard(|| self.first())?;
-        first.iter().try_for_each(|(key, _)| self.set(key.bytes().to_vec(), None))?;
-        Ok(first)
-    }
-
-    /// Removes the entry with the highest key, and returns it.
-    ///
-    /// # Errors
-    /// The table cannot be read.
-    pub fn pop_last(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
-        let last = self.txn.guard(|| self.last())?;
-        last.iter().try_for_each(|(key, _)| self.set(key.bytes().to_vec(), None))?;
-        Ok(last)
-    }
-
-    /// Removes the entries for which `keep` is false.
-    ///
-    /// # Errors
-    /// The table cannot be read, or [`StoreError::TooLarge`].
-    pub fn retain(
-        &mut self,
-        mut keep: impl for<'e> FnMut(K::SelfType<'e>, V::SelfType<'e>) -> bool,
-    ) -> Result<(), StoreError> {
-        self.extract(|key, value| !keep(key, value)).try_for_each(|entry| entry.map(drop))
-    }
-
-    /// Removes and returns the entries for which `take` is true, while the iterator is read. Entries that it has not
-    /// come to stay.
-    pub fn extract<F>(&mut self, take: F) -> Extract<'_, 't, K, V, F>
-    where
-        F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
-    {
-        Extract { table: self, last: None, take, failed: false }
-    }
-
-    /// Removes all entries whose keys lie in a range. The time that this takes does not depend on their number.
-    ///
-    /// # Errors
-    /// [`StoreError::TooLarge`].
-    pub fn remove_range<'k, B: Borrow<K::SelfType<'k>>>(
-        &mut self,
-        keys: impl RangeBounds<B>,
-    ) -> Result<(), StoreError> {
-        let (from, to) = self.txn.guard(|| encode_range::<K, B>(&keys))?;
-        let range = key_range(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
-        self.remove_keys(range)
-    }
-
-    fn remove_keys(&mut self, range: KeyRange) -> Result<(), StoreError> {
-        let changes = &mut self.read.changes;
-        self.txn.take_memory(changes.range_growth(&range))?;
-        changes.remove_range(range);
-        Ok(())
-    }
-
-    /// Writes many entries, in any order, at the speed of the log. They may be more than memory holds, because they are
-    /// written ahead of the commit. Of several with the same key the last one counts.
-    ///
-    /// The table gets a new tree, so this is for loads that are large beside what it has. A transaction that has opened
-    /// the table before conflicts with it.
-    ///
-    /// # Errors
-    /// [`StoreError::KeyTooLong`]; [`StoreError::Conflict`] if another transaction has changed what this one has read; or
-    /// the volume cannot be read or written.
-    pub fn load<'k, 'v>(
-        &mut self,
-        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
-    ) -> Result<(), StoreError> {
-        self.txn.guard(|| self.load_entries(entries, false)).map(drop)
-    }
-
-    /// The same for `quorate load`, which refuses equal keys. Returns one that several entries have: then nothing was
-    /// loaded. The transaction has not changed the table before.
-    #[doc(hidden)]
-    pub fn load_distinct<'k, 'v>(
-        &mut self,
-        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
-    ) -> Result<Option<Vec<u8>>, StoreError> {
-        self.txn.guard(|| self.load_entries(entries, true))
-    }
-
-    fn load_entries<'k, 'v>(
-        &mut self,
-        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
-        must_be_distinct: bool,
-    ) -> Result<Option<Vec<u8>>, StoreError> {
-        let number = match &self.entry {
-            Some(entry) => entry.number,
-            None => self.txn.new_table_number()?,
-        };
-        // A change of any entry is a conflict, so that there is no need to note each leaf.
-        self.txn.whole.lock().push(number);
-        self.read.pages.seen = None;
-        let mut draft = self.txn.begin_draft()?;
-        let mut load = Load::new(&mut draft, number);
-        // Earlier changes of the transaction are loaded as well, and then nothing is left of the old tree.
-        let is_unchanged = self.read.changes.is_empty();
-        if !is_unchanged {
-            let ReadTable { pages, tree, changes, .. } = &self.read;
-            let mut entries = Merged::new(pages, *tree, changes, Bound::Unbounded, Bound::Unbounded);
-            while let Some((key, value)) = entries.next()? {
-                match value {
-                    Stored::Near(bytes) => load.push(&key, &bytes)?,
-                    far => load.push_contents(&key, ReadFile::of_value(pages, far))?,
-                }
-            }
-        }
-        for (key, value) in entries {
-            load.push(&encode_key::<K>(key.borrow())?, &encode_value::<V>(value.borrow())?)?;
-            if must_be_distinct && load.repeated.is_some() {
-                return Ok(load.repeated);
-            }
-        }
-        let old = self.read.tree.filter(|_| is_unchanged).map(|tree| (tree, &self.read.pages));
-        let Loaded { tree, unused, repeated } = load.finish(old, || TxnSnapshot::new(self.txn.newest()))?;
-        if must_be_distinct && repeated.is_some() {
-            return Ok(repeated);
-        }
-        let pages = self.txn.newest();
-        self.txn.check_conflicts()?;
-        *self.txn.loaded.lock() = Some(pages.clone());
-        self.txn.keep(draft);
-        let replaced = self.read.tree.map(|tree| match is_unchanged {
-            true => Part::TreeAlone(tree.root),
-            false => Part::Tree(tree.root),
-        });
-        // A tree that the catalogue names is detached with its entry, unless its far values go on.
-        let is_named = self.entry.as_ref().is_some_and(|entry| self.txn.is_named(entry.root));
-        self.txn.unused.lock().extend(unused.into_iter().chain(replaced.filter(|_| is_unchanged || !is_named)));
-        self.txn.take_memory(-(self.read.changes.bytes() as isize))?;
-        self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
-        self.read = ReadTable::new(TxnSnapshot::new(pages), Some(tree), TableChanges::default());
-        Ok(None)
-    }
-
-    /// Removes all entries. The time that this takes does not depend on their number.
-    ///
-    /// # Errors
-    /// [`StoreError::TooLarge`].
-    pub fn clear(&mut self) -> Result<(), StoreError> {
-        self.remove_keys((Vec::new(), None))
-    }
-}
-
-/// Entries that are removed while they are read: see [`WriteTable::extract`]. After an error there are no more.
-pub struct Extract<'e, 't, K: Key, V: Value, F> {
-    table: &'e mut WriteTable<'t, K, V>,
-    /// The last key that was looked at.
-    last: Option<Vec<u8>>,
-    take: F,
-    failed: bool,
-}
-
-impl<K: Key, V: Value, F> Extract<'_, '_, K, V, F>
-where
-    F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
-{
-    fn find(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
-        let from = self.last.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let found = self.table.within(from, Bound::Unbounded).find_map(|entry| {
-            let taken = entry.map(|(key, value)| (self.take)(key.value(), value.value()).then_some((key, value)));
-            taken.transpose()
-        });
-        let Some((key, value)) = found.transpose()? else { return Ok(None) };
-        self.table.set(key.bytes().to_vec(), None)?;
-        self.last = Some(key.bytes().to_vec());
-        Ok(Some((key, value)))
-    }
-}
-
-impl<K: Key, V: Value, F> Iterator for Extract<'_, '_, K, V, F>
-where
-    F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
-{
-    type Item = Result<HeldEntry<K, V>, StoreError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.failed {
-            return None;
-        }
-        let found = self.table.txn.guard(|| self.find());
-        self.failed = found.is_err();
-        found.transpose()
-    }
 }

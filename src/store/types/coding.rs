@@ -293,7 +293,13 @@ fn not_stored(EncodeError(what): EncodeError, part: &str, name: &str) -> EncodeE
 /// The bytes of a key. They are in the same order as the keys.
 #[inline]
 pub(crate) fn encode_key<K: Key>(key: &K::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
-    write(true, true, |to| K::encode(key, to)).map_err(|e| not_stored(e, "key", &K::type_name()))
+    encode_key_by::<K>(|to| K::encode(key, to))
+}
+
+/// The bytes of a key that a function writes.
+#[inline]
+pub(super) fn encode_key_by<K: Key>(encode: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
+    write(true, true, encode).map_err(|e| not_stored(e, "key", &K::type_name()))
 }
 
 /// The bytes with which each key begins that is a tuple whose first parts are those of the tuple `P`.
@@ -331,7 +337,13 @@ pub(crate) fn decode_key<K: Key>(bytes: &[u8]) -> Result<K::SelfType<'_>, Decode
 /// The bytes of a value.
 #[inline]
 pub(crate) fn encode_value<V: Value>(value: &V::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
-    write(false, true, |to| V::encode(value, to)).map_err(|e| not_stored(e, "value", &V::type_name()))
+    encode_value_by::<V>(|to| V::encode(value, to))
+}
+
+/// The bytes of a value that a function writes.
+#[inline]
+pub(crate) fn encode_value_by<V: Value>(encode: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
+    write(false, true, encode).map_err(|e| not_stored(e, "value", &V::type_name()))
 }
 
 /// The value that has these bytes.

@@ -1,0 +1,219 @@
+//! Iterators over the entries of a table.
+
+use crate::store::changes::TableChanges;
+use crate::store::error::StoreError;
+use crate::store::merged::Merged;
+use crate::store::node::CellValue;
+use crate::store::read::{Held, HeldEntry, ReadTable};
+use crate::store::snapshot::{TxnSnapshot, fetch};
+use crate::store::tree::range::SharedEntry;
+use crate::store::tree::{Stored, Tree};
+use crate::store::types::{AsValue, EncodeError, EncodedBounds, Key, KeyPrefix, Value, decode, key_bytes, prefix_end};
+use std::borrow::Cow;
+use std::iter::FusedIterator;
+use std::marker::PhantomData;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// An end of a range.
+#[derive(Clone, Copy)]
+pub(super) enum RangeEnd {
+    Front,
+    Back,
+}
+
+/// The place of an iterator in a table. After an error it has no more entries, because the error would come for ever.
+pub(super) struct EntryCursor {
+    entries: Merged,
+    /// The error of a bound that could not be encoded, until it was returned.
+    refused: Option<EncodeError>,
+}
+
+impl EntryCursor {
+    pub fn new(tree: Option<Tree>, bounds: Result<EncodedBounds, EncodeError>) -> EntryCursor {
+        match bounds {
+            Ok((from, to)) => {
+                let entries = Merged::new(tree, from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
+                EntryCursor { entries, refused: None }
+            }
+            Err(e) => EntryCursor { entries: Merged::empty(), refused: Some(e) },
+        }
+    }
+
+    /// Ends the entries.
+    #[cold]
+    pub fn stop(&mut self) {
+        self.entries = Merged::empty();
+    }
+
+    /// The result of `read` for the next entry at one end.
+    #[inline]
+    pub fn step<T>(
+        &mut self,
+        end: RangeEnd,
+        pages: &TxnSnapshot,
+        changes: &TableChanges,
+        read: impl FnOnce(SharedEntry) -> Result<T, StoreError>,
+    ) -> Option<Result<T, StoreError>> {
+        let found = match end {
+            RangeEnd::Front => self.entries.next(pages, changes),
+            RangeEnd::Back => self.entries.next_back(pages, changes),
+        };
+        let Some(found) = found.transpose() else { return self.refused.take().map(|e| Err(e.into())) };
+        let result = found.and_then(read);
+        if result.is_err() {
+            self.stop();
+        }
+        Some(result)
+    }
+}
+
+/// Entries of a table in order of their keys, from both ends. After an error there are no more.
+///
+/// That of a [`ReadTable`] borrows nothing, so a function can return it as `Range<'static, K, V>`.
+pub struct Range<'t, K, V> {
+    pages: Cow<'t, TxnSnapshot>,
+    changes: Cow<'t, Arc<TableChanges>>,
+    cursor: EntryCursor,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<'t, K: Key, V: Value> Range<'t, K, V> {
+    pub(super) fn within(table: &'t ReadTable<K, V>, bounds: Result<EncodedBounds, EncodeError>) -> Range<'t, K, V> {
+        Range {
+            pages: Cow::Borrowed(&table.pages),
+            changes: Cow::Borrowed(&table.changes),
+            cursor: EntryCursor::new(table.tree, bounds),
+            types: PhantomData,
+        }
+    }
+
+    pub(super) fn all(table: &'t ReadTable<K, V>) -> Range<'t, K, V> {
+        Range::within(table, Ok((Bound::Unbounded, Bound::Unbounded)))
+    }
+
+    pub(super) fn with_prefix(table: &'t ReadTable<K, V>, prefix: impl KeyPrefix<K>) -> Range<'t, K, V> {
+        let bounds = prefix.try_encode().map(|from| {
+            let to = prefix_end(from.clone()).map_or(Bound::Unbounded, Bound::Excluded);
+            (Bound::Included(from), to)
+        });
+        Range::within(table, bounds)
+    }
+
+    /// Ends the borrow of a [`WriteTable`](crate::WriteTable), so that the table can change while this is read. The
+    /// iterator shows the entries as they are now. The first change beside it copies the transaction's changes of the
+    /// table.
+    pub fn into_owned(self) -> Range<'static, K, V> {
+        Range {
+            pages: Cow::Owned(self.pages.into_owned()),
+            changes: Cow::Owned(self.changes.into_owned()),
+            cursor: self.cursor,
+            types: PhantomData,
+        }
+    }
+
+    /// The keys alone. Long values are not read.
+    pub fn keys(self) -> RangeKeys<'t, K, V> {
+        RangeKeys(self)
+    }
+
+    /// Leaves out all entries below a key, without reading them.
+    ///
+    /// # Errors
+    /// The table cannot be read.
+    pub fn seek<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<(), StoreError> {
+        self.cursor.entries.seek(&key_bytes(&key)?)
+    }
+
+    /// Calls `each` with the entries in order, as long as it returns true. This is the fastest way to read many
+    /// entries, because they are borrowed and not [`Held`].
+    ///
+    /// ```
+    /// # use quorate::{Options, Store, Table};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// const SQUARES: Table<u64, u64> = Table::new("squares");
+    /// store.load(SQUARES, (0..10).map(|n| (n, n * n)))?.wait()?;
+    /// let mut sum = 0;
+    /// store.read()?.table(SQUARES)?.range(..4).visit(|_, square| {
+    ///     sum += square;
+    ///     true
+    /// })?;
+    /// assert_eq!(sum, 14);
+    /// # store.close()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The table cannot be read, or an entry is not of its types.
+    pub fn visit(self, mut each: impl FnMut(K::SelfType<'_>, V::SelfType<'_>) -> bool) -> Result<(), StoreError> {
+        let EntryCursor { mut entries, refused } = self.cursor;
+        let pages = &*self.pages;
+        let mut each = |key: &[u8], value: &[u8]| Ok(each(decode::<K>(key, true)?, decode::<V>(value, false)?));
+        if let Some(entries) = entries.unchanged(&self.changes) {
+            return entries.visit(pages, |key, value| match value {
+                CellValue::Near(value) => each(key, value),
+                CellValue::Far { len, root } => each(key, &fetch(pages, Stored::Far { len, root })?),
+            });
+        }
+        while let Some((key, value)) = entries.next(pages, &self.changes)?
+            && each(&key, &fetch(pages, value)?)?
+        {}
+        refused.map_or(Ok(()), |e| Err(e.into()))
+    }
+
+    #[inline]
+    fn entry(&mut self, end: RangeEnd) -> Option<Result<HeldEntry<K, V>, StoreError>> {
+        let pages = &*self.pages;
+        self.cursor.step(end, pages, &self.changes, |entry| hold(pages, entry))
+    }
+
+    fn key(&mut self, end: RangeEnd) -> Option<Result<Held<K>, StoreError>> {
+        self.cursor.step(end, &self.pages, &self.changes, |(key, _)| Held::of_key(key))
+    }
+}
+
+/// Reads an entry's value, and checks the types.
+#[inline]
+pub(super) fn hold<K: Key, V: Value>(
+    pages: &TxnSnapshot,
+    (key, value): SharedEntry,
+) -> Result<HeldEntry<K, V>, StoreError> {
+    Ok((Held::of_key(key)?, Held::of_value(pages, value)?))
+}
+
+impl<K: Key, V: Value> Iterator for Range<'_, K, V> {
+    type Item = Result<HeldEntry<K, V>, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.entry(RangeEnd::Front)
+    }
+}
+
+impl<K: Key, V: Value> DoubleEndedIterator for Range<'_, K, V> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.entry(RangeEnd::Back)
+    }
+}
+
+impl<K: Key, V: Value> FusedIterator for Range<'_, K, V> {}
+
+/// Keys of a table in order, from both ends: see [`Range::keys`]. After an error there are no more.
+pub struct RangeKeys<'t, K, V>(Range<'t, K, V>);
+
+impl<K: Key, V: Value> Iterator for RangeKeys<'_, K, V> {
+    type Item = Result<Held<K>, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.key(RangeEnd::Front)
+    }
+}
+
+impl<K: Key, V: Value> DoubleEndedIterator for RangeKeys<'_, K, V> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.0.key(RangeEnd::Back)
+    }
+}
+
+impl<K: Key, V: Value> FusedIterator for RangeKeys<'_, K, V> {}

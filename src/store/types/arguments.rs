@@ -1,0 +1,146 @@
+//! The types that calls take for keys, values and ranges of keys.
+//!
+//! Rust refuses two implementations of a trait that a later `Borrow` in `std` could make overlap. The parameter `How`
+//! keeps them apart, and the compiler infers it.
+
+use super::coding::{encode_key_by, encode_value_by};
+use super::{EncodeError, Encoder, Key, Value};
+use std::borrow::Borrow;
+use std::ops::{self, Bound, RangeBounds};
+
+/// The argument is the table's type, or a reference to it.
+pub enum Exact {}
+
+/// The argument is another type of text or bytes than the table's.
+pub enum Converted {}
+
+/// An argument that stands for a key or a value of the type `T`.
+///
+/// | the table has | a call takes |
+/// |---|---|
+/// | any type | that type, or a reference to it |
+/// | `&str` or `String` | `&str`, `String`, `&String` |
+/// | `&[u8]` or `Vec<u8>` | `&[u8]`, `Vec<u8>`, `&Vec<u8>`, `&[u8; N]` |
+///
+/// The parts of a tuple have exactly the table's types. The compiler infers `How`.
+#[diagnostic::on_unimplemented(
+    message = "the table has keys or values of the type `{T}`, and `{Self}` is not one",
+    label = "pass a `{T}`, or a reference to one"
+)]
+pub trait AsValue<'a, T: Value, How> {
+    /// Writes the argument as `T` would.
+    #[doc(hidden)]
+    fn encode_argument(argument: &Self, to: Encoder<'_>);
+}
+
+impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsValue<'a, T, Exact> for A {
+    #[inline]
+    fn encode_argument(argument: &A, to: Encoder<'_>) {
+        T::encode(argument.borrow(), to);
+    }
+}
+
+/// The table's type, and the other types that stand for it.
+macro_rules! converted {
+    ($($table:ty: $($(const $len:ident in)? $argument:ty),*;)*) => {$($(
+        impl<$(const $len: usize)?> AsValue<'_, $table, Converted> for $argument {
+            fn encode_argument(argument: &Self, to: Encoder<'_>) {
+                to.variable(argument.as_ref());
+            }
+        }
+    )*)*};
+}
+
+converted! {
+    String: &str;
+    &'static str: String, &String;
+    Vec<u8>: &[u8], const N in &[u8; N];
+    &'static [u8]: Vec<u8>, &Vec<u8>, const N in &[u8; N];
+}
+
+/// The bytes of an argument as a key.
+#[inline]
+pub(crate) fn key_bytes<'k, K: Key, How, A: AsValue<'k, K, How>>(key: &A) -> Result<Vec<u8>, EncodeError> {
+    encode_key_by::<K>(|to| A::encode_argument(key, to))
+}
+
+/// The bytes of an argument as a value.
+#[inline]
+pub(crate) fn value_bytes<'v, V: Value, How, A: AsValue<'v, V, How>>(value: &A) -> Result<Vec<u8>, EncodeError> {
+    encode_value_by::<V>(|to| A::encode_argument(value, to))
+}
+
+/// The bounds of a range of keys, as bytes.
+pub(crate) type EncodedBounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
+
+pub(crate) fn encode_bounds<'k, K: Key, How, A: AsValue<'k, K, How>>(
+    keys: &impl RangeBounds<A>,
+) -> Result<EncodedBounds, EncodeError> {
+    let encode = |bound: Bound<&A>| match bound {
+        Bound::Included(key) => key_bytes(key).map(Bound::Included),
+        Bound::Excluded(key) => key_bytes(key).map(Bound::Excluded),
+        Bound::Unbounded => Ok(Bound::Unbounded),
+    };
+    Ok((encode(keys.start_bound())?, encode(keys.end_bound())?))
+}
+
+/// A range of keys of the type `K`: `..`, `1..5`, `"a"..`, `..=&key`, or a pair of [`Bound`]s.
+///
+/// Its bounds are arguments as [`AsValue`] lists them. Pass any other [`RangeBounds`] as
+/// `(keys.start_bound(), keys.end_bound())`. The compiler infers `How`.
+#[diagnostic::on_unimplemented(message = "`{Self}` is not a range of keys of the type `{K}`")]
+pub trait KeyRange<K: Key, How> {
+    /// The bounds as bytes.
+    #[doc(hidden)]
+    fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError>;
+}
+
+impl<K: Key> KeyRange<K, Exact> for ops::RangeFull {
+    fn encode_range(_: &Self) -> Result<EncodedBounds, EncodeError> {
+        Ok((Bound::Unbounded, Bound::Unbounded))
+    }
+}
+
+macro_rules! ranges {
+    ($($range:ty),*) => {$(
+        impl<'k, K: Key, How, A: AsValue<'k, K, How>> KeyRange<K, How> for $range {
+            fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError> {
+                encode_bounds::<K, How, A>(keys)
+            }
+        }
+    )*};
+}
+
+ranges!(ops::Range<A>, ops::RangeFrom<A>, ops::RangeTo<A>, ops::RangeInclusive<A>, ops::RangeToInclusive<A>);
+ranges!((Bound<A>, Bound<A>));
+
+/// A type of values for which the closure of [`WriteTable::update`](crate::WriteTable::update) returns a `New`.
+///
+/// That is the type itself if it borrows nothing, `String` for `&str`, and `Vec<u8>` for `&[u8]`.
+#[diagnostic::on_unimplemented(
+    message = "the closure of `update` cannot return `{New}` for values of the type `{Self}`",
+    note = "return a `String` for `&str`, and a `Vec<u8>` for `&[u8]`; open a table of tuples with `String` for `&str`"
+)]
+pub trait Updatable<New>: Value {
+    /// Writes the new value.
+    #[doc(hidden)]
+    fn encode_new(new: &New, to: Encoder<'_>);
+}
+
+impl<V: for<'v> Value<SelfType<'v> = New>, New> Updatable<New> for V {
+    fn encode_new(new: &New, to: Encoder<'_>) {
+        V::encode(new, to);
+    }
+}
+
+impl Updatable<String> for &'static str {
+    fn encode_new(new: &String, to: Encoder<'_>) {
+        String::encode(new, to);
+    }
+}
+
+impl Updatable<Vec<u8>> for &'static [u8] {
+    fn encode_new(new: &Vec<u8>, to: Encoder<'_>) {
+        Vec::<u8>::encode(new, to);
+    }
+}

@@ -1,0 +1,318 @@
+//! A table within a transaction.
+
+use super::{Now, WriteTxn};
+use crate::store::catalogue::{Part, TableEntry};
+use crate::store::changes::{ByteRange, TableChanges, key_range};
+use crate::store::draft::PART;
+use crate::store::error::StoreError;
+use crate::store::file::ReadFile;
+use crate::store::load::{Load, Loaded};
+use crate::store::merged::Merged;
+use crate::store::node;
+use crate::store::pages::ReadPages;
+use crate::store::range::{Range, RangeKeys};
+use crate::store::read::{Held, HeldEntry, ReadTable};
+use crate::store::snapshot::TxnSnapshot;
+use crate::store::tree::Stored;
+use crate::store::types::{
+    AsValue, EncodeError, Exact, Key, KeyPrefix, KeyRange, Updatable, Value, encode_bounds, encode_key, encode_value,
+    encode_value_by, key_bytes, value_bytes,
+};
+use bytes::Bytes;
+use std::borrow::Borrow;
+use std::ops::{Bound, Deref, RangeBounds};
+use std::sync::Arc;
+
+/// A table within a transaction, for reading and writing. It reads the transaction's own changes.
+pub struct WriteTable<'t, K: Key, V: Value> {
+    pub(in crate::store) txn: &'t WriteTxn,
+    pub(super) name: String,
+    pub(super) entry: Option<TableEntry>,
+    /// The names of the types of its keys and values.
+    pub(super) types: [String; 2],
+    pub(super) read: ReadTable<K, V>,
+}
+
+impl<K: Key, V: Value> Deref for WriteTable<'_, K, V> {
+    type Target = ReadTable<K, V>;
+
+    fn deref(&self) -> &ReadTable<K, V> {
+        &self.read
+    }
+}
+
+impl<K: Key, V: Value> Drop for WriteTable<'_, K, V> {
+    fn drop(&mut self) {
+        let changes = std::mem::take(Arc::make_mut(&mut self.read.changes));
+        if let Some(table) = self.txn.tables.lock().get_mut(&self.name) {
+            table.now = Now::Changed(self.entry.take(), std::mem::take(&mut self.types), changes);
+        }
+    }
+}
+
+impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
+    pub(in crate::store) fn encoded_key<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<Vec<u8>, EncodeError> {
+        self.txn.guard(|| key_bytes(&key))
+    }
+
+    fn encoded_value<'v, How>(&self, value: impl AsValue<'v, V, How>) -> Result<Bytes, EncodeError> {
+        self.txn.guard(|| value_bytes(&value)).map(Bytes::from)
+    }
+
+    pub(in crate::store) fn check_key(&self, key: &[u8]) -> Result<(), StoreError> {
+        let most = node::key_max(self.read.pages.page_size());
+        if key.len() > most { Err(StoreError::KeyTooLong { len: key.len(), most }) } else { Ok(()) }
+    }
+
+    pub(in crate::store) fn set(&mut self, key: Vec<u8>, value: Option<Stored>) -> Result<(), StoreError> {
+        self.check_key(&key)?;
+        let changes = Arc::make_mut(&mut self.read.changes);
+        self.txn.take_memory(changes.growth(&key, value.as_ref()))?;
+        changes.set(key, value);
+        Ok(())
+    }
+
+    /// Writes the bytes of a value. Long ones are written ahead, and take no memory.
+    pub(in crate::store) fn put(&mut self, key: Vec<u8>, value: Bytes) -> Result<(), StoreError> {
+        self.check_key(&key)?;
+        let value = if value.len() > PART { self.txn.write_ahead(&value)? } else { Stored::Near(value) };
+        self.set(key, Some(value))
+    }
+
+    /// All entries, in order of their keys. To change the table meanwhile, call [`Range::into_owned`].
+    pub fn iter(&self) -> Range<'_, K, V> {
+        Range::all(&self.read)
+    }
+
+    /// The entries within any [`KeyRange`], in order.
+    pub fn iter_in<How>(&self, keys: impl KeyRange<K, How>) -> Range<'_, K, V> {
+        Range::within(&self.read, KeyRange::encode_range(&keys))
+    }
+
+    /// All keys, in order. Long values are not read.
+    pub fn keys(&self) -> RangeKeys<'_, K, V> {
+        self.iter().keys()
+    }
+
+    /// The entries whose keys lie in a range: see [`ReadTable::range`].
+    pub fn range<'k, B: Borrow<K::SelfType<'k>>>(&self, keys: impl RangeBounds<B>) -> Range<'_, K, V> {
+        Range::within(&self.read, encode_bounds::<K, Exact, B>(&keys))
+    }
+
+    /// The entries whose keys begin with `prefix`: see [`ReadTable::prefix`].
+    pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> Range<'_, K, V> {
+        Range::with_prefix(&self.read, prefix)
+    }
+
+    /// Writes a value, in place of one that the key may have. It reads nothing, so transactions that write different
+    /// keys do not conflict.
+    ///
+    /// # Errors
+    /// [`StoreError::KeyTooLong`], [`StoreError::Encode`], or [`StoreError::TooLarge`].
+    pub fn insert<'k, 'v, KeyHow, ValueHow>(
+        &mut self,
+        key: impl AsValue<'k, K, KeyHow>,
+        value: impl AsValue<'v, V, ValueHow>,
+    ) -> Result<(), StoreError> {
+        let key = self.encoded_key(key)?;
+        let value = self.encoded_value(value)?;
+        self.put(key, value)
+    }
+
+    /// Removes a key, if it is there. It reads nothing.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`].
+    pub fn remove<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<(), StoreError> {
+        self.set(self.encoded_key(key)?, None)
+    }
+
+    /// Writes a value, and returns the one that the key had.
+    ///
+    /// # Errors
+    /// Those of [`insert`](Self::insert), or the table cannot be read.
+    pub fn replace<'k, 'v, KeyHow, ValueHow>(
+        &mut self,
+        key: impl AsValue<'k, K, KeyHow>,
+        value: impl AsValue<'v, V, ValueHow>,
+    ) -> Result<Option<Held<V>>, StoreError> {
+        let key = self.encoded_key(key)?;
+        let old = self.txn.guard(|| self.get_encoded(&key))?;
+        self.put(key, self.encoded_value(value)?)?;
+        Ok(old)
+    }
+
+    /// Removes a key, and returns its value.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`], or the table cannot be read.
+    pub fn take<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<Option<Held<V>>, StoreError> {
+        let key = self.encoded_key(key)?;
+        let old = self.txn.guard(|| self.get_encoded(&key))?;
+        if old.is_some() {
+            self.set(key, None)?;
+        }
+        Ok(old)
+    }
+
+    /// Makes a new value from the old one. `None` stands for a key that is not there, and removes it.
+    ///
+    /// In a table of `&str` the closure returns a `String`, and in one of `&[u8]` a `Vec<u8>`.
+    ///
+    /// # Errors
+    /// Those of [`replace`](Self::replace).
+    pub fn update<'k, T>(
+        &mut self,
+        key: impl Borrow<K::SelfType<'k>>,
+        change: impl for<'v> FnOnce(Option<V::SelfType<'v>>) -> Option<T>,
+    ) -> Result<(), StoreError>
+    where
+        V: Updatable<T>,
+    {
+        let key = self.encoded_key(key)?;
+        let old: Option<Held<V>> = self.txn.guard(|| self.get_encoded(&key))?;
+        let encode = |new: T| encode_value_by::<V>(|to| V::encode_new(&new, to));
+        let new = self.txn.guard(|| change(old.as_ref().map(Held::value)).map(encode));
+        match new.transpose()? {
+            Some(new) => self.put(key, new.into()),
+            None => self.set(key, None),
+        }
+    }
+
+    /// Removes the entry with the lowest key, and returns it.
+    ///
+    /// # Errors
+    /// The table cannot be read.
+    pub fn pop_first(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
+        let first = self.txn.guard(|| self.first())?;
+        first.iter().try_for_each(|(key, _)| self.set(key.bytes().to_vec(), None))?;
+        Ok(first)
+    }
+
+    /// Removes the entry with the highest key, and returns it.
+    ///
+    /// # Errors
+    /// The table cannot be read.
+    pub fn pop_last(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
+        let last = self.txn.guard(|| self.last())?;
+        last.iter().try_for_each(|(key, _)| self.set(key.bytes().to_vec(), None))?;
+        Ok(last)
+    }
+
+    /// Removes all entries whose keys lie in a range. The time that this takes does not depend on their number.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`].
+    pub fn remove_range<'k, B: Borrow<K::SelfType<'k>>>(
+        &mut self,
+        keys: impl RangeBounds<B>,
+    ) -> Result<(), StoreError> {
+        let (from, to) = self.txn.guard(|| encode_bounds::<K, Exact, B>(&keys))?;
+        let range = key_range(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
+        self.remove_keys(range)
+    }
+
+    fn remove_keys(&mut self, range: ByteRange) -> Result<(), StoreError> {
+        let changes = Arc::make_mut(&mut self.read.changes);
+        self.txn.take_memory(changes.range_growth(&range))?;
+        changes.remove_range(range);
+        Ok(())
+    }
+
+    /// Writes many entries, in any order, at the speed of the log. They may be more than memory holds, because they are
+    /// written ahead of the commit. Of several with the same key the last one counts.
+    ///
+    /// The table gets a new tree, so this is for loads that are large beside what it has. A transaction that has opened
+    /// the table before conflicts with it.
+    ///
+    /// # Errors
+    /// [`StoreError::KeyTooLong`]; [`StoreError::Conflict`] if another transaction has changed what this one has read; or
+    /// the volume cannot be read or written.
+    pub fn load<'k, 'v>(
+        &mut self,
+        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+    ) -> Result<(), StoreError> {
+        self.txn.guard(|| self.load_entries(entries, false)).map(drop)
+    }
+
+    /// The same for `quorate load`, which refuses equal keys. Returns one that several entries have: then nothing was
+    /// loaded. The transaction has not changed the table before.
+    #[doc(hidden)]
+    pub fn load_distinct<'k, 'v>(
+        &mut self,
+        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.txn.guard(|| self.load_entries(entries, true))
+    }
+
+    fn load_entries<'k, 'v>(
+        &mut self,
+        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+        must_be_distinct: bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        let number = match &self.entry {
+            Some(entry) => entry.number,
+            None => self.txn.new_table_number()?,
+        };
+        // A change of any entry is a conflict, so that there is no need to note each leaf.
+        self.txn.whole.lock().push(number);
+        self.read.pages.seen = None;
+        let mut draft = self.txn.begin_draft()?;
+        let mut load = Load::new(&mut draft, number);
+        // Earlier changes of the transaction are loaded as well, and then nothing is left of the old tree.
+        let is_unchanged = self.read.changes.is_empty();
+        if !is_unchanged {
+            let ReadTable { pages, tree, changes, .. } = &self.read;
+            let mut entries = Merged::new(*tree, Bound::Unbounded, Bound::Unbounded);
+            while let Some((key, value)) = entries.next(pages, changes)? {
+                match value {
+                    Stored::Near(bytes) => load.push(&key, &bytes)?,
+                    far => load.push_contents(&key, ReadFile::of_value(pages, far))?,
+                }
+            }
+        }
+        for (key, value) in entries {
+            load.push(&encode_key::<K>(key.borrow())?, &encode_value::<V>(value.borrow())?)?;
+            if must_be_distinct && load.repeated.is_some() {
+                return Ok(load.repeated);
+            }
+        }
+        let old = self.read.tree.filter(|_| is_unchanged).map(|tree| (tree, &self.read.pages));
+        let Loaded { tree, unused, repeated } = load.finish(old, || TxnSnapshot::new(self.txn.newest()))?;
+        if must_be_distinct && repeated.is_some() {
+            return Ok(repeated);
+        }
+        let pages = self.txn.newest();
+        self.txn.check_conflicts().inspect_err(|e| self.txn.note_conflict(e))?;
+        *self.txn.loaded.lock() = Some(pages.clone());
+        self.txn.keep(draft);
+        let replaced = self.read.tree.map(|tree| match is_unchanged {
+            true => Part::TreeAlone(tree.root),
+            false => Part::Tree(tree.root),
+        });
+        // A tree that the catalogue names is detached with its entry, unless its far values go on.
+        let is_named = self.entry.as_ref().is_some_and(|entry| self.txn.is_named(entry.root));
+        self.txn.unused.lock().extend(unused.into_iter().chain(replaced.filter(|_| is_unchanged || !is_named)));
+        self.txn.take_memory(-(self.read.changes.bytes() as isize))?;
+        self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
+        self.read = ReadTable::new(TxnSnapshot::new(pages), Some(tree), TableChanges::default());
+        Ok(None)
+    }
+
+    /// Removes all entries. The time that this takes does not depend on their number.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`].
+    pub fn clear(&mut self) -> Result<(), StoreError> {
+        self.remove_keys((Vec::new(), None))
+    }
+}
+
+impl<'r, K: Key, V: Value> IntoIterator for &'r WriteTable<'_, K, V> {
+    type Item = Result<HeldEntry<K, V>, StoreError>;
+    type IntoIter = Range<'r, K, V>;
+
+    fn into_iter(self) -> Range<'r, K, V> {
+        self.iter()
+    }
+}
