@@ -138,3 +138,5 @@ pub use crate::{
 #[cfg(all(feature = "cli", not(quorate_loom)))]
 #[doc(hidden)]
 pub use crate::{states::shift_wall_clock, store::types::named};
+#[cfg(all(feature = "serde", not(quorate_loom)))]
+pub use store::types::serialized::{Json, Postcard};

@@ -6,6 +6,8 @@ mod coding;
 mod compound;
 #[cfg(feature = "cli")]
 pub mod named;
+#[cfg(feature = "serde")]
+pub(crate) mod serialized;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +24,10 @@ use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 
+/// The name of the type of JSON values.
+#[cfg(any(feature = "serde", feature = "cli"))]
+const JSON: &str = "quorate::Json";
+
 /// A type that a table can hold as values, and as keys if it is a [`Key`] as well.
 ///
 /// | type | comes back |
@@ -30,6 +36,7 @@ use std::marker::PhantomData;
 /// | `&str`, `&[u8]` | borrowed from the page, without a copy |
 /// | `String`, `Vec<u8>` | as a copy |
 /// | `Option<T>`, `Vec<T>`, `[T; N]`, tuples of up to eight types | as itself, with its parts as above |
+/// | `Json<T>`, `Postcard<T>` (feature `serde`; values only) | as a `T` |
 ///
 /// `String` is stored like `&str`, and `Vec<u8>` like `&[u8]`: a table can be opened with either. `usize` is missing
 /// because its size differs between machines: take `u64`.
@@ -70,6 +77,9 @@ use std::marker::PhantomData;
 ///
 /// const RELEASES: Table<Version, &str> = Table::new("releases");
 /// ```
+#[diagnostic::on_unimplemented(
+    note = "for a type with `Serialize` and `Deserialize`, write `Json<{Self}>` or `Postcard<{Self}>` (feature `serde`)"
+)]
 pub trait Value: 'static {
     /// The type with references that live for `'a`: `&'a str` for `&str`, and the type itself if it has none.
     type SelfType<'a>;
@@ -118,6 +128,9 @@ pub trait Value: 'static {
 /// itself: numbers by size, text and bytes from the first byte on, tuples, arrays and lists from the first part on,
 /// `None` before `Some`. Floating-point numbers are in the order of [`f64::total_cmp`], so `-0.0` and `0.0` are two keys. A
 /// type of your own has the order of the type that it is stored as.
+#[diagnostic::on_unimplemented(
+    note = "keys need an order: take a number, text, or a tuple of the fields that name the entry"
+)]
 pub trait Key: Value {}
 
 /// The beginnings that keys of the type `K` can have: the first parts of a tuple, as a tuple, or the beginning of text

@@ -2,7 +2,7 @@
 //! program.
 
 use super::coding::{read, write};
-use super::{DecodeError, Decoder, Encoder, Value};
+use super::{DecodeError, Decoder, Encoder, JSON, Value};
 use jiff::Timestamp;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
@@ -12,7 +12,8 @@ use uuid::Uuid;
 /// A type that is known by its [`type_name`](Value::type_name).
 ///
 /// In JSON tuples, arrays and lists are arrays, and `()` and `None` are null. Numbers are numbers if other programs read them
-/// exactly, and may be given as text. Bytes are text of two hexadecimal digits each. All other types are text.
+/// exactly, and may be given as text. Bytes are text of two hexadecimal digits each. Stored JSON is itself. All other
+/// types are text.
 pub struct NamedType(TypeNode);
 
 /// Longer arrays count as unknown types, so that a name cannot make the command hang.
@@ -20,6 +21,7 @@ const ARRAY_MAX: usize = 1 << 20;
 
 enum TypeNode {
     Single(Single),
+    Json,
     Option(Box<TypeNode>),
     Tuple(Vec<TypeNode>),
     Array(Box<TypeNode>, usize),
@@ -114,11 +116,16 @@ impl NamedType {
         matches!(self.0, TypeNode::Single(_) | TypeNode::Bytes(_))
     }
 
+    /// Whether values are stored as JSON, or have a part that is.
+    pub fn has_json(&self) -> bool {
+        self.0.has_json()
+    }
+
     /// The JSON of a key or value that is stored as these bytes.
     ///
     /// # Errors
     /// The bytes are not of the type.
-    pub fn to_json(&self, bytes: &[u8], is_key: bool) -> Result<Json, DecodeError> {
+    pub fn to_json(&self, bytes: &[u8], is_key: bool) -> Result<String, DecodeError> {
         read(bytes, is_key, |from| self.0.decode(from))
     }
 
@@ -128,7 +135,7 @@ impl NamedType {
     /// The JSON does not stand for a value of the type. The message says which part of it does not.
     pub fn from_json(&self, json: &str, is_key: bool) -> Result<Vec<u8>, String> {
         let mut result = Ok(());
-        let bytes = write(is_key, true, |to| result = self.0.encode(json, to));
+        let bytes = write(is_key, true, |to| result = self.0.encode(json.trim_ascii(), to));
         result.and(bytes.map_err(|e| e.to_string()))
     }
 }
@@ -159,28 +166,49 @@ fn parse(name: &str) -> Option<(TypeNode, &str)> {
         return Some((if is_bytes { TypeNode::Bytes(len) } else { TypeNode::Array(item.into(), len) }, behind));
     }
     let end = if name.starts_with("[u8]") { 4 } else { name.find([',', ')', '>', ';', ']']).unwrap_or(name.len()) };
-    Some((TypeNode::Single(single(&name[..end])?), &name[end..]))
+    let (name, rest) = name.split_at(end);
+    // A program may add a label of its own behind a space.
+    let is_json = name.split(' ').next() == Some(JSON);
+    Some((if is_json { TypeNode::Json } else { TypeNode::Single(single(name)?) }, rest))
+}
+
+/// The JSON without line breaks and tabs, or why the text is no JSON. Within its strings they are escaped.
+fn one_line(text: &str) -> Result<String, String> {
+    let json: &RawValue = serde_json::from_str(text).map_err(|e| format!("this is no JSON: {e}"))?;
+    Ok(json.get().split(['\n', '\r', '\t']).map(str::trim_ascii_start).collect())
 }
 
 impl TypeNode {
-    fn decode(&self, mut from: Decoder<'_, '_>) -> Result<Json, DecodeError> {
+    fn has_json(&self) -> bool {
         match self {
-            TypeNode::Single(single) => (single.decode)(from),
+            TypeNode::Json => true,
+            TypeNode::Single(_) | TypeNode::Bytes(_) => false,
+            TypeNode::Option(part) | TypeNode::Array(part, _) | TypeNode::List(part) => part.has_json(),
+            TypeNode::Tuple(parts) => parts.iter().any(TypeNode::has_json),
+        }
+    }
+
+    /// Gives text, because a parsed value would round the long numbers of stored JSON.
+    fn decode(&self, mut from: Decoder<'_, '_>) -> Result<String, DecodeError> {
+        let parts: Result<Vec<String>, DecodeError> = match self {
+            TypeNode::Single(single) => return Ok((single.decode)(from)?.to_string()),
+            TypeNode::Json => return one_line(<&str>::decode(from)?).map_err(DecodeError::new),
             TypeNode::Option(some) => {
                 let is_some = bool::decode(from.item(false))?;
-                if is_some { some.decode(from) } else { Ok(Json::Null) }
+                return if is_some { some.decode(from) } else { Ok("null".into()) };
             }
-            TypeNode::Tuple(parts) if parts.is_empty() => Ok(Json::Null),
+            TypeNode::Bytes(len) => {
+                let bytes: Result<Vec<u8>, _> = (0..*len).map(|_| u8::decode(from.item(false))).collect();
+                return Ok(format!("\"{}\"", to_hex(&bytes?)));
+            }
+            TypeNode::Tuple(parts) if parts.is_empty() => return Ok("null".into()),
             TypeNode::Tuple(parts) => {
                 (1..).zip(parts).map(|(n, part)| part.decode(from.item(n == parts.len()))).collect()
             }
             TypeNode::Array(item, len) => (1..=*len).map(|n| item.decode(from.item(n == *len))).collect(),
-            TypeNode::List(item) => from.list(|from| item.decode(from)).map(Json::Array),
-            TypeNode::Bytes(len) => {
-                let bytes: Result<Vec<u8>, _> = (0..*len).map(|_| u8::decode(from.item(false))).collect();
-                Ok(to_hex(&bytes?).into())
-            }
-        }
+            TypeNode::List(item) => from.list(|from| item.decode(from)),
+        };
+        Ok(format!("[{}]", parts?.join(",")))
     }
 
     fn encode(&self, json: &str, mut to: Encoder<'_>) -> Result<(), String> {
@@ -192,6 +220,11 @@ impl TypeNode {
         };
         match self {
             TypeNode::Single(single) => plain().filter(|text| (single.encode)(text, to)).map(drop).ok_or_else(other),
+            TypeNode::Json => {
+                let json = one_line(json).map_err(|why| format!("{why}; text needs double quotes around it"))?;
+                <&str>::encode(&json.as_str(), to);
+                Ok(())
+            }
             TypeNode::Option(some) => {
                 bool::encode(&(json != "null"), to.item(false));
                 if json == "null" { Ok(()) } else { some.encode(json, to) }

@@ -252,7 +252,7 @@ mod named {
         let named = NamedType::new(&T::type_name()).unwrap();
         for (bytes, is_key) in [(own_key::<T>(&value), true), (own_value::<T>(&value), false)] {
             assert_eq!(named.from_json(json, is_key).as_ref(), Ok(&bytes), "{json}");
-            assert_eq!(named.to_json(&bytes, is_key).unwrap().to_string(), json);
+            assert_eq!(named.to_json(&bytes, is_key).unwrap(), json);
         }
     }
 

@@ -1,0 +1,130 @@
+//! Values of any type that serde can write: [`Json`] and [`Postcard`].
+//!
+//! Both encodings write some values that they cannot read, or that they read as other values. So each value is read
+//! back before it is stored, and compared with the original by a fingerprint.
+
+mod bounded;
+mod fingerprint;
+#[cfg(test)]
+mod tests;
+
+use super::{DecodeError, Decoder, EncodeError, Encoder, JSON, Value};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::borrow::Cow;
+use std::marker::PhantomData;
+
+/// The most levels that a value can have. Each struct, list, map, variant and `Some` is one.
+const LEVELS_MAX: u32 = 256;
+
+/// Stores a `T` as JSON, which the command can show, and which lets the type gain and lose fields.
+///
+/// It only names the encoding: a `Table<u64, Json<User>>` takes and gives a plain `User`. A value that would not come
+/// back as it is, such as NaN, is refused with [`StoreError::Encode`](crate::StoreError::Encode). The manual's page
+/// "Your own types" has examples, and says how a type may change.
+pub struct Json<T>(PhantomData<fn() -> T>);
+
+/// Stores a `T` in the compact encoding of the crate `postcard`, which keeps no names and no types of fields.
+///
+/// It only names the encoding: a `Table<u64, Postcard<User>>` takes and gives a plain `User`. A value that would not
+/// come back as it is, such as an `untagged` enum, is refused with [`StoreError::Encode`](crate::StoreError::Encode).
+/// The manual's page "Your own types" has examples, and says how a type may change.
+pub struct Postcard<T>(PhantomData<fn() -> T>);
+
+impl<T: Serialize + DeserializeOwned + 'static> Value for Json<T> {
+    type SelfType<'a> = T;
+
+    fn type_name() -> Cow<'static, str> {
+        JSON.into()
+    }
+
+    fn encode(value: &T, to: Encoder<'_>) {
+        SerdeFormat::Json.encode(value, to);
+    }
+
+    fn decode(from: Decoder<'_, '_>) -> Result<T, DecodeError> {
+        SerdeFormat::Json.decode(from)
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> Value for Postcard<T> {
+    type SelfType<'a> = T;
+
+    fn type_name() -> Cow<'static, str> {
+        "quorate::Postcard".into()
+    }
+
+    fn encode(value: &T, to: Encoder<'_>) {
+        SerdeFormat::Postcard.encode(value, to);
+    }
+
+    fn decode(from: Decoder<'_, '_>) -> Result<T, DecodeError> {
+        SerdeFormat::Postcard.decode(from)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum SerdeFormat {
+    Json,
+    Postcard,
+}
+
+impl SerdeFormat {
+    fn encode<T: Serialize + DeserializeOwned>(self, value: &T, to: Encoder<'_>) {
+        match self.write_checked(value) {
+            Ok(bytes) => to.variable(&bytes),
+            Err(why) => to.fail(EncodeError::new(why)),
+        }
+    }
+
+    fn decode<T: DeserializeOwned>(self, from: Decoder<'_, '_>) -> Result<T, DecodeError> {
+        let not_read = |why| DecodeError::new(format!("they do not fit `{}`: {why}", std::any::type_name::<T>()));
+        self.read(from.variable()?).map_err(not_read)
+    }
+
+    /// The bytes of a value that comes back from them as it is.
+    fn write_checked<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>, String> {
+        // This comes first, because it stops at a depth that the stack can take.
+        let before = fingerprint::of(value, self)?;
+        let bytes = self.write(value)?;
+        let again: T = self.read(&bytes).map_err(|why| format!("it cannot be read back: {why}; {}", self.remedy()))?;
+        if fingerprint::of(&again, self)? == before {
+            return Ok(bytes);
+        }
+        Err(match self {
+            SerdeFormat::Json => "it would come back as another value, as `Some(None)` does, or a variant of an \
+                                  `untagged` enum that looks like an earlier one; use an enum with tags, or `Postcard`"
+                .into(),
+            SerdeFormat::Postcard => format!("it would come back as another value; {}", self.remedy()),
+        })
+    }
+
+    fn remedy(self) -> &'static str {
+        match self {
+            SerdeFormat::Json => "nest it less than 128 deep, and let `Deserialize` accept what `Serialize` writes",
+            SerdeFormat::Postcard => "use `Json`, or let `Deserialize` read exactly what `Serialize` writes",
+        }
+    }
+
+    fn write<T: Serialize>(self, value: &T) -> Result<Vec<u8>, String> {
+        match self {
+            SerdeFormat::Json => serde_json::to_vec(value).map_err(|e| {
+                format!("{e}; the keys of a map in JSON are text or numbers: use a list of pairs, or `Postcard`")
+            }),
+            SerdeFormat::Postcard => postcard::to_stdvec(value).map_err(|e| match e {
+                postcard::Error::SerializeSeqLengthUnknown => {
+                    "postcard cannot write `flatten`, or a list or map of unknown length; use `Json`".into()
+                }
+                e => format!("{e}; {}", self.remedy()),
+            }),
+        }
+    }
+
+    /// Fails if bytes are left over.
+    fn read<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, String> {
+        match self {
+            SerdeFormat::Json => serde_json::from_slice(bytes).map_err(|e| e.to_string()),
+            SerdeFormat::Postcard => bounded::read(bytes),
+        }
+    }
+}
