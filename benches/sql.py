@@ -14,6 +14,7 @@ import os
 import random
 import re
 import shutil
+import socket
 import sqlite3
 import statistics
 import subprocess
@@ -23,10 +24,22 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-PORTS = {"volume": 25431, "plain": 25432, "earlier": 25433}
 # A made-up order of about 100 bytes.
 ORDER = """json_object('id', hex(randomblob(8)), 'customer', abs(random() % 9999999), 'state', 'paid', 'time', unixepoch(),
     'cents', abs(random() % 99999))"""
+
+
+def free_ports(names: list[str]) -> dict[str, int]:
+    with ExitStack() as stack:
+        return {name: stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
+
+
+def tell(facts: dict[str, object], *cells: str) -> None:
+    """Prints a line of JSON, or a row of the table."""
+    if ARGS.json:
+        print(json.dumps(facts), flush=True)
+    elif cells:
+        print("|", " | ".join(cells), "|", flush=True)
 
 
 def run(*command, **options):
@@ -52,7 +65,7 @@ def measure(work, one, rounds=None):
     results = [{side: one(side) for side in SIDES[:: (-1) ** i]} for i in range(rounds or ARGS.rounds)]
     medians = [f"{statistics.median(result[side] for result in results):,.0f}" for side in SIDES]
     ratios = [f"{statistics.median(result['volume'] / result[side] for result in results):.2f}" for side in SIDES[1:]]
-    print("|", " | ".join([work, *medians, *ratios]), "|", flush=True)
+    tell({"what": work, "rounds": results}, work, *medians, *ratios)
 
 
 def serve(stack, verb, volumes, ping):
@@ -67,7 +80,7 @@ def postgres(stack, volumes, plain):
 
     def load(side):
         begun = time.monotonic()
-        run("pgbench", *to(side), "-iq", "-s20")
+        run("pgbench", *to(side), "-iq", f"-s{ARGS.scale}")
         took = time.monotonic() - begun
         run("psql", *to(side), "-cCHECKPOINT")
         return took * 1000
@@ -78,6 +91,7 @@ def postgres(stack, volumes, plain):
         return float(re.search(r"tps = ([\d.]+)", said)[1])
 
     programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
+    tell({"what": "version", "text": run(programs / "postgres", "--version").split()[2]})
     shutil.chown(plain, "postgres")
     run(programs / "initdb", "-D", plain, "--locale=C.UTF-8", user="postgres")
     stack.enter_context(server(["pg_isready", *to("plain")], programs / "postgres", "-D", plain, "-p", PORTS["plain"], "-k", "", user="postgres"))
@@ -94,11 +108,12 @@ def mariadb(stack, volumes, plain):
 
     def sysbench(side, *more):
         to = ["--mysql-host=127.0.0.1", f"--mysql-port={PORTS[side]}", "--mysql-user=root"]
-        return run("sysbench", script, *to, "--table-size=200000", f"--time={ARGS.seconds}", *more)
+        return run("sysbench", script, *to, f"--table-size={ARGS.scale * 10_000}", f"--time={ARGS.seconds}", *more)
 
     def transactions(side):
         return float(re.search(r"transactions:.*\(([\d.]+)", sysbench(side, f"--threads={clients}", "run"))[1])
 
+    tell({"what": "version", "text": re.search(r"Ver ([\d.]+)", run("/usr/sbin/mariadbd", "--version"))[1]})
     options = ["--no-defaults", "--user=mysql", f"--datadir={plain}"]
     run("mariadb-install-db", *options, "--auth-root-authentication-method=normal")
     options += [f"--port={PORTS['plain']}", "--bind-address=127.0.0.1", f"--socket={plain}/socket", "--character-set-server=utf8mb4"]
@@ -120,7 +135,7 @@ def connect(uri, extension):
         loader.load_extension(str(extension))
     DB = sqlite3.connect(uri, uri=True)
     DB.executescript("PRAGMA journal_mode = wal; PRAGMA synchronous = full; CREATE TABLE t(x)")
-    insert(2_000_000)
+    insert(ARGS.scale * 100_000)
 
 
 def disconnect():
@@ -151,6 +166,7 @@ def sqlite(stack, volumes, plain):
     def call(side, *function):
         return processes[side].submit(*function).result()
 
+    tell({"what": "version", "text": sqlite3.sqlite_version})
     call("plain", connect, f"file:{plain}/db", None)
     for side, volume in volumes.items():
         uri = f"file:db?vfs=quorate&volume={volume}" + "&pack=0" * ARGS.no_pack
@@ -165,7 +181,7 @@ def sqlite(stack, volumes, plain):
 def space(side, volume):
     files = run(BUILDS[side] / "quorate", "ls", volume, "--json").splitlines()
     taken = sum(file.stat().st_blocks * 512 for az in volume.split(",") for file in Path(az).rglob("*"))
-    return f"{taken / sum(json.loads(file)['bytes'] for file in files):.1f}"
+    return taken / sum(json.loads(file)["bytes"] for file in files)
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
@@ -177,12 +193,16 @@ parser.add_argument("--build", default=Path(__file__).parent.parent / "target/re
 parser.add_argument("--earlier", help="the same directory of another build, which takes turns, too")
 parser.add_argument("--rounds", type=int, default=3)
 parser.add_argument("--seconds", type=int, default=60)
+parser.add_argument("--scale", type=int, default=20, help="units of 100,000 rows for SQLite and pgbench, and of 10,000 for sysbench")
+parser.add_argument("--json", action="store_true", help="print the single rounds, as lines of JSON")
 os.environ["PGDATABASE"] = "postgres"
 ARGS = parser.parse_args()
+PORTS = free_ports(["volume", "plain", "earlier"])
 OPTIONS = ARGS.options.split() + ["--no-pack"] * ARGS.no_pack
 BUILDS = {side: Path(build).resolve() for side, build in [("volume", ARGS.build), ("earlier", ARGS.earlier)] if build}
 SIDES = [side for side in PORTS if side == "plain" or side in BUILDS]
-print("| |", " | ".join(SIDES + [f"to {side}" for side in SIDES[1:]]), "|\n|---|" + "---:|" * (2 * len(SIDES) - 1), flush=True)
+if not ARGS.json:
+    print("| |", " | ".join(SIDES + [f"to {side}" for side in SIDES[1:]]), "|\n|---|" + "---:|" * (2 * len(SIDES) - 1), flush=True)
 for engine in [engine for engine in [sqlite, postgres, mariadb] if engine.__name__ in ARGS.only.split(",")]:
     with ExitStack() as stack:
         disks = [os.path.abspath(disk) for disk in ARGS.at.split(",")]
@@ -192,5 +212,6 @@ for engine in [engine for engine in [sqlite, postgres, mariadb] if engine.__name
             run(BUILDS[side] / "quorate", "create", volume)
         with ExitStack() as running:
             engine(running, volumes, Path(plain))
-        spaces = [space(side, volumes[side]) if side in volumes else "" for side in SIDES] + [""] * (len(SIDES) - 1)
-        print(f"| {engine.__name__}, bytes on the disks for each byte of its files |", " | ".join(spaces), "|", flush=True)
+        spaces = {side: space(side, volume) for side, volume in volumes.items()}
+        cells = [f"{spaces[side]:.1f}" if side in spaces else "" for side in SIDES] + [""] * (len(SIDES) - 1)
+        tell({"what": "space", **spaces}, f"{engine.__name__}, bytes on the disks for each byte of its files", *cells)

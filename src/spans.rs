@@ -1,8 +1,21 @@
 //! Measures how long each step of a commit takes, for `quorate bench`. Only the feature `spans` compiles the measuring
 //! in; without it these functions do nothing.
+//!
+//! ```text
+//! cargo run --release --features cli,spans -- bench VOLUME --only commit_1,commit_16,commit_pipelined_64
+//! ```
 
-/// The steps of a commit, in their order. `place` is getting its addresses, `queue` is waiting for the write to begin,
-/// `device` the write itself, and `look` the fence check.
+/// The steps of a commit, in their order.
+///
+/// | step | is the time |
+/// |---|---|
+/// | `plan` | to look up the pages' newest versions |
+/// | `lock`, `place` | to wait for the append lock, and to hold it |
+/// | `encode` | to write records and checksums into the log buffer |
+/// | `queue` | until its write is handed to the I/O thread. With several threads the group before is still being written |
+/// | `device` | until it is durable on four slots, with the I/O thread's wake-ups. This is most of a lone commit |
+/// | `look` | of the fence check |
+/// | `wake` | until the waiting thread runs again, or until the program asks for the result |
 #[cfg(feature = "spans")]
 pub const STEPS: [&str; 8] = ["plan", "lock", "place", "encode", "queue", "device", "look", "wake"];
 

@@ -194,8 +194,6 @@ fn links_lead_to_files_and_headings() {
             wrong.extend(faults.iter().map(|fault| format!("{directory}{name}: {fault}")));
         }
     }
-    // A package has no `benches/peers`, whose chart the README shows.
-    wrong.retain(|fault| root().join("benches/peers").exists() || !fault.contains(" benches/peers/"));
     assert_none(&wrong);
 }
 

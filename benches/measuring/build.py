@@ -1,0 +1,82 @@
+"""Builds the benchmarks, and finds what they need besides."""
+
+import json
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from .disks import BLKIO
+from .process import Failed
+
+ROOT = Path(__file__).resolve().parents[2]
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
+ROCKSDB = Path(os.environ.get("ROCKSDB_LIB_DIR", TARGET / "rocksdb/lib")).resolve()
+# The longest time of one build, in seconds.
+LIMIT = 3600
+
+# The arguments of `cargo build` for each package. One set of features serves the command and all benchmarks.
+PACKAGES = {
+    "quorate": [
+        *["--target-dir", str(TARGET), "--features", "cli,sqlite,mount,encrypt-aws-lc,backup-s3"],
+        *["--bins", "--example=quorate_sqlite", "--bench=members", "--bench=backup", "--bench=sealed"],
+    ],
+    "peers": ["--target-dir", str(TARGET / "peers"), "--manifest-path", "benches/peers/Cargo.toml"],
+}
+
+MINIO = f"run `micromamba create -p {TARGET}/servers -c conda-forge minio-server minio-client`"
+# How to get each program.
+PROGRAMS = {
+    "/usr/bin/python3": "install python3",
+    "/usr/sbin/mariadbd": "install mariadb-server",
+    "fsfreeze": "install util-linux",
+    "losetup": "install mount",
+    "mc": MINIO,
+    "minio": MINIO,
+    "mkfs.ext4": "install e2fsprogs",
+    "pgbench": "install postgresql",
+    "sysbench": "install sysbench",
+    "unshare": "install util-linux",
+}
+# Whether each other need is met, and what to say if it is not.
+CONDITIONS = {
+    "root": (os.geteuid() == 0, "root"),
+    "fuse": (Path("/dev/fuse").exists(), "/dev/fuse"),
+    "loop": (Path("/dev/loop-control").exists(), "loop devices"),
+    "blkio": ((BLKIO / "cgroup.procs").exists(), f"control groups of version 1 in {BLKIO}"),
+    "rocksdb": (
+        (ROCKSDB / "librocksdb.so").exists(),
+        f"RocksDB 11.8 and libclang: run `micromamba create -p {TARGET}/rocksdb -c conda-forge rocksdb=11.8.1`, "
+        "or set ROCKSDB_LIB_DIR",
+    ),
+}
+
+
+def find(program: str) -> str | None:
+    return shutil.which(program, path=f"{TARGET}/servers/bin:{os.environ['PATH']}")
+
+
+def missing(needs: tuple[str, ...]) -> list[str]:
+    """Names the needs that are not met, and how to meet them."""
+    unmet = [text for is_met, text in (CONDITIONS[need] for need in needs if need not in PROGRAMS) if not is_met]
+    return unmet + [f"{need} ({PROGRAMS[need]})" for need in needs if need in PROGRAMS and not find(need)]
+
+
+def build(package: str) -> dict[str, Path]:
+    """Returns the package's programs by their names."""
+    command = ["cargo", "build", "--release", "--message-format=json-render-diagnostics", *PACKAGES[package]]
+    variables = os.environ | {"ROCKSDB_LIB_DIR": str(ROCKSDB)}
+    try:
+        output = subprocess.check_output(command, cwd=ROOT, env=variables, text=True, timeout=LIMIT)
+    except (OSError, subprocess.SubprocessError) as error:
+        raise Failed(f"the build of {package} failed: {error}") from error
+    messages = [json.loads(line) for line in output.splitlines()]
+    return {message["target"]["name"]: Path(message["executable"]) for message in messages if message.get("executable")}
+
+
+def commit() -> str:
+    """The state of the sources, as far as Git knows it."""
+    if not shutil.which("git"):
+        return "unknown"
+    asked = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=ROOT, capture_output=True, text=True, timeout=10, check=False)
+    return asked.stdout.strip() or "unknown"

@@ -1,0 +1,154 @@
+"""A volume when something fails: its writer, a disk, two slots, or the machine."""
+
+import secrets
+from typing import Any
+
+from . import disks
+from .build import find
+from .process import free_port
+from .subject import Job, Sizes, Subject, Table, median, number
+
+FILE_SYSTEMS = ("root", "loop", "losetup", "mkfs.ext4", "fsfreeze")
+MIB = 1 << 20
+
+# The label of each result of benches/members.rs.
+MEMBER_ROWS = {
+    "acknowledged to read, 1 waiting": "from acknowledged to readable in 1 other process, µs",
+    "acknowledged to read, 5 waiting": "the same in 5, µs",
+    "a commit with 15 members": "a commit with 15 members that follow, ratio to none",
+    "killed with 2 GiB": "fail-over from a killed writer with 2 GiB of memory, ms",
+    "killed while it hangs on a disk": "from a writer that is killed while it hangs on a disk, ms",
+    "stopped": "from a stopped writer, ms",
+    "stopped beside a frozen AZ": "from a stopped writer beside a frozen directory, ms",
+    "hand-over": "pause of commits in a hand-over, ms",
+}
+
+
+def measure_members(job: Job) -> Any:
+    with disks.file_system(job.runner, job.at / "frozen") as frozen:
+        return job.runner.named(job.programs["members"], job.at, frozen, *(f"--{name}={size}" for name, size in job.sizes.items()))
+
+
+def show_members(results: Any, sizes: Sizes) -> Table:
+    def row(label: str, result: dict[str, float], unit: float = 1.0) -> list[str]:
+        return [label, number(result["p50"] / unit), f"{number(result['p10'] / unit)} to {number(result['p90'] / unit)}"]
+
+    rows = [row(label, results[name]) for name, label in MEMBER_ROWS.items()]
+    idle = f"first commit after {sizes['pause']} idle seconds, ratio to the others"
+    rows.append(row(idle, results["the first after a pause"], results["a commit"]["p50"]))
+    return Table(f"Each change of the writer is measured {sizes['rounds']} times.", ["", "p50", "p10 to p90"], rows)
+
+
+def measure_repair(job: Job) -> Any:
+    sizes = [f"--{name}={size}" for name, size in job.sizes.items()]
+    return job.runner.lines(job.programs["quorate"], "bench", "heal", job.at, "--json", *sizes)[0]
+
+
+def show_repair(results: Any, sizes: Sizes) -> Table:
+    def rates(*keys: str) -> list[str]:
+        return [number(results[key] / MIB) for key in keys]
+
+    rows = [
+        ["fill the two slots of a blank directory, MiB/s of log", *rates("rebuild_per_s", "floor_copy_per_s")],
+        ["the same beside commits of 16 threads", *rates("rebuild_beside_per_s"), ""],
+        ["p99 of those commits, ratio to no repair", number(results["commit_p99_x"]), ""],
+        ["scrub, MiB/s read of all copies", *rates("scrub_per_s", "floor_read_per_s")],
+    ]
+    text = f"{sizes['mib']:,} MiB of log. Medians of {sizes['rounds']} rounds. The plain program copies and reads with `O_DIRECT`."
+    return Table(text, ["", "quorate", "plain program"], rows)
+
+
+def measure_slots(job: Job) -> Any:
+    with disks.file_system(job.runner, job.at / "slow") as slow:
+        device = disks.device_number(slow)
+        # The group can be removed only when the benchmark has ended, and that only when `hang` is thawed.
+        with disks.control_group(device) as group, disks.file_system(job.runner, job.at / "hang") as hang:
+            in_group = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', group]
+            places = ["--at", job.at, "--hang", hang, "--slow", slow, "--device", device, "--group", group]
+            sizes = [f"--{name}={size}" for name, size in job.sizes.items()]
+            return job.runner.named(*in_group, job.programs["quorate-slots"], *places, *sizes)
+
+
+def show_slots(results: Any, sizes: Sizes) -> Table:
+    rows = []
+    for name in ["commit, 1 thread", "commit, 16 threads", "cold read"]:
+        rounds = list(zip(results[name]["ill"], results[name]["healthy"], strict=True))
+        rows.append([name, *(median(ill[quantile] / healthy[quantile] for ill, healthy in rounds) for quantile in [0, 1])])
+    text = f"Times as ratios to a healthy volume, in turns. Medians of {sizes['rounds']} rounds of {sizes['seconds']} s."
+    return Table(text, ["", "p50", "p99"], rows)
+
+
+def measure_backup(job: Job) -> Any:
+    address = f"127.0.0.1:{free_port()}"
+    secret = secrets.token_hex(16)
+    variables = {
+        "HOME": str(job.at),
+        "MINIO_ROOT_USER": "admin",
+        "MINIO_ROOT_PASSWORD": secret,
+        "MINIO_UPDATE": "off",
+        "MINIO_CALLHOME_ENABLE": "off",
+        "MINIO_BROWSER": "off",
+        "MC_HOST_own": f"http://admin:{secret}@{address}",
+    }
+    client = {
+        "AWS_ACCESS_KEY_ID": "admin",
+        "AWS_SECRET_ACCESS_KEY": secret,
+        "AWS_ENDPOINT": f"http://{address}",
+        "AWS_REGION": "us-east-1",
+    }
+    minio = (find("minio"), "server", "--quiet", "--address", address, job.at / "minio")
+    with job.runner.server(minio, (find("mc"), "--quiet", "mb", "--ignore-existing", "own/backups"), **variables):
+        sizes = [f"--{name}={size}" for name, size in job.sizes.items()]
+        return job.runner.named(job.programs["backup"], job.at, "s3://backups/measure", *sizes, **client)
+
+
+def show_backup(results: Any, sizes: Sizes) -> Table:
+    commit = results["commit"]
+    rows = [
+        ["p99 of a commit beside a backup, ratio to none", number(commit["p99_beside_us"] / commit["p99_alone_us"])],
+        ["a standby's lag, p50, s", median(results["standby"]["lags_s"])],
+        [f"promotion up to the first commit, the slowest of {sizes['rounds']}, s", number(max(results["standby"]["promotions_s"]))],
+    ]
+    for store in ["near", "far"]:
+        restore = results[f"{store} restore"]
+        rows.append([f"restore from the {store} store, up to the first page, s", number(restore["first_page_s"])])
+        rows.append(["the same into six whole copies, MiB/s", number(restore["mib"] / restore["whole_s"])])
+    text = (
+        "The *near* store is MinIO on the same cores and disk. The *far* one is that server behind 20 ms a request and 50 MiB/s. "
+        f"`rpo` is 1 s. A volume of {sizes['mib']:,} MiB is restored once from each."
+    )
+    return Table(text, ["", "measured"], rows)
+
+
+MEMBERS = Subject(
+    "members",
+    measure_members,
+    show_members,
+    sizes={"rounds": (5, 1), "pause": (10, 1)},
+    seconds=70,
+    needs=FILE_SYSTEMS,
+)
+REPAIR = Subject(
+    "repair",
+    measure_repair,
+    show_repair,
+    sizes={"mib": (768, 256), "rounds": (3, 1), "seconds": (1, 1)},
+    seconds=80,
+)
+SLOTS = Subject(
+    "slots",
+    measure_slots,
+    show_slots,
+    sizes={"rounds": (5, 1), "seconds": (0.8, 0.2)},
+    seconds=50,
+    needs=(*FILE_SYSTEMS, "blkio", "rocksdb"),
+    package="peers",
+)
+BACKUP = Subject(
+    "backup",
+    measure_backup,
+    show_backup,
+    sizes={"rounds": (3, 1), "mib": (512, 16)},
+    seconds=85,
+    needs=("minio", "mc"),
+)

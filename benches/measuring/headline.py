@@ -1,0 +1,51 @@
+"""The README's table, which is taken from three tables of the page."""
+
+from . import databases, machine
+from .engines import OURS, Metric, metric
+from .results import Result
+from .subject import Table, number
+
+SOURCES = ("engines", "loads", "postgres")
+
+
+def others(one: Metric) -> list[str]:
+    return [name for name in one.ranking() if name not in OURS]
+
+
+def faster(one: Metric) -> str:
+    """Says which engines are faster than quorate."""
+    ranking = one.ranking()
+    names = [name for name in ranking[: ranking.index("quorate")] if name not in OURS]
+    if len(names) == len(others(one)):
+        return "all the other engines are"
+    if len(names) <= 1:
+        return f"{names[0] if names else 'no other engine'} is"
+    return f"{', '.join(names[:-1])} and {names[-1]} are"
+
+
+def headline(stored: dict[str, Result]) -> tuple[Table, str]:
+    """Returns the table, and the text below it."""
+    short, loads, postgres = (stored[name]["results"] for name in SOURCES)
+    lone = metric(short, "commit_1 p50")
+    many = metric(short, "commit_16")
+    metrics = {
+        "one durable insert (p50), µs": lone,
+        "durable inserts a second from 16 threads": many,
+        f"load {stored['loads']['sizes']['entries']:,} random keys, a second": metric(loads, "load random"),
+        "scan them, a second": metric(loads, "scan after a random load"),
+        "read one of them from the cache, ns": metric(loads, "get_hot 1 thread"),
+        "open after a kill, ms": metric(short, "reopen_after_kill"),
+    }
+    rows = []
+    for label, one in metrics.items():
+        best = others(one)[0]
+        rows.append([label, number(one.medians["quorate"]), number(one.medians["redb"]), f"{number(one.medians[best])} ({best})"])
+    machines = " ".join(dict.fromkeys(machine.line(stored[name]["machine"]) for name in SOURCES))
+    ratios = [databases.ratio(postgres, f"pgbench tpcb-like, {clients} at once, /s") for clients in [16, 1]]
+    below = (
+        f"At a lone commit {faster(lone)} faster than quorate. From 16 threads {faster(many)}. "
+        f"PostgreSQL with six copies on that one disk makes {ratios[0]} of the transactions that it makes with one copy "
+        f"(pgbench, 16 clients; {ratios[1]} with one client)."
+    )
+    head = ["", "quorate, six copies", "redb, one copy", f"the best of {len(others(lone))} other engines, one copy"]
+    return Table(f"Tables with values of 100 bytes, by `benches/measure.py`. {machines}", head, rows), below

@@ -1,0 +1,42 @@
+"""The facts about the machine that stand above each table."""
+
+import os
+import platform
+import re
+import subprocess
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import TypedDict
+
+
+class Machine(TypedDict):
+    date: str
+    processor: str
+    cores: int
+    virtual: bool
+    memory_gib: int
+    linux: str
+    file_system: str
+
+
+def facts(at: Path) -> Machine:
+    processors = Path("/proc/cpuinfo").read_text()
+    model = re.search(r"^model name\s*: (.*)", processors, re.MULTILINE)
+    mounts = subprocess.check_output(["findmnt", "--noheadings", "--output=FSTYPE", "--target", at], text=True, timeout=10)
+    return Machine(
+        date=datetime.now(timezone.utc).strftime("%Y-%m-%d"),
+        processor=model[1] if model else platform.machine(),
+        cores=len(os.sched_getaffinity(0)),
+        virtual=" hypervisor" in processors,
+        memory_gib=round(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30),
+        linux=".".join(platform.release().split(".")[:2]),
+        file_system=mounts.split()[-1],
+    )
+
+
+def line(machine: Machine) -> str:
+    kind = "virtual " if machine["virtual"] else ""
+    return (
+        f"{machine['cores']} {kind}cores ({machine['processor']}), {machine['memory_gib']} GiB of memory, "
+        f"one {kind}disk with {machine['file_system']}, Linux {machine['linux']}, {machine['date']}."
+    )

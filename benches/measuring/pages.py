@@ -1,0 +1,83 @@
+"""Makes the text of the page, the README and the charts from the stored results."""
+
+import re
+import textwrap
+from pathlib import Path
+
+from . import headline, machine, results
+from .charts import chart
+from .engines import metric
+from .process import Failed
+from .subject import Subject, Table
+
+PAGE = "src/manual/performance.md"
+README = "README.md"
+COLUMNS = 130
+BLOCK = re.compile(r"<!-- table (\w+) -->\n(.*?)<!-- end -->", re.DOTALL)
+# The subject of each chart, and the metric under each of its titles.
+CHARTS = {
+    "src/manual/pictures/chart_commits.svg": (
+        "engines",
+        {"One durable insert, p50 in µs": "commit_1 p50", "Durable inserts a second from 16 threads": "commit_16"},
+    ),
+    "src/manual/pictures/chart_loads.svg": (
+        "loads",
+        {"Entries loaded a second, in random order": "load random", "Entries scanned a second": "scan after a random load"},
+    ),
+}
+
+
+def paragraph(text: str) -> str:
+    return textwrap.fill(text, COLUMNS, break_on_hyphens=False, break_long_words=False)
+
+
+def markdown(table: Table) -> str:
+    def row(cells: list[str]) -> str:
+        return "|" + "".join(f" {cell} |" if cell else " |" for cell in cells)
+
+    rule = "|---|" + "---:|" * (len(table.head) - 1)
+    return "\n".join([paragraph(table.text), "", row(table.head), rule, *map(row, table.rows)])
+
+
+def block(subject: Subject, result: results.Result) -> str:
+    table = subject.show(result["results"], result["sizes"])
+    return f"```sh\n{result['command']}\n```\n\n{markdown(table)}\n\n{paragraph('Measured on ' + machine.line(result['machine']))}"
+
+
+def filled(path: Path, names: list[str], blocks: dict[str, str]) -> str:
+    """The text of the file with the new blocks. A table that this script has never written may lack results."""
+    text = path.read_text(encoding="utf-8")
+    found = [name for name, _ in BLOCK.findall(text)]
+    if sorted(found) != sorted(names):
+        raise Failed(f"{path} must have each of these tables once: {', '.join(names)}. It has: {', '.join(found)}")
+
+    def fill(old: re.Match[str]) -> str:
+        if old[1] in blocks:
+            return f"<!-- table {old[1]} -->\n\n{blocks[old[1]]}\n\n<!-- end -->"
+        if "benches/measure.py" in old[2]:
+            raise Failed(f"the table {old[1]} of {path} has no results in {results.DIRECTORY}")
+        return old[0]
+
+    return BLOCK.sub(fill, text)
+
+
+def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
+    """Returns the text that each file below `root` must have."""
+    stored = results.load(root)
+    for name in stored.keys() - subjects.keys():
+        raise Failed(f"{results.DIRECTORY}/{name}.json belongs to no table: remove it")
+    blocks = {name: block(subjects[name], result) for name, result in stored.items()}
+    if all(name in stored for name in headline.SOURCES):
+        table, below = headline.headline(stored)
+        blocks["headline"] = f"{markdown(table)}\n\n{paragraph(below)}"
+    files = {PAGE: filled(root / PAGE, list(subjects), blocks), README: filled(root / README, ["headline"], blocks)}
+    for path, (name, panels) in CHARTS.items():
+        if name in stored:
+            files[path] = chart({title: metric(stored[name]["results"], work) for title, work in panels.items()})
+    return files
+
+
+def outdated(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
+    """The part of `render` that differs from the files."""
+    files = render(root, subjects).items()
+    return {path: text for path, text in files if not (root / path).exists() or (root / path).read_text(encoding="utf-8") != text}

@@ -1,0 +1,114 @@
+"""A healthy volume: options, encryption, the size of commits, and constant overwriting."""
+
+import shutil
+from typing import Any
+
+from .subject import Job, Sizes, Subject, Table, median, number
+
+# The workloads of `quorate bench` that run with each flag.
+FLAGS = {
+    "default": ["commit_1", "load_json", "read_cold_json"],
+    "--stagger": ["commit_1"],
+    "--threads": ["commit_1"],
+    "--pack": ["load_json", "read_cold_json"],
+}
+OPTION_ROWS = [
+    ("`stagger(true)`: a lone commit", "--stagger", "commit_1"),
+    ("`io_uring(false)`: a lone commit", "--threads", "commit_1"),
+    ("`pack(true)`: a commit of 960 KiB of JSON", "--pack", "load_json"),
+    ("`pack(true)`: a cold read of JSON", "--pack", "read_cold_json"),
+]
+# The label of each line of `quorate bench scale` that the page shows.
+SCALE_ROWS = {
+    "4 threads, 100 bytes": "4 threads",
+    "16 threads, 100 bytes": "16 threads",
+    "64 threads, 100 bytes": "64 threads",
+    "1 thread, 1024 bytes": "1 KiB a commit",
+    "1 thread, 4096 bytes": "4 KiB a commit",
+    "1 thread, 16384 bytes": "16 KiB a commit",
+    "1 thread, 131072 bytes": "128 KiB a commit",
+    "1 thread, 1024 MiB of pages": "1 GiB of pages",
+}
+
+
+def measure_options(job: Job) -> Any:
+    quorate = job.programs["quorate"]
+    volume = job.at / "volume"
+    results: dict[str, list[Any]] = {flag: [] for flag in FLAGS}
+    for turn in range(int(job.sizes["rounds"])):
+        # A run may slow the next one down, so the order changes.
+        for flag in list(FLAGS)[:: -1 if turn % 2 else 1]:
+            job.runner.run(quorate, "create", volume)
+            words = [f"--only={','.join(FLAGS[flag])}", f"--seconds={job.sizes['seconds'] * len(FLAGS[flag])}"]
+            results[flag] += job.runner.lines(quorate, "bench", volume, "--json", *words, *([] if flag == "default" else [flag]))
+            shutil.rmtree(volume)
+    return results
+
+
+def show_options(results: Any, sizes: Sizes) -> Table:
+    rows = []
+    for label, flag, work in OPTION_ROWS:
+        rounds = list(zip(results[flag], results["default"], strict=True))
+        rows.append([label, *(median(one[work][key] / usual[work][key] for one, usual in rounds) for key in ["p50_us", "cpu_us"])])
+    text = f"Ratios to the default options. Medians of {sizes['rounds']} rounds of {sizes['seconds'] / 2:g} s."
+    return Table(text, ["", "time, p50", "processor time"], rows)
+
+
+def measure_encryption(job: Job) -> Any:
+    return job.runner.named(job.programs["sealed"], job.at, f"--rounds={job.sizes['rounds']}")
+
+
+def show_encryption(results: Any, sizes: Sizes) -> Table:
+    labels = {
+        "cold read": "a cold read of 16 KiB",
+        "1,000 cached reads": "a cached read",
+        "lone commit": "a lone commit",
+        "100 commits from each of 16 threads": "commits of 16 threads",
+    }
+    rows = [[label, number(results[name]["encrypted_us"] / results[name]["plain_us"])] for name, label in labels.items()]
+    text = f"The cipher of AWS-LC. Medians of short turns on {sizes['rounds']} pairs of volumes with 64 MiB of pages."
+    return Table(text, ["", "time, ratio to a plain volume"], rows)
+
+
+def measure_scale(job: Job) -> Any:
+    return job.runner.named(job.programs["quorate"], "bench", "scale", job.at, "--json", f"--seconds={job.sizes['seconds']}")
+
+
+def show_scale(results: Any, sizes: Sizes) -> Table:
+    usual = results["1 thread, 100 bytes"]
+    keys = ["per_s", "p50_us", "p99_us", "cpu_us"]
+    rows = [[label, *(number(results[name][key] / usual[key]) for key in keys)] for name, label in SCALE_ROWS.items()]
+    text = (
+        "Ratios to one thread that changes 100 bytes a commit in 64 MiB of pages. "
+        f"Each row has a new volume, and is the median of 5 rounds of {sizes['seconds'] / 5:g} s."
+    )
+    return Table(text, ["", "commits a second", "p50", "p99", "processor time of a commit"], rows)
+
+
+def measure_churn(job: Job) -> Any:
+    minutes = f"--minutes={job.sizes['minutes']}"
+    *samples, summary = job.runner.lines(job.programs["quorate"], "bench", "churn", job.at, "--json", minutes, "--times=100000")
+    keys = ["allocated", "user_per_s", "log_per_user"]
+    return {"summary": summary, "second_half": {key: [sample[key] for sample in samples[len(samples) // 2 :]] for key in keys}}
+
+
+def show_churn(results: Any, _: Sizes) -> Table:
+    summary = results["summary"]
+    samples = results["second_half"]
+    text = (
+        f"{summary['live'] / 1e6:.0f} MB of pages are written {summary['user'] / summary['live']:.0f} times in "
+        f"{summary['seconds']:.0f} s, without a cache. A third of the writes are whole pages, and the others change 200 bytes. "
+        "Medians of the second half."
+    )
+    rows = [
+        ["pages written, MB/s", median(rate / 1e6 for rate in samples["user_per_s"])],
+        ["bytes of log for a byte of pages", median(samples["log_per_user"])],
+        ["log kept in one copy, MB", median(size / 1e6 for size in samples["allocated"])],
+    ]
+    return Table(text, ["", "measured"], rows)
+
+
+OPTIONS = Subject("options", measure_options, show_options, sizes={"rounds": (3, 1), "seconds": (2, 1)}, seconds=60)
+ENCRYPTION = Subject("encryption", measure_encryption, show_encryption, sizes={"rounds": (4, 1)}, seconds=25)
+SCALE = Subject("scale", measure_scale, show_scale, sizes={"seconds": (1, 1)}, seconds=45)
+CHURN = Subject("churn", measure_churn, show_churn, sizes={"minutes": (1.0, 0.3)}, seconds=65)

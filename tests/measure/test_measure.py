@@ -1,0 +1,99 @@
+"""benches/measure.py with made-up benchmarks. `.ci/scripts` runs these tests."""
+
+import argparse
+import contextlib
+import io
+import os
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "benches"))
+
+import measure
+from measuring import build, engines, headline, pages, process, results
+from measuring.subject import Subject, Table, number
+
+
+def subject(name, script, needs=()):
+    def run(job):
+        return job.runner.lines("sh", "-c", script)[0]
+
+    def show(figures, sizes):
+        return Table(f"{sizes['rounds']} rounds.", ["", "measured"], [["time", number(figures["time"])]])
+
+    return Subject(name, run, show, {"rounds": (3, 1)}, seconds=60, needs=needs)
+
+
+def good(name, time=12.5):
+    return subject(name, f"""echo '{{"time": {time}}}'""")
+
+
+class Measure(unittest.TestCase):
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()
+        self.at = self.root / "disk"
+        self.at.mkdir()
+        self.page = self.root / pages.PAGE
+        results.replace(self.page, "".join(f"<!-- table {name} -->\nold {name}\n<!-- end -->\n" for name in "ab"))
+        results.replace(self.root / pages.README, "<!-- table headline -->\n<!-- end -->\n")
+        self.enterContext(mock.patch.multiple(build, ROOT=self.root, build=lambda _: {}))
+        self.enterContext(mock.patch.multiple(measure, LOGS=self.root / "logs", check_disk=lambda _: None))
+        self.enterContext(mock.patch.object(measure, "flush"))
+        self.said = self.enterContext(contextlib.redirect_stderr(io.StringIO()))
+
+    def measure(self, *subjects, limit=None):
+        self.subjects = {name: good(name) for name in "ab"} | {one.name: one for one in subjects}
+        with mock.patch.object(measure, "SUBJECTS", self.subjects):
+            left = measure.measure_all(list(subjects), argparse.Namespace(at=self.at, trial=None, set=[], limit=limit))
+        self.assertEqual(list(self.at.iterdir()), [])
+        return left
+
+    def test_a_table_gets_its_figures_command_and_machine_and_the_others_stay(self):
+        self.assertEqual(self.measure(good("a")), [])
+        for part in ["| time | 12.5 |", "benches/measure.py --only a\n", "3 rounds.", "GiB of memory", "old b"]:
+            self.assertIn(part, self.page.read_text())
+
+    def test_a_failed_benchmark_yields_no_figure_and_the_next_one_runs(self):
+        self.measure(good("a"))
+        for script in ["""echo '{"time": 99}'; exit 1""", "echo no JSON", "true", "echo {}", """echo '{"time": NaN}'"""]:
+            with self.subTest(script):
+                self.assertEqual(self.measure(subject("a", script), good("b", 7)), ["a"])
+                self.assertEqual(results.load(self.root)["a"]["results"], {"time": 12.5})
+                self.assertIn("| time | 7.00 |", self.page.read_text())
+
+    def test_a_benchmark_is_stopped_at_its_limit(self):
+        self.assertEqual(self.measure(subject("a", "exec sleep 600"), limit=0.2), ["a"])
+        self.assertIn("time limit", self.said.getvalue())
+
+    def test_a_server_is_gone_after_its_block(self):
+        runner = process.Runner(self.root / "log", 60)
+        pid = self.root / "pid"
+        with runner.server(("sh", "-c", f"echo $$ >{pid}; exec sleep 600"), ("test", "-s", pid)):
+            os.kill(int(pid.read_text()), 0)
+        self.assertRaises(ProcessLookupError, os.kill, int(pid.read_text()), 0)
+
+    def test_a_missing_program_is_named(self):
+        with mock.patch.dict(build.PROGRAMS, {"no-such-program": "install it"}):
+            self.assertEqual(self.measure(subject("a", "true", needs=("no-such-program",)), good("b")), ["a"])
+        self.assertIn("a: needs no-such-program (install it)", self.said.getvalue())
+
+    def test_the_check_finds_an_edited_figure_and_lost_results(self):
+        self.measure(good("a"))
+        self.assertEqual(pages.outdated(self.root, self.subjects), {})
+        self.page.write_text(self.page.read_text().replace("12.5", "1.25"))
+        self.assertEqual(list(pages.outdated(self.root, self.subjects)), [pages.PAGE])
+        (self.root / results.DIRECTORY / "a.json").unlink()
+        self.assertRaisesRegex(process.Failed, "has no results", pages.outdated, self.root, self.subjects)
+
+    def test_numbers_have_three_digits_that_count(self):
+        values = [0.164, 6.3, 65.27, 99.96, 785.4, -5, 1_234_567]
+        self.assertEqual([number(value) for value in values], ["0.16", "6.30", "65.3", "100", "785", "-5.00", "1,230,000"])
+
+    def test_the_readme_names_the_engines_that_are_faster(self):
+        cases = {9: "all the other engines are", 5: "x and y are", 3: "x is", 1: "no other engine is"}
+        for time, text in cases.items():
+            medians = {"quorate": time, "floor": 0, "pages": 0, "x": 2, "y": 4, "z": 6}
+            self.assertEqual(headline.faster(engines.Metric("µs", False, medians)), text)
