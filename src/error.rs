@@ -128,6 +128,17 @@ pub enum OpenError {
     /// It is a file.
     #[error("{path}: is not a directory; name a directory", path = .0.printable())]
     NotADirectory(PathBuf),
+    /// No volume is created there, because the disk that should hold it is not mounted.
+    #[error(
+        "{}: its disk is not mounted, so no volume is created there; mount it, or take it out of {}",
+        path.printable(), named_in.printable()
+    )]
+    NotMounted {
+        /// The mount point.
+        path: PathBuf,
+        /// The file that names it: `/etc/fstab`, or a unit of systemd.
+        named_in: PathBuf,
+    },
     /// A volume is created in empty directories only.
     #[error("{path}: is not empty; name an empty directory, or open the volume that is there", path = .0.printable())]
     NotEmpty(PathBuf),

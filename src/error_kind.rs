@@ -258,7 +258,7 @@ impl OpenError {
             Self::OutOfAddresses(_) | Self::OutOfSpace(_) => Full,
             Self::Diverged(_) | Self::UnknownEpoch { .. } => Damaged,
             Self::Missing(_) | Self::NoVolume(_) => NotFound,
-            Self::LockInherited { .. } => Unavailable,
+            Self::LockInherited { .. } | Self::NotMounted { .. } => Unavailable,
             Self::Options(_)
             | Self::Placement(_)
             | Self::NotADirectory(_)

@@ -43,6 +43,7 @@ mod manual;
 mod members;
 mod obvious_lines;
 mod old_volumes;
+mod opening;
 mod panics;
 mod public_api;
 mod reclaim;

@@ -1,11 +1,53 @@
 //! The short ways to a store.
 
 use crate::options::Options;
+use crate::placement::Placement;
 use crate::store::Store;
 use crate::store::error::StoreError;
+use crate::store::member::StoreMember;
 use crate::volume::Volume;
 
 impl Store {
+    /// Opens a store, and creates it first if there has never been one. A single directory is made if it is missing.
+    ///
+    /// ```
+    /// use quorate::{Options, Store, Table};
+    ///
+    /// const USERS: Table<u64, &str> = Table::new("users");
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// # let path = dir.path().join("store");
+    /// let store = Store::open_or_create(&path, &Options::default())?;
+    /// store.insert(USERS, 7, "Ada")?.wait()?;
+    /// store.close()?;
+    ///
+    /// let store = Store::open_or_create(&path, &Options::default())?;
+    /// assert_eq!(store.read()?.table(USERS)?.len()?, 1);
+    /// # store.close()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// It creates nothing over a damaged store, beside other files, or where it can tell that a disk is not mounted.
+    /// [`Volume::open_or_create`] lists the cases, and what it cannot know.
+    ///
+    /// # Errors
+    /// Those of [`Volume::open_or_create`], or [`StoreError::NoStore`] if the volume holds another program's pages.
+    pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
+        Store::over(Volume::open_or_create(at, options)?)
+    }
+
+    /// [Joins](Store::join) a store, and creates it first where [`open_or_create`](Store::open_or_create) would. Any
+    /// number of processes may call it at once: all become members of one store.
+    ///
+    /// # Errors
+    /// Those of [`Volume::join_or_create`], and [`StoreError::NoStore`].
+    pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
+        let at = at.into();
+        drop(Volume::join_or_create(at.clone(), &Options { tier: None, ..options.clone() })?);
+        Store::join(at, options)
+    }
+
     /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process ends.
     ///
     /// ```

@@ -5,6 +5,7 @@ pub(crate) mod commit;
 pub(crate) mod history;
 pub(crate) mod member;
 pub(crate) mod mtr;
+mod opening;
 pub(crate) mod reader;
 pub(crate) mod requests;
 mod shipping;
@@ -77,30 +78,6 @@ impl Volume {
     /// [`OpenError::Lost`] if an acknowledged record has no good copy on a reachable slot.
     pub fn open(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         Volume::opened_by(Action::Opened, options, || OpenVolume::open(&at.into(), options, false))
-    }
-
-    /// An empty volume in memory, for tests: see [`temporary_with`](Volume::temporary_with).
-    ///
-    /// # Errors
-    /// The process may start no more threads.
-    pub fn temporary() -> Result<Volume, OpenError> {
-        Volume::temporary_with(&Options::default())
-    }
-
-    /// An empty volume in memory, with options. It is gone once it is closed or dropped, or the process ends.
-    ///
-    /// It is the same engine: each record is written to six segment files, and acknowledged on four. But these files
-    /// are in the memory of this process. So the volume needs no file system and no file descriptor, and:
-    ///
-    /// - It has no path. It cannot be opened again or joined, and its slots cannot be replaced.
-    ///   [`View::clone_to`] copies it to directories.
-    /// - [`Options::max_bytes`] is at most a twelfth of the process's [memory limit](Options::cache_bytes), or 128 MiB
-    ///   if that is more.
-    ///
-    /// # Errors
-    /// An option is out of range, a key cannot be used, or the process may start no more threads.
-    pub fn temporary_with(options: &Options) -> Result<Volume, OpenError> {
-        Volume::opened_by(Action::Opened, options, || OpenVolume::temporary(options))
     }
 
     /// Opens the volume for writing although another process, running or stopped, still has it open. From then on that

@@ -14,6 +14,7 @@ pub(crate) mod haste;
 pub(crate) mod limits;
 pub(crate) mod memory_files;
 pub(crate) mod mount;
+pub(crate) mod mount_table;
 pub(crate) mod opener;
 #[cfg(feature = "io-uring")]
 pub(crate) mod own_ring;

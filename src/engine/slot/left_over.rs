@@ -4,6 +4,7 @@
 use crate::engine::disk::file::sync_dir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock};
+use crate::engine::quorum::READ_QUORUM;
 use crate::error::SuperFault;
 use crate::lsn::SLOTS;
 use std::fs::{self, File};
@@ -13,24 +14,30 @@ use std::path::{Path, PathBuf};
 /// The kinds of contents that all slots' directories together may have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LeftOver {
-    /// Nothing, or claims and superblocks that were never completed: no volume was ever there.
+    /// Nothing, or claims and too few superblocks for an open: no volume was ever there.
     Formatting,
     /// A clone that is marked as unfinished.
     Clone,
 }
 
+/// Whether a new volume, or a `clone`, may take the place of all that the slots' directories hold.
+pub(crate) fn may_be_cleared(slots: &[PathBuf; SLOTS], clone: bool) -> bool {
+    examine(slots).is_some_and(|found| clone || found == LeftOver::Formatting)
+}
+
 /// Examines the slots' directories. None if they hold anything else, such as a volume or other files.
 pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
     let (mut found, mut has_log) = (LeftOver::Formatting, false);
+    let mut first_superblocks = 0;
     for slot in slots {
-        let entries = match fs::read_dir(slot) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-            other => other.ok()?,
-        };
         // The slot was moved to another directory, so it had been in use.
         if slot.is_symlink() {
             return None;
         }
+        let entries = match fs::read_dir(slot) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
+            other => other.ok()?,
+        };
         for entry in entries {
             let entry = entry.ok()?;
             match entry.file_name().to_str().and_then(FileName::parse)? {
@@ -38,14 +45,25 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
                 FileName::Segment(_) | FileName::Tail(_) => has_log = true,
                 FileName::Epoch(_) => match Superblock::newest(&read_superblock(&entry.path()).ok()?) {
                     Ok(superblock) if superblock.unfinished => found = LeftOver::Clone,
+                    Ok(superblock) if is_first(&superblock) => first_superblocks += 1,
                     Err(SuperFault::Damaged) => (),
                     _ => return None,
                 },
             }
         }
     }
+    // A creation makes all six directories first. Without one of them a volume may be out of sight.
+    let is_cut_short = found == LeftOver::Formatting && slots.iter().all(|slot| slot.is_dir());
+    if first_superblocks >= if is_cut_short { READ_QUORUM } else { 1 } {
+        return None;
+    }
     // Log without a superblock may be a damaged volume.
     (found == LeftOver::Clone || !has_log).then_some(found)
+}
+
+/// Whether the superblock is as a creation writes it, before there is any log.
+fn is_first(superblock: &Superblock) -> bool {
+    (superblock.number, superblock.version) == (1, 1) && superblock.upstream.is_none()
 }
 
 fn read_superblock(path: &Path) -> io::Result<Vec<u8>> {

@@ -4,7 +4,7 @@
 //!
 //! | files | |
 //! |---|---|
-//! | `placement`, `left_over`, `locks`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
+//! | `placement`, `new_place`, `left_over`, `locks`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
 //! | `writer_disk`, `real`, `uring`, `submit_queue`, `workers`, `in_memory` | the writer's way to the slots: log writes, and jobs for the workers |
 //! | `job` | the jobs; `rejoin`, `merge`, `punch` and `frames` (repair) do the longer ones |
 //! | `reserve` | space that a full disk gives back to an open |
@@ -24,6 +24,7 @@ pub(crate) mod lock_holder;
 pub(crate) mod locks;
 pub(crate) mod merge;
 pub(crate) mod missing;
+pub(crate) mod new_place;
 pub(crate) mod placement;
 pub(crate) mod possible_gaps;
 pub(crate) mod punch;

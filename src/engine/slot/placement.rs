@@ -7,7 +7,7 @@ use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner;
 use crate::engine::format::superblock;
 use crate::engine::slot::backup_files::BackupFiles;
-use crate::engine::slot::left_over::{self, LeftOver};
+use crate::engine::slot::left_over;
 use crate::error::OpenError;
 use crate::health::AzHealth;
 use crate::lsn::{SLOTS, Slot, SlotSet, format};
@@ -73,9 +73,9 @@ impl Azs {
     ) -> Result<Azs, OpenError> {
         let paths = az_paths(placement)?;
         let slots = Slot::ALL.map(|slot| slot_path(&paths, slot));
-        let left_over = left_over::examine(&slots).filter(|found| clone || *found == LeftOver::Formatting);
+        let left_over = left_over::may_be_cleared(&slots, clone);
         for path in placement.paths() {
-            must_be_empty(path, if left_over.is_some() { &slots } else { &[] })?;
+            must_be_empty(path, if left_over { &slots } else { &[] })?;
         }
         for path in placement.paths() {
             let found = probe(path, allow_volatile, allow_remote)?;
@@ -276,7 +276,7 @@ fn direct_io_below(path: &Path) -> io::Result<DirectIo> {
 
 /// The AZs' paths: the three that were given, or three below the single one. They are absolute, because the process may
 /// change its working directory while the volume is open.
-fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError> {
+pub(super) fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError> {
     let absolute = |path: &PathBuf| std::path::absolute(path).map_err(io_at(path));
     let paths = placement.paths().iter().map(absolute).collect::<Result<Vec<_>, _>>()?;
     match &paths[..] {
@@ -300,7 +300,7 @@ fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError> {
     }
 }
 
-fn slot_path(azs: &[PathBuf; 3], slot: Slot) -> PathBuf {
+pub(super) fn slot_path(azs: &[PathBuf; 3], slot: Slot) -> PathBuf {
     azs[slot.az()].join(format!("slot-{slot}"))
 }
 
@@ -346,7 +346,7 @@ fn make_dir(path: &Path) -> Result<(), OpenError> {
     }
 }
 
-fn io_at(path: &Path) -> impl FnOnce(io::Error) -> OpenError + '_ {
+pub(crate) fn io_at(path: &Path) -> impl FnOnce(io::Error) -> OpenError + '_ {
     move |source| match source.kind() {
         io::ErrorKind::NotFound => OpenError::Missing(path.to_path_buf()),
         io::ErrorKind::NotADirectory => OpenError::NotADirectory(path.to_path_buf()),

@@ -28,6 +28,8 @@ pub(crate) struct OpenMode<'a> {
     pub keys: Option<&'a crate::engine::seal::vault::Vault>,
     /// The member that opens, and the AZs as it has found them.
     pub heir: Option<(&'a Follower, &'a Azs)>,
+    /// The keys that a volume gets if its creation was cut short before it had any.
+    pub first_keys: Option<&'a crate::keys::Keys>,
     /// No claim is made after this time.
     pub claim_by: Option<SystemTime>,
 }

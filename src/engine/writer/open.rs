@@ -1,5 +1,6 @@
 //! Creates, opens and closes a volume on real disks, and puts the parts of a writer together.
 
+pub(crate) mod if_missing;
 mod temporary;
 
 use crate::bugs::seeded_bug;
@@ -122,10 +123,10 @@ impl OpenVolume {
             pg_size: options.pg_size,
         };
         let locks = Mutex::new(locks);
-        // There was no earlier writer.
-        Locks::tell_quiet(&locks);
         let create = if clone { open::create_clone::<Workers> } else { open::create::<Workers> };
         let opened = create(&workers, geometry, Durability::Dsync)?;
+        // There was no earlier writer. It is told only now, so that the lock also proves that a volume was here.
+        Locks::tell_quiet(&locks);
         OpenVolume::assemble(opened, azs, workers, locks, options, false)?.begin_new(keyring, options)
     }
 
@@ -191,7 +192,8 @@ impl OpenVolume {
         let young = handle.writer.checkpointer.pages.load(Ordering::Relaxed) == 0;
         // A killed creation may have left a volume without page 0.
         if young && matches!(handle.writer.read_newest(crate::PageId::ROOT), Err(crate::ReadError::NoSuchPage(_))) {
-            handle.make_root()?;
+            let keyring = mode.first_keys.map(|keys| Keyring::new(w.geometry.log, keys)).transpose()?;
+            return handle.begin_new(keyring, options);
         }
         handle.set_window(options)?;
         Ok(handle)
@@ -663,6 +665,11 @@ pub(crate) fn new_directories(
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }
     let (locks, _) = Locks::take(&azs, epoch, options.door, &options.address)?;
+    // Another process may have made a volume since the first look, or be opening one.
+    locks::give_way(&azs, epoch, 0)?;
+    if !left_over::may_be_cleared(&azs.slots(), clone) {
+        return Err(OpenError::NotEmpty(at.paths()[0].clone()));
+    }
     left_over::clear(&azs.slots()).map_err(|(path, source)| OpenError::Io { path, source })?;
     Ok((azs, locks))
 }

@@ -2,7 +2,6 @@
 
 use super::{URL, bucket, no_backup};
 use crate::cli_error::CliError;
-use crate::commands::create::in_new_directory;
 use crate::commands::info::print_labelled;
 use crate::context::{Context, close, note, warn};
 use crate::input::restore_point;
@@ -166,7 +165,7 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     let archive = open(ctx, url, &ctx.options.clone().whole_max(COPIES_MAX))?;
     let point = point(&archive, at.as_deref())?;
     let Moment { lsn, time, .. } = archive.find(point.clone())?;
-    let volume = in_new_directory(target, || Ok(archive.restore(point, target.0.clone())?))?;
+    let volume = quorate::Volume::in_new_directory(&target.0, || archive.restore(point, target.0.clone()))?;
     let waited = wait.then(|| wait_until_repaired(ctx, &volume, "restore", Duration::MAX)).transpose();
     let health = volume.health();
     close(volume);

@@ -2,7 +2,6 @@
 
 use super::{URL, bucket};
 use crate::cli_error::CliError;
-use crate::commands::create::in_new_directory;
 use crate::context::{Context, close, note, warn};
 use crate::input::parse;
 use crate::input::shared::VOLUME;
@@ -43,7 +42,7 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
     let FollowArguments { volume, from, once, poll, poll_max } = arguments;
     let (options, bucket) = (ctx.options.clone().poll(*poll, poll_max.unwrap_or(*poll)), bucket(from)?);
     let is_stopped = signals::stop_flag()?;
-    let standby = in_new_directory(volume, || Ok(Volume::follow(volume.0.clone(), bucket.clone(), &options)?))?;
+    let standby = Volume::in_new_directory(&volume.0, || Volume::follow(volume.0.clone(), bucket.clone(), &options))?;
     let (mut told, lsn) = (StandbyHealth::default(), standby.health().lsn);
     ctx.print(
         json!({ "following": bucket.name(), "lsn": lsn.0 }),

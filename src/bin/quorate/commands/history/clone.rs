@@ -5,7 +5,6 @@
 //! by a member, because a running writer keeps the log for its members.
 
 use crate::cli_error::CliError;
-use crate::commands::create::in_new_directory;
 use crate::context::{Context, close, note};
 use crate::input::past_state;
 use crate::input::shared::{PARENT, VOLUME};
@@ -36,7 +35,7 @@ pub struct CloneArguments {
 
 pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     let CloneArguments { volume: origin, target, at } = arguments;
-    let lsn = in_new_directory(target, || make_clone(ctx, origin, target, at.as_deref()))?.0;
+    let lsn = Volume::in_new_directory(&target.0, || make_clone(ctx, origin, target, at.as_deref()))?.0;
     let id = Volume::open_read_only(target.0.clone(), &ctx.options)?.health().volume.to_string();
     ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))
 }

@@ -1,0 +1,185 @@
+//! Decides whether a volume may be created where none could be opened, and makes a missing directory for it.
+
+use crate::engine::disk::file::sync_dir;
+use crate::engine::disk::limits::PAUSE;
+use crate::engine::disk::mount::is_mount_point;
+use crate::engine::disk::mount_table::{self, MountPoint};
+use crate::engine::disk::owner;
+use crate::engine::format::file_name::FileName;
+use crate::engine::slot::left_over::{self, LeftOver};
+use crate::engine::slot::lock_holder::LockText;
+use crate::engine::slot::locks::lock_files;
+use crate::engine::slot::placement::{az_paths, each_az, io_at, slot_path};
+use crate::error::OpenError;
+use crate::lsn::{Slot, SlotSet};
+use crate::placement::Placement;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// The contents of the directories of all slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SlotContents {
+    /// Nothing, or the beginnings of a creation.
+    Nothing,
+    /// Nothing, but a lock file or a reserve tells that a volume was here.
+    Emptied,
+    /// Anything else: a volume or a part of one, a clone or restore, a link, files that cannot be read.
+    Something,
+}
+
+/// The answer for a place at which no volume could be opened.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum PlaceVerdict {
+    /// A creation may be tried. It refuses directories that are missing or hold other files.
+    Create,
+    /// Only an open may be tried.
+    Open,
+    Emptied,
+    NotMounted(MountPoint),
+}
+
+/// `unmounted`: a disk that should hold a slot.
+fn decide(contents: SlotContents, unmounted: Option<MountPoint>) -> PlaceVerdict {
+    match (contents, unmounted) {
+        (SlotContents::Something, _) => PlaceVerdict::Open,
+        (_, Some(point)) => PlaceVerdict::NotMounted(point),
+        (SlotContents::Emptied, None) => PlaceVerdict::Emptied,
+        (SlotContents::Nothing, None) => PlaceVerdict::Create,
+    }
+}
+
+/// Looks at a place, and changes nothing.
+pub(crate) fn judge(at: &Placement) -> Result<PlaceVerdict, OpenError> {
+    let azs = az_paths(at)?;
+    let slots = Slot::ALL.map(|slot| slot_path(&azs, slot));
+    let was_writers = |(_, lock): (u64, PathBuf)| {
+        let text = File::open(lock).and_then(|lock| io::read_to_string(lock.take(4096)));
+        text.ok().and_then(|text| LockText::decode(&text)).is_some_and(|text| text.quiet)
+    };
+    let has_reserve = |slot: &PathBuf| slot.join(FileName::Reserve.to_string()).exists();
+    let contents = if left_over::examine(&slots) != Some(LeftOver::Formatting) {
+        SlotContents::Something
+    } else if azs.iter().flat_map(|az| lock_files(az)).any(was_writers) || slots.iter().any(has_reserve) {
+        SlotContents::Emptied
+    } else {
+        SlotContents::Nothing
+    };
+    Ok(decide(contents, unmounted(&slots)))
+}
+
+/// A disk that should hold one of these paths, and is not mounted.
+fn unmounted(paths: &[PathBuf]) -> Option<MountPoint> {
+    let mut named = mount_table::named(Path::new("/"));
+    let written = named.clone();
+    let resolve = |point: &MountPoint| MountPoint { path: mount_table::resolved(&point.path), ..point.clone() };
+    // With a time limit, because the disk of another mount point may hang. The names then count as they are written.
+    let ([resolved, ..], _) =
+        each_az([Some(&PathBuf::new()), None, None], move |_| written.iter().map(resolve).collect::<Vec<_>>());
+    named.extend(resolved.into_iter().flatten());
+    paths.iter().find_map(|path| mount_table::unmounted(path, &named)).cloned()
+}
+
+impl From<MountPoint> for OpenError {
+    fn from(MountPoint { path, named_in }: MountPoint) -> OpenError {
+        OpenError::NotMounted { path, named_in }
+    }
+}
+
+/// Whether the directories of all AZs answer in time, be it with an error.
+pub(crate) fn answers(at: &Placement) -> Result<bool, OpenError> {
+    let (_, silent) = each_az(az_paths(at)?.each_ref().map(Some), |az| drop(fs::read_dir(az).map(Iterator::count)));
+    Ok(silent == SlotSet::NONE)
+}
+
+/// See [`Volume::in_new_directory`](crate::Volume::in_new_directory).
+pub(crate) fn in_new_directory<R, E: From<OpenError>>(
+    at: &Placement,
+    make: impl FnOnce() -> Result<R, E>,
+) -> Result<R, E> {
+    let [directory] = at.paths() else { return make() };
+    if !fs::symlink_metadata(directory).is_err_and(|e| e.kind() == io::ErrorKind::NotFound) {
+        return make();
+    }
+    if let Some(point) = unmounted(&[std::path::absolute(directory).map_err(io_at(directory))?]) {
+        return Err(OpenError::from(point).into());
+    }
+    let above = directory.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    match fs::create_dir(directory) {
+        Ok(()) => (),
+        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => return make(),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(OpenError::Missing(above.into()).into()),
+        Err(e) => return Err(io_at(directory)(e).into()),
+    }
+    let prepared = give_to_owner_of(above, directory).and_then(|()| sync_name(directory)).map_err(io_at(directory));
+    // Only an empty directory can be removed.
+    prepared.map_err(E::from).and_then(|()| make()).inspect_err(|_| drop(fs::remove_dir(directory)))
+}
+
+fn open_directory(path: &Path, flags: i32) -> io::Result<File> {
+    File::options().read(true).custom_flags(libc::O_DIRECTORY | flags).open(path)
+}
+
+/// A directory that root makes belongs to the owner of the one above, who could not open the volume otherwise.
+fn give_to_owner_of(above: &Path, directory: &Path) -> io::Result<()> {
+    owner::inherit(open_directory(directory, libc::O_NOFOLLOW)?, open_directory(above, libc::O_PATH)?)
+}
+
+/// Makes a directory's own name durable.
+pub(crate) fn sync_name(directory: &Path) -> io::Result<()> {
+    let opened = open_directory(directory, 0)?;
+    if is_mount_point(&opened) {
+        return Ok(());
+    }
+    match sync_dir(&directory.join("..")) {
+        // The directory above may not be listed.
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(rustix::fs::syncfs(opened)?),
+        synced => synced,
+    }
+}
+
+/// The right to judge a place and to create a volume there: a lock on its first directory. It spares callers that
+/// begin together the errors of a race. Their data is protected by the writer's locks and claims.
+pub(crate) struct CreationTurn(Option<File>);
+
+impl CreationTurn {
+    /// Waits for at most `most`. It goes on without the lock then, and where there can be none.
+    pub fn take(at: &Placement, most: Duration) -> CreationTurn {
+        let directory = at.paths().first().and_then(|first| open_directory(first, 0).ok());
+        let begun = Instant::now();
+        let is_taken = |directory: &File| matches!(directory.try_lock(), Err(TryLockError::WouldBlock));
+        while directory.as_ref().is_some_and(is_taken) && begun.elapsed() < most {
+            std::thread::sleep(PAUSE);
+        }
+        CreationTurn(directory)
+    }
+}
+
+impl Drop for CreationTurn {
+    fn drop(&mut self) {
+        // Closing is not enough, because a child between fork and exec has a copy of the descriptor.
+        self.0.iter().for_each(|directory| drop(directory.unlock()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_is_created_only_where_nothing_was_and_no_disk_is_missing() {
+        let point = MountPoint { path: "/disk".into(), named_in: "/etc/fstab".into() };
+        let not_mounted = PlaceVerdict::NotMounted(point.clone());
+        // The verdicts with all disks mounted, and with one that is not.
+        let table = [
+            (SlotContents::Nothing, PlaceVerdict::Create, not_mounted.clone()),
+            (SlotContents::Emptied, PlaceVerdict::Emptied, not_mounted),
+            (SlotContents::Something, PlaceVerdict::Open, PlaceVerdict::Open),
+        ];
+        for (contents, with_disks, without) in table {
+            assert_eq!((decide(contents, None), decide(contents, Some(point.clone()))), (with_disks, without));
+        }
+    }
+}

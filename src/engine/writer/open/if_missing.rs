@@ -1,0 +1,135 @@
+//! Creates a volume where there is none, or finishes a creation that was cut short.
+
+use crate::engine::reader;
+use crate::engine::slot::new_place::{self, CreationTurn, PlaceVerdict};
+use crate::engine::slot::placement::io_at;
+use crate::engine::writer::locking::{OpenMode, refusal};
+use crate::engine::writer::open::OpenVolume;
+use crate::error::{OpenError, ReadError};
+use crate::keys::KeyError;
+use crate::lsn::PageId;
+use crate::options::Options;
+use crate::placement::Placement;
+use crate::printable::PrintablePath;
+
+/// Calls `open`. If that may have failed for lack of a volume, and one can be created, the new one goes to `created`.
+pub(crate) fn open_or_create<T>(
+    at: &Placement,
+    options: &Options,
+    open: impl Fn() -> Result<T, OpenError>,
+    created: impl FnOnce(OpenVolume) -> Result<T, OpenError>,
+) -> Result<T, OpenError> {
+    let failed = match open() {
+        Err(e) if may_lack_volume(&e) => e,
+        opened => return opened,
+    };
+    if !new_place::answers(at)? {
+        return Err(failed);
+    }
+    new_place::in_new_directory(at, || {
+        let _turn = CreationTurn::take(at, options.stall_max);
+        match new_place::judge(at)? {
+            PlaceVerdict::Create => {
+                at.paths().iter().try_for_each(|path| new_place::sync_name(path).map_err(io_at(path)))?;
+                created(OpenVolume::create(at, options)?)
+            }
+            // Another process may have created it meanwhile.
+            PlaceVerdict::Open => match open() {
+                Err(OpenError::Key(KeyError::NotSealed)) => seal_if_new(at, options).and_then(|()| open()),
+                // The slots are links to directories that are empty or missing.
+                Err(OpenError::NoVolume(_)) => Err(was_here(at)),
+                opened => opened,
+            },
+            PlaceVerdict::Emptied => Err(was_here(at)),
+            PlaceVerdict::NotMounted(point) => Err(point.into()),
+        }
+    })
+}
+
+/// Whether an open may fail in this way before a creation, or after one that was cut short.
+fn may_lack_volume(e: &OpenError) -> bool {
+    use OpenError::{Key, Missing, NoVolume, Quorum};
+    matches!(e, NoVolume(_) | Missing(_) | Quorum { .. } | Key(KeyError::NotSealed))
+}
+
+fn was_here(at: &Placement) -> OpenError {
+    let paths: Vec<String> = at.paths().iter().map(|path| path.printable().to_string()).collect();
+    refusal(format!(
+        "{}: a volume was here, and its files are gone; mount its disks or restore it, or empty the directories to begin anew",
+        paths.join(",")
+    ))
+}
+
+/// Gives a plain volume the keys that its creation was about to write. Page 0 is written behind the keys, and before
+/// any handle is returned. So a volume without it has never had a commit.
+fn seal_if_new(at: &Placement, options: &Options) -> Result<(), OpenError> {
+    let plain = Options { keys: None, backup: None, door: false, ..options.clone() };
+    // Read-only, so that a plain volume with data is left as it is.
+    let root = reader::open(at, &plain)?.view().read(PageId::ROOT);
+    if !matches!(root, Err(ReadError::NoSuchPage(_))) {
+        return Ok(());
+    }
+    let mode = OpenMode { first_keys: options.keys.as_ref(), ..OpenMode::default() };
+    OpenVolume::open_as(at, &plain, mode).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Volume;
+    use crate::engine::format::superblock::{Durability, Geometry};
+    use crate::engine::recovery::open::create;
+    use crate::engine::slot::workers::start;
+    use crate::engine::writer::open::{new_directories, new_id};
+    use std::fs;
+    use std::path::PathBuf;
+
+    /// The slots of a creation that was killed when the first `written` had their superblocks.
+    fn cut_short(at: &Placement, written: usize) -> [PathBuf; 6] {
+        let options = Options::default();
+        let (azs, locks) = new_directories(at, &options, 1, false).unwrap();
+        let volume = new_id().unwrap();
+        let Options { page_size, pg_size, .. } = options;
+        let geometry = Geometry { volume, log: volume, page_size, block_size: azs.block(), pg_size };
+        create(&*start(&azs, &options).unwrap(), geometry, Durability::Dsync).unwrap();
+        locks.die();
+        for (i, slot) in azs.slots().iter().enumerate().skip(written) {
+            match i % 2 {
+                0 => fs::write(slot.join("epoch-1"), [0; 100]).unwrap(),
+                _ => fs::remove_file(slot.join("epoch-1")).unwrap(),
+            }
+        }
+        azs.slots()
+    }
+
+    #[test]
+    fn a_creation_that_was_cut_short_at_any_superblock_is_finished() {
+        let mut all = vec![Options::default()];
+        #[cfg(feature = "encrypt")]
+        all.push(Options::default().keys(crate::Keys::secret(crate::Secret::new(&[1; 32]))));
+        for (options, written) in all.drain(..).flat_map(|options| [0, 1, 2, 3, 6].map(|n| (options.clone(), n))) {
+            let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+            cut_short(&temp.path().into(), written);
+            let volume = Volume::open_or_create(temp.path(), &options).unwrap();
+            assert_eq!(volume.health().sealing.is_some(), options.keys.is_some(), "{written}");
+            assert!(volume.health().slots.iter().all(|slot| slot.fault.is_none()), "{written}");
+            let mut mtr = volume.begin();
+            mtr.patch(PageId::ROOT, 0, b"kept");
+            mtr.commit().unwrap().wait().unwrap();
+            volume.close().unwrap();
+            let volume = Volume::open_or_create(temp.path(), &options).unwrap();
+            assert_eq!(&volume.read(PageId::ROOT).unwrap()[..4], b"kept");
+        }
+    }
+
+    /// The other four slots may have gone on without these two, and lie on disks that are not mounted.
+    #[test]
+    fn two_first_superblocks_stay_if_the_other_slots_are_out_of_sight() {
+        let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let slots = cut_short(&temp.path().into(), 2);
+        slots[2..].iter().for_each(|slot| fs::remove_dir_all(slot).unwrap());
+        let before = fs::read(slots[0].join("epoch-1")).unwrap();
+        assert!(matches!(Volume::open_or_create(temp.path(), &Options::default()), Err(OpenError::Quorum { .. })));
+        assert!(fs::read(slots[0].join("epoch-1")).unwrap() == before);
+    }
+}

@@ -1,0 +1,100 @@
+//! The short ways to a volume.
+
+use crate::audit::Action;
+use crate::engine::slot::new_place;
+use crate::engine::writer::open::OpenVolume;
+use crate::engine::writer::open::if_missing::open_or_create;
+use crate::error::OpenError;
+use crate::options::Options;
+use crate::placement::Placement;
+use crate::volume::Volume;
+use crate::volume::member::Member;
+
+impl Volume {
+    /// Opens a volume for writing, and creates it first if there has never been one.
+    ///
+    /// | it finds | it does |
+    /// |---|---|
+    /// | a volume or any part of one, be it damaged, a standby, or an unfinished restore | what [`open`](Volume::open) does, errors included |
+    /// | empty directories; `lost+found` does not count | what [`create`](Volume::create) does |
+    /// | a creation that a kill or a full disk has cut short | finishes it, or begins anew |
+    /// | no directory at the only path | makes it, durably, and creates the volume. The directory above must exist |
+    /// | no directory at one of three paths | [`OpenError::Missing`] |
+    /// | other files | [`OpenError::NotEmpty`] |
+    /// | a writer's lock file, but nothing in the slots | [`OpenError::Quorum`] |
+    /// | nothing, at or below a mount point whose disk is not mounted | [`OpenError::NotMounted`] |
+    ///
+    /// Of several callers at once one gets the volume, and the others [`OpenError::Locked`] or [`OpenError::Outbid`].
+    ///
+    /// # Disks that are not mounted
+    /// It knows the mount points in `/etc/fstab`, and those of the systemd units that are written or enabled in
+    /// `/etc/systemd/system` and `/run/systemd`, as far as it may read them. It cannot know others: a disk that is
+    /// mounted by hand, by a script or by ZFS, or one that a container was started without. Nor can it know that a
+    /// volume was deleted or moved as a whole, or that a relative path has another working directory.
+    ///
+    /// A path that is missing without its disk is safe from any mount: `/disk/app/store`, if `app` lies on the disk,
+    /// or each of three paths below its mount point. Where no new volume must ever appear, call `open`.
+    ///
+    /// # Errors
+    /// Those above, and those of `open` and `create`.
+    pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
+        let at = at.into();
+        let open = || OpenVolume::open(&at, options, false);
+        Volume::opened_by(Action::Opened, options, || open_or_create(&at, options, open, Ok))
+    }
+
+    /// [Joins](Volume::join) a volume, and creates it first where [`open_or_create`](Volume::open_or_create) would. Any
+    /// number of processes may call it at once: all become members of one volume.
+    ///
+    /// # Errors
+    /// Those of `join` and `open_or_create`.
+    pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<Member, OpenError> {
+        let at = at.into();
+        let join = || Volume::join(at.clone(), options);
+        let created = |volume: OpenVolume| {
+            // It has no commit to lose, and an heir may have taken it over already. The join tells of any damage.
+            drop(volume.close(options.stall_max));
+            join()
+        };
+        // The first writer among the members begins the backup, and takes requests.
+        open_or_create(&at, &Options { backup: None, door: false, ..options.clone() }, join, created)
+    }
+
+    /// Calls `make`, which puts a new volume at `at`. A single directory that is missing is made first, and removed
+    /// again if `make` fails and leaves it empty. Three directories must exist, because a missing one may be the place of
+    /// a disk that is not mounted. For the command.
+    ///
+    /// # Errors
+    /// Those of `make`, or the directory cannot be made.
+    #[doc(hidden)]
+    pub fn in_new_directory<R, E: From<OpenError>>(
+        at: &Placement,
+        make: impl FnOnce() -> Result<R, E>,
+    ) -> Result<R, E> {
+        new_place::in_new_directory(at, make)
+    }
+
+    /// An empty volume in memory, for tests: see [`temporary_with`](Volume::temporary_with).
+    ///
+    /// # Errors
+    /// The process may start no more threads.
+    pub fn temporary() -> Result<Volume, OpenError> {
+        Volume::temporary_with(&Options::default())
+    }
+
+    /// An empty volume in memory, with options. It is gone once it is closed or dropped, or the process ends.
+    ///
+    /// It is the same engine: each record is written to six segment files, and acknowledged on four. But these files
+    /// are in the memory of this process. So the volume needs no file system and no file descriptor, and:
+    ///
+    /// - It has no path. It cannot be opened again or joined, and its slots cannot be replaced.
+    ///   [`View::clone_to`](crate::View::clone_to) copies it to directories.
+    /// - [`Options::max_bytes`] is at most a twelfth of the process's [memory limit](Options::cache_bytes), or 128 MiB
+    ///   if that is more.
+    ///
+    /// # Errors
+    /// An option is out of range, a key cannot be used, or the process may start no more threads.
+    pub fn temporary_with(options: &Options) -> Result<Volume, OpenError> {
+        Volume::opened_by(Action::Opened, options, || OpenVolume::temporary(options))
+    }
+}
