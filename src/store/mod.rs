@@ -21,6 +21,7 @@ pub(crate) mod merged;
 mod more_tests;
 pub(crate) mod node;
 pub(crate) mod old_files;
+mod opening;
 pub(crate) mod pages;
 pub(crate) mod range;
 pub(crate) mod read;

@@ -1,8 +1,5 @@
 //! Lists the files of a volume of which parts are lost.
 
-#[path = "opening.rs"]
-mod opening;
-
 use crate::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
