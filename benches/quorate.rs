@@ -7,7 +7,7 @@ mod long_log;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use long_log::long_log;
 use quorate::fuzzing::bench::{self, BenchAppender};
-use quorate::{Options, PageId, Volume};
+use quorate::{Options, PageId, Store, Volume};
 use std::hint::black_box;
 use std::path::Path;
 
@@ -63,6 +63,12 @@ fn commit(c: &mut Criterion) {
     });
 }
 
+fn temporary(c: &mut Criterion) {
+    c.bench_function("temporary/open", |b| {
+        b.iter_batched(|| (), |()| Store::temporary().unwrap(), BatchSize::PerIteration);
+    });
+}
+
 fn read(c: &mut Criterion) {
     let (_dir, volume, ids) = volume(1000);
     ids.iter().for_each(|p| drop(volume.read(*p).unwrap()));
@@ -102,5 +108,5 @@ fn recover_and_repair(c: &mut Criterion) {
     });
 }
 
-criterion_group!(benches, encode, append, commit, read, recover_and_repair);
+criterion_group!(benches, encode, append, commit, temporary, read, recover_and_repair);
 criterion_main!(benches);

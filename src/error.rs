@@ -567,10 +567,8 @@ pub enum ReplaceError {
     /// The volume was closed.
     #[error("the volume is closed: open it again")]
     Closed,
-    /// A simulated volume has no directories.
-    #[error(
-        "the volume is simulated: its slots have no directories; make the simulation give the slot a blank disk instead"
-    )]
+    /// A temporary or simulated volume has no directories.
+    #[error("the volume is simulated or temporary: its slots have no directories to replace; use a volume on disks")]
     Simulated,
     /// The operating system refused.
     #[error("{path}: {source}; fix that, and try again", path = path.printable())]

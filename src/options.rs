@@ -236,8 +236,7 @@ impl Options {
     /// # use quorate::{Options, PageId, ReadError, Volume};
     /// # use std::time::Duration;
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// let volume = Volume::create(dir.path(), &Options::default().view_max(Duration::from_millis(50), 1 << 30))?;
+    /// let volume = Volume::temporary_with(&Options::default().view_max(Duration::from_millis(50), 1 << 30))?;
     /// let view = volume.view();
     /// assert!(view.read(PageId::ROOT).is_ok());
     /// std::thread::sleep(Duration::from_secs(1));
@@ -262,9 +261,8 @@ impl Options {
     /// # use quorate::{Options, PageId, Volume};
     /// # use std::time::{Duration, SystemTime};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
     /// let day = Duration::from_secs(24 * 3600);
-    /// let volume = Volume::create(dir.path(), &Options::default().window(day, 10 << 30))?;
+    /// let volume = Volume::temporary_with(&Options::default().window(day, 10 << 30))?;
     /// let before = SystemTime::now();
     /// let mut mtr = volume.begin();
     /// mtr.patch(PageId::ROOT, 0, b"a mistake");

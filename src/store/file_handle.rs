@@ -22,12 +22,11 @@ const WRITE_MAX: usize = 4 << 20;
 /// [`io::Write`] does not wait until a write is durable: [`sync`](File::sync) does.
 ///
 /// ```
-/// use quorate::{Options, Store};
+/// use quorate::Store;
 /// use std::io::{Read, Seek, Write};
 ///
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-/// # let store = Store::create(dir.path(), &Options::default())?;
+/// # let store = Store::temporary()?;
 /// let mut file = store.file("letters/june")?;
 /// file.write_all(b"Dear Ada,")?;
 /// file.sync()?;

@@ -357,10 +357,9 @@ impl Store {
     /// `anyhow::Error` are such types, too.
     ///
     /// ```
-    /// # use quorate::{Options, Store, Table};
+    /// # use quorate::{Store, Table};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// # let store = Store::temporary()?;
     /// const STOCK: Table<&str, u32> = Table::new("stock");
     /// let sold = store.try_update(|txn| -> Result<(), Box<dyn std::error::Error>> {
     ///     let mut stock = txn.table(STOCK)?;
@@ -469,10 +468,9 @@ impl Store {
     /// Writes many entries, in any order, all or none: see [`WriteTable::load`](crate::WriteTable::load).
     ///
     /// ```
-    /// # use quorate::{Options, Store, Table};
+    /// # use quorate::{Store, Table};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// # let store = Store::temporary()?;
     /// const SQUARES: Table<u64, u64> = Table::new("squares");
     /// store.load(SQUARES, (0..100_000).map(|n| (n, n * n)))?.wait()?;
     /// assert_eq!(store.read()?.table(SQUARES)?.len()?, 100_000);

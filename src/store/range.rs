@@ -129,10 +129,9 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// entries, because they are borrowed and not [`Held`].
     ///
     /// ```
-    /// # use quorate::{Options, Store, Table};
+    /// # use quorate::{Store, Table};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// # let store = Store::temporary()?;
     /// const SQUARES: Table<u64, u64> = Table::new("squares");
     /// store.load(SQUARES, (0..10).map(|n| (n, n * n)))?.wait()?;
     /// let mut sum = 0;

@@ -38,11 +38,10 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// for entries and long values, for which the leaves are read.
     ///
     /// ```
-    /// # use quorate::{Options, Store, Table};
+    /// # use quorate::{Store, Table};
     /// # use std::time::Duration;
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// # let store = Store::temporary()?;
     /// const USERS: Table<u64, &str> = Table::new("users");
     /// store.insert(USERS, 7, "Ada")?.wait()?;
     /// let stats = store.read()?.table(USERS)?.stats(Duration::from_secs(1))?;

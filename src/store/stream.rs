@@ -55,10 +55,9 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
     /// nothing.
     ///
     /// ```
-    /// # use quorate::{Options, Store, Table};
+    /// # use quorate::{Store, Table};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// # let store = Store::temporary()?;
     /// const PHOTOS: Table<u64, &[u8]> = Table::new("photos");
     /// let txn = store.write()?;
     /// let mut photos = txn.table(PHOTOS)?;

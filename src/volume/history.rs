@@ -80,10 +80,9 @@ impl Volume {
     /// and not on the volume's size.
     ///
     /// ```
-    /// # use quorate::{Options, PageId, Volume};
+    /// # use quorate::{PageId, Volume};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let volume = Volume::create(dir.path(), &Options::default())?;
+    /// # let volume = Volume::temporary()?;
     /// volume.snapshot("before")?;
     /// let mut mtr = volume.begin();
     /// mtr.patch(PageId::ROOT, 0, b"changed");

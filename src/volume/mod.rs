@@ -280,8 +280,7 @@ impl Volume {
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let volume = quorate::Volume::create(dir.path(), &quorate::Options::default())?;
+    /// # let volume = quorate::Volume::temporary()?;
     /// assert!(volume.compact(std::time::Duration::from_secs(60)));
     /// println!("{} bytes of log a copy", volume.health().space.allocated);
     /// # volume.close()?;

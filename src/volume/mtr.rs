@@ -21,8 +21,7 @@ use std::sync::atomic::Ordering;
 ///
 /// ```
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-/// # let volume = quorate::Volume::create(dir.path(), &quorate::Options::default())?;
+/// # let volume = quorate::Volume::temporary()?;
 /// let mut mtr = volume.begin();
 /// let page = mtr.alloc()?;
 /// mtr.put(page, vec![1; 16 << 10]).patch(page, 100, b"hello");
@@ -154,8 +153,7 @@ impl Mtr {
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let volume = quorate::Volume::create(dir.path(), &quorate::Options::default())?;
+    /// # let volume = quorate::Volume::temporary()?;
     /// let mut mtr = volume.begin();
     /// mtr.patch_ranges(quorate::PageId::ROOT, &[(0, b"count"), (100, b"entry")]);
     /// mtr.commit()?.wait()?;

@@ -16,8 +16,7 @@ use std::sync::{Arc, Weak};
 ///
 /// ```
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-/// # let volume = quorate::Volume::create(dir.path(), &quorate::Options::default())?;
+/// # let volume = quorate::Volume::temporary()?;
 /// let before = volume.view();
 /// let mut mtr = volume.begin();
 /// mtr.patch(quorate::PageId::ROOT, 0, b"changed");
@@ -92,10 +91,9 @@ impl View {
     /// although their contents are equal.
     ///
     /// ```
-    /// # use quorate::{Options, PageId, Volume};
+    /// # use quorate::{PageId, Volume};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let volume = Volume::create(dir.path(), &Options::default())?;
+    /// # let volume = Volume::temporary()?;
     /// let before = volume.view();
     /// let mut mtr = volume.begin();
     /// let new = mtr.alloc()?;
