@@ -1,5 +1,7 @@
 //! The verbs on tables.
 
+mod json_values;
+
 use super::{Ran, command, fails, json, ok, ran, run, text};
 use crate::common;
 use quorate::{Options, Store, Table};

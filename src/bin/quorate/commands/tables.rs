@@ -11,13 +11,12 @@ use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::stdout;
 use crate::store::with_tables;
-use quorate::named::{from_hex, to_hex};
-use quorate::printable::printable;
+use quorate::named::from_hex;
 use quorate::{HeldEntry, ReadTxn, Table, TableInfo};
 use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::ops::Bound;
-use stored::{StoredType, unquoted};
+use stored::{HEX, StoredType};
 use text::{Field, to_line, types_line};
 
 /// Help for `--at` of the commands that read tables.
@@ -29,9 +28,6 @@ const KEY: &str = "The key: text, a number, or JSON for a key of several parts, 
 
 /// The type of keys and of values in a table that is made here.
 pub const TEXT: &str = "str";
-
-/// Stands before the digits of bytes that are no text.
-const HEX: &str = "hex:";
 
 /// Keys and values as they are stored.
 pub type RawBytes = &'static [u8];
@@ -76,7 +72,7 @@ impl AnyTable {
 
     /// A stored key in one line, for people.
     pub fn readable_key(&self, key: &[u8]) -> String {
-        readable(self.key.show(key))
+        self.key.readable(key)
     }
 }
 
@@ -86,16 +82,6 @@ fn no_table(name: &str) -> CliError {
 
 fn no_key(table: &str, key: &str) -> CliError {
     CliError::new(format!("table {table:?} has no key {key:?}: `quorate scan` lists the keys"))
-}
-
-/// A key or a value in one line, for people.
-fn readable(field: Field) -> String {
-    let text = match field {
-        Field::Text(text) => text,
-        Field::Json(json) => unquoted(json),
-        Field::Stored(bytes) => return format!("{HEX}{}", to_hex(&bytes)),
-    };
-    printable(text)
 }
 
 /// Runs `read` on all tables of the state `at`, or of the newest one.
@@ -173,7 +159,7 @@ pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
                 return ctx.print_data(any.line(&stored, value.value())?);
             }
             let text = match any.value.show(value.value()) {
-                Field::Json(json) => unquoted(json).into_bytes(),
+                Field::Json(json) => any.value.unquoted(json).into_bytes(),
                 Field::Text(_) | Field::Stored(_) => value.value().to_vec(),
             };
             output.write_all(&text).map_err(not_printed)?;
@@ -259,7 +245,7 @@ pub fn scan(ctx: &Context, arguments: &ScanArguments) -> Result<(), CliError> {
         let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
         print_entries(txn, &any, [from.as_deref(), to.as_deref()], |key, value| match ctx.json {
             true => any.line(key, value),
-            false => Ok(format!("{}\t{}", readable(any.key.show(key)), readable(any.value.show(value)))),
+            false => Ok(format!("{}\t{}", any.key.readable(key), any.value.readable(value))),
         })
     })
 }

@@ -1,8 +1,12 @@
 //! Keys and values, as people write them and as tables store them.
 
 use crate::commands::tables::text::Field;
-use quorate::named::NamedType;
+use quorate::named::{NamedType, to_hex};
+use quorate::printable::{printable, steers};
 use serde_json::Value;
+
+/// Stands before the digits of bytes that are no text.
+pub const HEX: &str = "hex:";
 
 /// The type of a table's keys or values.
 pub struct StoredType {
@@ -53,18 +57,41 @@ impl StoredType {
         let shown = match &self.named {
             Some(_) if self.is_plain() => str::from_utf8(bytes).ok().map(|text| Field::Text(text.into())),
             // JSON has one `null` for both `None` and `Some(None)`.
-            Some(named) => (named.to_json(bytes, self.is_key).ok().map(|json| json.to_string()))
+            Some(named) => (named.to_json(bytes, self.is_key).ok())
                 .filter(|json| named.from_json(json, self.is_key).is_ok_and(|again| again == bytes))
                 .map(Field::Json),
             None => None,
         };
         shown.unwrap_or_else(|| Field::Stored(bytes.into()))
     }
+
+    fn has_json(&self) -> bool {
+        self.named.as_ref().is_some_and(NamedType::has_json)
+    }
+
+    /// The text that the JSON is, or else the JSON. Stored JSON keeps its quotes.
+    pub fn unquoted(&self, json: String) -> String {
+        if self.has_json() { json } else { serde_json::from_str(&json).unwrap_or(json) }
+    }
+
+    /// A key or a value in one line, for people.
+    pub fn readable(&self, bytes: &[u8]) -> String {
+        match self.show(bytes) {
+            Field::Text(text) => printable(text),
+            Field::Json(json) if self.has_json() => printable_json(&json),
+            Field::Json(json) => printable(self.unquoted(json)),
+            Field::Stored(bytes) => format!("{HEX}{}", to_hex(&bytes)),
+        }
+    }
 }
 
-/// The text that the JSON is, or else the JSON.
-pub fn unquoted(json: String) -> String {
-    serde_json::from_str(&json).unwrap_or(json)
+/// The same JSON, with escapes for the characters that steer a terminal. In one line they stand only within strings.
+fn printable_json(json: &str) -> String {
+    let mut line = String::with_capacity(json.len());
+    for c in json.chars() {
+        if steers(c) { line += &format!("\\u{:04x}", u32::from(c)) } else { line.push(c) }
+    }
+    line
 }
 
 #[cfg(test)]
