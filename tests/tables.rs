@@ -1,5 +1,9 @@
 //! Tables and files on real disks: kills, lost directories, rewinds beneath open transactions, other programs' volumes.
 
+mod encoding;
+#[cfg(feature = "redb")]
+mod from_redb;
+
 use crate::common::{self, Child, Random, say};
 use quorate::{Lsn, Options, PageId, Store, StoreError, Table, Volume, WriteError};
 use std::collections::BTreeMap;

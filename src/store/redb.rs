@@ -1,5 +1,7 @@
 //! redb databases in files of a store.
 
+mod import;
+
 use crate::store::file_handle::File;
 use redb::{BackendError, StorageBackend};
 use std::io;

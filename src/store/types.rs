@@ -13,6 +13,8 @@ mod tests;
 
 pub use arguments::{AsValue, KeyRange, Updatable};
 pub(crate) use arguments::{EncodedBounds, Exact, encode_bounds, key_bytes, value_bytes};
+#[cfg(feature = "redb")]
+pub(crate) use coding::encode_pair;
 pub use coding::{DecodeError, Decoder, EncodeError, Encoder};
 pub(crate) use coding::{
     decode, decode_key, decode_value, encode_key, encode_prefix, encode_value, encode_value_by, own_key, own_prefix,

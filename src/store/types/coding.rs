@@ -307,6 +307,16 @@ pub(crate) fn encode_prefix<P: Key>(parts: &P::SelfType<'_>) -> Result<Vec<u8>, 
     write(true, false, |to| P::encode(parts, to)).map_err(|e| not_stored(e, "key", &P::type_name()))
 }
 
+/// The bytes of the key `(A, B)`.
+#[cfg(feature = "redb")]
+pub(crate) fn encode_pair<A: Key, B: Key>(a: &A::SelfType<'_>, b: &B::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
+    let pair = write(true, true, |mut to| {
+        A::encode(a, to.item(false));
+        B::encode(b, to);
+    });
+    pair.map_err(|e| not_stored(e, "key", &<(A, B)>::type_name()))
+}
+
 /// The bytes of a key of the store's own. It is made of numbers and text, whose encoding cannot fail.
 pub(crate) fn own_key<K: Key>(key: &K::SelfType<'_>) -> Vec<u8> {
     write_all(true, true, |to| K::encode(key, to)).0

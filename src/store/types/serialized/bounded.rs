@@ -16,7 +16,7 @@ const EMPTY_PARTS_MAX: u64 = 1 << 20;
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     // A byte lies within one part of each level.
     let parts = Cell::new(EMPTY_PARTS_MAX + bytes.len() as u64 * u64::from(LEVELS_MAX));
-    let allowance = Allowance { parts, exceeded: Cell::new(None) };
+    let allowance = ReadAllowance { parts, exceeded: Cell::new(None) };
     let mut from = postcard::Deserializer::from_bytes(bytes);
     let value = T::deserialize(Bounded { inner: &mut from, level: 0, allowance: &allowance });
     let value = value.map_err(|e| allowance.exceeded.get().map_or_else(|| explain(&e), String::from))?;
@@ -37,7 +37,7 @@ fn explain(error: &postcard::Error) -> String {
     }
 }
 
-struct Allowance {
+struct ReadAllowance {
     /// Parts that may still be read.
     parts: Cell<u64>,
     /// The bound that has ended the read. Postcard's errors keep no text.
@@ -48,7 +48,7 @@ struct Allowance {
 struct Bounded<'a, X> {
     inner: X,
     level: u32,
-    allowance: &'a Allowance,
+    allowance: &'a ReadAllowance,
 }
 
 impl<'a, X> Bounded<'a, X> {
