@@ -119,6 +119,14 @@ fn bytes_of_other_types_are_an_error() {
     }
 }
 
+#[test]
+fn the_check_cannot_see_what_serialize_hides() {
+    types! {
+        #[serde(untagged)] enum Twins { First(u8), Second(u8) }
+    }
+    assert_eq!(as_json(Twins::Second(1)), Some(Twins::First(1)));
+}
+
 fn as_json<New: Plain>(old: impl Plain) -> Option<New> {
     SerdeFormat::Json.read(&SerdeFormat::Json.write_checked(&old).unwrap()).ok()
 }
