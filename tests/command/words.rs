@@ -169,9 +169,10 @@ fn monitoring_gets_a_word_and_an_exit_status() {
     let lost = check();
     assert!(lost.code == 2 && lost.out.starts_with("CRITICAL: "), "{}", lost.out);
     // With `--json` errors are JSON, also those of the command line.
-    for (args, code) in [(&["ls", v, "--json"][..], 1), (&["frob", "--json"], 2)] {
+    for (args, code, kind) in [(&["ls", v, "--json"][..], 1, "unavailable"), (&["frob", "--json"], 2, "invalid")] {
         let ran = run(args);
         assert!(ran.code == code && json(&ran.err)["error"].is_string(), "{}", ran.err);
+        assert_eq!(json(&ran.err)["kind"], kind, "{}", ran.err);
     }
 }
 

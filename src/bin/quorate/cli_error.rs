@@ -1,8 +1,11 @@
 //! The error with which a command ends: one line of text and an exit status.
 
 use quorate::backup::BackupError;
-use quorate::{AskError, HistoryError, KeyError, OpenError, ReadError, ReplaceError, StoreError, WriteError};
+use quorate::{
+    AskError, ErrorKind, HistoryError, KeyError, OpenError, ReadError, ReplaceError, StoreError, WriteError,
+};
 use rustix::io::Errno;
+use std::error::Error;
 use std::fmt::Display;
 use std::io;
 use std::path::Path;
@@ -17,22 +20,30 @@ pub struct CliError {
     pub message: String,
     /// The volume was found, and the key does not fit it.
     pub is_of_key: bool,
+    /// For `--json`. None if the error is one of the command itself.
+    pub kind: Option<ErrorKind>,
 }
 
 impl CliError {
     /// The command line is wrong.
     pub fn usage(message: impl Display) -> CliError {
-        CliError { exit_status: 2, ..CliError::new(message) }
+        CliError { exit_status: 2, kind: Some(ErrorKind::Invalid), ..CliError::new(message) }
+    }
+
+    /// An error of the library, in its own words.
+    pub fn of_library(e: impl Error + 'static) -> CliError {
+        CliError { kind: Some(ErrorKind::of(&e)), ..CliError::new(e) }
     }
 
     /// An error in which the library tells times in UTC. The user gets them in the local zone. Quoted names stay.
-    fn with_local_times(e: impl Display) -> CliError {
+    fn with_local_times(e: impl Error + 'static) -> CliError {
         let local = |word: &str| {
             let text = word.trim_matches(['(', ')', ':', ',', ';', '.']);
             let time = text.parse::<jiff::Timestamp>().ok().and_then(|time| SystemTime::try_from(time).ok());
             time.map_or(word.into(), |time| word.replace(text, &crate::output::render::local(time)))
         };
-        CliError::new(e.to_string().split(' ').map(local).collect::<Vec<_>>().join(" "))
+        let message = e.to_string().split(' ').map(local).collect::<Vec<_>>().join(" ");
+        CliError { message, ..CliError::of_library(e) }
     }
 
     /// Everything was printed already, and only the exit status is left.
@@ -42,7 +53,7 @@ impl CliError {
 
     /// The command was understood, and could not be carried out.
     pub fn new(message: impl Display) -> CliError {
-        CliError { exit_status: 1, message: message.to_string(), is_of_key: false }
+        CliError { exit_status: 1, message: message.to_string(), is_of_key: false, kind: None }
     }
 }
 
@@ -51,7 +62,7 @@ macro_rules! from_library_errors {
     ($($error:ty),*) => {
         $(impl From<$error> for CliError {
             fn from(e: $error) -> CliError {
-                CliError::new(e)
+                CliError::of_library(e)
             }
         })*
     };
@@ -70,14 +81,14 @@ impl From<OpenError> for CliError {
     fn from(e: OpenError) -> CliError {
         match e {
             OpenError::Diverged { .. } => CliError::with_local_times(e),
-            _ => CliError { is_of_key: is_of_key(&e), ..CliError::new(e) },
+            _ => CliError { is_of_key: is_of_key(&e), ..CliError::of_library(e) },
         }
     }
 }
 
 impl From<BackupError> for CliError {
     fn from(e: BackupError) -> CliError {
-        if matches!(e, BackupError::NotKept(_)) { CliError::with_local_times(e) } else { CliError::new(e) }
+        if matches!(e, BackupError::NotKept(_)) { CliError::with_local_times(e) } else { CliError::of_library(e) }
     }
 }
 

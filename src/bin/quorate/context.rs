@@ -197,12 +197,17 @@ fn warn_of_rescue(reader: &Reader) {
 
 /// Prints a warning to stderr.
 pub fn warn(text: impl Display) {
-    print_to_stderr("warning", anstyle::AnsiColor::Yellow, &text.to_string());
+    print_to_stderr("warning", anstyle::AnsiColor::Yellow, &text.to_string(), None);
 }
 
 /// Prints something to stderr that is no result, and no trouble.
 pub fn note(text: impl Display) {
-    print_to_stderr("note", anstyle::AnsiColor::Cyan, &text.to_string());
+    print_to_stderr("note", anstyle::AnsiColor::Cyan, &text.to_string(), None);
+}
+
+/// Prints the error with which the command ends.
+pub fn print_error(e: &CliError) {
+    print_to_stderr("error", anstyle::AnsiColor::Red, &e.message, e.kind);
 }
 
 /// With `--json`, errors and warnings are JSON as well.
@@ -227,11 +232,15 @@ fn without_passwords(text: &str) -> String {
 
 /// Prints one line to stderr after `label`, which is coloured on a terminal. With `--json` it is an object whose key is
 /// the label.
-pub fn print_to_stderr(label: &str, color: anstyle::AnsiColor, text: &str) {
+fn print_to_stderr(label: &str, color: anstyle::AnsiColor, text: &str, kind: Option<quorate::ErrorKind>) {
     let text = without_passwords(text);
     if JSON_ON_STDERR.load(Ordering::Relaxed) {
         let mut stderr = output::DataOutput::new(io::stderr().is_terminal(), io::stderr().lock());
-        let _ = writeln!(stderr, "{}", serde_json::json!({ label: text }));
+        let mut object = serde_json::json!({ label: text });
+        if let Some(kind) = kind {
+            object["kind"] = kind.name().into();
+        }
+        let _ = writeln!(stderr, "{object}");
         return;
     }
     let style = anstyle::Style::new().fg_color(Some(color.into())).bold();

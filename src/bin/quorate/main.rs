@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             if !e.message.is_empty() {
-                context::print_to_stderr("error", anstyle::AnsiColor::Red, &e.message);
+                context::print_error(&e);
             }
             ExitCode::from(e.exit_status)
         }
