@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[test]
 fn no_writer_frees_log_that_is_not_shipped() {
     let site = Site::new(85);
-    let volume = Volume::create(site.dir("a"), &site.options()).unwrap();
+    let volume = site.create_without_backup("a");
     fill(&volume, 9, 0);
     volume.close().unwrap();
     site.ship("a", &site.backup()).unwrap();
@@ -102,8 +102,7 @@ fn a_restored_volume_is_told_where_its_bucket_is_now() {
 #[test]
 fn no_commit_counts_as_shipped_to_an_older_copy_of_the_store() {
     let site = Site::new(91);
-    let options = site.options().idle_after(HOUR).backup(site.backup().rpo(HOUR));
-    let volume = Volume::create(site.dir("a"), &options).unwrap();
+    let volume = site.create_lazy("a");
     write_shipped(&volume, 1);
     let older = site.store.with_objects(|all| all.clone());
     write_shipped(&volume, 2);

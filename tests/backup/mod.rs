@@ -61,6 +61,15 @@ impl Site {
         Volume::create(self.dir(name), &self.options().backup(self.backup())).unwrap()
     }
 
+    /// The same, but only `wait_shipped` and a close ship, and no filler follows a commit.
+    fn create_lazy(&self, name: &str) -> Volume {
+        Volume::create(self.dir(name), &self.options().idle_after(HOUR).backup(self.backup().rpo(HOUR))).unwrap()
+    }
+
+    fn create_without_backup(&self, name: &str) -> Volume {
+        Volume::create(self.dir(name), &self.options()).unwrap()
+    }
+
     fn open(&self, name: &str, backup: impl Into<Option<Backup>>) -> Volume {
         Volume::open(self.dir(name), &self.options().backup(backup)).unwrap()
     }

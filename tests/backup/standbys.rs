@@ -66,6 +66,10 @@ fn a_promotion_fences_the_old_side_which_comes_back_by_catching_up() {
     let mut mtr = old.begin();
     mtr.patch(PageId::ROOT, 0, &[9]);
     assert!(matches!(mtr.commit(), Err(WriteError::ReadOnly(why)) if why.contains("standby")));
+    assert_eq!(
+        old.begin().commit().and_then(|commit| commit.wait()).unwrap_err().kind(),
+        quorate::ErrorKind::NotWriter
+    );
     drop(old);
     assert!(site.has_event(|event| matches!(event, Event::Fenced { vdl, .. } if *vdl >= only_there.lsn())));
     assert!(matches!(Volume::open(site.dir("a"), &site.options()), Err(OpenError::Backup(RemoteError::Fenced { .. }))));
@@ -123,7 +127,7 @@ fn a_volume_with_commits_of_its_own_is_not_made_a_standby() {
     let volume = site.open("a", None);
     write(&volume, 1);
     volume.close().unwrap();
-    Volume::create(site.dir("other"), &site.options()).unwrap().close().unwrap();
+    site.create_without_backup("other").close().unwrap();
     let follow = |name| remote(Volume::follow(site.dir(name), site.store.bucket(), &site.options()));
     assert!(matches!((follow("a"), follow("other")), (RemoteError::Ahead { .. }, RemoteError::OtherVolume { .. })));
     assert_eq!(number(&site.open("a", None).view()), 1);
@@ -135,7 +139,7 @@ fn a_volume_with_commits_of_its_own_is_not_made_a_standby() {
 #[test]
 fn a_standby_fills_a_wiped_disk_frees_log_and_outlives_the_retention() {
     let site = Site::new(44);
-    let volume = Volume::create(site.dir("a"), &site.options()).unwrap();
+    let volume = site.create_without_backup("a");
     let churn = |round| {
         fill(&volume, 9, round);
         assert!(volume.compact(PATIENCE));
@@ -231,8 +235,7 @@ fn a_backup_that_is_locked_out_fails_with_the_cause() {
 #[test]
 fn a_standby_does_not_take_a_lost_piece_for_the_end_of_the_log() {
     let site = Site::new(95);
-    let options = site.options().idle_after(HOUR).backup(site.backup().rpo(HOUR));
-    let volume = Volume::create(site.dir("a"), &options).unwrap();
+    let volume = site.create_lazy("a");
     write_shipped(&volume, 1);
     let standby = Volume::follow(site.dir("b"), site.store.bucket(), &site.options().poll(HOUR, HOUR)).unwrap();
     assert!(standby.wait(PATIENCE, |health| health.level.is_some()));
@@ -272,7 +275,7 @@ fn a_standby_tells_of_a_bucket_that_is_older_than_itself_and_can_be_promoted() {
 #[test]
 fn a_switch_that_fails_after_it_has_stopped_the_writer_stays_unfinished_until_it_is_run_again() {
     let site = Site::new(97);
-    let old = Volume::create(site.dir("a"), &site.options()).unwrap();
+    let old = site.create_without_backup("a");
     write(&old, 1);
     let fence = site.dir("a").join("az-0/fenced");
     let is_mended = Arc::new(AtomicBool::new(false));

@@ -42,6 +42,15 @@ fn checks_pass(named: &[&str]) {
     }
 }
 
+fn ship_and_check(volume: &str, url: &str, flags: &[&str]) {
+    ok(&[&["backup", "run", volume, url, "--once"], flags].concat());
+    checks_pass(&[volume]);
+}
+
+fn shipped_value(url: &str) -> String {
+    ok(&["get", url, "t", "k"]).trim().into()
+}
+
 fn replace(place: &str, by: &str) {
     fs::rename(place, format!("{by}.replaced")).and_then(|()| fs::rename(by, place)).unwrap();
 }
@@ -67,9 +76,8 @@ fn an_older_copy_fails_each_check_until_it_has_caught_up() {
     checks_pass(&[a, &format!("file://{}", at("old"))]);
     replace(&at("bucket"), &at("old"));
     checks_fail(a, &["older copy", "backup run"]);
-    ok(&["backup", "run", a, &url, "--once"]);
-    checks_pass(&[a]);
-    assert_eq!(ok(&["get", &url, "t", "k"]).trim(), "2");
+    ship_and_check(a, &url, &[]);
+    assert_eq!(shipped_value(&url), "2");
 }
 
 #[test]
@@ -86,8 +94,7 @@ fn the_checks_fail_for_the_copy_that_another_one_has_replaced() {
 
     ok(&["restore", &url, c, "--wait"]);
     checks_pass(&[c, &url]);
-    ok(&["backup", "run", c, &url, "--once", "--adopt"]);
-    checks_pass(&[c]);
+    ship_and_check(c, &url, &["--adopt"]);
     checks_fail(b, &["another copy", "--adopt"]);
 }
 
@@ -102,8 +109,7 @@ fn the_checks_fail_for_a_volume_that_was_put_back_and_has_gone_on() {
         ok(&["put", a, "t", "k", value]);
         checks_fail(a, &["another copy", "--adopt"]);
     }
-    ok(&["backup", "run", a, &url, "--once", "--adopt"]);
-    checks_pass(&[a]);
+    ship_and_check(a, &url, &["--adopt"]);
     assert_eq!(conditions(a), "[]");
 }
 
@@ -124,8 +130,7 @@ fn only_a_drill_that_compares_ends_a_difference() {
     fs::rename(at("away"), at("bucket")).unwrap();
     fails(&["backup", "drill", a], 1, &["cannot compare", "backup run"]);
     assert!(conditions(a).contains("drill_failed"));
-    ok(&["backup", "run", a, &url, "--once"]);
-    checks_pass(&[a]);
+    ship_and_check(a, &url, &[]);
     assert_eq!(conditions(a), "[]");
 }
 
@@ -153,10 +158,9 @@ fn a_running_backup_adds_nothing_to_an_older_copy() {
     until(|| backup.0.try_wait().unwrap().is_some());
     let found = conditions(a);
     assert!(found.contains("backup_failing") && found.contains("--anew"), "{found}");
-    assert_eq!(ok(&["get", &url, "t", "k"]).trim(), "2");
-    ok(&["backup", "run", a, &url, "--once"]);
-    checks_pass(&[a]);
-    assert_eq!(ok(&["get", &url, "t", "k"]).trim(), "4");
+    assert_eq!(shipped_value(&url), "2");
+    ship_and_check(a, &url, &[]);
+    assert_eq!(shipped_value(&url), "4");
 }
 
 #[test]
@@ -170,9 +174,8 @@ fn a_new_run_does_not_count_pieces_behind_a_hole() {
     notes.iter().for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
     fs::remove_dir_all(at(&format!("bucket/log/{:016x}", !2u64))).unwrap();
     fails(&["backup", "run", a, &url, "--once"], 1, &["has lost the object", "--anew"]);
-    ok(&["backup", "run", a, &url, "--once", "--anew"]);
-    checks_pass(&[a]);
-    assert_eq!(ok(&["get", &url, "t", "k"]).trim(), "3");
+    ship_and_check(a, &url, &["--anew"]);
+    assert_eq!(shipped_value(&url), "3");
 }
 
 #[test]
@@ -183,6 +186,6 @@ fn a_switch_to_another_bucket_warns_and_can_be_run_again() {
     let typo = run(&["switch", a, &format!("file://{}", at("bukcet"))]);
     assert!(typo.code == 0 && typo.err.contains(&format!("standbys of {url} will lack commits")), "{}", typo.err);
     ok(&["switch", a, &url]);
-    assert_eq!(ok(&["get", &url, "t", "k"]).trim(), "2");
+    assert_eq!(shipped_value(&url), "2");
     assert!(!run(&["switch", a]).err.contains("will lack"));
 }
