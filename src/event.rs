@@ -199,7 +199,7 @@ impl fmt::Display for Event {
             Event::SlotLeft { slot, why } => write!(f, "slot {slot} is unavailable: {why}"),
             Event::SlotApart { slot, epoch } => {
                 let epoch = EpochNumber(*epoch);
-                write!(f, "slot {slot} went on apart from this volume, up to epoch {epoch}: it is left alone")
+                write!(f, "slot {slot} has diverged up to epoch {epoch}, and is left alone: see `quorate branches`")
             }
             Event::SlotReturned { slot, lacks } => {
                 write!(f, "slot {slot} takes writes again; {lacks} bytes of log are checked on it")
@@ -215,24 +215,33 @@ impl fmt::Display for Event {
             Event::Differs { lsn, slots: (a, b) } => {
                 write!(
                     f,
-                    "slots {a} and {b} hold different log groups at LSN {lsn}, and both verify: neither was changed"
+                    "slots {a} and {b} hold different log groups at LSN {lsn}, and both verify: neither was changed; run `quorate verify`"
                 )
             }
-            Event::NoCopy { lsn, end } => write!(f, "no reachable slot has a good copy of LSN {lsn} to {end}"),
+            Event::NoCopy { lsn, end } => {
+                write!(f, "no reachable slot has a good copy of LSN {lsn} to {end}; bring a missing disk back")
+            }
             Event::HoldEnded { lsn } => write!(f, "space is short: members no longer hold states below LSN {lsn}"),
-            Event::BackupLate { shipped } => write!(f, "the backup is late: it has the log up to LSN {shipped}"),
+            Event::BackupLate { shipped } => {
+                write!(f, "the backup is late: it has the log up to LSN {shipped}; `quorate info` tells why")
+            }
             Event::BackupCaughtUp { shipped } => write!(f, "the backup has caught up, to LSN {shipped}"),
             Event::BackupFailed => f.write_str("the bucket cannot be used: `quorate info` tells why"),
             Event::BackupNotDeleted => f.write_str(
                 "old objects cannot be deleted, so the bucket grows; uploads go on, and `quorate info` tells why",
             ),
-            Event::BackupHoldEnded { lsn } => write!(f, "log above LSN {lsn} is no longer kept for the backup"),
+            Event::BackupHoldEnded { lsn } => {
+                write!(f, "log above LSN {lsn} is no longer kept for the backup, which may get a gap; let it catch up")
+            }
             Event::BackupGap { from, to } => write!(f, "the backup lacks the states between LSN {from} and {to}"),
             Event::BackupDrilled { lsn, passed } => {
                 write!(f, "the drill of the backup at LSN {lsn} has {}", if *passed { "passed" } else { "failed" })
             }
             Event::Fenced { shipped, vdl } => {
-                write!(f, "the volume was given up for a standby; LSN {shipped} to {vdl} may be only here")
+                write!(
+                    f,
+                    "the volume was given up for a standby; LSN {shipped} to {vdl} may be only here: see `quorate diff`"
+                )
             }
             Event::Audited { action, succeeded, recorded, .. } => {
                 let outcome = if *succeeded { "" } else { ", failed" };
