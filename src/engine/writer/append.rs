@@ -178,10 +178,11 @@ impl Appender {
                 if log_is_full {
                     return Err(w.replication.volume_full(w, w.front.tail()));
                 }
-                if needed > 0 {
+                // Disks that are gone or hang allocate no space either.
+                if needed > 0 && (requested_room || w.replicator().has_full_disk()) {
                     return Err(WriteError::OutOfSpace { needed });
                 }
-                let why = format!("no commit could be written for {}", readable(w.options.stall_max));
+                let why = format!("fewer than four slots could be written for {}", readable(w.options.stall_max));
                 return Err(WriteError::ReadOnly(why));
             }
             w.background.wake();

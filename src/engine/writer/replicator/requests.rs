@@ -99,6 +99,11 @@ impl Replicator {
         self.replicas.quorum.live().minus(self.full()).len() < WRITE_QUORUM
     }
 
+    /// A slot has run out of space, whether it is still live or not.
+    pub fn has_full_disk(&self) -> bool {
+        Slot::ALL.into_iter().any(|slot| self.full().contains(slot) || self.away(slot) == Some(Away::Full))
+    }
+
     pub fn full(&self) -> SlotSet {
         self.replicas.full()
     }
