@@ -32,6 +32,7 @@ mod delta_chains;
 mod empty_commits;
 #[cfg(feature = "encrypt")]
 mod encryption;
+mod error_kinds;
 mod forks;
 mod growth;
 mod idle;

@@ -26,12 +26,12 @@ const DATA: &[&str] = &[
 /// Modules that all others may import.
 const BASE: [&str; 4] = ["bugs", "lsn", "spans", "sync"];
 
-fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
 /// All files below a directory, except for build results.
-fn files(below: &Path) -> Vec<PathBuf> {
+pub fn files(below: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
     let mut directories = vec![below.to_path_buf()];
     while let Some(directory) = directories.pop() {
@@ -50,7 +50,7 @@ fn files(below: &Path) -> Vec<PathBuf> {
 }
 
 /// A source file without its unit tests.
-fn without_tests(text: &str) -> &str {
+pub fn without_tests(text: &str) -> &str {
     // A declaration such as `mod tests;` may stand anywhere.
     let has_body = |at: &usize| text[at + 1..].lines().take(4).any(|line| line.contains("mod ") && line.ends_with('{'));
     let starts = ["\n#[cfg(test)]\n", "\n#[cfg(all(test"].into_iter().flat_map(|start| text.match_indices(start));
