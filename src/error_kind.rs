@@ -209,7 +209,8 @@ impl StoreError {
             Self::Conflict => Conflict,
             Self::TooManyTables => Full,
             Self::Damaged { .. } | Self::Unreached(_) => Damaged,
-            Self::NoSuchTable(_) | Self::NoSuchFile(_) | Self::FileIsGone => NotFound,
+            Self::NoSuchTable(_) | Self::NoSuchFile(_) | Self::FileIsGone | Self::ChangesGone { .. } => NotFound,
+            Self::NoThread(_) => Unavailable,
             Self::OtherTypes { .. }
             | Self::KeyTooLong { .. }
             | Self::TooLong { .. }

@@ -1,7 +1,7 @@
 //! The errors of tables and files.
 
 use crate::error::{CloseError, HistoryError, OpenError, ReadError, WriteError};
-use crate::lsn::PageId;
+use crate::lsn::{Lsn, PageId};
 use crate::store::types::{DecodeError, EncodeError};
 
 /// Why a call on a table or a file failed. [`kind`](StoreError::kind) tells a program what to do.
@@ -144,6 +144,18 @@ pub enum StoreError {
     /// The caller's code has panicked during a change, which may be done in part. Nothing of the transaction was written.
     #[error("a panic has interrupted a change of this transaction, so it cannot commit: begin a new one")]
     Poisoned,
+    /// The state from which a watch should go on is not kept.
+    #[error(
+        "the changes since LSN {since} cannot be listed, because that state is not kept: read the table anew and watch it \
+         from there; `Options::window` or a snapshot keeps such states"
+    )]
+    ChangesGone {
+        /// The state's address.
+        since: Lsn,
+    },
+    /// The call needs a thread, and none could be started. Nothing was done.
+    #[error("no thread could be started ({0}): try again, or raise the limit of threads")]
+    NoThread(#[source] std::io::Error),
     /// This member is not the writer.
     #[error(transparent)]
     NotHere(#[from] crate::members::NotHere),

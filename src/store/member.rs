@@ -1,11 +1,14 @@
 //! Tables and files for a process that has joined a volume.
 
+use crate::engine::writer::pool::Pool;
 use crate::lsn::Lsn;
 use crate::options::Options;
 use crate::placement::Placement;
 use crate::store::Store;
 use crate::store::error::StoreError;
 use crate::store::read::ReadTxn;
+use crate::store::run;
+use crate::store::watch::hub::WatchHub;
 use crate::volume::Volume;
 use crate::volume::member::Member;
 use parking_lot::Mutex;
@@ -16,11 +19,19 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct StoreMember(pub(crate) Arc<JoinedStore>);
 
-#[derive(Debug)]
 pub(crate) struct JoinedStore {
     /// It is kept between calls, so that it goes on freeing pages.
     store: Mutex<Option<Store>>,
     member: Member,
+    pub watches: Arc<WatchHub>,
+    /// For [`StoreMember::run`].
+    pub pool: Arc<Pool>,
+}
+
+impl std::fmt::Debug for JoinedStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("JoinedStore").field("store", &self.store).field("member", &self.member).finish()
+    }
 }
 
 impl Store {
@@ -29,7 +40,9 @@ impl Store {
     /// # Errors
     /// Those of `Volume::join`, and [`StoreError::NoStore`].
     pub fn join(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
-        let joined = StoreMember(Arc::new(JoinedStore { member: Volume::join(at, options)?, store: Mutex::default() }));
+        let member = Volume::join(at, options)?;
+        let watches = WatchHub::new(member.feed());
+        let joined = StoreMember(Arc::new(JoinedStore { member, store: Mutex::default(), watches, pool: run::pool() }));
         joined.read()?;
         Ok(joined)
     }

@@ -29,6 +29,7 @@ pub(crate) mod recent;
 #[cfg(feature = "redb")]
 mod redb;
 pub(crate) mod rescue;
+pub(crate) mod run;
 pub(crate) mod since;
 pub(crate) mod small_bytes;
 pub(crate) mod snapshot;
@@ -40,8 +41,10 @@ mod tests;
 pub(crate) mod tree;
 pub(crate) mod types;
 pub(crate) mod verify;
+pub(crate) mod watch;
 pub(crate) mod write;
 
+use crate::engine::writer::pool::Pool;
 use crate::error::WriteError;
 use crate::lsn::{Lsn, PageId};
 use crate::options::Options;
@@ -56,6 +59,7 @@ use crate::store::read::{Held, ReadTxn, check_name};
 use crate::store::recent::Recent;
 use crate::store::tree::Stored;
 use crate::store::types::{AsValue, Key, KeyRange, Table, Value, encode_key, encode_value};
+use crate::store::watch::hub::WatchHub;
 use crate::store::write::WriteTxn;
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
@@ -132,6 +136,9 @@ pub(crate) struct Inner {
     /// Numbers that were given to files and directories.
     pub numbers: AtomicU64,
     pub freeing: Freeing,
+    watches: Arc<WatchHub>,
+    /// For [`Store::run`].
+    pool: Arc<Pool>,
 }
 
 /// The state that commits share.
@@ -160,6 +167,8 @@ impl Writing {
 impl Inner {
     fn new(volume: Volume) -> Inner {
         Inner {
+            watches: WatchHub::new(volume.feed()),
+            pool: run::pool(),
             volume,
             writing: Mutex::default(),
             turns: RwLock::new(()),

@@ -1,17 +1,20 @@
 //! The changes of a table between two states.
 
+use crate::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
 use crate::store::read::{Held, ReadTable, ReadTxn};
 use crate::store::rescue::OwnedEntry;
 use crate::store::snapshot::{TxnSnapshot, fetch};
-use crate::store::tree::diff::{self, Diff};
+use crate::store::tree::diff::{self, Diff, KeySpan};
 use crate::store::tree::range::Entries;
 use crate::store::tree::{Stored, Tree};
 use crate::store::types::{Key, Table, Value};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::ops::Bound;
+use std::sync::Arc;
 
 /// An entry that is not the same in two states.
 pub struct Change<K: Value, V: Value> {
@@ -26,11 +29,86 @@ pub struct Change<K: Value, V: Value> {
 /// The entries of a table that differ between two states, in order of their keys: see [`ReadTxn::changes`]. After an
 /// error there are no more.
 pub struct Changes<K, V> {
+    entries: ChangedEntries,
+    failed: bool,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+/// A [`Change`] as bytes.
+pub(crate) struct EncodedChange {
+    pub key: Vec<u8>,
+    pub old: Option<Bytes>,
+    pub new: Option<Bytes>,
+}
+
+impl EncodedChange {
+    pub fn decode<K: Key, V: Value>(self) -> Result<Change<K, V>, StoreError> {
+        let held = |bytes: Option<Bytes>| bytes.map(Held::of_bytes).transpose();
+        Ok(Change { key: Held::of_key(self.key)?, old: held(self.old)?, new: held(self.new)? })
+    }
+}
+
+/// [`find_table`] for some types.
+pub(crate) type TableFinder = fn(&ReadTxn, &str) -> Result<Option<Tree>, StoreError>;
+
+/// The tree of a table that must have these types. None if there is no such table.
+pub(crate) fn find_table<K: Key, V: Value>(txn: &ReadTxn, name: &str) -> Result<Option<Tree>, StoreError> {
+    match txn.table(Table::<K, V>::new(name)) {
+        Ok(ReadTable { tree, .. }) => Ok(tree),
+        Err(StoreError::NoSuchTable(_)) => Ok(None),
+        Err(e) => Err(e),
+    }
+}
+
+/// Two states, of which any number of tables and ranges can be compared.
+pub(crate) struct Comparison {
+    old: TxnSnapshot,
+    new: TxnSnapshot,
+    /// The pages that differ, once they were needed.
+    pages: Option<Arc<BTreeSet<PageId>>>,
+}
+
+impl Comparison {
+    pub fn new(old: &ReadTxn, new: &ReadTxn) -> Comparison {
+        Comparison { old: old.snapshot().clone(), new: new.snapshot().clone(), pages: None }
+    }
+
+    pub fn is_of(&self, old: &ReadTxn, new: &ReadTxn) -> bool {
+        self.old.view.lsn() == old.lsn() && self.new.view.lsn() == new.lsn()
+    }
+
+    /// The entries that differ between a table's older and its newer tree.
+    pub fn entries(
+        &mut self,
+        trees: (Option<Tree>, Option<Tree>),
+        keys: &KeySpan,
+    ) -> Result<ChangedEntries, StoreError> {
+        let how = match trees {
+            (Some(before), Some(after)) if before == after => {
+                let pages = self.pages()?;
+                How::Diff(Diff::within(after, &self.new, pages, keys)?)
+            }
+            (before, after) => How::Walk(Box::new([
+                StateEntries::new(before, &self.old, keys)?,
+                StateEntries::new(after, &self.new, keys)?,
+            ])),
+        };
+        Ok(ChangedEntries { old: self.old.clone(), new: self.new.clone(), how })
+    }
+
+    fn pages(&mut self) -> Result<Arc<BTreeSet<PageId>>, StoreError> {
+        match &self.pages {
+            Some(pages) => Ok(pages.clone()),
+            None => Ok(self.pages.insert(Arc::new(self.old.view.diff(&self.new.view)?.into_iter().collect())).clone()),
+        }
+    }
+}
+
+/// [`Changes`] as bytes.
+pub(crate) struct ChangedEntries {
     old: TxnSnapshot,
     new: TxnSnapshot,
     how: How,
-    failed: bool,
-    types: PhantomData<fn() -> (K, V)>,
 }
 
 enum How {
@@ -47,8 +125,9 @@ struct StateEntries {
 }
 
 impl StateEntries {
-    fn new(tree: Option<Tree>, pages: &impl ReadPages) -> Result<StateEntries, StoreError> {
-        let entries = tree.map(|tree| Entries::new(tree, Bound::Unbounded, Bound::Unbounded));
+    fn new(tree: Option<Tree>, pages: &impl ReadPages, keys: &KeySpan) -> Result<StateEntries, StoreError> {
+        let to = keys.to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let entries = tree.map(|tree| Entries::new(tree, Bound::Included(&keys.from), to));
         let mut walk = StateEntries { entries, first: None };
         walk.take(pages)?;
         Ok(walk)
@@ -65,10 +144,8 @@ impl StateEntries {
 impl ReadTxn {
     /// The entries of a table that were added, changed or removed between an older state and this one.
     ///
-    /// Only pages that differ are read, unless the table was loaded or made anew in between. With
-    /// [`Store::read_at`](crate::Store::read_at) and the [`lsn`](ReadTxn::lsn) up to which a program has seen the
-    /// changes, this is a feed of changes that goes on after a restart, as long as the history window
-    /// ([`Options::window`](crate::Options::window)) or a snapshot keeps that state.
+    /// Only pages that differ are read, and branches above them, unless the table was loaded or made anew in between. To
+    /// wait for changes, use [`Store::watch`](crate::Store::watch).
     ///
     /// ```
     /// # use quorate::{Options, Store, Table};
@@ -95,24 +172,14 @@ impl ReadTxn {
         table: Table<'_, K, V>,
         older: &ReadTxn,
     ) -> Result<Changes<K, V>, StoreError> {
-        let tree = |txn: &ReadTxn| match txn.table(table) {
-            Ok(ReadTable { tree, .. }) => Ok(tree),
-            Err(StoreError::NoSuchTable(_)) => Ok(None),
-            Err(e) => Err(e),
-        };
-        let (old, new) = (older.snapshot().clone(), self.snapshot().clone());
-        let how = match (tree(older)?, tree(self)?) {
-            (Some(before), Some(after)) if before == after => {
-                How::Diff(Diff::new(after, &new, old.view.diff(&new.view)?)?)
-            }
-            (before, after) => How::Walk(Box::new([StateEntries::new(before, &old)?, StateEntries::new(after, &new)?])),
-        };
-        Ok(Changes { old, new, how, failed: false, types: PhantomData })
+        let trees = (find_table::<K, V>(older, table.name())?, find_table::<K, V>(self, table.name())?);
+        let entries = Comparison::new(older, self).entries(trees, &KeySpan::default())?;
+        Ok(Changes { entries, failed: false, types: PhantomData })
     }
 }
 
-impl<K: Key, V: Value> Changes<K, V> {
-    fn find(&mut self) -> Result<Option<Change<K, V>>, StoreError> {
+impl ChangedEntries {
+    pub fn next(&mut self) -> Result<Option<EncodedChange>, StoreError> {
         loop {
             let change = match &mut self.how {
                 How::Diff(diff) => diff.next(&self.old, &self.new)?,
@@ -136,8 +203,7 @@ impl<K: Key, V: Value> Changes<K, V> {
             let (old, new) = (bytes(&self.old, old)?, bytes(&self.new, new)?);
             // A value may have been written again as it was.
             if old != new {
-                let held = |bytes: Option<Bytes>| bytes.map(Held::of_bytes).transpose();
-                return Ok(Some(Change { key: Held::of_key(key)?, old: held(old)?, new: held(new)? }));
+                return Ok(Some(EncodedChange { key, old, new }));
             }
         }
     }
@@ -150,7 +216,7 @@ impl<K: Key, V: Value> Iterator for Changes<K, V> {
         if self.failed {
             return None;
         }
-        let found = self.find();
+        let found = self.entries.next().and_then(|change| change.map(EncodedChange::decode).transpose());
         self.failed = found.is_err();
         found.transpose()
     }

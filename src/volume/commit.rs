@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// A ticket for an appended MTR. It resolves when the commit is acknowledged: four of the six slots have it, and no
+/// The ticket of a commit. It resolves when the commit is acknowledged: four of the six slots have it, and no
 /// other writer has taken over.
 ///
 /// A commit that changes nothing writes nothing. Its ticket resolves when all earlier commits are acknowledged, and the
@@ -75,7 +75,7 @@ impl Commit {
         commit
     }
 
-    /// The end of the MTR in the log. Everything below it is durable once the ticket resolves.
+    /// The end of the commit in the log. Everything below it is durable once the ticket resolves.
     pub fn lsn(&self) -> Lsn {
         self.awaited.end
     }
@@ -170,8 +170,7 @@ impl Future for Commit {
         }
         if self.decided().is_none() {
             self.key = self.writer.tickets.register(self.awaited, Waiter::Task(context.waker().clone()));
-            // A waiting thread runs the replicator as well.
-            self.writer.pump_soon();
+            self.writer.pump_elsewhere();
             self.writer.background.wake();
             if self.writer.drive() && self.decided().is_none() {
                 // In the simulator nothing else wakes the task.

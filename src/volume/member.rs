@@ -2,7 +2,7 @@
 
 use crate::engine::member::Membership;
 use crate::engine::snapshots::report;
-use crate::engine::writer::tickets::{CommitTickets, Waiter};
+use crate::engine::writer::Writer;
 use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError};
 use crate::lsn::Lsn;
 use crate::members::{FollowError, HandOverError, MemberHealth, NotHere};
@@ -10,6 +10,7 @@ use crate::options::{NEVER, Options};
 use crate::placement::Placement;
 use crate::states::{Snapshot, Unsettled};
 use crate::volume::Volume;
+use crate::volume::feed::Feed;
 use crate::volume::history::{Point, find_state};
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
@@ -146,20 +147,7 @@ impl Member {
     /// # Errors
     /// The state is not kept, or the member is stuck.
     pub fn view_at(&self, point: impl Into<Point>) -> Result<View, HistoryError> {
-        let (point, follower) = (point.into(), &self.inner().follower);
-        let source = self.inner().source();
-        self.inner().check_not_stuck()?;
-        if let Some(handle) = source {
-            return Volume { handle }.view_at(point);
-        }
-        follower.look_back(|finder| {
-            let found = find_state(finder, &point)?;
-            Ok(View::new(follower.reads.view_of(
-                Arc::new(finder.map(&found, 0)?),
-                found.moment.lsn,
-                self.inner().now(),
-            )))
-        })
+        view_at(self.inner(), &point.into())
     }
 
     /// See [`Volume::snapshots`]. A member that has left or is stuck has none.
@@ -181,9 +169,11 @@ impl Member {
 
     /// A notice of the first state above `after`. Checkpoints and fillers make new states, too.
     pub fn news(&self, after: Lsn) -> News {
-        static NUMBERS: AtomicU64 = AtomicU64::new(0);
-        let key = (Lsn(after.0.saturating_add(1)), NUMBERS.fetch_add(1, Ordering::Relaxed));
-        News { member: self.0.0.clone(), key, ticket: None }
+        News::new(self.0.0.clone(), after)
+    }
+
+    pub(crate) fn feed(&self) -> Feed {
+        Feed::Member(self.0.0.clone())
     }
 
     /// The volume, if this member writes it. After a fail-over that handle takes no writes: ask again.
@@ -254,6 +244,20 @@ impl Member {
     }
 }
 
+/// See [`Member::view_at`].
+pub(super) fn view_at(member: &Membership, point: &Point) -> Result<View, HistoryError> {
+    let follower = &member.follower;
+    let source = member.source();
+    member.check_not_stuck()?;
+    if let Some(handle) = source {
+        return Volume { handle }.view_at(point.clone());
+    }
+    follower.look_back(|finder| {
+        let found = find_state(finder, point)?;
+        Ok(View::new(follower.reads.view_of(Arc::new(finder.map(&found, 0)?), found.moment.lsn, member.now())))
+    })
+}
+
 impl std::fmt::Debug for Member {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Member").field(&self.health()).finish()
@@ -265,11 +269,22 @@ impl std::fmt::Debug for Member {
 pub struct News {
     member: Arc<Membership>,
     key: (Lsn, u64),
-    /// Its place among the commits, while the member is the writer.
-    ticket: Option<(Arc<CommitTickets>, (Lsn, u64))>,
+    /// Its place among the writer's notices, while the member is the writer.
+    ticket: Option<(Arc<Writer>, (Lsn, u64))>,
 }
 
 impl News {
+    pub(super) fn new(member: Arc<Membership>, after: Lsn) -> News {
+        static NUMBERS: AtomicU64 = AtomicU64::new(0);
+        let key = (Lsn(after.0.saturating_add(1)), NUMBERS.fetch_add(1, Ordering::Relaxed));
+        News { member, key, ticket: None }
+    }
+
+    /// The newest state that is known without reading the log, if that is the awaited one or later.
+    fn arrived(&self) -> Result<Option<Lsn>, FollowError> {
+        Ok(Some(self.member.known()?).filter(|known| *known >= self.key.0))
+    }
+
     /// Waits for the state.
     ///
     /// # Errors
@@ -289,7 +304,7 @@ impl News {
 
     fn forget(&mut self) {
         self.member.tasks.lock().remove(&self.key);
-        self.ticket.take().inspect(|(tickets, key)| tickets.forget(*key));
+        self.ticket.take().inspect(|(writer, key)| writer.notices.forget(*key));
     }
 }
 
@@ -297,15 +312,16 @@ impl Future for News {
     type Output = Result<Lsn, FollowError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        if self.member.reached(self.key.0)?.is_none() {
+        // The member's threads apply the log, and wake the task.
+        if self.arrived()?.is_none() {
             self.forget();
             self.member.register(self.key, context.waker().clone());
-            if let Ok(tickets) = self.member.writer().map(|volume| volume.writer.tickets.clone()) {
-                self.ticket =
-                    tickets.register(self.key.0, Waiter::Task(context.waker().clone())).map(|key| (tickets, key));
+            if let Some(writer) = self.member.own_writer() {
+                let key = writer.notices.register(&writer, self.key.0, context.waker().clone());
+                self.ticket = key.map(|key| (writer, key));
             }
         }
-        self.member.reached(self.key.0).transpose().map_or(Poll::Pending, Poll::Ready)
+        self.arrived().transpose().map_or(Poll::Pending, Poll::Ready)
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod clone;
 pub(crate) mod commit;
+pub(crate) mod feed;
 pub(crate) mod history;
 pub(crate) mod member;
 pub(crate) mod mtr;

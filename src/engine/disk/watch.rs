@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Watches for claims above an epoch, and for lost slots.
-pub struct Watch {
+pub struct DirectoryWatch {
     plan: Arc<WatchPlan>,
     /// None until there is one.
     events: Option<Arc<OwnedFd>>,
@@ -78,7 +78,7 @@ struct Seen {
     epoch: u64,
     /// Events were lost.
     overflowed: bool,
-    /// Slots whose directory has disappeared since the last [`Watch::take_lost`].
+    /// Slots whose directory has disappeared since the last [`DirectoryWatch::take_lost`].
     lost: SlotSet,
     /// Segments that have disappeared since then.
     removed: Vec<(Slot, u64)>,
@@ -107,17 +107,17 @@ const DIRECTORY_GONE: ReadFlags =
 /// Events that report that a name has disappeared from a watched directory.
 const NAME_GONE: ReadFlags = ReadFlags::DELETE.union(ReadFlags::MOVED_FROM);
 
-impl Watch {
+impl DirectoryWatch {
     /// Begins to watch. An opener must read the claims once more after this, so that it misses none.
     pub fn begin(
         epoch: u64,
         directory: impl Fn(Slot) -> PathBuf,
         limits: Arc<ProcessLimits>,
         wake: impl Fn() + Send + Sync + 'static,
-    ) -> Watch {
+    ) -> DirectoryWatch {
         let plan = Arc::new(WatchPlan { directories: Slot::ALL.map(directory), limits, wake: Box::new(wake) });
         let slots = [SlotWatch::default(); SLOTS];
-        let mut watch = Watch {
+        let mut watch = DirectoryWatch {
             events: None,
             next: Arc::default(),
             is_beginning: Arc::default(),
@@ -352,8 +352,8 @@ mod tests {
     use crate::event::Event;
     use std::fs::{self, File};
 
-    fn begin(epoch: u64, directory: impl Fn(Slot) -> PathBuf) -> Watch {
-        Watch::begin(epoch, directory, Arc::default(), || ())
+    fn begin(epoch: u64, directory: impl Fn(Slot) -> PathBuf) -> DirectoryWatch {
+        DirectoryWatch::begin(epoch, directory, Arc::default(), || ())
     }
 
     #[test]

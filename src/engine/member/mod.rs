@@ -23,6 +23,7 @@ use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::open::{fence_check, recover};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::{Workers, start};
+use crate::engine::writer::Writer;
 use crate::engine::writer::locking::{BY_FORCE, refusal};
 use crate::engine::writer::open::OpenVolume;
 use crate::engine::writer::wake::Progress;
@@ -329,6 +330,24 @@ impl Membership {
         let seen = self.seen();
         self.check_following()?;
         Ok((seen >= lsn).then_some(seen))
+    }
+
+    /// The address of the newest state that is known. Unlike [`reached`](Membership::reached) it applies no log, and waits
+    /// for nothing.
+    pub fn known(&self) -> Result<Lsn, FollowError> {
+        self.check_open()?;
+        self.check_following()?;
+        Ok(self
+            .own_writer()
+            .map_or_else(|| self.follower.seen(), |writer| writer.tickets.vdl().max(self.follower.seen())))
+    }
+
+    /// The writer of the member's role, which may have ended. Dropping it closes no volume.
+    pub fn own_writer(&self) -> Option<Arc<Writer>> {
+        match &self.status.lock().role {
+            Role::Writer(volume) => Some(volume.writer.clone()),
+            _ => None,
+        }
     }
 
     fn check_open(&self) -> Result<(), FollowError> {

@@ -2,7 +2,7 @@
 //! workers; fence checks through inotify.
 
 use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
-use crate::engine::disk::watch::Watch;
+use crate::engine::disk::watch::DirectoryWatch;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job::Job;
@@ -17,7 +17,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 pub struct RealDisk {
     pub workers: Arc<Workers>,
     writes: LogWrites,
-    watch: Watch,
+    watch: DirectoryWatch,
     is_closed: bool,
 }
 
@@ -31,7 +31,7 @@ pub enum LogWrites {
 }
 
 impl RealDisk {
-    pub fn new(workers: Arc<Workers>, writes: LogWrites, watch: Watch) -> RealDisk {
+    pub fn new(workers: Arc<Workers>, writes: LogWrites, watch: DirectoryWatch) -> RealDisk {
         RealDisk { workers, writes, watch, is_closed: false }
     }
 }

@@ -33,10 +33,10 @@ struct DiffSide<'a> {
 }
 
 impl DiffSide<'_> {
-    /// The pages that have changed since the checkpoint of the page table.
-    fn changed_since_checkpoint(&self) -> impl Iterator<Item = PageId> + '_ {
+    /// The pages that have changed since the checkpoint of the page table, at or above `from`.
+    fn changed_since(&self, from: Lsn) -> impl Iterator<Item = PageId> + '_ {
         let layers = self.index.frozen.iter().chain([&self.index.current]);
-        layers.flat_map(|l| l.sorted(self.at)).map(|(page, _)| page)
+        layers.flat_map(|l| l.sorted(self.at)).filter(move |(_, version)| version.lsn >= from).map(|(page, _)| page)
     }
 
     /// The newest record of a page.
@@ -52,7 +52,13 @@ impl DiffSide<'_> {
 
 /// The pages whose newest records are not the same, in order.
 fn pages_with_other_records(a: &DiffSide<'_>, b: &DiffSide<'_>) -> Result<Vec<PageId>, ReadError> {
-    let mut candidates: BTreeSet<PageId> = a.changed_since_checkpoint().chain(b.changed_since_checkpoint()).collect();
+    let mut candidates: BTreeSet<PageId> = if std::ptr::eq(a.index, b.index) {
+        // A watch compares states that are a few commits apart.
+        let (older, newer) = if a.at < b.at { (a, b) } else { (b, a) };
+        newer.changed_since(older.at).collect()
+    } else {
+        a.changed_since(Lsn::NONE).chain(b.changed_since(Lsn::NONE)).collect()
+    };
     let (a_root, b_root) = (&a.index.root, &b.index.root);
     if !Arc::ptr_eq(a_root, b_root) {
         let differs = |page: &PageId| a_root.pending.get(*page) != b_root.pending.get(*page);

@@ -46,6 +46,10 @@ impl Writer {
         let (next_tick, busy) = {
             let mut engine = self.replication.lock(self);
             self.replication.hand_over_bad_copies(self, &mut engine);
+            // An idle volume makes no fence checks, and a watch must learn that it has ended.
+            if self.notices.is_used() && !self.tickets.is_over() && engine.has_seen_claim() {
+                engine.want_fence_check();
+            }
             engine.tick(now);
             self.reads.pages.reader.set_read_last(engine.read_last());
             (engine.next_tick(), engine.is_busy())

@@ -67,7 +67,9 @@ mod high_addresses;
 mod host;
 pub(crate) mod locking;
 mod members;
+pub(crate) mod notices;
 pub(crate) mod open;
+pub(crate) mod pool;
 pub(crate) mod prepare;
 pub(crate) mod reflink_clone;
 mod rekey;
@@ -95,6 +97,10 @@ pub(crate) struct Writer {
     pub reads: Arc<Reads>,
     /// Commits that wait for VDL.
     pub tickets: Arc<CommitTickets>,
+    /// Watches and members that wait for a newer state.
+    pub notices: notices::Notices,
+    /// Runs the replicator for tasks.
+    pumper: Arc<pool::Pool>,
     /// Tells waiting threads that something moved.
     pub progress: Progress,
     pub background: BackgroundWaker,
@@ -160,6 +166,8 @@ impl Writer {
             front: parts.front,
             reads: parts.reads,
             tickets: parts.tickets,
+            notices: notices::Notices::new(),
+            pumper: pool::Pool::new("quorate-pump", 1),
             progress: Progress::new(),
             background: BackgroundWaker::new(),
             appender: Appender::new(begin, parts.next_page),
@@ -322,6 +330,22 @@ impl Writer {
 
     pub fn pump_soon(&self) {
         self.replication.pump_soon(self)
+    }
+
+    /// Has another thread run the replicator, which checks the fence and begins writes. A task must not wait for that,
+    /// nor for the background thread, which may be reading a disk.
+    pub fn pump_elsewhere(self: &Arc<Self>) {
+        if self.is_driven() {
+            return self.pump_soon();
+        }
+        if self.pumper.has_queue() {
+            return;
+        }
+        let weak = Arc::downgrade(self);
+        let pump = move || background::or_end(&weak, || weak.upgrade().iter().for_each(|w| w.pump_soon()));
+        if self.pumper.submit(Box::new(pump)).is_err() {
+            self.background.wake_now();
+        }
     }
 
     pub fn notify(&self) {

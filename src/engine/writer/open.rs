@@ -10,7 +10,7 @@ use crate::engine::disk::Fleet;
 use crate::engine::disk::door::{self, Door};
 use crate::engine::disk::file::IoMeter;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
-use crate::engine::disk::watch::Watch;
+use crate::engine::disk::watch::DirectoryWatch;
 use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
 use crate::engine::format::superblock::{Durability, Geometry, Superblock};
 use crate::engine::log::buffer::LogBuffer;
@@ -351,7 +351,7 @@ impl OpenVolume {
         // It is set only once, because the workers belong to this volume.
         let _ = workers.limits().bell.set(Box::new(ring.clone()));
         // From here on inotify reports every claim. Reading the claims once more finds those made before.
-        let watch = Watch::begin(opened.number, |slot| azs.slot(slot), workers.limits().clone(), ring);
+        let watch = DirectoryWatch::begin(opened.number, |slot| azs.slot(slot), workers.limits().clone(), ring);
         let listener = watch.listener.clone();
         let claims = workers.each(opened.recovered.survey.claimable(), |_, dir| superblock_io::highest_claim(dir));
         let claims = claims.map(|c| c.and_then(Result::ok).filter(|c| *c > 0));

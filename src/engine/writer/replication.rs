@@ -145,6 +145,7 @@ impl Replication {
             w.members.announce_end();
         }
         w.members.announce();
+        w.notices.announce(&w.tickets);
         w.commit_timer.acknowledged(w);
         w.progress.moved();
     }

@@ -9,6 +9,8 @@ use crate::store::tree::{Stored, Tree, open};
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Bound;
+use std::sync::Arc;
 
 /// A key that has not the same value in both states.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,6 +22,34 @@ pub(crate) struct ChangedKey {
     pub new: Option<Stored>,
 }
 
+/// The keys from one on, and below another. The default is all keys.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct KeySpan {
+    pub from: Vec<u8>,
+    pub to: Option<Vec<u8>>,
+}
+
+impl KeySpan {
+    pub fn of((from, to): (Bound<Vec<u8>>, Bound<Vec<u8>>)) -> KeySpan {
+        let from = match from {
+            Bound::Included(key) => key,
+            Bound::Excluded(key) => KeySpan::after(&key),
+            Bound::Unbounded => Vec::new(),
+        };
+        let to = match to {
+            Bound::Included(key) => Some(KeySpan::after(&key)),
+            Bound::Excluded(key) => Some(key),
+            Bound::Unbounded => None,
+        };
+        KeySpan { from, to }
+    }
+
+    /// The lowest key above this one.
+    fn after(key: &[u8]) -> Vec<u8> {
+        [key, &[0]].concat()
+    }
+}
+
 /// The keys whose values differ between two states of a tree, in order.
 ///
 /// Subtrees in which no page has changed are left out, so that the time depends on what has changed and not on what the
@@ -27,8 +57,12 @@ pub(crate) struct ChangedKey {
 #[derive(Debug)]
 pub(crate) struct Diff {
     tree: Tree,
-    /// The pages that have changed, and those that have one below.
-    changed: BTreeSet<PageId>,
+    /// The pages that have changed.
+    changed: Arc<BTreeSet<PageId>>,
+    /// The branches that may have such a page below them.
+    above: BTreeSet<PageId>,
+    /// No keys from this one on are compared.
+    to: Option<Vec<u8>>,
     /// All keys below this one are compared. None: all are.
     from: Option<Vec<u8>>,
     /// The changes that were found, and not returned yet.
@@ -36,26 +70,34 @@ pub(crate) struct Diff {
 }
 
 impl Diff {
-    /// `changed` are all pages that are not the same in both states. Pages of other trees do not matter.
+    /// Compares all keys.
+    #[cfg(test)]
     pub fn new(
         tree: Tree,
         new: &impl ReadPages,
         changed: impl IntoIterator<Item = PageId>,
     ) -> Result<Diff, StoreError> {
-        let mut changed: BTreeSet<PageId> = changed.into_iter().collect();
-        let table = open(&new.read(tree.root)?, tree.root, None)?.place().table;
-        let mut above = Vec::new();
-        for page in &changed {
-            let Some(key) = key_below(new, *page, table)? else { continue };
-            let (path, leaf) = tree.descend(new, &key)?;
-            let path: Vec<_> = path.iter().map(|step| step.branch).chain([leaf]).collect();
-            // Other pages have been detached.
-            if let Some(depth) = path.iter().position(|on_path| on_path == page) {
-                above.extend_from_slice(&path[..depth]);
-            }
-        }
-        changed.extend(above);
-        Ok(Diff { tree, changed, from: Some(Vec::new()), found: VecDeque::new() })
+        Diff::within(tree, new, Arc::new(changed.into_iter().collect()), &KeySpan::default())
+    }
+
+    /// `changed` are all pages that are not the same in both states. Pages of other trees do not matter.
+    ///
+    /// It reads the branches over the keys or the changed pages, whichever are fewer.
+    pub fn within(
+        tree: Tree,
+        new: &impl ReadPages,
+        changed: Arc<BTreeSet<PageId>>,
+        keys: &KeySpan,
+    ) -> Result<Diff, StoreError> {
+        let above = match branches_over(tree, new, keys, changed.len())? {
+            Some(branches) => branches,
+            None => branches_above(tree, new, &changed)?,
+        };
+        Ok(Diff { tree, changed, above, to: keys.to.clone(), from: Some(keys.from.clone()), found: VecDeque::new() })
+    }
+
+    fn is_beyond(&self, key: &[u8]) -> bool {
+        self.to.as_deref().is_some_and(|to| key >= to)
     }
 
     /// The next key that differs.
@@ -64,7 +106,7 @@ impl Diff {
             if let Some(change) = self.found.pop_front() {
                 return Ok(Some(change));
             }
-            let Some(from) = self.from.take() else { return Ok(None) };
+            let Some(from) = self.from.take().filter(|from| !self.is_beyond(from)) else { return Ok(None) };
             self.from = self.compare(old, new, from)?;
         }
     }
@@ -79,13 +121,13 @@ impl Diff {
     ) -> Result<Option<Vec<u8>>, StoreError> {
         let mut old = Subtree::root(self.tree, old)?;
         let mut new = Subtree::root(self.tree, new)?;
-        while self.may_differ(old.page, new.page) {
+        while self.may_differ(old.page, new.page) && !self.is_beyond(&from) {
             match old.level.cmp(&new.level) {
                 Ordering::Greater => old.descend(&from)?,
                 Ordering::Less => new.descend(&from)?,
                 Ordering::Equal if old.level > 0 => self.descend(&mut old, &mut new, &mut from)?,
                 Ordering::Equal => {
-                    let end = old.end.iter().chain(&new.end).min().map(|end| &end[..]);
+                    let end = old.end.iter().chain(&new.end).chain(&self.to).min().map(|end| &end[..]);
                     let (old_bytes, new_bytes) = (old.pages.read(old.page)?, new.pages.read(new.page)?);
                     let old = entries(&old_bytes, &from, end).map_err(|damage| damage.at(old.page))?;
                     let new = entries(&new_bytes, &from, end).map_err(|damage| damage.at(new.page))?;
@@ -98,7 +140,7 @@ impl Diff {
     }
 
     fn may_differ(&self, old: PageId, new: PageId) -> bool {
-        old != new || self.changed.contains(&old)
+        old != new || self.changed.contains(&old) || self.above.contains(&old)
     }
 
     /// Goes to the first children from the key on that may differ, and moves the key up to there.
@@ -128,6 +170,59 @@ impl Diff {
         old.enter(&old_node, old_child, from)?;
         new.enter(&new_node, new_child, from)
     }
+}
+
+/// The branches that have one of the changed pages below them.
+fn branches_above(
+    tree: Tree,
+    pages: &impl ReadPages,
+    changed: &BTreeSet<PageId>,
+) -> Result<BTreeSet<PageId>, StoreError> {
+    let table = open(&pages.read(tree.root)?, tree.root, None)?.place().table;
+    let mut above = BTreeSet::new();
+    for page in changed {
+        let Some(key) = key_below(pages, *page, table)? else { continue };
+        let (path, leaf) = tree.descend(pages, &key)?;
+        let path: Vec<_> = path.iter().map(|step| step.branch).chain([leaf]).collect();
+        // Other pages have been detached.
+        if let Some(depth) = path.iter().position(|on_path| on_path == page) {
+            above.extend(&path[..depth]);
+        }
+    }
+    Ok(above)
+}
+
+/// The branches that cover some of the keys. None if they are more than `most` beside one on each level.
+fn branches_over(
+    tree: Tree,
+    pages: &impl ReadPages,
+    keys: &KeySpan,
+    most: usize,
+) -> Result<Option<BTreeSet<PageId>>, StoreError> {
+    let height = open(&pages.read(tree.root)?, tree.root, None)?.place().level;
+    let mut left = if height > 0 { vec![(tree.root, None)] } else { Vec::new() };
+    let mut count = left.len();
+    let mut branches = BTreeSet::new();
+    while let Some((page, parent_level)) = left.pop() {
+        branches.insert(page);
+        let bytes = pages.read(page)?;
+        let node = open(&bytes, page, parent_level)?;
+        let level = node.place().level;
+        if level < 2 {
+            continue;
+        }
+        let damaged = |damage: Damage| damage.at(page);
+        let first = node.before(&keys.from, true).map_err(damaged)?;
+        let last = keys.to.as_ref().map_or(Ok(node.len()), |to| node.before(to, false)).map_err(damaged)?;
+        count += (first..=last).count();
+        if count > most + usize::from(height) {
+            return Ok(None);
+        }
+        for child in first..=last {
+            left.push((node.child(child).map_err(damaged)?, Some(level)));
+        }
+    }
+    Ok(Some(branches))
 }
 
 /// A key of the page or of one below it. None if the page does not exist or does not belong to the table.

@@ -1,0 +1,52 @@
+//! Wakes those who wait for a newer durable state. They are kept apart from commits, because a commit that is waited for
+//! keeps the background thread awake, and ends the gathering of a group.
+
+use crate::engine::writer::Writer;
+use crate::engine::writer::tickets::{CommitTickets, Waiter};
+use crate::lsn::Lsn;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
+
+pub(crate) struct Notices {
+    /// Set by the first waiter. Until then a commit only reads this.
+    is_used: AtomicBool,
+    /// Its VDL may lag behind that of the commits.
+    waiting: CommitTickets,
+}
+
+impl Notices {
+    pub fn new() -> Notices {
+        Notices { is_used: AtomicBool::new(false), waiting: CommitTickets::new(Lsn::NONE) }
+    }
+
+    pub fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::SeqCst)
+    }
+
+    /// Wakes `waker` when VDL reaches `lsn` or the volume ends. The caller must look at both again after this call.
+    /// Returns the key for [`Notices::forget`].
+    pub fn register(&self, w: &Writer, lsn: Lsn, waker: Waker) -> Option<(Lsn, u64)> {
+        if !self.is_used.swap(true, Ordering::SeqCst) {
+            w.background.wake_now();
+        }
+        self.waiting.register(lsn, Waiter::Task(waker))
+    }
+
+    pub fn forget(&self, key: (Lsn, u64)) {
+        self.waiting.forget(key);
+    }
+
+    /// VDL may have moved, or the volume may have ended.
+    pub fn announce(&self, commits: &CommitTickets) {
+        if !self.is_used() {
+            return;
+        }
+        let vdl = commits.vdl();
+        if self.waiting.vdl() < vdl {
+            self.waiting.advance(vdl);
+        }
+        if let Some(why) = commits.ended() {
+            self.waiting.end(why);
+        }
+    }
+}

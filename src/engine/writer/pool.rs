@@ -1,0 +1,91 @@
+//! Threads for work that may block, and that a task therefore must not do itself.
+
+use crate::engine::disk::limits::start_thread;
+use crate::engine::disk::opener::Opener;
+use parking_lot::{Condvar, Mutex};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A thread ends after this time without work.
+const IDLE_MAX: Duration = Duration::from_secs(2);
+/// As large as that of a thread of the standard library, because the work may be the user's code.
+const STACK: usize = 2 << 20;
+
+/// Work for a [`Pool`]. It must not panic.
+pub(crate) type PoolJob = Box<dyn FnOnce() + Send>;
+
+/// Runs jobs in the order of their arrival. It has threads only while it has work.
+pub(crate) struct Pool {
+    name: &'static str,
+    threads_max: usize,
+    opener: Opener,
+    state: Mutex<PoolState>,
+    arrived: Condvar,
+}
+
+#[derive(Default)]
+struct PoolState {
+    /// The jobs that have not begun, by their numbers.
+    queue: BTreeMap<u64, PoolJob>,
+    next: u64,
+    threads: usize,
+    /// Threads that run a job.
+    busy: usize,
+}
+
+impl Pool {
+    pub fn new(name: &'static str, threads_max: usize) -> Arc<Pool> {
+        Arc::new(Pool { name, threads_max, opener: Opener::new(), state: Mutex::default(), arrived: Condvar::new() })
+    }
+
+    /// False in a forked child, which has none of the threads and must make no other call.
+    pub fn is_here(&self) -> bool {
+        self.opener.is_here()
+    }
+
+    /// Queues a job, and returns its number. Fails if the pool has no thread and can start none.
+    pub fn submit(self: &Arc<Pool>, job: PoolJob) -> io::Result<u64> {
+        let mut state = self.state.lock();
+        let is_short = state.queue.len() + state.busy >= state.threads;
+        if is_short && state.threads < self.threads_max {
+            let pool = self.clone();
+            match start_thread(self.name, STACK, Duration::ZERO, move || pool.serve()) {
+                Ok(_) => state.threads += 1,
+                Err(none) if state.threads == 0 => return Err(none.into()),
+                // The other threads come to it.
+                Err(_) => (),
+            }
+        }
+        let number = state.next;
+        state.next += 1;
+        state.queue.insert(number, job);
+        self.arrived.notify_one();
+        Ok(number)
+    }
+
+    /// Takes a job back, unless it has begun.
+    pub fn withdraw(&self, number: u64) -> Option<PoolJob> {
+        self.state.lock().queue.remove(&number)
+    }
+
+    /// Whether a job waits for a thread.
+    pub fn has_queue(&self) -> bool {
+        !self.state.lock().queue.is_empty()
+    }
+
+    fn serve(&self) {
+        let mut state = self.state.lock();
+        loop {
+            if let Some((_, job)) = state.queue.pop_first() {
+                state.busy += 1;
+                parking_lot::MutexGuard::unlocked(&mut state, job);
+                state.busy -= 1;
+            } else if self.arrived.wait_for(&mut state, IDLE_MAX).timed_out() && state.queue.is_empty() {
+                state.threads -= 1;
+                return;
+            }
+        }
+    }
+}
