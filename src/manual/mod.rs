@@ -20,6 +20,7 @@ modules! {
     is_it_for_me
     glossary
     tables
+    watches
     files
     pages
     past_states
