@@ -137,6 +137,9 @@ impl Launch {
             }
             Duty::Standby => command.args(["follow", "--poll", "200ms", "--from", &self.url]).arg(standby),
         };
+        if !matches!(duty, Duty::Backup | Duty::Standby) {
+            command.arg("--copy").arg(self.logs.join(format!("{}.copy", duty.name())));
+        }
         if duty.may_write() && self.features.shipping == BackupPlace::InWriter {
             command.args(["--backup", &self.url]);
         }

@@ -13,7 +13,7 @@ pub const ENDS: Table<u64, (u64, u64)> = Table::new("ends");
 /// The id at each place of each list in the tables.
 const ENTRIES: Table<(u64, u64), u64> = Table::new("entries");
 /// Values that are overwritten again and again, so that there is log to reclaim.
-const BALLAST: Table<u64, &[u8]> = Table::new("ballast");
+pub const BALLAST: Table<u64, &[u8]> = Table::new("ballast");
 const FILE: &str = "list";
 /// The bytes of an entry of the file. Some entries lie in two pages.
 const ENTRY_BYTES: usize = 1000;

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "sqlite")]
 mod sql;
+mod watcher;
 
 use super::lists::{self, ListEnd, ListSet};
 use super::wire::{CallKind, NodeAnswer, NodeCall};
@@ -11,6 +12,9 @@ use crate::input::volume_path::VolumePath;
 use parking_lot::Mutex;
 use quorate::backup::{Backup, Bucket};
 use quorate::{ReadError, ReadTxn, Store, StoreError, StoreMember, WriteError};
+use std::path::PathBuf;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The calls that a node works on at a time.
@@ -32,6 +36,9 @@ pub struct NodeArguments {
     /// Ship the log to this bucket while this process writes
     #[arg(long)]
     backup: Option<String>,
+    /// Keep a copy of a table in this file, by a watch
+    #[arg(long)]
+    copy: Option<PathBuf>,
 }
 
 enum NodeStore {
@@ -40,8 +47,19 @@ enum NodeStore {
     Joined(StoreMember, Mutex<Option<Store>>),
 }
 
+impl NodeStore {
+    fn read(&self) -> Result<ReadTxn, StoreError> {
+        match self {
+            NodeStore::Opened(store) => store.read(),
+            NodeStore::Joined(member, _) => member.read(),
+        }
+    }
+}
+
 struct TortureNode {
     store: NodeStore,
+    /// Set if the watch has reported something wrong. It is the answer to all later calls.
+    watch_fault: OnceLock<String>,
     #[cfg(feature = "sqlite")]
     sql: sql::SqlList,
 }
@@ -65,10 +83,17 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
         #[cfg(feature = "sqlite")]
         sql: sql::SqlList::new(&store)?,
         store,
+        watch_fault: OnceLock::new(),
     };
+    let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
+        if let Some(file) = &arguments.copy {
+            scope.spawn(|| watcher::run(&node.store, file, &stop).or_else(|why| node.watch_fault.set(why)));
+        }
         let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(|| node.serve(ctx))).collect();
-        threads.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|e| std::panic::resume_unwind(e)))
+        let ends: Vec<_> = threads.into_iter().map(|thread| thread.join()).collect();
+        stop.store(true, Ordering::Relaxed);
+        ends.into_iter().try_for_each(|end| end.unwrap_or_else(|e| std::panic::resume_unwind(e)))
     })?;
     match node.store {
         NodeStore::Opened(store) => Ok(store.close()?),
@@ -105,6 +130,9 @@ impl TortureNode {
     }
 
     fn answer(&self, id: u64, call: NodeCall) -> Result<NodeAnswer, StoreError> {
+        if let Some(why) = self.watch_fault.get() {
+            return Ok(NodeAnswer::Damaged(why.clone()));
+        }
         #[cfg(feature = "sqlite")]
         if call.reads == ListSet::SQL {
             return Ok(self.sql.answer(id, call));
@@ -125,7 +153,7 @@ impl TortureNode {
                 store.volume().sync().wait()?;
                 read(store.read()?)
             }
-            (CallKind::Read, _) => read(self.read()?),
+            (CallKind::Read, _) => read(self.store.read()?),
             (CallKind::Audit, _) => self.audit(),
             (CallKind::Clock(seconds), _) => {
                 quorate::shift_wall_clock(seconds);
@@ -134,15 +162,8 @@ impl TortureNode {
         }
     }
 
-    fn read(&self) -> Result<ReadTxn, StoreError> {
-        match &self.store {
-            NodeStore::Opened(store) => store.read(),
-            NodeStore::Joined(member, _) => member.read(),
-        }
-    }
-
     fn audit(&self) -> Result<NodeAnswer, StoreError> {
-        let answer = lists::read_all(&self.read()?)?.map_or_else(NodeAnswer::Damaged, NodeAnswer::Audited);
+        let answer = lists::read_all(&self.store.read()?)?.map_or_else(NodeAnswer::Damaged, NodeAnswer::Audited);
         #[cfg(feature = "sqlite")]
         let answer = self.sql.complete(answer);
         Ok(answer)
