@@ -18,8 +18,12 @@ modules! {
     first_store
     first_postgresql
     is_it_for_me
+    #[cfg(any(feature = "redb", not(doctest)))]
+    from_redb
     glossary
     tables
+    #[cfg(any(feature = "serde", not(doctest)))]
+    own_types
     watches
     files
     pages
