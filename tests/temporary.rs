@@ -148,3 +148,19 @@ fn it_takes_no_descriptor_and_leaves_nothing() {
     assert_eq!(count("fd"), descriptors);
     assert!(resident_private() < memory + (8 << 20), "{memory} bytes have grown to {}", resident_private());
 }
+
+#[cfg(feature = "mount")]
+mod as_root {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root"]
+    fn it_can_be_mounted() {
+        let (store, at) = (Store::temporary().unwrap(), dir());
+        let mount = quorate::mount::Mount::new(&store, at.path(), |_| ()).unwrap();
+        let written = std::fs::write(at.path().join("letter"), "Dear Ada,");
+        mount.unmount().unwrap();
+        written.unwrap();
+        assert_eq!(std::io::read_to_string(store.read().unwrap().file("letter").unwrap()).unwrap(), "Dear Ada,");
+    }
+}

@@ -40,15 +40,18 @@ impl Store {
     /// # Errors
     /// Those of `Volume::join`, and [`StoreError::NoStore`].
     pub fn join(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
-        let member = Volume::join(at, options)?;
+        StoreMember::over(Volume::join(at, options)?)
+    }
+}
+
+impl StoreMember {
+    pub(super) fn over(member: Member) -> Result<StoreMember, StoreError> {
         let watches = WatchHub::new(member.feed());
         let joined = StoreMember(Arc::new(JoinedStore { member, store: Mutex::default(), watches, pool: run::pool() }));
         joined.read()?;
         Ok(joined)
     }
-}
 
-impl StoreMember {
     /// The member: notices, outcomes, promotion and health.
     pub fn member(&self) -> &Member {
         &self.0.member

@@ -43,9 +43,7 @@ impl Store {
     /// # Errors
     /// Those of [`Volume::join_or_create`], and [`StoreError::NoStore`].
     pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
-        let at = at.into();
-        drop(Volume::join_or_create(at.clone(), &Options { tier: None, ..options.clone() })?);
-        Store::join(at, options)
+        StoreMember::over(Volume::join_or_create(at, options)?)
     }
 
     /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process ends.

@@ -13,11 +13,10 @@ fn failed(e: impl Into<io::Error>) -> BackendError {
 /// A redb database can lie in a file of a store, so that it has six copies, snapshots and past states:
 ///
 /// ```
-/// # use quorate::{Options, Store};
+/// # use quorate::Store;
 /// # use redb::{ReadableDatabase, ReadableTable};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-/// # let store = Store::create(dir.path(), &Options::default())?;
+/// # let store = Store::temporary()?;
 /// let database = redb::Database::builder().create_with_backend(store.file("users.redb")?)?;
 /// # const USERS: redb::TableDefinition<u64, &str> = redb::TableDefinition::new("users");
 /// # let txn = database.begin_write()?;

@@ -30,11 +30,10 @@ impl Store {
     /// stand.
     ///
     /// ```
-    /// # use quorate::{Options, Store, Table};
+    /// # use quorate::{Store, Table};
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// # let store = Store::temporary()?;
     /// const USERS: Table<u64, &str> = Table::new("users");
     /// let commit = store.run(|store| store.insert(USERS, 7, "Ada")).await?;
     /// commit.await?;

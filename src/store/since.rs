@@ -148,10 +148,9 @@ impl ReadTxn {
     /// wait for changes, use [`Store::watch`](crate::Store::watch).
     ///
     /// ```
-    /// # use quorate::{Options, Store, Table};
+    /// # use quorate::{Store, Table};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-    /// # let store = Store::create(dir.path(), &Options::default())?;
+    /// # let store = Store::temporary()?;
     /// const USERS: Table<u64, &str> = Table::new("users");
     /// store.insert(USERS, 7, "Ada")?.wait()?;
     /// let before = store.read()?;

@@ -22,8 +22,7 @@ use std::time::Duration;
 /// ```
 /// # use std::time::Duration;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-/// # let volume = quorate::Volume::create(dir.path(), &quorate::Options::default())?;
+/// # let volume = quorate::Volume::temporary()?;
 /// let mut mtr = volume.begin();
 /// mtr.patch(quorate::PageId::ROOT, 0, b"root");
 /// let commit = mtr.commit()?;

@@ -32,10 +32,9 @@ use std::time::{Duration, Instant};
 /// open.
 ///
 /// ```
-/// # use quorate::{Options, Store, Table};
+/// # use quorate::{Store, Table};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-/// # let store = Store::create(dir.path(), &Options::default())?;
+/// # let store = Store::temporary()?;
 /// const USERS: Table<u64, &str> = Table::new("users");
 /// let mut watch = store.watch(USERS)?;
 /// store.insert(USERS, 7, "Ada")?.wait()?;
