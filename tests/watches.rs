@@ -236,6 +236,16 @@ fn a_wait_ends_when_the_store_is_closed_dropped_or_taken_over() {
 }
 
 #[test]
+fn the_last_changes_come_before_the_error_of_a_close() {
+    let store = Store::temporary().unwrap();
+    let mut watch = store.watch(NUMBERS).unwrap();
+    put(&store, 1, 1);
+    store.close().unwrap();
+    assert_eq!(now(&mut watch), [(1, None, Some(1))]);
+    assert_eq!(watch.wait().unwrap_err().kind(), ErrorKind::Reopen);
+}
+
+#[test]
 fn a_commit_that_is_not_durable_is_not_reported() {
     let dir = common::dir();
     let azs = common::make_azs(dir.path());

@@ -523,6 +523,7 @@ impl Store {
     /// # Errors
     /// Those of [`Volume::close`].
     pub fn close(self) -> Result<(), StoreError> {
+        self.inner.watches.catch_up();
         Ok(self.inner.volume.clone().close()?)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::build::Builder;
 use super::check::below;
-use super::diff::{ChangedKey, Diff};
+use super::diff::{ChangedKey, Diff, KeySpan};
 use super::range::Entries;
 use super::*;
 use crate::store::node::{key_max, near_max};
@@ -358,6 +358,26 @@ fn a_range_is_detached_and_changes_are_found_without_reading_the_rest() {
     let mut diff = Diff::new(tree, &new, changed).unwrap();
     let keys: Vec<_> = std::iter::from_fn(|| diff.next(&old, &new).unwrap()).map(|change| change.key).collect();
     assert_eq!(keys, [77_u64.to_be_bytes(), 15_000_u64.to_be_bytes()]);
+    let reads = old.1.get() + new.1.get();
+    assert!(reads < 40, "{reads} reads");
+}
+
+#[test]
+fn changes_within_a_range_are_found_without_reading_those_outside() {
+    let (mut old, tree) = numbers(4096, 20_000);
+    let mut new = old.clone();
+    for n in (0..20_000_u64).step_by(10) {
+        tree.insert(&mut new, &n.to_be_bytes(), CellValue::Near(b"new")).unwrap();
+    }
+    let changed: BTreeSet<_> =
+        new.pages.keys().copied().filter(|page| old.pages.get(page) != new.pages.get(page)).collect();
+    assert!(changed.len() > 500);
+    let (old, new) = (Counted(&mut old, 0.into()), Counted(&mut new, 0.into()));
+    let key = |n: u64| n.to_be_bytes().to_vec();
+    let keys = KeySpan::of((Bound::Excluded(key(9_000)), Bound::Included(key(9_020))));
+    let mut diff = Diff::within(tree, &new, changed.into(), &keys).unwrap();
+    let found: Vec<_> = std::iter::from_fn(|| diff.next(&old, &new).unwrap()).map(|change| change.key).collect();
+    assert_eq!(found, [key(9_010), key(9_020)]);
     let reads = old.1.get() + new.1.get();
     assert!(reads < 40, "{reads} reads");
 }

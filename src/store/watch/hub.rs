@@ -96,6 +96,17 @@ impl WatchHub {
         self.sleeper.0.unpark();
     }
 
+    /// Finds the changes that are durable now, before a close makes them unreadable.
+    pub fn catch_up(&self) {
+        if self.feed.check_here().is_err() {
+            return;
+        }
+        let watches: Vec<_> = self.state.lock().watches.values().cloned().collect();
+        if !watches.is_empty() {
+            self.round(&watches);
+        }
+    }
+
     /// All watches. If there are none, the thread must end.
     fn watches(&self) -> Option<Vec<Weak<Subscription>>> {
         let mut state = self.state.lock();
