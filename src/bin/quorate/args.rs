@@ -6,23 +6,59 @@ use crate::commands::history::clone;
 use crate::commands::info::log;
 use crate::commands::repair::{branches, compact, moving, replace, verify};
 use crate::commands::tables::load;
-use crate::commands::{backup, create, demo, files, history, info, keys, processes, repair, tables};
+use crate::commands::{
+    backup, create, demo, files, history, info, keys, mount, processes, repair, server, sqlite, tables,
+};
 use crate::context::Context;
 use crate::dev::{bench, torture};
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use crate::help::{completions, man};
+use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;
 
-const FIRST_STEPS: &str = "\
-First steps:
-  quorate demo                      see a volume survive the loss of three of its six copies
-  quorate create DIR                make a volume in an empty directory, or in a new one
-  quorate import DIR FILE           store a file in it
-  quorate info DIR                  see its state
+/// The commands by task, as the help, the man page and the reference page list them.
+pub const GROUPS: &[(&str, &[&str])] = &[
+    ("Start", &["demo", "create", "completions", "man"]),
+    ("Tables", &["tables", "get", "put", "delete", "scan", "load", "dump"]),
+    ("Files", &["ls", "import", "export", "rm", "mount"]),
+    ("SQL databases", &["sqlite", "postgres", "mariadb"]),
+    ("Monitoring", &["info", "top", "metrics"]),
+    ("Disks and repair", &["verify", "scrub", "repair", "replace", "move", "compact", "branches", "choose"]),
+    (
+        "Snapshots and past states",
+        &["snapshot", "snapshots", "forget", "window", "history", "diff", "backtrack", "clone"],
+    ),
+    ("Backups and standbys", &["backup", "restore", "follow", "switch", "promote"]),
+    ("Fail-over between processes", &["run", "who", "members", "hand-over", "drill"]),
+    ("Encryption", &["key", "reseal"]),
+    (
+        "Testing and development",
+        &[
+            "torture",
+            "bench",
+            "log",
+            "sim",
+            "explore",
+            #[cfg(quorate_bugs)]
+            "bugs",
+        ],
+    ),
+];
 
-Exit status: 0 on success, 2 if the command line is wrong, 1 if anything else fails; `info --check` has its own.";
+/// The commands that need a feature besides `cli`: the name, the feature, and whether this build has it.
+pub const FEATURES: &[(&str, &str, bool)] = &[
+    ("sqlite", "sqlite", cfg!(feature = "sqlite")),
+    ("mount", "mount", cfg!(feature = "mount")),
+    ("postgres", "mount", cfg!(feature = "mount")),
+    ("mariadb", "mount", cfg!(feature = "mount")),
+    ("reseal", "encrypt", cfg!(feature = "encrypt")),
+    ("sim", "sim", cfg!(feature = "sim")),
+    ("explore", "sim", cfg!(feature = "sim")),
+    #[cfg(quorate_bugs)]
+    ("bugs", "sim", cfg!(feature = "sim")),
+];
 
 #[derive(Parser)]
-#[command(name = "quorate", version, about = "A storage volume in six verified copies", after_help = FIRST_STEPS)]
+#[command(name = "quorate", version, about = "Keep tables, files and databases in six verified copies")]
 #[command(max_term_width = 100)]
 pub struct Cli {
     #[command(flatten)]
@@ -32,37 +68,38 @@ pub struct Cli {
 }
 
 #[derive(Args)]
+#[command(next_help_heading = "Global options")]
 pub struct Global {
     /// Print results as JSON, one object per line
     #[arg(long, global = true)]
     pub json: bool,
-    /// Read the branch whose name begins so, although the volume went on apart from it: see `branches`
-    #[arg(long, global = true, value_name = "BRANCH")]
-    pub branch: Option<String>,
-    /// A key of an encrypted volume: its file, `env:VARIABLE` or `passphrase:FILE`; may be repeated [default: $QUORATE_KEY_FILE]
+    /// A key: its file, `env:VARIABLE` or `passphrase:FILE`; may be repeated [default: $QUORATE_KEY_FILE]
     #[arg(long = "key", global = true, value_name = "KEY_FILE")]
     pub key_files: Vec<PathBuf>,
     /// Record opens, snapshots, rewinds and the like in this file [default: $QUORATE_AUDIT_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     pub audit: Option<PathBuf>,
-    /// Pack the pages that are written with LZ4 [default for sqlite, postgres and mariadb without a key]
+    /// Compress written pages with LZ4 [default for sqlite, postgres and mariadb without a key]
     #[arg(long, global = true)]
     pub pack: bool,
-    /// Do not pack the pages that are written
+    /// Do not compress written pages
     #[arg(long, global = true, conflicts_with = "pack")]
     pub no_pack: bool,
-    /// Write small commits to four copies at once, and to the other two about 20 ms later [default for sqlite, postgres and mariadb]
+    /// Defer two of the six copies of small commits by about 20 ms [default for sqlite, postgres and mariadb]
     #[arg(long, global = true)]
     pub stagger: bool,
     /// Write each commit to all six copies at once
     #[arg(long, global = true, conflicts_with = "stagger")]
     pub no_stagger: bool,
-    /// Use threads for I/O, although io_uring is available
-    #[arg(long, global = true, hide = true)]
+    /// Use threads for I/O, even if io_uring is available
+    #[arg(long, global = true)]
     pub threads: bool,
-    /// Read what is left when too few copies are good, and write nothing: for ls, export, info and other commands that read
+    /// Read what is left when too few copies are good, and write nothing
     #[arg(long, global = true)]
     pub rescue: bool,
+    /// Read a diverged branch, named by a prefix: see `branches`
+    #[arg(long, global = true, value_name = "BRANCH")]
+    pub branch: Option<String>,
     /// Read all of the log, also changes that the next writer may discard [default: if they may have been acknowledged]
     #[arg(long, global = true)]
     pub visible: bool,
@@ -92,13 +129,10 @@ pub enum CliCommand {
     Scan(tables::ScanArguments),
     Dump(tables::DumpArguments),
     Load(load::LoadArguments),
-    #[cfg(feature = "sqlite")]
-    Sqlite(crate::commands::sqlite::SqliteArguments),
-    #[cfg(feature = "mount")]
+    Sqlite(sqlite::SqliteArguments),
     #[command(flatten)]
-    Server(crate::commands::server::ServerCommand),
-    #[cfg(feature = "mount")]
-    Mount(crate::commands::mount::MountArguments),
+    Server(server::ServerCommand),
+    Mount(mount::MountArguments),
     Snapshot(history::SnapshotArguments),
     Snapshots(history::SnapshotsArguments),
     Forget(history::ForgetArguments),
@@ -126,6 +160,8 @@ pub enum CliCommand {
     Bucket(backup::BucketCommand),
     #[command(flatten)]
     Process(processes::ProcessCommand),
+    Completions(completions::CompletionsArguments),
+    Man(man::ManArguments),
     Torture(torture::TortureArguments),
     TortureNode(torture::node::NodeArguments),
     Bench(bench::BenchArguments),
@@ -149,10 +185,6 @@ impl CliCommand {
 
     /// Whether `--rescue` can be used with it: it writes nothing into the volume.
     pub fn only_reads(&self) -> bool {
-        #[cfg(feature = "sqlite")]
-        if let CliCommand::Sqlite(arguments) = self {
-            return arguments.export.is_some();
-        }
         use CliCommand::{Clone, Diff, Dump, Export, Get, History, Info, Log, Ls, Scan, Snapshots, Tables, Verify};
         matches!(
             self,
@@ -169,6 +201,7 @@ impl CliCommand {
                 | Get(_)
                 | Scan(_)
                 | Dump(_)
+                | CliCommand::Sqlite(sqlite::SqliteArguments { export: Some(_), .. })
                 | CliCommand::Bucket(backup::BucketCommand::Restore(_))
         )
     }
@@ -188,12 +221,9 @@ impl CliCommand {
             CliCommand::Scan(arguments) => tables::scan(&ctx, &arguments),
             CliCommand::Dump(arguments) => tables::dump(&ctx, &arguments),
             CliCommand::Load(arguments) => load::run(&ctx, &arguments),
-            #[cfg(feature = "sqlite")]
-            CliCommand::Sqlite(arguments) => crate::commands::sqlite::run(&ctx, &arguments),
-            #[cfg(feature = "mount")]
-            CliCommand::Server(command) => crate::commands::server::run(ctx, &command),
-            #[cfg(feature = "mount")]
-            CliCommand::Mount(arguments) => crate::commands::mount::run(ctx, &arguments),
+            CliCommand::Sqlite(arguments) => sqlite::run(&ctx, &arguments),
+            CliCommand::Server(command) => server::run(ctx, &command),
+            CliCommand::Mount(arguments) => mount::run(ctx, &arguments),
             CliCommand::Snapshot(arguments) => history::snapshot(&ctx, &arguments),
             CliCommand::Snapshots(arguments) => history::snapshots(&ctx, &arguments),
             CliCommand::Forget(arguments) => history::delete_snapshot(&ctx, &arguments),
@@ -216,6 +246,8 @@ impl CliCommand {
             CliCommand::Key { what } => keys::run(ctx, what),
             CliCommand::Bucket(command) => backup::run(&ctx, command),
             CliCommand::Process(command) => processes::run(&ctx, command),
+            CliCommand::Completions(arguments) => completions::run(&arguments),
+            CliCommand::Man(arguments) => man::run(&ctx, &arguments),
             CliCommand::Torture(arguments) => torture::run(&ctx, &arguments),
             CliCommand::TortureNode(arguments) => torture::node::run(&ctx, &arguments),
             CliCommand::Bench(arguments) => bench::run(ctx, arguments),
@@ -228,25 +260,4 @@ impl CliCommand {
             CliCommand::Bugs(arguments) => crate::dev::bugs::run(&ctx, &arguments),
         }
     }
-}
-
-/// The commands that this build lacks, each with the feature that it needs.
-pub const LACKING: &[(&str, &str)] = &[
-    #[cfg(not(feature = "sqlite"))]
-    ("sqlite", "sqlite"),
-    #[cfg(not(feature = "mount"))]
-    ("mount", "mount"),
-    #[cfg(not(feature = "mount"))]
-    ("postgres", "mount"),
-    #[cfg(not(feature = "mount"))]
-    ("mariadb", "mount"),
-];
-
-/// The parser. A command that this build lacks takes any arguments.
-pub fn parser() -> clap::Command {
-    let rest = clap::Arg::new("rest").num_args(0..).allow_hyphen_values(true).hide(true);
-    let lacking = LACKING.iter().map(|(name, feature)| {
-        clap::Command::new(name).about(format!("Needs the feature `{feature}`")).arg(rest.clone())
-    });
-    Cli::command().subcommands(lacking)
 }

@@ -106,3 +106,12 @@ pub fn at_path(path: &Path) -> impl Fn(io::Error) -> CliError + '_ {
         CliError::new(format!("{}: {e}{hint}", path.display()))
     }
 }
+
+/// The error of a command that only prints, and cannot.
+pub fn not_printed(e: io::Error) -> CliError {
+    match e.kind() {
+        // The reader has enough, as `head` has. The status is that of SIGPIPE.
+        io::ErrorKind::BrokenPipe => CliError::printed(141),
+        _ => CliError::new(format!("cannot write to stdout: {e}")),
+    }
+}

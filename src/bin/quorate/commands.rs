@@ -7,12 +7,9 @@ pub mod files;
 pub mod history;
 pub mod info;
 pub mod keys;
-#[cfg(feature = "mount")]
 pub mod mount;
 pub mod processes;
 pub mod repair;
-#[cfg(feature = "mount")]
 pub mod server;
-#[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod tables;

@@ -8,14 +8,15 @@ mod cli_error;
 mod commands;
 mod context;
 mod dev;
+mod help;
 mod input;
 mod output;
 mod signals;
 mod store;
 
-use args::Cli;
+use args::{Cli, CliCommand};
 use clap::error::ErrorKind;
-use clap::{ArgMatches, FromArgMatches};
+use clap::{ArgMatches, FromArgMatches, Subcommand};
 use cli_error::CliError;
 use commands::keys;
 use context::Context;
@@ -32,7 +33,7 @@ fn main() -> ExitCode {
     if is_json {
         context::print_json_to_stderr();
     }
-    let result = match args::parser().try_get_matches() {
+    let result = match help::parser().try_get_matches() {
         Ok(matches) => run(&matches),
         // Help and version are "errors" that go to stdout.
         Err(e) if !e.use_stderr() => {
@@ -64,13 +65,14 @@ fn usage_error(e: &clap::Error) -> CliError {
     let text = e.to_string();
     let message = text.lines().map(str::trim).take_while(|l| !l.starts_with("Usage:") && !l.starts_with("For more"));
     let message = message.filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" ");
-    CliError::usage(format!("{}; see `quorate --help`", message.trim_start_matches("error: ")))
+    let command = help::named_command(std::env::args_os().skip(1));
+    CliError::usage(format!("{}; see `{command} --help`", message.trim_start_matches("error: ")))
 }
 
 fn run(matches: &ArgMatches) -> Result<(), CliError> {
     let name = matches.subcommand_name().unwrap_or_default();
-    if let Some((_, feature)) = args::LACKING.iter().find(|(lacking, _)| *lacking == name) {
-        return Err(not_built_in(feature));
+    if let Some(feature) = help::lacking_feature(name).filter(|_| !CliCommand::has_subcommand(name)) {
+        return Err(help::not_built_in(feature));
     }
     let cli = Cli::from_arg_matches(matches).map_err(|e| usage_error(&e))?;
     quorate::shift_wall_clock(cli.global.clock_shift);
@@ -109,8 +111,4 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
         ctx.state = if cli.global.visible { StateChoice::Visible } else { StateChoice::Settled };
     }
     cli.command.run(ctx)
-}
-
-fn not_built_in(feature: &str) -> CliError {
-    CliError::new(format!("this command needs the feature `{feature}`: install quorate with `--features full`"))
 }

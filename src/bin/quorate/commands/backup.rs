@@ -7,6 +7,7 @@ pub use archive::{of_url, view};
 
 use crate::cli_error::CliError;
 use crate::context::{Context, note, warn};
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -21,18 +22,22 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 /// Help for URL.
-const URL: &str = "The bucket: s3://bucket/prefix, gs://…, az://…, ssh://host/path, or file:///path";
+const URL: &str = "The bucket: `s3://bucket/prefix`, `gs://…`, `az://…`, `ssh://host/path`, or `file:///path`";
 
 #[derive(Subcommand)]
 pub enum BucketCommand {
-    /// Ship the log to a bucket, and check what is there
+    /// Ship the log to a bucket, and check the backup
+    #[command(after_help = examples(&["quorate backup run db file:///backup/db", "quorate backup status db"]))]
     Backup {
         #[command(subcommand)]
         what: BackupCommand,
     },
     Restore(archive::RestoreArguments),
     Follow(standby::FollowArguments),
-    /// Give the volume up for a standby, without the loss of a commit
+    /// Stop commits and ship the rest, so a standby can take over
+    ///
+    /// No commit is lost. Then run `promote` on the standby.
+    #[command(after_help = examples(&["quorate switch db"]))]
     Switch {
         #[arg(help = VOLUME)]
         volume: VolumePath,
@@ -46,16 +51,28 @@ pub enum BucketCommand {
 
 #[derive(Subcommand)]
 pub enum BackupCommand {
-    /// Ship the log until this is stopped, beside any program that writes the volume
+    /// Ship the log until this command is stopped
+    ///
+    /// It runs beside any program that writes the volume.
+    #[command(after_help = examples(&[
+        "quorate backup run db file:///backup/db --once",
+        "quorate backup run db s3://backups/db --key db.key --rpo 5s --keep 30d",
+    ]))]
     Run(ShipArguments),
     #[command(flatten)]
     Archive(archive::ArchiveCommand),
-    /// End the volume's backup: its writers no longer keep log for it. The bucket stays
+    /// End the volume's backup, and leave the bucket as it is
+    ///
+    /// The volume's writers then keep no log for the backup.
+    #[command(after_help = examples(&["quorate backup stop db"]))]
     Stop {
         #[arg(help = VOLUME)]
         volume: VolumePath,
     },
-    /// Serve a bucket on standard input and output; ssh:// runs this on the other machine
+    /// Serve a bucket on standard input and output
+    ///
+    /// An `ssh://` bucket runs this on the other machine.
+    #[command(after_help = examples(&["quorate backup serve file:///backup/db"]))]
     Serve {
         #[arg(help = URL)]
         url: String,
@@ -91,13 +108,14 @@ pub struct ShipArguments {
     /// The most log that the volume keeps only because it is not shipped, counted in one copy
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size)]
     hold: u64,
-    /// The time between two drills
+    /// The time between two restore tests
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse::time)]
     drill: Duration,
     /// Let pages that are not encrypted leave this machine
     #[arg(long)]
     plain: bool,
-    /// Take the backup over from another copy of the volume, such as the one from which this one was restored
+    /// Take the backup over from another copy of the volume, such as the origin of a restored one. That copy then has
+    /// no backup, and standbys discard its later commits
     #[arg(long)]
     adopt: bool,
     /// Ship the whole volume again, because the bucket has lost objects or all of the backup

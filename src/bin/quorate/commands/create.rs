@@ -2,6 +2,7 @@
 
 use crate::cli_error::CliError;
 use crate::context::{Context, close, warn};
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
@@ -10,8 +11,11 @@ use quorate::Volume;
 use serde_json::json;
 use std::time::Duration;
 
-/// Make a new volume in empty directories; a single directory is made if it is missing
+/// Make a new volume in one directory or in three
+///
+/// The directories must be empty. A single directory is made if it is missing.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate create db", "quorate create /disk-a/db,/disk-b/db,/disk-c/db --window 2h"]))]
 pub struct CreateArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

@@ -7,6 +7,7 @@ use crate::commands::repair::compact;
 use crate::context::{Context, close, warn};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::ScratchDir;
+use crate::help::examples;
 use crate::output::progress::RepairProgress;
 use crate::output::{render, space_chart};
 use crate::store;
@@ -43,9 +44,11 @@ struct Demo<'a> {
     azs: [PathBuf; 3],
 }
 
-/// See a volume at work, in a minute: it stores a file, loses three of its six copies, reads the file, and repairs
-/// itself
+/// Watch a volume survive the loss of three of its six copies
+///
+/// It stores a file, loses the copies, reads the file, and repairs the volume. That takes a minute.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate demo"]))]
 pub struct DemoArguments {
     /// Where to make the temporary directory of the demo [default: the current directory]
     directory: Option<PathBuf>,

@@ -4,6 +4,7 @@ pub mod import;
 
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, warn};
+use crate::help::examples;
 use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::input::{parse, past_state};
@@ -76,6 +77,7 @@ const LIST_HINT: &str = "`quorate ls` lists the files";
 
 /// List the stored files
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate ls db", r#"quorate ls db --at "1h ago""#]))]
 pub struct LsArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,
@@ -97,8 +99,12 @@ pub fn ls(ctx: &Context, arguments: &LsArguments) -> Result<(), CliError> {
     losses.finish("the files were listed")
 }
 
-/// Write a stored file to FILE
+/// Copy a stored file out of the volume
 #[derive(clap::Args)]
+#[command(after_help = examples(&[
+    "quorate export db report.pdf copy.pdf",
+    "quorate export db report.pdf old.pdf --at monday",
+]))]
 pub struct ExportArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,
@@ -243,6 +249,7 @@ fn copy(source: &mut ExportedFile, output: &mut File, target: &Path) -> Result<(
 
 /// Remove a stored file
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate rm db report.pdf"]))]
 pub struct RmArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

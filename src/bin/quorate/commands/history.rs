@@ -6,6 +6,7 @@ pub mod clone;
 use crate::cli_error::CliError;
 use crate::commands::backup;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::past_state::Found;
 use crate::input::shared::{SOURCE, VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
@@ -19,8 +20,11 @@ use std::time::{Duration, SystemTime};
 /// Help for an argument that names a past state.
 const RESTORE_POINT: &str = "A snapshot's name, an LSN, or a time: see `backtrack --help`";
 
-/// Give the newest state a name; it is kept until the snapshot is deleted
+/// Keep the newest state under a name
+///
+/// The state is kept until `forget` deletes the snapshot.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate snapshot db monday"]))]
 pub struct SnapshotArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -37,8 +41,9 @@ pub fn snapshot(ctx: &Context, arguments: &SnapshotArguments) -> Result<(), CliE
     ctx.print(facts, format_args!("snapshot {name} at LSN {}", snapshot.lsn))
 }
 
-/// List the snapshots, and how much log each of them holds
+/// List the snapshots
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate snapshots db"]))]
 pub struct SnapshotsArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,
@@ -59,9 +64,12 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
     Ok(())
 }
 
-/// Delete a snapshot; space that only it used is reclaimed in the background
+/// Delete a snapshot
+///
+/// Space that only this snapshot used is reclaimed in the background.
 #[derive(clap::Args)]
 #[command(visible_alias = "delete-snapshot")]
+#[command(after_help = examples(&["quorate forget db monday"]))]
 pub struct ForgetArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -77,8 +85,9 @@ pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(),
     ctx.print(json!({ "forgot": name }), format_args!("deleted snapshot {name}"))
 }
 
-/// Set the history window: how long past states are kept
+/// Set how long past states are kept (the history window)
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate window db 7d --bytes 50GiB", "quorate window db off"]))]
 pub struct WindowArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -132,9 +141,15 @@ impl RestoreOutcome {
     }
 }
 
-/// Go back to a past state. It takes no longer for a large volume, and the output says how to undo it
+/// Rewind the volume to a past state
+///
+/// It takes no longer for a large volume. The output says how to undo it.
 #[derive(clap::Args)]
 #[command(visible_alias = "rewind")]
+#[command(after_help = examples(&[
+    "quorate backtrack db --to monday",
+    r#"quorate backtrack db --to "10m ago" --dry-run"#,
+]))]
 pub struct BacktrackArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -170,6 +185,7 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
 
 /// List the pages in which two states differ
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate diff db monday tuesday"]))]
 pub struct DiffArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -203,6 +219,7 @@ struct HistoryLine {
 
 /// List epochs, checkpoints, rewinds and snapshots, oldest first
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate history db"]))]
 pub struct HistoryArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,

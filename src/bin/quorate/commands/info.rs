@@ -8,6 +8,7 @@ pub mod log;
 use crate::cli_error::CliError;
 use crate::commands::history;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::misnamed;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -17,8 +18,11 @@ use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// Print the state of a volume, also if it is damaged or open for writing
+/// Print the state of a volume, and what is wrong with it
+///
+/// It also works on a volume that is damaged, or open for writing.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate info db", "quorate info /disk-a/db,/disk-b/db,/disk-c/db --check"]))]
 pub struct InfoArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

@@ -4,6 +4,7 @@ mod lock_out;
 
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, note};
+use crate::help::examples;
 use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::Spinner;
@@ -30,23 +31,31 @@ pub fn named(names: &[PathBuf]) -> Result<Option<Keys>, CliError> {
 
 #[cfg(not(feature = "encrypt"))]
 pub fn named(names: &[PathBuf]) -> Result<Option<Keys>, CliError> {
-    if names.is_empty() { Ok(None) } else { Err(crate::not_built_in("encrypt")) }
+    if names.is_empty() { Ok(None) } else { Err(crate::help::not_built_in("encrypt")) }
 }
 
 /// Make, list and change the keys of an encrypted volume
 #[derive(clap::Subcommand)]
+#[command(after_help = examples(&["quorate key new db.key", "quorate key set db db.key"]))]
 pub enum KeyCommand {
-    /// Draw a key, and write it to a new file. Without it the data are lost: keep a copy apart from the volume's disks
+    /// Write a random key to a new file
+    ///
+    /// Without the key the data are lost. Keep a copy away from the volume's disks.
+    #[command(after_help = examples(&["quorate key new db.key"]))]
     New {
         /// The file, which must not exist
         file: PathBuf,
     },
     /// List the ids of the keys that open the volume
+    #[command(after_help = examples(&["quorate key list db"]))]
     List {
         #[arg(help = SOURCE)]
         volume: VolumePath,
     },
-    /// Make these the volume's only keys, also while it is in use. This encrypts a plain volume from now on
+    /// Make these the volume's only keys
+    ///
+    /// It also works while the volume is in use. A plain volume is encrypted from now on.
+    #[command(after_help = examples(&["quorate key set db db.key", "quorate key set db new.key --key db.key"]))]
     Set {
         #[arg(help = VOLUME)]
         volume: VolumePath,
@@ -54,7 +63,10 @@ pub enum KeyCommand {
         #[arg(required = true)]
         keys: Vec<PathBuf>,
     },
-    /// Write the data key as each user key has wrapped it, as JSON. It holds no secret
+    /// Write the wrapped data key as JSON
+    ///
+    /// The data key is wrapped once for each user key, so the output holds no secret.
+    #[command(after_help = examples(&["quorate key export db wrapped.json"]))]
     Export {
         #[arg(help = SOURCE)]
         volume: VolumePath,
@@ -104,7 +116,7 @@ fn new(ctx: &Context, file: &Path) -> Result<(), CliError> {
     #[cfg(feature = "encrypt")]
     let key = Keys::create_file(file).map_err(at_path(file));
     #[cfg(not(feature = "encrypt"))]
-    let key = Err::<Keys, _>(crate::not_built_in("encrypt"));
+    let key = Err::<Keys, _>(crate::help::not_built_in("encrypt"));
     let id = key?.ids().map_err(CliError::new)?.concat();
     let text = format!("wrote the key {id} to {}: keep a copy apart from the volume's disks", file.display());
     ctx.print(json!({ "id": id }), text)
@@ -156,8 +168,11 @@ fn export(ctx: &Context, path: &VolumePath, file: Option<&Path>) -> Result<(), C
         .map_err(at_path(file))
 }
 
-/// Rewrite all that was written before the last `key set`, so that earlier keys open nothing
+/// Re-encrypt old data, so that earlier keys open nothing
+///
+/// It rewrites all that was written before the last `key set`.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate reseal db --key new.key"]))]
 pub struct ResealArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

@@ -1,20 +1,27 @@
 //! The command `mount`: serves the stored files as a file system, in the foreground.
 
+#[cfg(feature = "mount")]
 pub mod memory;
 
 use crate::cli_error::CliError;
-use crate::context::{Context, note, warn};
+use crate::context::Context;
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{CACHE, VOLUME};
 use crate::input::volume_path::VolumePath;
-use crate::signals::stop_signals;
-use crate::store::freeing_after;
-use quorate::Store;
-use quorate::mount::{Mount, Notice};
-use serde_json::json;
 use std::path::PathBuf;
+#[cfg(feature = "mount")]
+use {
+    crate::context::{note, warn},
+    crate::signals::stop_signals,
+    crate::store::freeing_after,
+    quorate::Store,
+    quorate::mount::{Mount, Notice},
+    serde_json::json,
+};
 
 /// Opens a store for a long time, runs `work` on it, and closes it.
+#[cfg(feature = "mount")]
 pub fn with_store(
     mut ctx: Context,
     path: &VolumePath,
@@ -29,8 +36,11 @@ pub fn with_store(
     result
 }
 
-/// Mount the stored files as a file system, until it is unmounted or the command is stopped
+/// Mount the stored files as a file system
+///
+/// It runs until it is stopped, or the directory is unmounted.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate mount db /mnt/db"]))]
 pub struct MountArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -40,9 +50,10 @@ pub struct MountArguments {
     cache: Option<u64>,
 }
 
+#[cfg(feature = "mount")]
 pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
     let MountArguments { volume: ref path, ref directory, cache } = *arguments;
-    with_store(ctx, path, crate::commands::mount::memory::cache(cache, 4), |ctx, store| {
+    with_store(ctx, path, memory::cache(cache, 4), |ctx, store| {
         let mut signals = stop_signals(&[])?;
         let waiting = signals.handle();
         let mount = Mount::new(store, directory, move |notice| match notice {
@@ -55,4 +66,9 @@ pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
         signals.forever().next();
         Ok(mount.unmount()?)
     })
+}
+
+#[cfg(not(feature = "mount"))]
+pub fn run(_: Context, _: &MountArguments) -> Result<(), CliError> {
+    Err(crate::help::not_built_in("mount"))
 }

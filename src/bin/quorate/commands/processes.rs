@@ -8,6 +8,7 @@ mod top;
 use crate::cli_error::CliError;
 use crate::commands::backup::standby;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
@@ -21,29 +22,35 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Subcommand)]
 pub enum ProcessCommand {
-    /// Name the process that writes the volume, and its address; fails if there is none
+    /// Name the process that writes the volume, and its address
+    ///
+    /// It fails if there is none.
+    #[command(after_help = examples(&["quorate who db"]))]
     Who {
         #[arg(help = VOLUME)]
         volume: VolumePath,
     },
     /// List the writer, and the processes that follow it
+    #[command(after_help = examples(&["quorate members db"]))]
     Members {
         #[arg(help = VOLUME)]
         volume: VolumePath,
     },
-    /// Have the writer give the volume to its first heir
+    /// Make the writer hand over to the first fail-over candidate
+    #[command(after_help = examples(&["quorate hand-over db"]))]
     HandOver {
         #[arg(help = VOLUME)]
         volume: VolumePath,
     },
-    /// Make an heir the writer, or a standby a volume that can be written
+    /// Make a standby writable, or a candidate process the writer
+    #[command(after_help = examples(&["quorate promote standby --end 33248", "quorate promote db 4711"]))]
     Promote {
         #[arg(help = VOLUME)]
         volume: VolumePath,
-        /// The heir's process, as `members` lists it [default: the first heir]
+        /// The fail-over candidate's process, as `members` lists it [default: the first candidate]
         pid: Option<u32>,
-        /// Fence a writer that does not answer or is an older release. The heirs then choose by their tiers. Promote a
-        /// standby without its bucket
+        /// Fence a writer that does not answer or is an older release. The candidates then choose by their tiers. For a
+        /// standby: promote it without its bucket
         #[arg(long, conflicts_with = "pid")]
         force: bool,
         /// For a standby: refuse unless the bucket has this state, which `switch` has printed

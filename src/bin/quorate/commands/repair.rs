@@ -12,6 +12,7 @@ use crate::cli_error::CliError;
 use crate::commands::info;
 use crate::commands::info::check;
 use crate::context::{Context, close, warn};
+use crate::help::examples;
 use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
@@ -74,11 +75,15 @@ impl RepairFindings {
     }
 }
 
-/// Compare the six copies, repair them, and wait until all are whole
+/// Repair the six copies, and wait until all are complete
 ///
-/// Exit status 0 means that all six copies are whole. If another process has the volume open for writing, that
-/// process does the repair, and this command reports what is left; with --wait it has all copies compared now.
+/// Exit status 0 means that all six copies are complete ("whole"). If another process has the volume open for writing,
+/// that process does the repair, and this command reports what is left. With --wait it has all copies compared now.
 #[derive(clap::Args)]
+#[command(after_help = examples(&[
+    "quorate repair /disk-a/db,/disk-b/db,/disk-c/db",
+    "quorate repair db --wait --timeout 600",
+]))]
 pub struct RepairArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -125,8 +130,9 @@ pub fn set_upstream(ctx: &Context, path: &VolumePath, url: &str) -> Result<(), C
     set.map_err(CliError::new)
 }
 
-/// Compare the six copies now, and repair what is missing or damaged
+/// Compare the six copies now, and repair what is damaged
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate scrub db"]))]
 pub struct ScrubArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

@@ -1,28 +1,22 @@
-//! The command `sqlite`: runs SQL on a database in the volume, and copies databases in and out.
+//! The command `sqlite`. A build without the feature `sqlite` has only its help and arguments.
 
+#[cfg(feature = "sqlite")]
 pub mod connection;
+#[cfg(feature = "sqlite")]
+mod statements;
 
-use crate::cli_error::{CliError, at_path};
-use crate::commands::files;
-use crate::context::{Context, note, warn};
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::VOLUME;
-use crate::input::unsettled::StateChoice;
 use crate::input::volume_path::VolumePath;
-use crate::store::with_tables;
-use connection::{Connection, RowValue};
-use quorate::{ReadTxn, Store};
-use serde_json::{Map, Value, json};
-use std::io::{self, BufRead, IsTerminal, Read};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-/// The longest statement that SQLite takes.
-const STATEMENT_MAX: usize = 1_000_000_000;
-
-/// Run SQL on a SQLite database in the volume, or open a shell on it
+/// Run SQL on a SQLite database in the volume, or open a shell
 #[derive(clap::Args)]
+#[command(after_help = examples(&[
+    r#"quorate sqlite db app.db "CREATE TABLE notes(text)""#,
+    "quorate sqlite db app.db --export copy.db",
+]))]
 pub struct SqliteArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -40,148 +34,10 @@ pub struct SqliteArguments {
     pub export: Option<PathBuf>,
 }
 
-pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
-    let SqliteArguments { volume, database, sql, import, export } = arguments;
-    if let Some(file) = export {
-        check_no_journal(file)?;
-        let (view, _reader) = files::view(ctx, volume, None)?;
-        quorate::sqlite::check_no_journal(&ReadTxn::of(view)?, database).map_err(CliError::new)?;
-        // Each state of the volume has a whole database.
-        return files::export_file(ctx, volume, database, file, None);
-    }
-    let source = import.as_deref().map(Connection::read_file).transpose()?;
-    let is_typed = sql.is_none() && import.is_none() && io::stdin().is_terminal();
-    let is_standby = || ctx.open_reader(volume).is_ok_and(|r| r.health().upstream.is_some_and(|from| from.follows));
-    let has_choice = ctx.state != StateChoice::Acknowledged;
-    if has_choice && source.is_some() {
-        return Err(CliError::usage("with --visible or --settled the database is only read: leave out --import"));
-    }
-    let only_reads = source.is_none()
-        && ctx.reads_as_writer()
-        && (has_choice || ctx.running_writer(volume)?.is_some() || is_standby() || lacks_quorum(ctx, volume));
-    if is_typed {
-        if !only_reads {
-            become_sqlite3(ctx, arguments)?;
-        }
-        note("end each statement with `;`, and the shell with .quit; .tables and .schema show what is there");
-    }
-    if only_reads {
-        let member = Store::join(volume.0.clone(), &ctx.options)?;
-        let is_settled = ctx.state == StateChoice::Settled;
-        member.member().unsettled().inspect(|unsettled| crate::input::unsettled::tell(unsettled, !is_settled));
-        let vfs = quorate::sqlite::register_member(&member).map_err(CliError::new)?;
-        let db = Connection::open(database, &format!("{vfs}&settled={is_settled}"))?;
-        return sql
-            .as_ref()
-            .map_or_else(|| read_statements(ctx, &db, is_typed), |sql| execute(ctx, &db, sql.as_bytes()));
-    }
-    with_tables(ctx, volume, |store| {
-        let vfs = quorate::sqlite::register(store).map_err(CliError::new)?;
-        let db = Connection::open(database, vfs)?;
-        match (source, sql) {
-            (Some(source), _) => {
-                db.copy_from(&source)?;
-                let bytes = store.read()?.file(database)?.len();
-                ctx.print(json!({ "stored": database, "bytes": bytes }), format_args!("stored {database} {bytes}"))?;
-            }
-            (None, Some(sql)) => execute(ctx, &db, sql.as_bytes())?,
-            (None, None) => read_statements(ctx, &db, is_typed)?,
-        }
-        if db.is_in_transaction() {
-            return Err(CliError::new("the last transaction has no COMMIT, and was rolled back"));
-        }
-        Ok(())
-    })
-}
+#[cfg(feature = "sqlite")]
+pub use statements::run;
 
-/// Whether too few slots are left to write the volume, although it can be read.
-fn lacks_quorum(ctx: &Context, volume: &VolumePath) -> bool {
-    let good = |reader: quorate::Reader| reader.health().slots.iter().filter(|slot| slot.fault.is_none()).count();
-    // A blank slot counts once an open has formatted it.
-    let refuses = || {
-        let opened = ctx.open_writer(volume).map(crate::context::close);
-        opened.inspect_err(|e| warn(format!("the database can only be read: {}", e.message))).is_err()
-    };
-    ctx.open_reader(volume).is_ok_and(|reader| good(reader) < 4) && refuses()
-}
-
-/// SQLite would apply the journal of the file that is replaced to the new one.
-fn check_no_journal(file: &Path) -> Result<(), CliError> {
-    for end in ["-wal", "-journal"] {
-        let mut journal = file.as_os_str().to_owned();
-        journal.push(end);
-        if std::fs::metadata(&journal).is_ok_and(|journal| journal.len() > 0) {
-            let journal = journal.display();
-            return Err(CliError::new(format!("{journal}: belongs to another database; export to another name")));
-        }
-    }
-    Ok(())
-}
-
-/// Replaces this process by SQLite's own shell, if that is installed and the extension lies beside this program.
-fn become_sqlite3(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
-    let beside = |name| Some(std::env::current_exe().ok()?.with_file_name(name)).filter(|file| file.is_file());
-    let extension: Option<PathBuf> = beside("libquorate_sqlite.so").or_else(|| beside("examples/libquorate_sqlite.so"));
-    let Some(extension) = extension.filter(|_| !ctx.json) else { return Ok(()) };
-    // After an open that fails, the shell would go on with a database in memory.
-    ctx.with_writer(&arguments.volume, |volume| Ok(Store::over(volume.clone()).map(drop)?))?;
-    let load: String = extension.as_os_str().as_bytes().iter().map(|byte| format!("\\{byte:03o}")).collect();
-    let uri = connection::uri(arguments.database.as_bytes());
-    let open = format!(".open {uri}?vfs=quorate&pack={}&stagger={}", ctx.packs, ctx.staggers);
-    let mut shell = std::process::Command::new("sqlite3");
-    shell.envs(ctx.key_files.first().map(|key| (crate::commands::keys::VARIABLE, key)));
-    shell.env("QUORATE_VOLUME", arguments.volume.to_argument());
-    match shell.args(["-cmd", &format!(".load \"{load}\""), "-cmd", &open]).exec() {
-        e if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        e => Err(at_path(Path::new("sqlite3"))(e)),
-    }
-}
-
-/// Runs the statements of standard input. An error ends a script, but not a shell.
-fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(), CliError> {
-    let (mut input, mut sql) = (io::stdin().lock(), Vec::new());
-    for line in 1_u64.. {
-        if is_typed {
-            eprint!("{}> ", if sql.is_empty() { "sqlite" } else { "   ..." });
-        }
-        let read = input.by_ref().take((STATEMENT_MAX - sql.len()) as u64).read_until(b'\n', &mut sql);
-        let is_over = read.map_err(at_path(Path::new("standard input")))? == 0;
-        let done = match sql.trim_ascii() {
-            _ if sql.len() == STATEMENT_MAX => Err(CliError::new("a statement has 1 GB or more: split it")),
-            comment if comment.starts_with(b"--") && !comment.contains(&b'\n') => Ok(()),
-            b".quit" | b".exit" => break,
-            b".tables" => {
-                execute(ctx, db, b"SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') ORDER BY 1")
-            }
-            b".schema" => execute(ctx, db, b"SELECT sql || ';' AS sql FROM sqlite_schema WHERE sql NOT NULL"),
-            [b'.', ..] => {
-                Err(CliError::new("only .tables, .schema and .quit are known: use sqlite3 with the extension"))
-            }
-            sql if is_over || sql.is_empty() || sql.ends_with(b";") && connection::is_complete(sql) => {
-                execute(ctx, db, sql)
-            }
-            _ => continue,
-        };
-        sql.clear();
-        match done {
-            Err(e) if is_typed => warn(e.message),
-            done => done.map_err(|e| CliError::new(format!("line {}: {}", line - u64::from(is_over), e.message)))?,
-        }
-        if is_over {
-            break;
-        }
-    }
-    Ok(())
-}
-
-/// Prints each row as a line: with `|` between its values, or as a JSON object.
-fn execute(ctx: &Context, db: &Connection, sql: &[u8]) -> Result<(), CliError> {
-    db.execute(sql, |row| {
-        let text = row.iter().map(|cell| cell.text.as_str()).collect::<Vec<_>>().join("|");
-        let mut object = Map::new();
-        for (i, RowValue { column, value, .. }) in row.into_iter().enumerate() {
-            object.insert(if object.contains_key(&column) { format!("{column}:{i}") } else { column }, value);
-        }
-        if ctx.json { ctx.print_data(Value::Object(object)) } else { ctx.print_data(text) }
-    })
+#[cfg(not(feature = "sqlite"))]
+pub fn run(_: &crate::context::Context, _: &SqliteArguments) -> Result<(), crate::cli_error::CliError> {
+    Err(crate::help::not_built_in("sqlite"))
 }

@@ -4,8 +4,9 @@ pub mod load;
 pub mod stored;
 pub mod text;
 
-use crate::cli_error::CliError;
+use crate::cli_error::{CliError, not_printed};
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
@@ -14,7 +15,7 @@ use crate::store::with_tables;
 use quorate::named::from_hex;
 use quorate::{HeldEntry, ReadTxn, Table, TableInfo};
 use serde_json::json;
-use std::io::{self, BufWriter, Write};
+use std::io::{BufWriter, Write};
 use std::ops::Bound;
 use stored::{HEX, StoredType};
 use text::{Field, to_line, types_line};
@@ -95,16 +96,9 @@ fn with_reader(
     read(&ReadTxn::of(view)?)
 }
 
-fn not_printed(e: io::Error) -> CliError {
-    match e.kind() {
-        // The reader has enough, as `head` has. The status is that of SIGPIPE.
-        io::ErrorKind::BrokenPipe => CliError::printed(141),
-        _ => CliError::new(format!("cannot write to stdout: {e}")),
-    }
-}
-
-/// List the tables with the types of their keys and values
+/// List the tables, with the types of their keys and values
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate tables db"]))]
 pub struct TablesArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,
@@ -124,11 +118,13 @@ pub fn list(ctx: &Context, arguments: &TablesArguments) -> Result<(), CliError> 
     })
 }
 
-/// Print the value of a key, and nothing else
+/// Print the value of a key
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate get db notes monday", r#"quorate get db notes monday --at "1h ago""#]))]
 pub struct GetArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,
+    /// The name of the table
     table: String,
     #[arg(allow_negative_numbers = true, help = KEY)]
     key: String,
@@ -169,16 +165,20 @@ pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
     })
 }
 
-/// Write an entry into a table, in place of one with the same key; a table of text is made if there is none
+/// Write one entry into a table
+///
+/// It replaces an entry with the same key. A missing table is made, with text as keys and values.
 #[derive(clap::Args)]
+#[command(after_help = examples(&[r#"quorate put db notes monday "buy milk""#]))]
 pub struct PutArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
+    /// The name of the table
     #[arg(value_parser = parse::name)]
     table: String,
     #[arg(allow_negative_numbers = true, help = KEY)]
     key: String,
-    /// The value, likewise
+    /// The value, in the same forms as the key
     #[arg(allow_negative_numbers = true)]
     value: String,
 }
@@ -195,11 +195,13 @@ pub fn put(ctx: &Context, arguments: &PutArguments) -> Result<(), CliError> {
     })
 }
 
-/// Remove an entry from a table
+/// Remove one entry from a table
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate delete db notes monday"]))]
 pub struct DeleteArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
+    /// The name of the table
     table: String,
     #[arg(allow_negative_numbers = true, help = KEY)]
     key: String,
@@ -220,13 +222,15 @@ pub fn delete(ctx: &Context, arguments: &DeleteArguments) -> Result<(), CliError
     })
 }
 
-/// Print the entries of a table in order of their keys, a line each
+/// Print the entries of a table in the order of their keys
 ///
 /// Bytes that are no text are shown as hex:00ff. The other commands take a key in that form, too.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate scan db notes", "quorate scan db notes --from a --to n"]))]
 pub struct ScanArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,
+    /// The name of the table
     table: String,
     /// The first key
     #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
@@ -250,11 +254,13 @@ pub fn scan(ctx: &Context, arguments: &ScanArguments) -> Result<(), CliError> {
     })
 }
 
-/// Print a table as JSON, a line for each entry, from which `load` makes it again
+/// Print a table as JSON Lines, which `load` reads
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate dump db notes"]))]
 pub struct DumpArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,
+    /// The name of the table
     table: String,
     #[arg(long, value_name = "RESTORE_POINT", help = TABLES_AT)]
     at: Option<String>,

@@ -3,6 +3,7 @@
 use crate::cli_error::CliError;
 use crate::context::{Context, outln};
 use crate::dev::sim::without_panic_messages;
+use crate::help::examples;
 use crate::output::render;
 use quorate::bugs::{Bug, with};
 use quorate::sim::{Life, Mode};
@@ -31,8 +32,9 @@ fn detect(bug: Bug, runs_max: u64) -> Option<Detection> {
     })
 }
 
-/// Run simulated volumes with each seeded bug, until a check notices it
+/// Simulate each seeded bug, until a check notices it
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate bugs --lives 200"]))]
 pub struct BugsArguments {
     /// The most runs for each bug
     #[arg(long, value_name = "RUNS", default_value_t = 2000)]

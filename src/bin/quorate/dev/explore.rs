@@ -3,6 +3,7 @@
 
 use crate::cli_error::CliError;
 use crate::context::{Context, outln};
+use crate::help::examples;
 use crate::input::parse;
 use quorate::explore::{self, Bounds, Report};
 use std::time::Duration;
@@ -16,8 +17,11 @@ pub enum Size {
     Full,
 }
 
-/// Try every order of events of writers, openers and faults within bounds, and report which searches were complete
+/// Model-check the protocol within bounds
+///
+/// It tries every order of the events of writers, openers and faults, and reports which searches were complete.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate explore --bounds small"]))]
 pub struct ExploreArguments {
     /// How much is searched
     #[arg(long, value_enum, default_value = "small")]

@@ -3,6 +3,7 @@
 
 use crate::cli_error::CliError;
 use crate::context::{Context, outln};
+use crate::help::examples;
 use crate::input::parse;
 use quorate::sim::{Failure, Fault, Life, Mode, Report};
 use std::collections::BTreeMap;
@@ -59,8 +60,11 @@ struct Totals {
     failures: Vec<(u64, String)>,
 }
 
-/// Run simulated volumes with injected faults. A seed determines a run, and repeats it exactly
+/// Run simulated volumes with injected faults
+///
+/// A seed determines a run, and repeats it exactly.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate sim --seeds 0..100", "quorate sim --seed 7 --verbose"]))]
 pub struct SimArguments {
     /// Run only this seed
     #[arg(long, conflicts_with = "seeds")]

@@ -1,16 +1,17 @@
 //! The help texts and defaults that several commands share.
 
 /// Help for VOLUME.
-pub const VOLUME: &str = "The volume's directory, or its three directories separated by commas, best on three disks. Write `\\,` for a comma in a name";
+pub const VOLUME: &str =
+    "The volume's directory, or its three directories separated by commas. Write `\\,` for a comma in a name";
 /// Help for VOLUME where a backup can be read as well.
 pub const SOURCE: &str =
     "The volume's directory, or its three directories separated by commas, or the URL of its backup";
 /// Help for the place where a new volume is made.
-pub const PARENT: &str = "Where to make the volume: one directory, or three separated by commas, best on three disks";
+pub const PARENT: &str =
+    "Where to make the volume: one directory, or three separated by commas, ideally on three disks";
 /// Help for `--window-bytes` and `window --bytes`.
 pub const WINDOW_BYTES: &str = "The most log that past states may hold, counted in one copy. If they reach it, the window is shorter than its time";
 /// Help for `--cache`.
-#[cfg(feature = "mount")]
 pub const CACHE: &str = "Memory for cached pages; the kernel caches no contents of these files [default: 512MiB, or less within a memory limit]";
 /// A day: the default of `--timeout`.
 pub const DAY: &str = "86400";

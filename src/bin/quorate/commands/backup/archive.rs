@@ -4,6 +4,7 @@ use super::{URL, bucket, no_backup};
 use crate::cli_error::CliError;
 use crate::commands::info::print_labelled;
 use crate::context::{Context, close, note, warn};
+use crate::help::examples;
 use crate::input::restore_point;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
@@ -21,17 +22,24 @@ const DIFFERS: &str = "differs between the backup and the volume";
 
 #[derive(clap::Subcommand)]
 pub enum ArchiveCommand {
-    /// Tell which states the backup has, and when a restore was last proved
+    /// Show which states can be restored, and the last restore test
+    #[command(after_help = examples(&["quorate backup status db", "quorate backup status file:///backup/db"]))]
     Status(Named),
-    /// Check that every object is there and whole; with --audit, that the audit trail has what the backup has seen
+    /// Check that every object is there and intact
+    ///
+    /// With --audit it also checks that the audit trail has all that the backup has seen.
+    #[command(after_help = examples(&["quorate backup verify db", "quorate backup verify file:///backup/db --quick"]))]
     Verify {
         #[command(flatten)]
         named: Named,
-        /// Read only the headers, and one piece in a hundred whole
+        /// Read only the headers, and all of one log object in a hundred
         #[arg(long)]
         quick: bool,
     },
-    /// Read 1,000 random pages from the bucket alone, compare them with the volume's, and leave a proof
+    /// Run a restore test
+    ///
+    /// It reads 1,000 random pages from the bucket alone, compares them with the volume's, and records the result.
+    #[command(after_help = examples(&["quorate backup drill db"]))]
     Drill(Named),
 }
 
@@ -145,17 +153,23 @@ pub fn view(ctx: &Context, url: &str, at: Option<&str>) -> Result<View, CliError
     Ok(archive.view(point(&archive, at)?)?)
 }
 
-/// Make a new volume from a backup. It opens within seconds, and fetches the rest while a program has it open
+/// Make a new volume from a backup
+///
+/// The volume opens within seconds, and fetches the rest while a program has it open.
 #[derive(clap::Args)]
+#[command(after_help = examples(&[
+    "quorate restore file:///backup/db new --wait",
+    r#"quorate restore file:///backup/db new --at "1h ago""#,
+]))]
 pub struct RestoreArguments {
     #[arg(help = URL)]
     url: String,
-    /// Where to make the volume: one directory, or three separated by commas, best on three disks
+    /// Where to make the volume: one directory, or three separated by commas, ideally on three disks
     target: VolumePath,
     /// The state: a snapshot's name, an LSN, or a time (see `backtrack --help`) [default: the newest]
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
-    /// End when all six copies are whole
+    /// End when all six copies are complete
     #[arg(long)]
     wait: bool,
 }

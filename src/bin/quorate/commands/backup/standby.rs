@@ -3,6 +3,7 @@
 use super::{URL, bucket};
 use crate::cli_error::CliError;
 use crate::context::{Context, close, note, warn};
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -17,11 +18,12 @@ const LOOK: Duration = Duration::from_millis(500);
 /// The longest wait until a process that follows has stopped. It may be in a call to the bucket.
 const STOP_MAX: Duration = Duration::from_secs(60);
 
-/// Keep a read-only copy that follows a backup, until it is stopped or promoted
+/// Keep a standby: a read-only volume that follows a backup
 ///
-/// The directories are empty, or hold a standby, or the volume that a standby has replaced. That one catches up, and
-/// its commits that never reached the bucket are discarded.
+/// It runs until it is stopped or promoted. The directories are empty, or hold a standby, or the volume that a standby
+/// has replaced. That volume catches up, and its commits that never reached the bucket are discarded.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate follow standby --from file:///backup/db"]))]
 pub struct FollowArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

@@ -2,6 +2,7 @@
 
 use crate::cli_error::{CliError, at_path};
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -30,8 +31,11 @@ struct ImportedFile<'a> {
     name: String,
 }
 
-/// Store files in the volume; a stored file with the same name is replaced
+/// Copy files into the volume
+///
+/// A stored file with the same name is replaced.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate import db report.pdf photo.jpg", "quorate import db - --name dump.sql"]))]
 pub struct ImportArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

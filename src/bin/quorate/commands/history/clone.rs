@@ -6,6 +6,7 @@
 
 use crate::cli_error::CliError;
 use crate::context::{Context, close, note};
+use crate::help::examples;
 use crate::input::past_state;
 use crate::input::shared::{PARENT, VOLUME};
 use crate::input::volume_path::VolumePath;
@@ -21,8 +22,9 @@ const TOLD_MIN: u64 = 64 << 20;
 /// The longest wait for the board of a running writer, and for its newest state.
 const BOARD_MAX: Duration = Duration::from_secs(5);
 
-/// Make a new volume with the pages of a past state, in empty directories
+/// Make a new volume from the newest state or a past one
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate clone db copy", "quorate clone db copy --at monday"]))]
 pub struct CloneArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

@@ -2,6 +2,7 @@
 
 use crate::cli_error::CliError;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::unsettled::StateChoice;
 use crate::input::volume_path::VolumePath;
@@ -16,6 +17,7 @@ use std::time::{Duration, SystemTime};
 
 /// Print the records of the log, one per line
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate log db --from 4096"]))]
 pub struct LogArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

@@ -3,6 +3,7 @@
 use super::metrics::Meter;
 use crate::cli_error::CliError;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -17,9 +18,13 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The longest wait for repair afterwards, beside the drill's own time.
 const REPAIR_MAX: Duration = Duration::from_secs(120);
 
-/// Take an AZ, a slot or the writer away from the live volume for a while, and tell what the clients saw
+/// Inject a fault into a live volume, and report its effect
+///
+/// It takes an AZ (one of the three directories), a slot or the writer away for a while, and tells what the clients
+/// saw.
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("victim").required(true)))]
+#[command(after_help = examples(&["quorate drill db --az 1 --for 30s", "quorate drill db --writer"]))]
 pub struct DrillArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -29,7 +34,7 @@ pub struct DrillArguments {
     /// Leave out this slot: 0 to 5
     #[arg(long, group = "victim", value_parser = clap::value_parser!(u8).range(0..6))]
     slot: Option<u8>,
-    /// Stop the writer's process with SIGSTOP, so that an heir takes over
+    /// Stop the writer's process with SIGSTOP, so that a fail-over candidate takes over
     #[arg(long, group = "victim")]
     writer: bool,
     /// The length of the drill; Ctrl-C ends it early

@@ -2,6 +2,7 @@
 
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, note, warn};
+use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
@@ -21,12 +22,18 @@ const TURN: Duration = Duration::from_millis(100);
 /// The time from SIGTERM to SIGKILL.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// Join as an heir, and run a command whenever this process is the writer
+/// Run a program with fail-over: only while this is the writer
+///
+/// The process joins the volume as a fail-over candidate (an heir).
 #[derive(clap::Args)]
+#[command(after_help = examples(&[
+    "quorate run db -- ./server",
+    "quorate run db --heir 1 --address 127.0.0.1:8081 -- ./server",
+]))]
 pub struct RunArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The tier, from 0 (the first to take over) to 15
+    /// The priority as a candidate, from 0 (the first to take over) to 15
     #[arg(long, value_name = "TIER", num_args = 0..=1, default_value = "0", default_missing_value = "0")]
     heir: u8,
     /// Where others reach the command: `quorate who` prints it
@@ -35,11 +42,11 @@ pub struct RunArguments {
     /// Take over from a writer that does not answer for this time
     #[arg(long, value_name = "TIME", default_value = "300ms", value_parser = parse::time)]
     silent_after: Duration,
-    /// Mount the volume's files there while the command runs. Each heir needs a directory of its own
+    /// Mount the volume's files there while the command runs. Each candidate needs a directory of its own
     #[arg(long, value_name = "DIR")]
     mount: Option<PathBuf>,
-    /// It gets QUORATE_EPOCH, and is killed when another process takes over. If it ends, this process leaves with its
-    /// exit status
+    /// The program and its arguments. It gets QUORATE_EPOCH, and is killed when another process takes over. If it ends,
+    /// this process exits with its status
     #[arg(last = true)]
     command: Vec<OsString>,
 }
@@ -47,7 +54,7 @@ pub struct RunArguments {
 pub fn run(ctx: &Context, arguments: &RunArguments) -> Result<(), CliError> {
     #[cfg(not(feature = "mount"))]
     if arguments.mount.is_some() {
-        return Err(crate::not_built_in("mount"));
+        return Err(crate::help::not_built_in("mount"));
     }
     let mut signals = stop_signals(&[])?;
     let options =

@@ -4,6 +4,7 @@ mod exposition;
 
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
+use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use quorate::{AskError, Condition, ConditionKind, Health, Reader, RunningWriter};
@@ -171,6 +172,7 @@ impl std::fmt::Display for Commits {
 
 /// Print the metrics for Prometheus, or serve them
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate metrics db", "quorate metrics db --listen 127.0.0.1:9187"]))]
 pub struct MetricsArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

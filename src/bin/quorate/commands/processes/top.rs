@@ -4,6 +4,7 @@ use super::metrics::{Meter, Reading};
 use crate::cli_error::CliError;
 use crate::commands::info::check;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
@@ -15,12 +16,15 @@ use std::time::Duration;
 /// The width of the drawings.
 const WIDTH: usize = 60;
 
-/// Show conditions, slots, members, commits, repair and space, once a second
+/// Show the state of a volume once a second
+///
+/// It shows conditions, slots, members, commits, repair and space.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate top db"]))]
 pub struct TopArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Stop after this many pictures [default: 1, or no end on a terminal]
+    /// Stop after this many updates [default: 1, or no end on a terminal]
     #[arg(long)]
     count: Option<u64>,
 }

@@ -2,6 +2,7 @@
 
 use crate::cli_error::CliError;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::misnamed;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -9,8 +10,11 @@ use crate::output::render;
 use quorate::{Branch, EpochNumber, Options, Slot, Volume};
 use serde_json::json;
 
-/// List the ways in which the volume has gone on, after older copies of some disks were put back
+/// List the volume's diverged histories
+///
+/// Histories diverge when older copies of some disks are put back, and then take commits.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate branches db"]))]
 pub struct BranchesArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -33,8 +37,11 @@ pub fn list(ctx: &Context, arguments: &BranchesArguments) -> Result<(), CliError
     Ok(())
 }
 
-/// Let the volume go on with one branch; the other disks' copies are renamed, and filled anew by the next open
+/// Continue with one of the diverged histories
+///
+/// The copies of the other branches are renamed, and the next open fills their slots again.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate choose db 3.b8b5"]))]
 pub struct ChooseArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

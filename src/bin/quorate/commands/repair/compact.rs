@@ -3,6 +3,7 @@
 use crate::cli_error::CliError;
 use crate::commands::repair::upkeep::{Elsewhere, Upkeep};
 use crate::context::{Context, warn};
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
@@ -16,8 +17,11 @@ use std::time::{Duration, Instant};
 /// Time between two reports of progress.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Reclaim all dead space now; a running writer does so by itself once there is more than a fifth of it
+/// Give all dead space back to the file system now
+///
+/// A running writer does so by itself once there is more than a fifth of dead space.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate compact db"]))]
 pub struct CompactArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

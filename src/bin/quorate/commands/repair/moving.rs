@@ -8,6 +8,7 @@ use crate::cli_error::{CliError, at_path};
 use crate::commands::repair;
 use crate::commands::repair::upkeep::{Elsewhere, Upkeep};
 use crate::context::{Context, warn};
+use crate::help::examples;
 use crate::input::misnamed::quoted;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -18,11 +19,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Move a volume from one directory to three, best on three disks, also while a program has it open
+/// Move a volume from one directory to three
 ///
-/// Run it again if it was interrupted: it goes on. The volume keeps its old name as well, and the old copies are kept
-/// until you delete them.
+/// It also works while a program has the volume open. If it was interrupted, run it again. The volume keeps its old
+/// name as well, and the old copies stay until you delete them.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate move db /disk-a/db,/disk-b/db,/disk-c/db"]))]
 pub struct MoveArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

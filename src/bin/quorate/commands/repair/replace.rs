@@ -3,6 +3,7 @@
 use crate::cli_error::CliError;
 use crate::commands::repair;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
@@ -16,20 +17,21 @@ use std::time::{Duration, Instant};
 /// How long a running writer may take until it uses the new directory.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Move a slot to another directory, also while a writer runs
+/// Move one copy (a slot) to another directory
 ///
-/// The slot's data is copied from the other slots. The old directory is kept, beside the link that takes its name:
-/// delete it once the slot is whole.
+/// It also works while a writer runs. The slot's data is copied from the other slots. The old directory is kept, beside
+/// the link that takes its name. Delete it once the slot is complete.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate replace /disk-a/db,/disk-b/db,/disk-c/db 4 /disk-d/s4 --wait"]))]
 pub struct ReplaceArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
     /// The number of the slot, 0 to 5
     #[arg(value_parser = clap::value_parser!(u8).range(0..6))]
     slot: u8,
-    /// An empty directory, made if missing; best below the mount point of another disk
+    /// An empty directory, made if missing; ideally below the mount point of another disk
     directory: PathBuf,
-    /// Wait until the slot is whole
+    /// Wait until the slot is complete
     #[arg(long)]
     wait: bool,
     /// Stop waiting after this many seconds

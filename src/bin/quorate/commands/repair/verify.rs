@@ -3,6 +3,7 @@
 
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
+use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
@@ -14,8 +15,11 @@ use serde_json::{Value, json};
 /// How often a newer state is checked, because a running writer has reclaimed the last one.
 const NEWER_STATES_MAX: usize = 3;
 
-/// Check every record of all six copies, compare the copies, and read every page; changes no copy
+/// Check all six copies, and change none
+///
+/// It checks every record, compares the copies, and reads every page. Damage is recorded as a condition.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate verify db"]))]
 pub struct VerifyArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,

@@ -1,6 +1,6 @@
 //! The account as which a server runs. The servers refuse to run as root.
 
-use super::output;
+use super::supervisor::output;
 use crate::cli_error::CliError;
 use rustix::process::{getegid, geteuid};
 use std::os::unix::process::CommandExt;

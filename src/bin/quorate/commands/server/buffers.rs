@@ -36,7 +36,7 @@ pub fn options(kind: &ServerKind, server: Command, of_user: &[impl AsRef<std::ff
 /// A size that the user has put into the settings stays.
 fn of_postgres(mut server: Command, of_user: &[impl AsRef<std::ffi::OsStr>], is_chosen: bool) -> Option<String> {
     // If the settings cannot be read, the server says why when it starts.
-    let blocks = super::output(server.args(of_user).args(["-C", "shared_buffers"])).ok()?;
+    let blocks = super::supervisor::output(server.args(of_user).args(["-C", "shared_buffers"])).ok()?;
     let set = blocks.parse::<u64>().ok()?.saturating_mul(BLOCK);
     if is_chosen || set != SHARED_BUFFERS {
         warn_if_large("shared_buffers", set);

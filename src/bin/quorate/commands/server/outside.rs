@@ -1,6 +1,6 @@
 //! Keeps a server on a clone away from files outside of its volume, which the origin's server may use.
 
-use super::output;
+use super::supervisor::output;
 use crate::cli_error::CliError;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};

@@ -5,6 +5,7 @@ use crate::commands::files::import::{self, STDIO};
 use crate::commands::tables::text::{TextEntries, TextEntry};
 use crate::commands::tables::{AnyTable, TEXT};
 use crate::context::{Context, note, warn};
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -21,15 +22,22 @@ const GIVEN_BACK_MIN: u64 = 16 << 20;
 /// The time that a load may take to give space back, beyond the time that it took itself.
 const GIVING_BACK: Duration = Duration::from_secs(15);
 
-/// Write all entries of a text into a table, or none if a line is wrong
+/// Fill a table from JSON Lines or CSV
 ///
-/// FILE holds JSON Lines, {"key": ..., "value": ...}, or a table of text (CSV) whose first line names the columns. Its
-/// first column is the key, and the others become a JSON object. Commas, semicolons or tabs separate the columns.
-/// A line has 64 MiB at most.
+/// It writes all entries, or none if a line is wrong. A line has at most 64 MiB.
+///
+/// JSON Lines have one `{"key": ..., "value": ...}` in each line. In CSV the first line names the columns, and commas,
+/// semicolons or tabs separate them. The first column is the key, and the others become a JSON object. Spaces around
+/// the names are dropped. Keys and values stay as they are.
 #[derive(clap::Args)]
+#[command(after_help = examples(&[
+    "quorate load db notes notes.jsonl",
+    "quorate load db users users.csv --encoding windows-1252",
+]))]
 pub struct LoadArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
+    /// The name of the table; it is made if there is none
     #[arg(value_parser = parse::name)]
     table: String,
     /// The file; `-` is standard input

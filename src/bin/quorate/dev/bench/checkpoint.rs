@@ -10,6 +10,7 @@ use crate::dev::bench::pages::{self, PatchTarget};
 use crate::dev::bench::timings::{Timings, run_threads};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::ScratchVolume;
+use crate::help::examples;
 use crate::input::shared::PARENT;
 use crate::input::volume_path::VolumePath;
 use parking_lot::Mutex;
@@ -80,6 +81,7 @@ impl TimedCommits {
 ///
 /// It makes a volume of its own and removes it at the end.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate bench checkpoint . --rounds 1"]))]
 pub struct CheckpointArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
     under: VolumePath,

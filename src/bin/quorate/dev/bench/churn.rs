@@ -13,6 +13,7 @@ use crate::dev::bench::pages;
 use crate::dev::bench::timings::{Timings, join};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::ScratchVolume;
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::PARENT;
 use crate::input::volume_path::VolumePath;
@@ -53,7 +54,7 @@ pub struct ChurnPlan {
     pub svg: Option<PathBuf>,
 }
 
-/// Write a volume over and over, and check that its space and its write amplification stay flat
+/// Overwrite a volume, and check that its space stays flat
 ///
 /// It makes a volume of its own and removes it at the end. It needs about twenty times --live-mib of space on all
 /// disks together.
@@ -77,6 +78,7 @@ pub struct ChurnPlan {
 /// the median log per byte of the last quarter are at most 1.3 times those of the second quarter. Times of reads
 /// are printed and not judged, because they depend on the disk.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate bench churn . --minutes 2 --svg churn.svg"]))]
 pub struct ChurnArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
     under: VolumePath,

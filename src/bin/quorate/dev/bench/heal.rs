@@ -22,6 +22,7 @@ use crate::dev::bench::timings::{Timings, median, run_threads};
 use crate::dev::bench::{child, volume::commit_patches};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::ScratchVolume;
+use crate::help::examples;
 use crate::input::shared::PARENT;
 use crate::input::volume_path::VolumePath;
 use memmap2::MmapMut;
@@ -141,12 +142,13 @@ impl Results {
     }
 }
 
-/// Measure how fast a volume repairs itself: a rebuild of a wiped AZ, a scrub, and commits during a rebuild
+/// Measure how fast a volume repairs itself
 ///
-/// It makes a volume of its own and removes it at the end. It needs eight times --gib of space on all disks
-/// together.
+/// It measures the rebuild of a wiped AZ, a scrub, and commits during a rebuild. It makes a volume of its own and
+/// removes it at the end. It needs eight times --gib of space on all disks together.
 #[derive(clap::Args)]
 #[command(visible_alias = "repair")]
+#[command(after_help = examples(&["quorate bench heal /disk-a,/disk-b,/disk-c"]))]
 pub struct HealArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
     under: VolumePath,

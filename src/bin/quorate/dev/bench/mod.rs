@@ -17,13 +17,17 @@ mod volume;
 
 use crate::cli_error::CliError;
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use std::time::Duration;
 
-/// Measure commits and reads, and what the disks allow (the floor); the log that it writes stays in the volume
+/// Measure commits and reads, and what the disks allow
+///
+/// The log that it writes stays in the volume. Its subcommands make a volume of their own.
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(after_help = examples(&["quorate bench db --seconds 30", "quorate bench db --only commit_1,commit_16"]))]
 pub struct BenchArguments {
     #[command(subcommand)]
     what: Option<BenchCommand>,

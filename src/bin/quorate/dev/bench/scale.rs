@@ -10,6 +10,7 @@ use crate::dev::bench::pages::{self, PATCH};
 use crate::dev::bench::timings::{Timings, median, process_cpu_time, run_threads};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::ScratchVolume;
+use crate::help::examples;
 use crate::input::shared::PARENT;
 use crate::input::volume_path::VolumePath;
 use quorate::{PageId, Volume};
@@ -51,10 +52,11 @@ fn setups() -> impl Iterator<Item = Setup> {
     by_threads.into_iter().chain(by_size).chain(by_volume)
 }
 
-/// Measure how the cost of a commit grows with threads, with the bytes it changes, and with the size of the volume
+/// Measure commits by threads, changed bytes and volume size
 ///
 /// It makes volumes of its own and removes them. It needs up to 9 GiB of space on all disks together.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate bench scale ."]))]
 pub struct ScaleArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
     under: VolumePath,

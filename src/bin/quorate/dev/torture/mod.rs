@@ -22,6 +22,7 @@ mod wire;
 
 use crate::cli_error::{CliError, at_path};
 use crate::context::Context;
+use crate::help::examples;
 use crate::input::parse;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
@@ -42,7 +43,9 @@ use timeline::{LaneKind, TimeLine};
 /// The recovery point objective of the backups.
 const RPO: Duration = Duration::from_secs(2);
 
-/// Test this machine and its disks with real processes, kills, lost disks, rewinds, restores and promotions
+/// Test this machine and its disks with real processes and faults
+///
+/// It kills processes, takes disks away, rewinds, restores and promotes.
 ///
 /// Clients keep a ledger, and three laws are checked. 1: Acknowledged commits are there, shipped ones are restored,
 /// and all calls fit one serial order. 2: Anything that is called OK is so. 3: After the faults all becomes well, by
@@ -50,6 +53,7 @@ const RPO: Duration = Duration::from_secs(2);
 ///
 /// It touches only its own directories and processes, and needs up to 3 GiB of space and 2 GiB of memory.
 #[derive(clap::Args)]
+#[command(after_help = examples(&["quorate torture /disk-a,/disk-b,/disk-c --minutes 5"]))]
 pub struct TortureArguments {
     /// Where to make the test's directories: one directory, or three separated by commas, on the disks to be tested
     #[arg(value_name = "DIRECTORY")]
