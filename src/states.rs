@@ -114,7 +114,8 @@ pub struct Snapshot {
     pub lsn: Lsn,
     /// When it was taken, by the wall clock.
     pub time: std::time::SystemTime,
-    /// Bytes of log, in one copy, that this snapshot keeps. Other snapshots may need the same bytes.
+    /// Bytes of log, in one copy, that this snapshot has kept from being reclaimed. Log that reclaiming has not met yet
+    /// is not counted, so it may keep more. Other snapshots may need the same bytes.
     pub held: u64,
 }
 

@@ -182,7 +182,8 @@ impl Archive {
         if is_own && judge::have_diverged((&history, volume.settled()), (&stored.history, stored.lsn)) {
             return Err(BackupError::Mismatch(format!(
                 "{bucket} is the backup of another copy of this volume, which reached LSN {}, and each has commits that \
-                 the other lacks; restore the backup, or take it over with `backup run --adopt`",
+                 the other lacks; restore the backup; only if that copy is out of use, take the backup over with \
+                 `backup run --adopt`: that copy then has no backup, and standbys discard its commits",
                 stored.lsn
             )));
         }
@@ -194,7 +195,8 @@ impl Archive {
         if owner != health.volume {
             Err(BackupError::Mismatch(format!(
                 "{bucket} is the backup of another copy of this volume, {owner}; if that has taken over, write there and \
-                 run `quorate follow` here, or else take the backup back with `backup run --adopt`"
+                 run `quorate follow` here; only if that copy is out of use, take the backup back with `backup run \
+                 --adopt`: that copy then has no backup, and standbys discard its commits"
             )))
         } else if newest < noted.shipped {
             Err(BackupError::Mismatch(format!(

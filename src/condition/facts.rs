@@ -84,29 +84,40 @@ impl Facts {
         self.of_writer(&mut holds);
         self.of_members(now, &mut holds);
         self.of_buckets(&mut holds);
-        for condition in &mut found {
-            if let Some(action) = condition.kind().and_then(|kind| self.action_without_writer(kind)) {
-                condition.action = action;
-            }
-        }
-        found
+        found.into_iter().map(|condition| self.with_fitting_action(condition)).collect()
     }
 
-    /// The steps that replace `quorate repair` on a volume that cannot be opened for writing.
+    /// The condition with an action that works on this volume.
+    pub fn with_fitting_action(&self, mut condition: Condition) -> Condition {
+        if let Some(action) = condition.kind().and_then(|kind| self.action_without_writer(kind)) {
+            condition.action = action;
+        }
+        condition
+    }
+
+    /// The steps that replace `quorate repair` and `quorate scrub` on a volume that cannot be opened for writing.
     fn action_without_writer(&self, kind: ConditionKind) -> Option<String> {
-        let fill = if self.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
-            "let `quorate follow` run, which fills the slots"
+        let (first, follow) = if self.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
+            ("", "let `quorate follow` run")
         } else if self.is_switching {
-            "finish the switch and run `quorate follow`, which fills the slots"
+            ("finish the switch and ", "run `quorate follow`")
         } else if self.is_fenced {
-            "save what only this volume has and run `quorate follow`, which fills the slots"
+            ("save what only this volume has and ", "run `quorate follow`")
         } else {
             return None;
         };
+        let fill = format!("{first}{follow}, which fills the slots");
         match kind {
-            ConditionKind::CopiesIncomplete => Some(fill.into()),
+            ConditionKind::CopiesIncomplete => Some(fill),
             ConditionKind::NoWriteQuorum | ConditionKind::SlotUnavailable => {
                 Some(format!("bring a missing disk back or mount a new one, then {fill}"))
+            }
+            ConditionKind::CopiesDamaged => Some(format!(
+                "{first}empty the bad slot's directory, {follow}, which fills it, then run `quorate verify`"
+            )),
+            // Only a writer ends these.
+            ConditionKind::NoGoodCopy | ConditionKind::CopiesDiffer => {
+                Some(format!("{first}make a new standby: run `quorate follow` on empty directories"))
             }
             _ => None,
         }
@@ -276,6 +287,20 @@ mod tests {
 
     fn upstream(follows: bool, trouble: Option<&str>) -> Option<Upstream> {
         Some(Upstream { url: "file:///b".into(), follows, trouble: trouble.map(String::from), term: 1 })
+    }
+
+    #[test]
+    fn no_action_on_a_standby_or_a_fenced_volume_needs_a_scrub() {
+        let standby = Facts { upstream: upstream(true, None), ..Facts::default() };
+        let fenced = Facts { is_fenced: true, ..Facts::default() };
+        for kind in ConditionKind::ALL.iter().filter(|kind| kind.action().contains("scrub")) {
+            let action = |facts: &Facts| facts.with_fitting_action(Condition::new(*kind, "cause")).action;
+            assert_eq!(action(&Facts::default()), kind.action());
+            assert!(action(&fenced).starts_with("save what only this volume has"), "{kind:?}");
+            for action in [action(&standby), action(&fenced)] {
+                assert!(action.contains("quorate follow") && !action.contains("scrub"), "{action}");
+            }
+        }
     }
 
     #[test]

@@ -579,8 +579,9 @@ impl ReadOnlyVolume {
         let has_bucket = health.backup.is_some() || health.upstream.is_some();
         let damage = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_DAMAGE));
         let findings = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_VERIFY));
+        let recorded = damage.chain(findings).map(|condition| facts.with_fitting_action(condition));
         let found = facts.conditions(crate::states::wall_now());
-        let found: Vec<_> = found.into_iter().chain(damage).chain(findings).collect();
+        let found: Vec<_> = found.into_iter().chain(recorded).collect();
         let kept = azs.filter(|_| has_bucket && !facts.is_fenced).map(|azs| condition_files::read(&azs));
         health.conditions = in_order(found.into_iter().chain(kept.unwrap_or_default()).chain(panics::first()));
         health

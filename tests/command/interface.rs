@@ -103,6 +103,8 @@ const ACCEPTED: &str = "
     torture directory --minutes 1 --seed 7 --svg file --faults kill-writer,disk-away --operations hand-over
     torture-node a --open --tier 1 --backup url --clock-shift 5
     ls a --settled
+    completions bash
+    man directory
     demo
     demo directory file
 ";

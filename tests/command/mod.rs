@@ -1,11 +1,13 @@
 //! The command, run as a process.
 
+mod advice;
 mod backup;
 mod bench;
 mod clocks;
 mod conditions;
 mod escapes;
 mod files;
+mod help;
 mod history;
 mod interface;
 #[cfg(feature = "encrypt")]

@@ -81,9 +81,7 @@ pub enum BackupCommand {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum WhenLate {
-    /// Commits go on, and a warning tells of it
     Tell,
-    /// New commits wait for the backup
     Hold,
 }
 
@@ -99,7 +97,7 @@ pub struct ShipArguments {
     /// The recovery point objective: each commit is in the bucket within this time; at least 1s
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse::rpo)]
     rpo: Duration,
-    /// The effect of a commit that is older than that, and not in the bucket
+    /// If the backup is later than that: `tell` warns and lets commits go on, `hold` makes new commits wait
     #[arg(long, value_enum, default_value = "tell", conflicts_with = "once")]
     late: WhenLate,
     /// Every state of this time can be restored [default: as in the last run; at first 7d]

@@ -46,8 +46,8 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
         warn(
             "all six copies are in one directory, so on one disk, which is one failure domain: name three directories on three disks",
         );
-    } else if let Some((a, b)) = health.shared_devices.first() {
-        warn(format!("AZ {a} and AZ {b} are on one device, which is one failure domain: put them on different disks"));
+    } else if let Some(shared) = render::shared_device(&health.shared_devices) {
+        warn(format!("{shared}: put them on different disks"));
     }
     let facts = json!({ "created": health.volume.to_string(), "page_size": page_size, "pg_size": pg_size });
     let page_size = render::bytes(u64::from(page_size));

@@ -41,7 +41,14 @@ pub fn snapshot(ctx: &Context, arguments: &SnapshotArguments) -> Result<(), CliE
     ctx.print(facts, format_args!("snapshot {name} at LSN {}", snapshot.lsn))
 }
 
+/// The log that is kept for past states is counted when reclaiming meets it, so the count is a lower bound.
+fn at_least(held: u64) -> Option<String> {
+    (held > 0).then(|| format!("at least {}", render::bytes(held)))
+}
+
 /// List the snapshots
+///
+/// The log that a snapshot holds is counted when reclaiming meets it. `compact` brings the count up to date.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate snapshots db"]))]
 pub struct SnapshotsArguments {
@@ -58,8 +65,9 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
     };
     for s in snapshots {
         let facts = json!({ "snapshot": s.name, "lsn": s.lsn.0, "time": render::rfc3339(s.time), "held": s.held });
-        let (time, held) = (render::time_column(s.time), render::bytes(s.held));
-        ctx.print(facts, format_args!("{:>16}  {time}  holds {held:>10}  {}", s.lsn.0, s.name))?;
+        let time = render::time_column(s.time);
+        let held = at_least(s.held).map_or("size not counted yet".into(), |held| format!("holds {held}"));
+        ctx.print(facts, format_args!("{:>16}  {time}  {held:25}  {}", s.lsn.0, s.name))?;
     }
     Ok(())
 }
@@ -290,16 +298,17 @@ pub fn info_facts(h: &HistoryHealth) -> Value {
 pub fn info_line(h: &HistoryHealth) -> Option<String> {
     let mut parts = Vec::new();
     if let Some(time) = h.window {
-        let (time, held) = (render::duration(time), render::bytes(h.held_by_window));
+        let time = render::duration(time);
+        let held = at_least(h.held_by_window).map(|held| format!(", holds {held}")).unwrap_or_default();
         let cut_short = if h.cut_short { ", cut short by its limit of bytes" } else { "" };
-        parts.push(format!("window {time}, from LSN {} on{cut_short}, holds {held}", h.oldest));
+        parts.push(format!("window {time}, from LSN {} on{cut_short}{held}", h.oldest));
     }
-    let held = render::bytes(h.held_by_snapshots);
-    match h.snapshots.len() {
-        0 if h.held_by_snapshots == 0 => (),
-        0 => parts.push(format!("{held} kept to undo a rewind")),
-        1 => parts.push(format!("1 snapshot holds {held}")),
-        many => parts.push(format!("{many} snapshots hold {held}")),
+    match (h.snapshots.len(), at_least(h.held_by_snapshots)) {
+        (0, None) => (),
+        (0, Some(held)) => parts.push(format!("{held} kept to undo a rewind")),
+        (count, None) => parts.push(render::count(count, "snapshot")),
+        (1, Some(held)) => parts.push(format!("1 snapshot holds {held}")),
+        (many, Some(held)) => parts.push(format!("{many} snapshots hold {held}")),
     }
     (!parts.is_empty()).then(|| parts.join("; "))
 }

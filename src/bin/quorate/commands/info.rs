@@ -87,8 +87,8 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
     for (i, az) in health.azs.iter().enumerate() {
         line(&format!("AZ {i}"), format!("{}  {}", az.path.display(), render_az(az)))?;
     }
-    for (a, b) in &health.shared_devices {
-        line("shared device", format!("AZ {a} and AZ {b} are on one device, so they are one failure domain"))?;
+    if let Some(shared) = render::shared_device(&health.shared_devices) {
+        line("shared device", shared)?;
     }
     line("repair", render_repair(health.whole(), &health.repair))?;
     line("durability", format!("{}: each log write is durable by itself", health.durability))?;

@@ -25,7 +25,7 @@ const TABLES_AT: &str =
     "Use the tables as they were at this restore point: a snapshot's name, an LSN, or a time (see `backtrack --help`)";
 
 /// Help for KEY.
-const KEY: &str = "The key: text, a number, or JSON for a key of several parts, such as '[\"Ada\",7]'";
+const KEY: &str = "The key: text, a number, or JSON for a key of several parts, such as `'[\"Ada\",7]'`";
 
 /// The type of keys and of values in a table that is made here.
 pub const TEXT: &str = "str";

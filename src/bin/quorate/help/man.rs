@@ -46,6 +46,8 @@ fn page_name(command: &Command) -> &str {
 fn write_page(command: &Command, to: &mut dyn Write) -> io::Result<()> {
     let man = Man::new(command.clone().override_usage(usage(command)))
         .title(page_name(command).to_uppercase())
+        // An empty date would shift the fields behind it.
+        .date(" ")
         .source(concat!("quorate ", env!("CARGO_PKG_VERSION")))
         .manual("Quorate Manual");
     man.render_title(to)?;

@@ -11,11 +11,23 @@ const MARK: &str = "<!-- The rest is written from the help: see CONTRIBUTING.md.
 const WRITE: &str = "QUORATE_WRITE_COMMANDS";
 const COLUMNS: usize = 130;
 
+/// Outside of code, rustdoc and mdBook make one dash of a flag's two hyphens.
+fn with_flags_as_code(text: &str) -> String {
+    let mut in_code = false;
+    let word = |word: &str| {
+        let is_flag = !in_code && word.starts_with("--");
+        in_code ^= word.matches('`').count() % 2 == 1;
+        let (flag, rest) = word.split_at(word.trim_end_matches(|c: char| c.is_ascii_punctuation()).len());
+        if is_flag { format!("`{flag}`{rest}") } else { word.into() }
+    };
+    text.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
 /// A help text as lines of Markdown. Lines after the first begin with `indent`. No code span is split.
 fn markdown(text: &str, indent: &str) -> String {
     let mut words = vec![String::new()];
     let mut in_code = false;
-    for c in text.chars() {
+    for c in with_flags_as_code(text).chars() {
         in_code ^= c == '`';
         match words.last_mut() {
             Some(word) if in_code => word.push(c),
@@ -72,15 +84,22 @@ fn section(command: &Command) -> String {
     let feature = FEATURES.iter().find(|(needy, ..)| *needy == name(command));
     first.extend(feature.map(|(_, feature, _)| format!(" It needs the feature `{feature}`.")));
     let mut blocks = vec![format!("### quorate {}\n", name(command)), markdown(&first, "")];
-    blocks.extend(paragraphs.map(|paragraph| markdown(paragraph, "")));
+    let rest: Vec<&str> = paragraphs.collect();
+    match rest.len() {
+        0..=2 => blocks.extend(rest.iter().map(|paragraph| markdown(paragraph, ""))),
+        _ => blocks.push("Its help tells more.\n".into()),
+    }
     blocks.extend(Some(arguments(command)).filter(|list| !list.is_empty()));
-    blocks.push(format!("```sh\n{}\n```\n", examples_of(command).join("\n")));
+    // The examples of a mere group are those of its subcommands.
+    if !command.is_subcommand_required_set() {
+        blocks.push(format!("```sh\n{}\n```\n", examples_of(command).join("\n")));
+    }
     blocks.join("\n")
 }
 
 fn generated() -> String {
     let root = for_pages();
-    let mut blocks = vec!["## Global flags\n".to_string(), arguments(&root), "## By task\n".into()];
+    let mut blocks = vec!["## By task\n".to_string()];
     let link = |command: &&Command| format!("[{0}](#quorate-{0})", command.get_name());
     let mut index = String::new();
     for (title, commands) in groups(&root) {
@@ -88,7 +107,7 @@ fn generated() -> String {
             commands.chunks(3).map(|some| some.iter().map(link).collect::<Vec<_>>().join(", ")).collect();
         index += &format!("- {title}: {}\n", lines.join(",\n  "));
     }
-    blocks.push(index);
+    blocks.extend([index, "## Global flags\n".into(), arguments(&root)]);
     for (title, commands) in groups(&root) {
         blocks.push(format!("## {title}\n"));
         blocks.extend(commands.into_iter().flat_map(with_subcommands).map(section));
@@ -109,8 +128,9 @@ fn the_page_is_current() {
 }
 
 #[test]
-fn brackets_are_escaped_outside_of_code() {
+fn help_texts_become_sound_markdown() {
     assert_eq!(markdown("a <B> [c: *] `<D> [e]`", ""), "a \\<B\\> \\[c: \\*\\] `<D> [e]`\n");
+    assert_eq!(markdown("see --at; `a --b`", ""), "see `--at`; `a --b`\n");
     let long = "x".repeat(COLUMNS - 3);
     assert_eq!(markdown(&format!("{long} `a b`"), "  "), format!("{long}\n  `a b`\n"));
 }

@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 /// Time between two lines.
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two lines while the amount of work stays the same.
+const UNCHANGED_INTERVAL: Duration = Duration::from_secs(30);
 /// How long to wait for unavailable slots. Their directories are tried every two seconds, so each gets two tries.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait without progress if something cannot be repaired.
@@ -32,6 +34,7 @@ pub struct RepairProgress<'a> {
     command: &'static str,
     bar: Option<ProgressBar>,
     last_line: Option<Instant>,
+    lines: ProgressLines,
 }
 
 impl<'a> RepairProgress<'a> {
@@ -43,7 +46,7 @@ impl<'a> RepairProgress<'a> {
         {
             bar.set_style(style);
         }
-        RepairProgress { ctx, command, bar, last_line: None }
+        RepairProgress { ctx, command, bar, last_line: None, lines: ProgressLines::default() }
     }
 
     pub fn show(&mut self, repair: &RepairHealth) -> Result<(), CliError> {
@@ -54,9 +57,11 @@ impl<'a> RepairProgress<'a> {
             return Ok(());
         }
         self.last_line = Some(Instant::now());
-        let [done, left] = [repair.bytes_done, repair.bytes_left].map(render::bytes);
-        let text = format!("{}: {done} done, {left} left {}", self.command, render_rate(repair));
-        self.ctx.print(json!({ self.command: repair_facts(repair) }), text.trim_end())
+        if self.ctx.json {
+            return self.ctx.print(json!({ self.command: repair_facts(repair) }), "");
+        }
+        let line = self.lines.next(repair, Instant::now());
+        line.map_or(Ok(()), |line| self.ctx.print_text(format_args!("{}: {line}", self.command)))
     }
 
     /// Draws the bar. False if there is none.
@@ -77,6 +82,34 @@ impl<'a> RepairProgress<'a> {
         if let Some(bar) = self.bar {
             bar.finish_and_clear();
         }
+    }
+}
+
+/// Chooses the lines of a repair's progress, so that each one tells something new.
+#[derive(Default)]
+struct ProgressLines {
+    /// The bytes by which the work has shrunk. The writer's own count stays at 0 after a scrub has added work.
+    done: u64,
+    /// The bytes that were left in the last line, and its time.
+    last: Option<(u64, Instant)>,
+}
+
+impl ProgressLines {
+    fn next(&mut self, repair: &RepairHealth, now: Instant) -> Option<String> {
+        let left = render::bytes(repair.bytes_left);
+        let text = match self.last {
+            Some((before, at)) if before == repair.bytes_left => {
+                (now.duration_since(at) >= UNCHANGED_INTERVAL).then(|| format!("still {left} left"))?
+            }
+            last => {
+                let shrunk = last.map_or(0, |(before, _)| before.saturating_sub(repair.bytes_left));
+                self.done = repair.bytes_done.max(self.done + shrunk);
+                let done = if self.done == 0 { String::new() } else { format!("{} done, ", render::bytes(self.done)) };
+                format!("{done}{left} left {}", render_rate(repair)).trim_end().into()
+            }
+        };
+        self.last = Some((repair.bytes_left, now));
+        Some(text)
     }
 }
 
@@ -180,5 +213,30 @@ pub fn wait_for_copies(ctx: &Context, volume: &Volume, most: Duration) {
     }
     if let Some(progress) = progress {
         progress.finish();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_line_tells_something_new() {
+        let mut lines = ProgressLines::default();
+        let begun = Instant::now();
+        for (seconds, bytes_left, line) in [
+            (0, 500, Some("500 B left")),
+            (2, 500, None),
+            (4, 900, Some("900 B left")),
+            (6, 700, Some("200 B done, 700 B left")),
+            (8, 700, None),
+            (36, 700, Some("still 700 B left")),
+            (38, 700, None),
+            (40, 600, Some("300 B done, 600 B left")),
+        ] {
+            let mut repair = RepairHealth::default();
+            repair.bytes_left = bytes_left;
+            assert_eq!(lines.next(&repair, begun + Duration::from_secs(seconds)).as_deref(), line, "{seconds}");
+        }
     }
 }

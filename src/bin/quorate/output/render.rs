@@ -74,9 +74,26 @@ pub fn count(number: impl Display, noun: &str) -> String {
     format!("{number} {noun}{plural}")
 }
 
+/// Names all AZs that share a device, from the pairs of them. None if there is no pair.
+pub fn shared_device(pairs: &[(usize, usize)]) -> Option<String> {
+    let azs = match pairs {
+        [] => return None,
+        [(a, b)] => format!("AZ {a} and AZ {b}"),
+        _ => "all three AZs".into(),
+    };
+    Some(format!("{azs} are on one device, which is one failure domain"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn all_azs_on_a_device_are_named() {
+        assert_eq!(shared_device(&[]), None);
+        assert!(shared_device(&[(0, 2)]).unwrap().starts_with("AZ 0 and AZ 2 are"));
+        assert!(shared_device(&[(0, 1), (0, 2), (1, 2)]).unwrap().starts_with("all three AZs are"));
+    }
 
     #[test]
     fn times_are_in_the_users_zone_with_six_decimals() {

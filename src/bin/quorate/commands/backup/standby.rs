@@ -106,7 +106,9 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         true => Volume::promote_alone(path.0.clone(), &options)?,
         false => Volume::follow(path.0.clone(), bucket(url)?, &options)?.promote(end)?,
     };
-    let (epoch, plain) = (volume.health().epoch, if volume.health().sealing.is_none() { " --plain" } else { "" });
+    let epoch = volume.health().epoch;
+    let stays_here = url.starts_with("file://");
+    let plain = if volume.health().sealing.is_none() && !stays_here { " --plain" } else { "" };
     close(volume);
     note(match alone {
         true => "nothing fences the old writer: see to it that it takes no more commits; then give this volume a new \

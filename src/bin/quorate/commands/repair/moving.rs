@@ -13,6 +13,7 @@ use crate::input::misnamed::quoted;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
+use crate::output::render;
 use quorate::Slot;
 use serde_json::json;
 use std::fs;
@@ -54,8 +55,8 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
         None => ctx.with_writer(path, |volume| move_azs(ctx, path, &new, volume))?,
     }
     let health = ctx.open_reader(path)?.health();
-    if let Some((a, b)) = health.shared_devices.first() {
-        warn(format!("AZ {a} and AZ {b} are on one device, which is one failure domain"));
+    if let Some(shared) = render::shared_device(&health.shared_devices) {
+        warn(shared);
     }
     let name = VolumePath(quorate::Placement::new(new)).to_argument();
     let facts = json!({ "moved": name.to_string_lossy(), "old": old.display().to_string() });

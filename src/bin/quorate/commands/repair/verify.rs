@@ -41,8 +41,8 @@ pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
     if verification.is_clean() && !is_locked {
         record(ctx, &reader, &health, ConditionKind::TablesDamaged, damage.clone());
     }
-    let error =
-        (!verification.is_clean()).then(|| unfetched(&verification, &health).unwrap_or_else(|| error(&verification)));
+    let error = (!verification.is_clean())
+        .then(|| unfetched(&verification, &health).unwrap_or_else(|| error(&verification, &health)));
     let error = error.or_else(|| damage.as_ref().map(CliError::new));
     if ctx.json {
         let mut facts = facts(&verification);
@@ -117,13 +117,17 @@ fn damage(ctx: &Context, path: &VolumePath, reader: &Reader) -> Result<Option<St
 }
 
 /// The error that names the differences, and the command that mends them.
-fn error(verification: &Verification) -> CliError {
+fn error(verification: &Verification, health: &Health) -> CliError {
+    let mend = match health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
+        true => "empty the directories of the bad slots and let `quorate follow` run, which fills them",
+        false => "run `quorate repair`, which also names what you must do yourself",
+    };
     let faults = verification.differences.iter().map(|d| d.what.clone());
     if faults.chain(verification.unreadable.iter().map(|(_, e)| e.to_string())).any(|fault| lacked_descriptor(&fault)) {
         let is_wrong = |d: &&Difference| d.kind != DifferenceKind::Missing && !lacked_descriptor(&d.what);
         let wrong = match verification.differences.iter().filter(is_wrong).count() {
             0 => String::new(),
-            wrong => format!("{}: run `quorate repair`; and ", render::count(wrong as u64, "difference")),
+            wrong => format!("{}: {mend}; and ", render::count(wrong as u64, "difference")),
         };
         return CliError::new(format!("{wrong}not all copies could be read, because {}", Limit::Files));
     }
@@ -140,7 +144,7 @@ fn error(verification: &Verification) -> CliError {
         [one] => format!(" on slot {one}"),
         many => format!(" on slots {}", many.join(", ")),
     };
-    let hint = "nothing was changed: run `quorate repair`, which also names what you must do yourself, and replace a disk on which this comes back";
+    let hint = format!("nothing was changed: {mend}, and replace a disk on which this comes back");
     CliError::new(format!("{}{unlisted}{place}; {hint}", render::count(total, "difference")))
 }
 

@@ -93,10 +93,20 @@ impl<R: Read> TextEntries<R> {
         CliError::new(format!("{}, line {line}: {what}", self.name))
     }
 
-    /// Finds out the form of the text by its first line.
+    /// Finds out the form of the text by its first lines.
     fn begin(&mut self) -> Result<(), LineFault> {
         let Some((line, text)) = self.next_line()? else { return Ok(()) };
         if !text.trim_start().starts_with(['{', '[']) {
+            if text.find('{').is_some_and(|at| json::from_line(&text[at..]).is_ok()) {
+                return Err(LineFault::new(line, json::no_object(&text)));
+            }
+            if let Some(first) = self.lines.find_ahead(json::is_object) {
+                let what = format!(
+                    "{} is no JSON object, and JSON Lines begin in line {first}: delete all above that line",
+                    json::excerpt(&text)
+                );
+                return Err(LineFault::new(line, what));
+            }
             self.columns = Some(Columns::new(line, text, &mut self.lines)?.into());
             return Ok(());
         }

@@ -32,7 +32,7 @@ impl Columns {
         };
         let separator = separator.map_err(|what| LineFault::new(line, what))?;
         let mut rows = Rows { reader: ReaderBuilder::new().delimiter(separator).build(), separator };
-        let mut names = rows.read(line, text, lines)?;
+        let mut names = rows.read(line, text, lines, true)?;
         names.iter_mut().for_each(|name| *name = name.trim().into());
         while names.pop_if(|name| name.is_empty()).is_some() {}
         if names.len() < 2 {
@@ -53,7 +53,7 @@ impl Columns {
         lines: &mut Lines<R>,
     ) -> Result<Option<KeyAndValue>, LineFault> {
         let fault = |what: String| Err(LineFault::new(line, what));
-        let row = self.rows.read(line, text, lines)?;
+        let row = self.rows.read(line, text, lines, false)?;
         if row.iter().all(String::is_empty) {
             return Ok(None);
         }
@@ -88,9 +88,13 @@ const ONE_COLUMN: &str = "there is one column only, and the first line must name
 /// The character that separates the names of the columns.
 fn find_separator(names: &str) -> Result<u8, String> {
     // Every second part lies between quotes.
-    let outside = || names.split('"').step_by(2);
-    let count = |separator: char| outside().map(|part| part.matches(separator).count()).sum::<usize>();
-    match [count('\t'), count(';'), count(',')] {
+    let outside = names.split('"').step_by(2).collect::<Vec<_>>().join("\"");
+    let count = |separator: char| outside.matches(separator).count();
+    // Tabs that only stand beside commas or semicolons, or at the end, are spaces around names.
+    let mut parts = outside.split([',', ';']);
+    let has_tabs = parts.next().is_some_and(|first| first.trim_end().contains('\t'))
+        || parts.any(|part| part.trim().contains('\t'));
+    match [usize::from(has_tabs), count(';'), count(',')] {
         [0, 0, 0] => Err(ONE_COLUMN.into()),
         [(1..), ..] => Ok(b'\t'),
         // Names between semicolons often have commas, so more commas prove nothing.
@@ -125,6 +129,28 @@ impl Quoting {
             (Quote | Closed, _) => (byte == b' ').then_some(Closed),
         }
     }
+
+    /// `text`, which begins at this place, without white space at the start of a column. Behind a closing quote any
+    /// white space becomes a plain space.
+    fn without_padding(mut self, text: &str, separator: u8) -> String {
+        let mut kept = String::new();
+        for c in text.chars() {
+            let byte = if c.is_ascii() { c as u8 } else { u8::MAX };
+            let is_space = c.is_whitespace() && ![separator, b'\r', b'\n'].contains(&byte);
+            match self {
+                Quoting::ColumnStart if is_space => (),
+                Quoting::Quote | Quoting::Closed if is_space => {
+                    kept.push(' ');
+                    self = Quoting::Closed;
+                }
+                _ => {
+                    kept.push(c);
+                    self = self.after(byte, separator).unwrap_or(self);
+                }
+            }
+        }
+        kept
+    }
 }
 
 /// Reads rows, which have several lines if there are line breaks between quotes.
@@ -134,8 +160,14 @@ struct Rows {
 }
 
 impl Rows {
-    /// The row that begins in this line, which is not empty.
-    fn read<R: Read>(&mut self, line: u64, mut text: String, lines: &mut Lines<R>) -> Result<Vec<String>, LineFault> {
+    /// The row that begins in this line, which is not empty. In a header, quotes may have spaces around them.
+    fn read<R: Read>(
+        &mut self,
+        line: u64,
+        mut text: String,
+        lines: &mut Lines<R>,
+        is_header: bool,
+    ) -> Result<Vec<String>, LineFault> {
         let (mut output, mut ends) = (Vec::new(), Vec::new());
         let (mut output_len, mut ends_len, mut input_len) = (0, 0, 0);
         let mut quoting = Quoting::ColumnStart;
@@ -147,6 +179,9 @@ impl Rows {
             if input_len > LINE_MAX {
                 let what = format!("the row is longer than {} MiB: is a quote missing?", LINE_MAX >> 20);
                 return Err(LineFault::new(line, what));
+            }
+            if is_header {
+                text = quoting.without_padding(&text, self.separator);
             }
             let after = text.bytes().try_fold(quoting, |quoting, byte| quoting.after(byte, self.separator));
             let what = "text follows a closing quote in the row that begins here: is a quote missing, or not doubled?";

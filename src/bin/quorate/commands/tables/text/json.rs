@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 /// The form that a line should have.
 const FORM: &str = r#"write one object to a line, {"key": ..., "value": ...}, as `jq -c` does"#;
+/// The most characters of a line that an error repeats.
+const EXCERPT_CHARS: usize = 40;
 
 type Fields = BTreeMap<String, Box<RawValue>>;
 
@@ -25,10 +27,35 @@ pub fn types_line([key, value]: [&str; 2]) -> String {
     serde_json::json!({ "key_type": key, "value_type": value }).to_string()
 }
 
+/// Whether a line is one JSON object with fields. No table of text has such a line, because it doubles quotes.
+pub fn is_object(line: &str) -> bool {
+    serde_json::from_str::<Fields>(line).is_ok_and(|fields| !fields.is_empty())
+}
+
+/// The beginning of a line, in quotes.
+pub fn excerpt(line: &str) -> String {
+    let line = line.trim();
+    match line.char_indices().nth(EXCERPT_CHARS) {
+        Some((end, _)) => format!("{:?}", format!("{}…", &line[..end])),
+        None => format!("{line:?}"),
+    }
+}
+
+/// The fault of a line that does not begin with an object.
+pub fn no_object(line: &str) -> String {
+    match line.find('{').filter(|at| is_object(&line[*at..])) {
+        Some(at) => format!("{} stands before the JSON object: delete it", excerpt(&line[..at])),
+        None => format!("{} is no JSON object: delete the line, or {FORM}", excerpt(line)),
+    }
+}
+
 /// The key and the value in a line, or what is wrong with it.
 pub fn from_line(line: &str) -> Result<KeyAndValue, String> {
-    if line.starts_with('[') {
+    if line.strip_prefix('[').is_some_and(|rest| matches!(rest.trim_start().chars().next(), None | Some('{' | ']'))) {
         return Err("the text is a JSON array: write its objects one to a line, with `jq -c '.[]'`".into());
+    }
+    if !line.starts_with('{') {
+        return Err(no_object(line));
     }
     let mut fields: Fields = serde_json::from_str(line).map_err(|e| {
         let what = e.to_string();

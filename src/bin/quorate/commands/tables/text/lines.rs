@@ -6,10 +6,20 @@
 
 use super::{LINE_MAX, LineFault};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Chain, Cursor, Error, ErrorKind, Read, Result as IoResult};
+
+/// The most lines that [`Lines::find_ahead`] looks at.
+const AHEAD_LINES: usize = 20;
+/// It takes no further line after this many bytes.
+const AHEAD_BYTES: usize = 1 << 20;
+
+type NextLine = Result<Option<(u64, String)>, LineFault>;
 
 /// Reads lines. They end with LF, CR or both, and keep their ends.
 pub struct Lines<R> {
+    /// Lines that were looked at, and not taken yet.
+    ahead: VecDeque<NextLine>,
     input: BufReader<Utf8Reader<R>>,
     /// The number of the last line.
     number: u64,
@@ -33,7 +43,7 @@ impl<R: Read> Lines<R> {
         let decoder = encoding.filter(|&encoding| encoding != UTF_8).map(Encoding::new_decoder_without_bom_handling);
         let input = BufReader::new(Cursor::new(head.split_off(mark)).chain(input));
         let input = BufReader::with_capacity(64 << 10, Utf8Reader { input, decoder, state: LineState::Reads });
-        Ok(Lines { input, number: 0, is_utf8: encoding.map(|_| true) })
+        Ok(Lines { ahead: VecDeque::new(), input, number: 0, is_utf8: encoding.map(|_| true) })
     }
 
     /// Whether lines were taken for Windows-1252.
@@ -42,7 +52,26 @@ impl<R: Read> Lines<R> {
     }
 
     /// The next line and its number. The first line has the number 1.
-    pub fn next(&mut self) -> Result<Option<(u64, String)>, LineFault> {
+    pub fn next(&mut self) -> NextLine {
+        self.ahead.pop_front().unwrap_or_else(|| self.read_next())
+    }
+
+    /// The number of the first line among the next few for which `is_it` holds. `next` still returns them all.
+    pub fn find_ahead(&mut self, is_it: impl Fn(&str) -> bool) -> Option<u64> {
+        let mut bytes = 0;
+        while self.ahead.len() < AHEAD_LINES && bytes < AHEAD_BYTES {
+            let next = self.read_next();
+            self.ahead.push_back(next);
+            let Some(Ok(Some((number, text)))) = self.ahead.back() else { return None };
+            if is_it(text) {
+                return Some(*number);
+            }
+            bytes += text.len();
+        }
+        None
+    }
+
+    fn read_next(&mut self) -> NextLine {
         let number = self.number + 1;
         let bytes = self.read_line().map_err(|what| LineFault::new(number, what))?;
         if bytes.is_empty() {

@@ -53,6 +53,49 @@ fn tables_are_read_as_people_save_them() {
 }
 
 #[test]
+fn names_lose_the_spaces_around_them_and_values_keep_theirs() {
+    for header in [
+        "id, name, age",
+        " id ,  name  , age ",
+        "id, \"name\", \"age\"",
+        " \"id\" , \" name \"\t,\u{a0}\"age\"",
+        "id,\tname,\tage",
+        "id\t,name,age\t",
+    ] {
+        let found = read(format!("{header}\n7, Ada ,\t36\n"));
+        assert_eq!(found, Ok(vec![r#"2 7 {"name":" Ada ","age":"\t36"}"#.into()]), "{header:?}");
+    }
+    for (text, entry) in [
+        ("id, \"last, first\"\n7,x\n", r#"2 7 {"last, first":"x"}"#),
+        ("id; \"a\n b\"\n7;x\n", r#"3 7 {"a\n b":"x"}"#),
+        ("id\t \"a\"\tb, c\n7\tx\ty\n", r#"2 7 {"a":"x","b, c":"y"}"#),
+        ("\tb, c\n7\tx\n", r#"2 7 {"b, c":"x"}"#),
+        ("id,json\n7,\"\n{}\n\"\n", r#"2 7 {"json":"\n{}\n"}"#),
+    ] {
+        assert_eq!(read(text), Ok(vec![entry.into()]), "{text:?}");
+    }
+    assert!(read("id,name, \"name \"\n").unwrap_err().contains("two columns are named \"name\""));
+}
+
+#[test]
+fn a_stray_line_above_json_lines_is_named() {
+    let entry = r#"{"key":"a","value":"b"}"#;
+    for (above, error) in [
+        ("Notes\n", "line 1: \"Notes\" is no JSON object, and JSON Lines begin in line 2: delete all above that line"),
+        ("key,value\n", "line 1: \"key,value\" is no JSON object, and JSON Lines begin in line 2"),
+        ("\n# a, b; c\n\n# d\n", "line 2: \"# a, b; c\" is no JSON object, and JSON Lines begin in line 5"),
+        ("[INFO] done\n", "line 1: \"[INFO] done\" is no JSON object: delete the line"),
+        ("out: ", "line 1: \"out:\" stands before the JSON object: delete it"),
+        ("[\n", "line 1: the text is a JSON array"),
+        (&format!("{entry}\nend\n"), "line 2: \"end\" is no JSON object: delete the line"),
+        (&format!("{}\n", "é".repeat(99)), &format!("line 1: \"{}…\" is no JSON object", "é".repeat(40))),
+    ] {
+        let found = read(format!("{above}{entry}\n")).unwrap_err();
+        assert!(found.starts_with(&format!("f, {error}")), "{found}\n{error}");
+    }
+}
+
+#[test]
 fn the_user_can_name_the_encoding() {
     let read = |label: &str, text: &[u8]| {
         let encoding = Encoding::for_label(label.as_bytes());
