@@ -39,7 +39,7 @@ fn the_advice_for_a_standby_works() {
     ok(&["import", volume, file]);
     ok(&["backup", "run", volume, &url, "--once"]);
     ok(&follow);
-    let slot = common::slot(&paths[1], 0);
+    let slot = paths[1].join("az-0/slot-0");
     let segment = fs::OpenOptions::new().write(true).open(slot.join("seg-00000000")).unwrap();
     segment.write_all_at(&[9; 4096], 102_400).unwrap();
     for said in [run(&["verify", standby]).err, run(&["info", standby, "--check"]).out] {

@@ -10,7 +10,7 @@ fn the_help_lists_the_commands_by_task() {
     let help = ok(&["--help"]);
     let at = |part: &str| help.find(part).unwrap_or_else(|| panic!("{part:?} is missing: {help}"));
     let parts =
-        ["Start:", "\n  demo ", "Tables:", "\n  get ", "\n  torture ", "Global options:", "--threads", "Examples:"];
+        ["Start:", "\n  demo ", "Tables:", "\n  get ", "\n  torture ", "Global options:", "--threads", "First steps:"];
     assert!(parts.map(at).is_sorted(), "{help}");
     assert!(!help.contains("torture-node") && !help.contains('\u{1b}'), "{help}");
     let alone = run(&[]);

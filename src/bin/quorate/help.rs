@@ -28,7 +28,11 @@ const EXIT_STATUS: &str =
 
 /// The examples of a command, for its `after_help`.
 pub fn examples(lines: &[&str]) -> String {
-    lines.iter().fold(format!("{HEADING}Examples:{HEADING:#}"), |text, line| format!("{text}\n  {line}"))
+    section("Examples", lines)
+}
+
+fn section(title: &str, lines: &[&str]) -> String {
+    lines.iter().fold(format!("{HEADING}{title}:{HEADING:#}"), |text, line| format!("{text}\n  {line}"))
 }
 
 /// The lines that were given to [`examples`].
@@ -93,7 +97,7 @@ pub fn parser() -> Command {
     let root = definitions();
     let flags = global_flags(&root);
     let template = overview(&root);
-    let end = format!("{}\n\n{VOLUME}\nExit status: {EXIT_STATUS}", examples(FIRST_STEPS));
+    let end = format!("{}\n\n{VOLUME}\nExit status: {EXIT_STATUS}", section("First steps", FIRST_STEPS));
     let absent = FEATURES.iter().filter(|(name, ..)| root.find_subcommand(name).is_none());
     let absent: Vec<Command> = absent.map(|(name, ..)| stand_in(name)).collect();
     root.help_template(template)

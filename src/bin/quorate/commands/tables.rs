@@ -119,6 +119,8 @@ pub fn list(ctx: &Context, arguments: &TablesArguments) -> Result<(), CliError> 
 }
 
 /// Print the value of a key
+///
+/// A table of JSON values prints JSON.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate get db notes monday", r#"quorate get db notes monday --at "1h ago""#]))]
 pub struct GetArguments {
@@ -168,6 +170,7 @@ pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
 /// Write one entry into a table
 ///
 /// It replaces an entry with the same key. A missing table is made, with text as keys and values.
+/// A table of JSON values takes JSON.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[r#"quorate put db notes monday "buy milk""#]))]
 pub struct PutArguments {
