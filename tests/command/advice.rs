@@ -2,6 +2,7 @@
 
 use super::{ok, run, text};
 use crate::common;
+use quorate::{ConditionKind, Options, Volume};
 use std::fs;
 use std::os::unix::fs::FileExt;
 
@@ -28,6 +29,20 @@ fn a_snapshot_of_a_removed_file_does_not_seem_to_hold_nothing() {
 }
 
 #[test]
+fn load_warns_that_values_keep_the_spaces_that_names_lose() {
+    let dir = common::dir();
+    let paths = ["volume", "file"].map(|name| dir.path().join(name));
+    let [volume, file] = paths.each_ref().map(|path| text(path));
+    ok(&["create", volume]);
+    for (csv, warns) in [("id, name\n7,Ada\n", false), ("id,name\n7, Ada\n", false), ("id, name\n7, Ada\n", true)] {
+        fs::write(file, csv).unwrap();
+        let loaded = run(&["load", volume, "users", file]);
+        assert_eq!((loaded.code, loaded.err.contains("line 2: a value begins with a space")), (0, warns), "{csv}");
+    }
+    assert_eq!(ok(&["get", volume, "users", "7"]), r#"{"name":" Ada"}"#);
+}
+
+#[test]
 fn the_advice_for_a_standby_works() {
     let dir = common::dir();
     let paths = ["volume", "standby", "file", "bucket"].map(|name| dir.path().join(name));
@@ -42,9 +57,13 @@ fn the_advice_for_a_standby_works() {
     let slot = paths[1].join("az-0/slot-0");
     let segment = fs::OpenOptions::new().write(true).open(slot.join("seg-00000000")).unwrap();
     segment.write_all_at(&[9; 4096], 102_400).unwrap();
-    for said in [run(&["verify", standby]).err, run(&["info", standby, "--check"]).out] {
-        assert!(said.contains("empty the") && !said.contains("scrub") && !said.contains("repair"), "{said}");
-    }
+    let verified = run(&["verify", standby]).err;
+    assert!(verified.contains("quorate follow") && !verified.contains("repair"), "{verified}");
+    // The end of the log counts as not fetched yet, so `verify` has recorded nothing.
+    let reader = Volume::open_read_only(&paths[1], &Options::default()).unwrap();
+    reader.record_finding(ConditionKind::CopiesDamaged, Some("the copy on slot 0 is bad".into())).unwrap();
+    let checked = run(&["info", standby, "--check"]).out;
+    assert!(checked.contains("empty the bad slot's directory") && !checked.contains("scrub"), "{checked}");
     fs::remove_dir_all(&slot).unwrap();
     fs::create_dir(&slot).unwrap();
     ok(&follow);

@@ -81,6 +81,12 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
                  encoding with --encoding"
             ));
         }
+        if let Some(line) = entries.spaced_line() {
+            warn(format!(
+                "{name}, line {line}: a value begins with a space, and values are stored as they are: if that is not \
+                 meant, delete the spaces behind the separators, and load the file again"
+            ));
+        }
         ctx.print(json!({ "loaded": table, "entries": count }), format_args!("loaded {table} {count}"))?;
         give_back(store, GIVING_BACK + begun.elapsed());
         Ok(())

@@ -88,6 +88,11 @@ impl<R: Read> TextEntries<R> {
         self.lines.is_windows_1252()
     }
 
+    /// The first line whose values have spaces behind separators, if the names of the columns have them as well.
+    pub fn spaced_line(&self) -> Option<u64> {
+        self.columns.as_ref()?.spaced_line
+    }
+
     /// An error that names the text and the line.
     pub fn error(&self, line: u64, what: &str) -> CliError {
         CliError::new(format!("{}, line {line}: {what}", self.name))

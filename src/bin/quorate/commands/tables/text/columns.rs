@@ -14,6 +14,10 @@ pub struct Columns {
     line: u64,
     /// The name of a column that has none is empty.
     names: Vec<String>,
+    /// A space follows a separator of the names.
+    is_spaced: bool,
+    /// The first line in which a value has such a space, too.
+    pub spaced_line: Option<u64>,
 }
 
 impl Columns {
@@ -32,6 +36,7 @@ impl Columns {
         };
         let separator = separator.map_err(|what| LineFault::new(line, what))?;
         let mut rows = Rows { reader: ReaderBuilder::new().delimiter(separator).build(), separator };
+        let is_spaced = text.as_bytes().windows(2).any(|pair| pair == [separator, b' ']);
         let mut names = rows.read(line, text, lines, true)?;
         names.iter_mut().for_each(|name| *name = name.trim().into());
         while names.pop_if(|name| name.is_empty()).is_some() {}
@@ -42,7 +47,7 @@ impl Columns {
         if let Some(name) = names[1..].iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
             return Err(LineFault::new(line, format!("two columns are named {name:?}: rename one")));
         }
-        Ok(Columns { rows, line, names })
+        Ok(Columns { rows, line, names, is_spaced, spaced_line: None })
     }
 
     /// Reads the row that begins in this line. None if all its columns are empty.
@@ -64,6 +69,9 @@ impl Columns {
                 self.line,
                 self.names.len()
             ));
+        }
+        if self.is_spaced && row[1..].iter().any(|value| value.starts_with(' ')) {
+            self.spaced_line.get_or_insert(line);
         }
         let mut columns = row.into_iter().enumerate();
         let key = columns.next().map(|(_, key)| key).unwrap_or_default();
