@@ -46,6 +46,22 @@ fn it_has_tables_files_snapshots_and_rewinds() {
 }
 
 #[test]
+fn tickets_resolve_although_it_is_closed_or_dropped_at_once() {
+    for round in 0..20 {
+        let store = Store::temporary().unwrap();
+        let tickets = [store.insert(USERS, 7, "Ada").unwrap(), store.volume().sync()];
+        if round % 2 == 0 {
+            store.close().unwrap();
+            tickets.iter().for_each(|ticket| ticket.wait().unwrap());
+        } else {
+            drop(store);
+            // A drop waits for a second only, which a busy machine may exceed.
+            assert!(tickets.iter().all(|ticket| !matches!(ticket.wait_for(PATIENCE), Ok(false))));
+        }
+    }
+}
+
+#[test]
 fn it_takes_options() {
     let options = Options::default().page_size(4096).cache_bytes(0).window(Duration::from_secs(60), 1 << 30);
     let store = Store::temporary_with(&options).unwrap();

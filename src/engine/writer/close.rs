@@ -29,6 +29,8 @@ pub(crate) struct Closing {
     starved: Option<Duration>,
     /// The first fence check after the close began. A close with nothing to write must find a successor, too.
     check: u64,
+    /// The close ends once everything is durable.
+    only_drains: bool,
 }
 
 enum ClosePhase {
@@ -59,6 +61,7 @@ impl Closing {
             phase: ClosePhase::Drain(w.front.tail()),
             starved: None,
             check: w.tickets.next_check(),
+            only_drains: false,
         }
     }
 
@@ -81,6 +84,9 @@ impl Closing {
                     let appended = w.appender.appended();
                     if w.front.published() < *tail || w.tickets.vdl() < appended {
                         return late.then(|| Err(CloseError::NotDurable("they were not acknowledged in time".into())));
+                    }
+                    if self.only_drains {
+                        return Some(Ok(()));
                     }
                     w.replication.lock(w).close();
                     self.phase = ClosePhase::Checkpoint;
@@ -210,12 +216,23 @@ impl Writer {
         room < WRITE_QUORUM && !engine.is_busy() && !engine.has_jobs() && self.tickets.vdl() >= self.appender.appended()
     }
 
+    /// Closes a volume that is never opened again, and so needs no checkpoint and no clean mark. Its tickets still resolve.
+    pub fn close_for_good(&self, most: Duration) -> Result<(), CloseError> {
+        let mut closing = Closing::begin(self, most);
+        closing.only_drains = true;
+        self.check_fence();
+        self.finish_closing(closing)
+    }
+
     /// Closes the volume, for at most `most`.
     pub fn close(&self, most: Duration) -> Result<(), CloseError> {
         // The next writer frees the rest.
         self.cleaner.free_unused(self, most / 2);
         self.cleaner.catch_up(self, most / 2);
-        let mut closing = Closing::begin(self, most);
+        self.finish_closing(Closing::begin(self, most))
+    }
+
+    fn finish_closing(&self, mut closing: Closing) -> Result<(), CloseError> {
         loop {
             let turn = self.progress.turn();
             if let Some(result) = closing.step(self) {

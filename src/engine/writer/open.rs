@@ -446,7 +446,8 @@ impl OpenVolume {
         }
         self.close_door();
         let was_open = !self.writer.tickets.is_over();
-        let result = self.writer.close(most);
+        let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
+        let result = if is_gone { self.writer.close_for_good(most) } else { self.writer.close(most) };
         if let Some(azs) = self.azs() {
             let is_fenced = matches!(self.writer.tickets.ended(), Some(EndReason::Fenced(_)));
             self.writer.conditions.keep_damage(&self.writer, azs, was_open && !is_fenced);
