@@ -132,7 +132,13 @@ fn a_damaged_store_is_an_error_and_no_new_store() {
     for (number, damage) in damages.into_iter().enumerate() {
         let top = dir();
         let azs = make_azs(top.path());
-        fill(azs.clone(), &Options::default());
+        let store = open(azs.clone()).unwrap();
+        let lock = fs::read(azs[2].join("lock-1")).unwrap();
+        store.close().unwrap();
+        // As a writer leaves it that is killed. Nothing else tells of a volume whose files are all gone.
+        if number >= 5 {
+            fs::write(azs[2].join("lock-1"), lock).unwrap();
+        }
         damage(&azs);
         let error = refusal(top.path(), azs, &Options::default());
         assert!(matches!(error, OpenError::Quorum { .. }), "{number}: {error}");

@@ -21,7 +21,7 @@ impl Volume {
     /// | no directory at the only path | makes it, durably, and creates the volume. The directory above must exist |
     /// | no directory at one of three paths | [`OpenError::Missing`] |
     /// | other files | [`OpenError::NotEmpty`] |
-    /// | a writer's lock file, but nothing in the slots | [`OpenError::Quorum`] |
+    /// | the lock file of a killed writer, but nothing in the slots | [`OpenError::Quorum`] |
     /// | nothing, at or below a mount point whose disk is not mounted | [`OpenError::NotMounted`] |
     ///
     /// Of several callers at once one gets the volume, and the others [`OpenError::Locked`] or [`OpenError::Outbid`].
@@ -30,7 +30,7 @@ impl Volume {
     /// It knows the mount points in `/etc/fstab`, and those of the systemd units that are written or enabled in
     /// `/etc/systemd/system` and `/run/systemd`, as far as it may read them. It cannot know others: a disk that is
     /// mounted by hand, by a script or by ZFS, or one that a container was started without. Nor can it know that a
-    /// volume was deleted or moved as a whole, or that a relative path has another working directory.
+    /// volume was moved away, that all its files were deleted, or that a relative path has another working directory.
     ///
     /// A path that is missing without its disk is safe from any mount: `/disk/app/store`, if `app` lies on the disk,
     /// or each of three paths below its mount point. Where no new volume must ever appear, call `open`.
