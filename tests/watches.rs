@@ -120,7 +120,8 @@ fn copies_of_random_ranges_equal_the_table() {
     let mut random = common::Random::seeded();
     let pad = |n: u64| [vec![0; 600], vec![n as u8]].concat();
     let spans: Vec<_> = (0..8).map(|_| random.below(300)).collect();
-    let spans: Vec<_> = spans.into_iter().map(|from| from..from + random.below(200)).chain([0..1000]).collect();
+    let spans: Vec<_> =
+        spans.into_iter().map(|from| from..from + random.below(200)).chain(std::iter::once(0..1000)).collect();
     let watch =
         |span: &std::ops::Range<u64>| store.watch_range(LONG, (span.start, &[][..])..(span.end, &[][..])).unwrap();
     let mut copies: Vec<_> = spans.iter().map(|span| (watch(span), BTreeMap::new())).collect();
