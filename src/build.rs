@@ -1,7 +1,7 @@
 //! Stops the build for any system but Linux, before the compiler would report each call that is missing there.
 
 fn main() {
-    println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-changed=src/build.rs");
     if let Ok(system) = std::env::var("CARGO_CFG_TARGET_OS")
         && system != "linux"
     {
