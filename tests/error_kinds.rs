@@ -260,9 +260,9 @@ fn every_public_error_has_a_kind() {
     let word_at = |text: &str| text.chars().take_while(|c| c.is_alphanumeric()).collect::<String>();
     let mut names = Vec::new();
     for (_, text) in library() {
-        names.extend(text.split("Error for ").skip(1).zip(text.split("Error for ")).filter_map(|(after, before)| {
-            (before.ends_with("impl ") || before.ends_with("error::")).then(|| word_at(after))
-        }));
+        let around = text.split("Error for ").zip(text.split("Error for ").skip(1));
+        let impls = around.filter(|(before, _)| before.ends_with("impl ") || before.ends_with("error::"));
+        names.extend(impls.map(|(_, after)| word_at(after)));
         for after in text.split("thiserror::Error").skip(1) {
             let item = after.lines().find(|line| line.contains("enum ") || line.contains("struct ")).unwrap();
             names.extend(item.strip_prefix("pub enum ").or(item.strip_prefix("pub struct ")).map(word_at));

@@ -181,6 +181,23 @@ fn keys_are_read_without_their_values() -> Result<(), StoreError> {
     Ok(())
 }
 
+#[test]
+fn a_load_whose_entries_fail_loads_nothing() -> Result<(), StoreError> {
+    let store = store();
+    let txn = store.write()?;
+    let mut table = txn.table(NUMBERS)?;
+    let parsed = |all: [&'static str; 3]| all.map(|text| text.parse::<u64>().map(|n| (n, n)));
+    table.insert(9, 9)?;
+    let Err(StoreError::Other(own)) = table.try_load(parsed(["1", "x", "3"])) else { panic!("it has loaded") };
+    assert!(own.is::<std::num::ParseIntError>());
+    assert!(matches!(table.try_load([Ok((1, 1)), Err(StoreError::NoStore)]), Err(StoreError::NoStore)));
+    table.try_load(parsed(["4", "2", "6"]))?;
+    drop(table);
+    txn.commit()?.wait()?;
+    assert_eq!(numbers(store.range(NUMBERS, ..)?), [2, 4, 6, 9]);
+    Ok(())
+}
+
 #[derive(Debug, thiserror::Error)]
 enum ShopError {
     #[error("sold out")]

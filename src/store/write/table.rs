@@ -20,6 +20,7 @@ use crate::store::types::{
 };
 use bytes::Bytes;
 use std::borrow::Borrow;
+use std::error::Error;
 use std::ops::{Bound, Deref, RangeBounds};
 use std::sync::Arc;
 
@@ -232,22 +233,38 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         &mut self,
         entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
     ) -> Result<(), StoreError> {
-        self.txn.guard(|| self.load_entries(entries, false)).map(drop)
+        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry::<K, V>), false)).map(drop)
     }
 
-    /// The same for `quorate load`, which refuses equal keys. Returns one that several entries have: then nothing was
+    /// Like [`load`](Self::load), for entries whose reading can fail: those of a file, or of another table.
+    ///
+    /// # Errors
+    /// Those of `load`, or the first error among the entries. Then nothing was loaded. An error of another type comes
+    /// as [`StoreError::Other`].
+    pub fn try_load<'k, 'v, KeyHow, ValueHow, E: Into<Box<dyn Error + Send + Sync>>>(
+        &mut self,
+        entries: impl IntoIterator<Item = Result<(impl AsValue<'k, K, KeyHow>, impl AsValue<'v, V, ValueHow>), E>>,
+    ) -> Result<(), StoreError> {
+        let encode = |entry: Result<_, E>| match entry {
+            Ok((key, value)) => Ok((key_bytes(&key)?, value_bytes(&value)?)),
+            Err(e) => Err(e.into().downcast().map_or_else(StoreError::Other, |e| *e)),
+        };
+        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode), false)).map(drop)
+    }
+
+    /// Like [`load`](Self::load), for `quorate load`, which refuses equal keys. Returns one that several entries have: then nothing was
     /// loaded. The transaction has not changed the table before.
     #[doc(hidden)]
     pub fn load_distinct<'k, 'v>(
         &mut self,
         entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        self.txn.guard(|| self.load_entries(entries, true))
+        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry::<K, V>), true))
     }
 
-    fn load_entries<'k, 'v>(
+    fn load_entries(
         &mut self,
-        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+        entries: impl Iterator<Item = Result<EncodedEntry, StoreError>>,
         must_be_distinct: bool,
     ) -> Result<Option<Vec<u8>>, StoreError> {
         let number = match &self.entry {
@@ -271,8 +288,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
                 }
             }
         }
-        for (key, value) in entries {
-            load.push(&encode_key::<K>(key.borrow())?, &encode_value::<V>(value.borrow())?)?;
+        for entry in entries {
+            let (key, value) = entry?;
+            load.push(&key, &value)?;
             if must_be_distinct && load.repeated.is_some() {
                 return Ok(load.repeated);
             }
@@ -306,6 +324,15 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     pub fn clear(&mut self) -> Result<(), StoreError> {
         self.remove_keys((Vec::new(), None))
     }
+}
+
+/// The bytes of a key and of its value.
+type EncodedEntry = (Vec<u8>, Vec<u8>);
+
+fn encode_entry<'k, 'v, K: Key, V: Value>(
+    (key, value): (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>),
+) -> Result<EncodedEntry, StoreError> {
+    Ok((encode_key::<K>(key.borrow())?, encode_value::<V>(value.borrow())?))
 }
 
 impl<'r, K: Key, V: Value> IntoIterator for &'r WriteTable<'_, K, V> {
