@@ -1,8 +1,11 @@
 //! The changes that a transaction makes to a table, before they are in the table's tree.
 
+use crate::store::Inner;
+use crate::store::snapshot::TxnSnapshot;
 use crate::store::tree::Stored;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
+use std::sync::Weak;
 
 /// Bytes that an entry takes in memory beside its key and value.
 const OVERHEAD: usize = 64;
@@ -17,6 +20,8 @@ pub(crate) struct TableChanges {
     written: BTreeMap<Vec<u8>, Option<Stored>>,
     /// About the memory that they take.
     bytes: usize,
+    /// The store, once a value was written ahead to its pages.
+    store: Weak<Inner>,
 }
 
 /// A key range: from the first key on, up to and without the second. None is the end of the table.
@@ -62,6 +67,11 @@ impl TableChanges {
         self.bytes
     }
 
+    /// A state that has the values which were written ahead, if there are any.
+    pub fn pages_ahead(&self) -> Option<TxnSnapshot> {
+        self.store.upgrade().map(|store| TxnSnapshot::new(store.volume.newest()))
+    }
+
     /// The value after the changes. None if the changes do not tell, so that the table's tree does.
     pub fn get(&self, key: &[u8]) -> Option<Option<Stored>> {
         let written = self.written.get(key).cloned();
@@ -86,6 +96,9 @@ impl TableChanges {
     /// Writes a value, or removes the key.
     pub fn set(&mut self, key: Vec<u8>, value: Option<Stored>) {
         self.bytes = self.bytes.saturating_add_signed(self.growth(&key, value.as_ref()));
+        if let Some(Stored::Ahead(ahead)) = &value {
+            self.store = ahead.draft.store();
+        }
         self.written.insert(key, value);
     }
 

@@ -13,7 +13,7 @@ use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::snapshot::TxnSnapshot;
 use crate::volume::mtr::Mtr;
 use std::io::Read;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// Bytes of pages in one MTR.
 pub(crate) const BATCH: usize = 4 << 20;
@@ -49,11 +49,15 @@ impl Draft {
         let mut edit = Edit::new(&inner.volume, mtr.again());
         let first = edit.alloc()?;
         // Before the entry can be seen.
-        inner.drafts.lock().insert(first);
+        inner.drafts.lock().push(first);
         let draft = Draft { inner: inner.clone(), catalogue, mtr, first, last: first, used: IDS_AT };
         catalogue.begin_draft(&mut edit, first)?;
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(draft)
+    }
+
+    pub fn store(&self) -> Weak<Inner> {
+        Arc::downgrade(&self.inner)
     }
 
     pub fn page_size(&self) -> usize {
@@ -165,7 +169,11 @@ impl std::fmt::Debug for Ahead {
 impl Drop for Draft {
     fn drop(&mut self) {
         if self.inner.volume.is_here() {
-            self.inner.drafts.lock().remove(&self.first);
+            let mut drafts = self.inner.drafts.lock();
+            if let Some(own) = drafts.iter().position(|first| *first == self.first) {
+                drafts.swap_remove(own);
+            }
+            drop(drafts);
             self.inner.free_soon();
         }
     }

@@ -68,7 +68,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use std::any::Any;
 use std::borrow::Borrow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -131,8 +131,9 @@ pub(crate) struct Inner {
     /// The newest state is changed under this lock.
     writing: Mutex<Writing>,
     turns: RwLock<()>,
-    /// The first list pages of pages that are being written ahead of a commit.
-    pub drafts: Mutex<BTreeSet<PageId>>,
+    /// The first list pages of pages that are being written ahead of a commit. An id can be here twice, because a draft
+    /// may outlive its commit, and a later one may get its first page.
+    pub drafts: Mutex<Vec<PageId>>,
     /// Numbers that were given to files and directories.
     pub numbers: AtomicU64,
     pub freeing: Freeing,

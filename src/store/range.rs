@@ -9,6 +9,7 @@ use crate::store::snapshot::{TxnSnapshot, fetch};
 use crate::store::tree::range::SharedEntry;
 use crate::store::tree::{Stored, Tree};
 use crate::store::types::{AsValue, EncodeError, EncodedBounds, Key, KeyPrefix, Value, decode, key_bytes, prefix_end};
+use bytes::Bytes;
 use std::borrow::Cow;
 use std::iter::FusedIterator;
 use std::marker::PhantomData;
@@ -74,6 +75,9 @@ impl EntryCursor {
 pub struct Range<'t, K, V> {
     pages: Cow<'t, TxnSnapshot>,
     changes: Cow<'t, Arc<TableChanges>>,
+    /// Of an owned iterator: a state that has the values which were written ahead. The newest state may not, once the
+    /// transaction has ended.
+    ahead: Option<TxnSnapshot>,
     cursor: EntryCursor,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -83,6 +87,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
         Range {
             pages: Cow::Borrowed(&table.pages),
             changes: Cow::Borrowed(&table.changes),
+            ahead: None,
             cursor: EntryCursor::new(table.tree, bounds),
             types: PhantomData,
         }
@@ -105,6 +110,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// table.
     pub fn into_owned(self) -> Range<'static, K, V> {
         Range {
+            ahead: self.ahead.or_else(|| self.changes.pages_ahead()),
             pages: Cow::Owned(self.pages.into_owned()),
             changes: Cow::Owned(self.changes.into_owned()),
             cursor: self.cursor,
@@ -157,7 +163,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
             });
         }
         while let Some((key, value)) = entries.next(pages, &self.changes)?
-            && each(&key, &fetch(pages, value)?)?
+            && each(&key, &fetch_beside(pages, self.ahead.as_ref(), value)?)?
         {}
         refused.map_or(Ok(()), |e| Err(e.into()))
     }
@@ -165,11 +171,22 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     #[inline]
     fn entry(&mut self, end: RangeEnd) -> Option<Result<HeldEntry<K, V>, StoreError>> {
         let pages = &*self.pages;
-        self.cursor.step(end, pages, &self.changes, |entry| hold(pages, entry))
+        self.cursor.step(end, pages, &self.changes, |entry| match &self.ahead {
+            None => hold(pages, entry),
+            ahead => Ok((Held::of_key(entry.0)?, Held::of_bytes(fetch_beside(pages, ahead.as_ref(), entry.1)?)?)),
+        })
     }
 
     fn key(&mut self, end: RangeEnd) -> Option<Result<Held<K>, StoreError>> {
         self.cursor.step(end, &self.pages, &self.changes, |(key, _)| Held::of_key(key))
+    }
+}
+
+/// The bytes of a value. One that was written ahead is read from `ahead`, if that is given.
+fn fetch_beside(pages: &TxnSnapshot, ahead: Option<&TxnSnapshot>, value: Stored) -> Result<Bytes, StoreError> {
+    match (value, ahead) {
+        (Stored::Ahead(value), Some(ahead)) => value.blocks.read_whole(ahead),
+        (value, _) => fetch(pages, value),
     }
 }
 
@@ -216,3 +233,65 @@ impl<K: Key, V: Value> DoubleEndedIterator for RangeKeys<'_, K, V> {
 }
 
 impl<K: Key, V: Value> FusedIterator for RangeKeys<'_, K, V> {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::draft::PART;
+    use crate::{Store, Table};
+
+    const BLOBS: Table<u64, Vec<u8>> = Table::new("blobs");
+
+    /// A value that is written ahead of its commit.
+    fn long(byte: u8) -> Vec<u8> {
+        vec![byte; PART + 1]
+    }
+
+    /// Iterators of a transaction that has committed a long value.
+    fn outliving<const N: usize>(store: &Store) -> [Range<'static, u64, Vec<u8>>; N] {
+        let (iterators, commit) = store
+            .update(|txn| {
+                let mut table = txn.table(BLOBS)?;
+                table.insert(1, long(1))?;
+                Ok([(); N].map(|()| table.iter().into_owned()))
+            })
+            .unwrap();
+        commit.wait().unwrap();
+        iterators
+    }
+
+    fn free_all(store: &Store) {
+        while store.inner.free_some().unwrap() {}
+    }
+
+    #[test]
+    fn an_owned_iterator_keeps_a_long_value_whose_pages_are_used_again() {
+        let store = Store::temporary().unwrap();
+        let [entries, visited] = outliving(&store);
+        store.remove(BLOBS, 1).unwrap().wait().unwrap();
+        free_all(&store);
+        store.insert(BLOBS, 2, long(2)).unwrap().wait().unwrap();
+        let mut values: Vec<_> = entries.into_owned().map(|entry| entry.unwrap().1.value()).collect();
+        let keep = |_, value| {
+            values.push(value);
+            true
+        };
+        visited.visit(keep).unwrap();
+        assert!(values == [long(1), long(1)]);
+    }
+
+    #[test]
+    fn dropping_an_owned_iterator_leaves_the_long_value_of_a_later_transaction_alone() {
+        let store = Store::temporary().unwrap();
+        let [old] = outliving(&store);
+        free_all(&store);
+        let txn = store.write().unwrap();
+        txn.table(BLOBS).unwrap().insert(2, long(2)).unwrap();
+        let firsts = store.inner.drafts.lock().clone();
+        assert_eq!(firsts[0], firsts[1]);
+        drop(old);
+        free_all(&store);
+        txn.commit().unwrap().wait().unwrap();
+        assert!(store.get(BLOBS, 2).unwrap().unwrap().value() == long(2));
+    }
+}

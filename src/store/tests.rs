@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{Held, ReadTable};
+use std::collections::BTreeSet;
 
 const NUMBERS: Table<u64, u64> = Table::new("numbers");
 const TEXTS: Table<&str, &str> = Table::new("texts");
