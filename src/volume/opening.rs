@@ -29,8 +29,9 @@ impl Volume {
     /// # Disks that are not mounted
     /// It knows the mount points in `/etc/fstab`, and those of the systemd units that are written or enabled in
     /// `/etc/systemd/system` and `/run/systemd`, as far as it may read them. It cannot know others: a disk that is
-    /// mounted by hand, by a script or by ZFS, or one that a container was started without. Nor can it know that a
-    /// volume was moved away, that all its files were deleted, or that a relative path has another working directory.
+    /// mounted by hand, by a script or by ZFS, one behind a bind mount, or one that a container was started without.
+    /// Nor can it know that a volume was moved away, that all its files were deleted, or that a relative path has another
+    /// working directory.
     ///
     /// A path that is missing without its disk is safe from any mount: `/disk/app/store`, if `app` lies on the disk,
     /// or each of three paths below its mount point. Where no new volume must ever appear, call `open`.

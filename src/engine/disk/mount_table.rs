@@ -41,12 +41,13 @@ fn read(path: &Path) -> Vec<u8> {
     File::open(path).and_then(|file| file.take(FILE_MAX).read_to_end(&mut bytes)).map(|_| bytes).unwrap_or_default()
 }
 
+/// A tmpfs is no disk: no volume is out of sight while it is not mounted.
 fn in_fstab(text: &[u8]) -> impl Iterator<Item = PathBuf> {
     text.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
         fields.next().filter(|device| !device.starts_with(b"#"))?;
         let path = fields.next().filter(|path| path.starts_with(b"/"))?;
-        (fields.next() != Some(b"swap")).then(|| unescape(path))
+        (!matches!(fields.next(), Some(b"swap" | b"tmpfs"))).then(|| unescape(path))
     })
 }
 
@@ -101,7 +102,7 @@ mod tests {
     fn fstab_and_units_are_read() {
         let root = tempfile::tempdir().unwrap();
         let fstab = "# /dev/a /comment ext4\n/dev/b / ext4 defaults 0 1\n\n  UUID=1\t/disk\\040a/ xfs nofail\r\n\
-                     /swapfile none swap sw\n/dev/c /s swap sw\n/dev/d /b\\9 ext4 noauto\nnonsense";
+                     /swapfile none swap sw\n/dev/c /s swap sw\n/dev/d /b\\9 ext4 noauto\ntmpfs /tmp tmpfs\nnonsense";
         let files = [
             ("etc/fstab", fstab),
             ("etc/systemd/system/c.mount", "[Mount]\nWhat=/dev/c\n#Where=/no\n Where = /c d\n"),
