@@ -354,7 +354,8 @@ impl WriteError {
 }
 
 impl CloseError {
-    /// Tells a program what to do. All commits are safe on the disks unless it is [`ErrorKind::OutcomeUnknown`].
+    /// Tells a program what to do. All commits are safe on the disks unless it is [`ErrorKind::OutcomeUnknown`], or
+    /// [`ErrorKind::Reopen`]: then only the first close has told whether they are.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotDurable(_) => OutcomeUnknown,

@@ -1,8 +1,13 @@
 //! Watches of tables: what they report, and how they end.
 
 use crate::common::{self, PATIENCE};
-use quorate::{ChangeBatch, ErrorKind, Lsn, Options, Store, StoreError, Table, Volume, Watch};
+use quorate::{
+    ChangeBatch, DecodeError, Decoder, Encoder, ErrorKind, Lsn, Options, Store, StoreError, Table, Value, Volume, Watch,
+};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
@@ -208,6 +213,66 @@ fn a_watch_goes_on_after_a_restart_if_the_state_is_kept() {
     }
 }
 
+/// The disks go back to a copy that was made while the store was open, like a snapshot of the file system.
+#[test]
+fn a_watch_does_not_go_on_from_a_state_that_the_log_has_lost() {
+    let (dir, older) = (common::dir(), common::dir());
+    let options = Options::default().window(Duration::from_secs(3600), 1 << 30);
+    let store = Store::create(dir.path(), &options).unwrap();
+    let mut watch = store.watch(NUMBERS).unwrap();
+    put(&store, 1, 1);
+    let kept = watch.wait().unwrap().lsn;
+    common::copy(dir.path(), older.path());
+    put(&store, 2, 2);
+    let lost = watch.wait().unwrap().lsn;
+    store.close().unwrap();
+
+    let store = Store::open(older.path(), &options).unwrap();
+    let opened = store.read().unwrap().lsn();
+    put(&store, 3, 3);
+    let since = |lsn| store.watch(NUMBERS).unwrap().since(lsn);
+    assert_eq!(now(&mut since(kept).unwrap()), [(3, None, Some(3))]);
+    assert_eq!(now(&mut since(opened).unwrap()), [(3, None, Some(3))]);
+    let refused = since(lost);
+    assert!(matches!(refused, Err(StoreError::ChangesGone { since }) if since == lost), "{refused:?}");
+}
+
+#[test]
+fn a_panic_in_decode_loses_no_change() {
+    static PANICS: AtomicBool = AtomicBool::new(false);
+    struct Fragile;
+    impl Value for Fragile {
+        type SelfType<'a> = u64;
+
+        fn type_name() -> Cow<'static, str> {
+            "test::Fragile".into()
+        }
+
+        fn encode(value: &u64, to: Encoder<'_>) {
+            <u64 as Value>::encode(value, to);
+        }
+
+        fn decode(from: Decoder<'_, '_>) -> Result<u64, DecodeError> {
+            assert!(!PANICS.swap(false, Ordering::SeqCst), "the decoding panics");
+            <u64 as Value>::decode(from)
+        }
+    }
+    const FRAGILE: Table<u64, Fragile> = Table::new("fragile");
+
+    let store = Store::temporary().unwrap();
+    let mut watch = store.watch(FRAGILE).unwrap();
+    put(&store, 1, 1);
+    assert!(watch.wait_for(Duration::ZERO).unwrap().is_none());
+    let before = watch.lsn();
+    let commit = store.insert(FRAGILE, 7, 8u64).unwrap();
+    commit.wait().unwrap();
+    PANICS.store(true, Ordering::SeqCst);
+    assert!(catch_unwind(AssertUnwindSafe(|| watch.wait())).is_err());
+    assert!((before..commit.lsn()).contains(&watch.lsn()), "it neither goes back nor passes the change");
+    let batch = watch.wait_for(Duration::ZERO).unwrap().unwrap();
+    assert_eq!(batch.changes[0].new.as_ref().unwrap().value(), 8);
+}
+
 #[test]
 fn a_wait_ends_when_the_store_is_closed_dropped_or_taken_over() {
     let dir = common::dir();
@@ -330,9 +395,11 @@ fn a_watch_that_is_too_far_behind_is_told_so() {
     let store = Store::temporary_with(&Options::default().view_max(Duration::from_secs(1), 1 << 30)).unwrap();
     let mut watch = store.watch(OTHER).unwrap();
     let value = vec![7; 1 << 20];
-    store.load(OTHER, (0..7).map(|n| (n, &value[..]))).unwrap().wait().unwrap();
-    let view = store.volume().view();
+    store.load(OTHER, (0..12).map(|n| (n, &value[..]))).unwrap().wait().unwrap();
+    // After this wait the watch has its views, so they are revoked no later than the one below.
+    assert!(watch.wait().ok().is_none_or(|batch| batch.is_partial));
     store.volume().snapshot("a checkpoint").unwrap();
+    let view = store.volume().view();
     until("views are not revoked", || view.read(quorate::PageId::ROOT).is_err());
     let error = loop {
         match watch.wait() {

@@ -80,6 +80,11 @@ impl EpochHistory {
         self.0[..i].last().filter(|e| lsn < e.end).copied()
     }
 
+    /// Whether `lsn` lies above the end of an epoch and below the begin of the next. No state of this log has it.
+    pub fn is_skipped(&self, lsn: Lsn) -> bool {
+        self.0.windows(2).any(|w| w[0].end < lsn && lsn < w[1].begin)
+    }
+
     /// Whether a record of `epoch` at `lsn` belongs to the log.
     pub fn holds(&self, epoch: u64, lsn: Lsn) -> bool {
         self.at(lsn).is_some_and(|e| e.epoch == epoch)

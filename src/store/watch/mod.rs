@@ -50,7 +50,7 @@ pub struct Watch<K, V> {
     watched: Watched,
     /// The batch that could not be decoded. It is tried again, so that none is passed over.
     undecoded: Option<EncodedBatch>,
-    /// The address of the last batch that was returned.
+    /// All changes up to here were returned. The subscription may know a later address.
     reported: Lsn,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -172,7 +172,8 @@ impl<K: Key, V: Value> Watch<K, V> {
     /// # Errors
     /// The store was closed, dropped or taken over, or has turned read-only. The member has left or is stuck.
     /// [`StoreError::ChangesGone`] if the watch has fallen too far behind. [`StoreError::OtherTypes`] if a table of other
-    /// types has got the name. An error loses no change, and the next wait tries again.
+    /// types has got the name. An error loses no change, and the next wait tries again. So a
+    /// [`StoreError::Decode`] stays, even if the entry is corrected: only a new watch gets past it.
     pub fn wait(&mut self) -> Result<ChangeBatch<K, V>, StoreError> {
         loop {
             if let Some(batch) = self.wait_for(NEVER)? {
@@ -215,24 +216,23 @@ impl<K: Key, V: Value> Watch<K, V> {
 
     fn poll(&mut self, waker: &Waker) -> Poll<Result<ChangeBatch<K, V>, StoreError>> {
         self.subscription.hub.feed.check_here()?;
-        let batch = match self.undecoded.take() {
+        // The batch stays in its place meanwhile, because the user's `decode` may panic.
+        let batch = match &mut self.undecoded {
             Some(batch) => batch,
-            None => std::task::ready!(self.subscription.poll(waker))?,
+            none => {
+                self.reported = self.subscription.taken();
+                none.insert(std::task::ready!(self.subscription.poll(waker))?)
+            }
         };
         let changes = batch
             .changes
             .iter()
             .map(|(key, (old, new))| EncodedChange { key: key.clone(), old: old.clone(), new: new.clone() }.decode());
-        Poll::Ready(match changes.collect() {
-            Ok(changes) => {
-                self.reported = batch.lsn;
-                Ok(ChangeBatch { changes, lsn: batch.lsn, is_partial: batch.is_partial })
-            }
-            Err(e) => {
-                self.undecoded = Some(batch);
-                Err(e)
-            }
-        })
+        let changes = changes.collect::<Result<_, _>>()?;
+        let decoded = ChangeBatch { changes, lsn: batch.lsn, is_partial: batch.is_partial };
+        self.undecoded = None;
+        self.reported = decoded.lsn;
+        Poll::Ready(Ok(decoded))
     }
 }
 

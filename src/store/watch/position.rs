@@ -94,10 +94,15 @@ impl From<FeedEnd> for StoreError {
 /// A past state for a watch.
 pub(super) fn state_at(feed: &Feed, point: &Point) -> Result<ReadTxn, StoreError> {
     let state = feed.at(point).map_err(StoreError::from).and_then(ReadTxn::of);
-    state.map_err(|e| match point {
-        Point::Lsn(lsn) if is_gone(&e) => StoreError::ChangesGone { since: *lsn },
-        _ => e,
-    })
+    let Point::Lsn(since) = *point else { return state };
+    match state {
+        Err(e) if is_gone(&e) => Err(StoreError::ChangesGone { since }),
+        // The log has lost that state. A watch from the one below it would leave the lost changes in the user's copy.
+        Ok(below) if below.snapshot().view.state().reads().pages.reader.history().is_skipped(since) => {
+            Err(StoreError::ChangesGone { since })
+        }
+        state => state,
+    }
 }
 
 fn is_gone(e: &StoreError) -> bool {
