@@ -1,19 +1,21 @@
-//! A backup: its cost for commits, a restore, a standby's lag, and a promotion. Exits with 1 if a goal is missed.
+//! A backup: its cost for commits, a restore, a standby's lag, and a promotion. Each result is a line of JSON.
 //!
 //! ```text
-//! cargo bench --features backup-s3 --bench backup -- DIR [URL] [--mib=SIZE]
+//! cargo bench --features backup-s3 --bench backup -- DIR [URL] [--mib=1024] [--rounds=5]
 //! ```
 //!
-//! URL is an empty place in a bucket; the default is a directory in DIR. `--mib` is the size of the large volume, 1024
-//! by default. tests/sql/s3.py starts an S3 server on loopback.
+//! URL is an empty place in a bucket; the default is a directory in DIR. `--mib` is the size of the volume that
+//! is restored.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
+
+mod flags;
 
 use quorate::backup::{Archive, Backup, Bucket, ObjectStore};
 use quorate::{Lsn, Options, PageId, Volume};
+use serde_json::json;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -68,11 +70,6 @@ fn quantile(mut values: Vec<f64>, q: f64) -> f64 {
     values[(values.len() as f64 * q) as usize]
 }
 
-fn goal(what: &str, value: f64, is_met: bool) -> bool {
-    println!("{what}: {value:.3}{}", if is_met { "" } else { " MISSED" });
-    is_met
-}
-
 fn backed_up(at: &Path, bucket: Bucket) -> Volume {
     create(at, &Options::default().backup(Backup::to(bucket).plain(true).rpo(SECOND)))
 }
@@ -87,10 +84,10 @@ fn made(at: &Path) -> &Path {
 }
 
 /// Rounds with and without a backup take turns, each with a commit a millisecond.
-fn commits(dir: &Path, bucket: Buckets<'_>) -> bool {
+fn commits(dir: &Path, bucket: Buckets<'_>, rounds: u64) {
     let volumes = [create(&dir.join("alone"), &Options::default()), backed_up(&dir.join("beside"), bucket("a"))];
     let mut times = [Vec::new(), Vec::new()];
-    for side in (0..16).map(|round| round % 2) {
+    for side in (0..rounds).flat_map(|_| [0, 1]) {
         for n in 0..2000 {
             times[side].push(seconds(|| commit(&volumes[side], n)).0 * 1e6);
             std::thread::sleep(Duration::from_millis(1));
@@ -98,11 +95,10 @@ fn commits(dir: &Path, bucket: Buckets<'_>) -> bool {
         std::thread::sleep(SECOND);
     }
     let [alone, beside] = times.map(|times| quantile(times, 0.99));
-    println!("p99 of a commit: {alone:.0} µs alone, {beside:.0} µs beside a backup");
-    goal("their ratio", beside / alone, beside <= 1.1 * alone)
+    println!("{}", json!({ "what": "commit", "p99_alone_us": alone, "p99_beside_us": beside }));
 }
 
-fn restore(dir: &Path, bucket: Buckets<'_>, mib: u64) -> bool {
+fn restore(dir: &Path, bucket: Buckets<'_>, mib: u64) {
     let (bucket, options) = (bucket(&format!("b{mib}")), Options::default().whole_max(Duration::ZERO));
     let (at, volume) = (dir.join(format!("restored{mib}")), create(&dir.join("old"), &options));
     for n in 0..mib {
@@ -118,9 +114,8 @@ fn restore(dir: &Path, bucket: Buckets<'_>, mib: u64) -> bool {
     std::fs::remove_dir_all(dir.join("old")).unwrap();
 
     let far = Bucket::new("far", Far(bucket.clone(), Mutex::new(Instant::now())));
-    let rates = [(bucket, "as it is"), (far, "at 50 MiB/s")].map(|(bucket, how)| {
+    for (bucket, what) in [(bucket, "near restore"), (far, "far restore")] {
         let open = || Archive::open(bucket.clone(), &options).unwrap();
-        let (read, _) = seconds(|| open().verify(true).unwrap());
         let (first, volume) = seconds(|| {
             let volume = open().restore(None, made(&at)).unwrap();
             assert_eq!(volume.read(PageId(1)).unwrap()[0], 1);
@@ -130,19 +125,14 @@ fn restore(dir: &Path, bucket: Buckets<'_>, mib: u64) -> bool {
         assert!(is_whole);
         volume.close().unwrap();
         std::fs::remove_dir_all(&at).unwrap();
-        let [read, written] = [read, first + rest].map(|time| mib as f64 / time);
-        println!("{mib} MiB, the store {how}: read at {read:.0} MiB/s, restored into six copies at {written:.0} MiB/s");
-        (goal("seconds to the first page", first, first < 2.0), written / read)
-    });
-    // A near store can be faster than the disks take six copies, and a small restore is over before it has a rate.
-    let [(near, _), (far, share)] = rates;
-    near & far & (mib < 256 || goal("restored to read, at 50 MiB/s", share, share >= 0.8))
+        println!("{}", json!({ "what": what, "mib": mib, "first_page_s": first, "whole_s": first + rest }));
+    }
 }
 
-fn standby(dir: &Path, bucket: Buckets<'_>) -> bool {
+fn standby(dir: &Path, bucket: Buckets<'_>, rounds: u64) {
     let (options, mut volume) = (Options::default(), backed_up(&dir.join("near"), bucket("c")));
     let (mut lags, mut promotions) = (Vec::new(), Vec::new());
-    for round in 0..5 {
+    for round in 0..rounds {
         let mut mtr = volume.begin();
         mtr.patch(PageId::ROOT, 0, &[1]);
         mtr.commit().unwrap().wait_shipped(MOST).unwrap();
@@ -162,18 +152,17 @@ fn standby(dir: &Path, bucket: Buckets<'_>) -> bool {
         commit(&volume, round);
         promotions.push(begun.elapsed().as_secs_f64());
     }
-    let (lag, promotion) = (quantile(lags, 0.5), quantile(promotions, 0.99));
-    goal("p50 of a standby's lag in seconds", lag, lag < 2.0)
-        & goal("seconds from a promotion to the first commit, at most", promotion, promotion < 5.0)
+    println!("{}", json!({ "what": "standby", "lags_s": lags, "promotions_s": promotions }));
 }
 
-fn main() -> ExitCode {
-    let (flags, words): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|word| word.starts_with("--"));
-    let mib = flags.iter().find_map(|flag| flag.strip_prefix("--mib=")).map_or(1024, |mib| mib.parse().unwrap());
+fn main() {
+    let words = flags::words();
+    let rounds = flags::number("rounds", 5);
     let dir = tempfile::tempdir_in(words.first().map_or(env!("CARGO_TARGET_TMPDIR"), String::as_str)).unwrap();
     let dir = dir.path();
     let url = words.get(1).cloned().unwrap_or(format!("file://{}", made(&dir.join("bucket")).display()));
     let bucket = |name: &str| Bucket::url(&format!("{url}/{name}")).unwrap();
-    let is_met = commits(dir, &bucket) & standby(dir, &bucket) & restore(dir, &bucket, 16) & restore(dir, &bucket, mib);
-    ExitCode::from(u8::from(!is_met))
+    commits(dir, &bucket, rounds);
+    standby(dir, &bucket, rounds);
+    restore(dir, &bucket, flags::number("mib", 1024));
 }

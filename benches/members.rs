@@ -1,21 +1,23 @@
 //! Members in processes of their own: the time until a commit can be read, their cost, fail-overs and hand-overs.
 //!
 //! ```text
-//! cargo bench --bench members -- DIR [FROZEN] [--pause=SECONDS]
+//! cargo bench --bench members -- DIR [FROZEN] [--pause=15] [--rounds=9]
 //! ```
 //!
 //! FROZEN is the mount point of a file system that takes the third AZ, and is frozen for two rows. That needs root.
-//! `--pause` is the idle time before a first commit, 15 seconds by default.
+//! `--pause` is the idle time before a first commit, in seconds. Each result is a line of JSON.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
+mod flags;
+
 use quorate::{Lsn, Options, PageId, Placement, Volume, WriteError};
+use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 const MOST: Duration = Duration::from_secs(60);
-const ROUNDS: usize = 9;
 const COMMITS: usize = 1000;
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -25,9 +27,11 @@ fn micros() -> f64 {
 
 /// All threads of a volume are asleep or gone after a few seconds, so a longer pause should change nothing.
 fn pause() -> Duration {
-    Duration::from_secs(
-        std::env::args().find_map(|word| Some(word.strip_prefix("--pause=")?.parse().unwrap())).unwrap_or(15),
-    )
+    Duration::from_secs(flags::number("pause", 15))
+}
+
+fn rounds() -> u64 {
+    flags::number("rounds", 9)
 }
 
 fn commit(volume: &Volume, n: u64) -> Result<Lsn, WriteError> {
@@ -39,7 +43,7 @@ fn commit(volume: &Volume, n: u64) -> Result<Lsn, WriteError> {
 fn report(what: &str, unit: &str, mut values: Vec<f64>) {
     values.sort_by(f64::total_cmp);
     let [low, median, high] = [1, 5, 9].map(|tenth| values[values.len() * tenth / 10]);
-    println!("{what}: {median:.2} {unit} (p10 {low:.2}, p90 {high:.2})");
+    println!("{}", json!({ "what": what, "unit": unit, "p10": low, "p50": median, "p90": high }));
 }
 
 struct Process(Child, BufReader<ChildStdout>);
@@ -122,7 +126,7 @@ fn following(at: &Placement) {
     report(
         "a commit with 15 members",
         "times that with none",
-        (0..2 * ROUNDS + 1).map(|_| commit_time(15) / commit_time(0)).collect(),
+        (0..2 * rounds() + 1).map(|_| commit_time(15) / commit_time(0)).collect(),
     );
 }
 
@@ -157,18 +161,18 @@ fn hand_over(at: &Placement) -> f64 {
 }
 
 fn after_a_pause(dir: &PathBuf) {
-    let dirs = [(); ROUNDS].map(|()| tempfile::tempdir_in(dir).unwrap());
-    let volumes = dirs.each_ref().map(|dir| Volume::create(dir.path(), &Options::default()).unwrap());
-    let _members = dirs.each_ref().map(|dir| Process::start("follower", &dir.path().into()));
+    let dirs: Vec<_> = (0..rounds()).map(|_| tempfile::tempdir_in(dir).unwrap()).collect();
+    let volumes: Vec<_> = dirs.iter().map(|dir| Volume::create(dir.path(), &Options::default()).unwrap()).collect();
+    let _members: Vec<_> = dirs.iter().map(|dir| Process::start("follower", &dir.path().into())).collect();
     let time = |volume| (Instant::now(), commit(volume, 0).unwrap()).0.elapsed().as_secs_f64() * 1e6;
     report("a commit", "µs", volumes.iter().flat_map(|volume| [volume; 200]).map(time).collect());
     std::thread::sleep(pause());
-    report(&format!("the first after {:?}", pause()), "µs", volumes.iter().map(time).collect());
+    report("the first after a pause", "µs", volumes.iter().map(time).collect());
 }
 
 fn main() {
     use rustix::process::Signal;
-    let paths: Vec<PathBuf> = std::env::args().skip(1).filter(|word| !word.starts_with("--")).map(Into::into).collect();
+    let paths: Vec<PathBuf> = flags::words().into_iter().map(Into::into).collect();
     if let Ok(role) = std::env::var("ROLE") {
         return child(&role, Placement::new(paths));
     }
@@ -180,7 +184,7 @@ fn main() {
         work(&at)
     };
     let row = |what, third, work: &dyn Fn(&Placement) -> f64| {
-        report(what, "ms", (0..ROUNDS).map(|_| on_new_volume(third, work)).collect())
+        report(what, "ms", (0..rounds()).map(|_| on_new_volume(third, work)).collect())
     };
     after_a_pause(dir);
     row("hand-over", dir, &hand_over);

@@ -1,20 +1,20 @@
-//! An encrypted volume beside a plain one. They take short turns, so that a noisy machine slows both alike. Exits with 1
-//! if a goal is missed.
+//! An encrypted volume beside a plain one. They take short turns, so that a noisy machine slows both alike. Prints the
+//! median times in microseconds, as JSON.
 //!
 //! ```text
-//! cargo bench --features encrypt-aws-lc --bench sealed -- DIR
+//! cargo bench --features encrypt-aws-lc --bench sealed -- DIR [--rounds=6]
 //! ```
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
+mod flags;
+
 use quorate::{Keys, Options, PageId, Secret, Volume};
+use serde_json::json;
 use std::hint::black_box;
-use std::process::ExitCode;
 use std::time::Instant;
 
 const PAGE: usize = 16 << 10;
 const PAGES: u64 = 4096;
-/// The place of a volume on the disk matters, too. So each round has new ones, and the other kind is made first.
-const ROUNDS: usize = 6;
 
 fn commit(volume: &Volume, page: u64) {
     let mut mtr = volume.begin();
@@ -46,11 +46,12 @@ fn in_turns(both: &[Volume; 2], times: &mut [Vec<f64>; 2], (count, turn): (u64, 
     }
 }
 
-fn main() -> ExitCode {
-    let dir = std::env::args().skip(1).find(|word| !word.starts_with("--"));
+fn main() {
+    let dir = flags::words().into_iter().next();
     let options = [Options::default(), Options::default().keys(Keys::secret(Secret::new(&[7; 32])))];
     let mut times: [[Vec<f64>; 2]; 4] = Default::default();
-    for round in 0..ROUNDS {
+    // The place of a volume on the disk matters, too. So each round has new ones, and the other kind is made first.
+    for round in 0..flags::number("rounds", 6) as usize {
         let dir = tempfile::tempdir_in(dir.as_deref().unwrap_or(env!("CARGO_TARGET_TMPDIR"))).unwrap();
         let at = |side: usize| dir.path().join(side.to_string());
         for side in [round % 2, 1 - round % 2] {
@@ -73,21 +74,9 @@ fn main() -> ExitCode {
         times.sort_by(f64::total_cmp);
         times[times.len() / 2]
     };
-    let [cold, cached, one, many] = times.map(|sides| sides.map(median));
-    let many = many.map(|time| 1600.0 * 1e6 / time);
-    let rows = [
-        ("cold read of 16 KiB, µs", cold, cold[1] <= cold[0] + 8.0),
-        ("cached read, ns", cached, cached[1] <= 1.02 * cached[0]),
-        ("one commit, µs", one, one[1] <= 1.02 * one[0]),
-        ("commits a second of 16 threads", many, many[1] >= 0.9 * many[0]),
-    ];
-    println!("| median | plain | encrypted | ratio |\n|---|---:|---:|---:|");
-    for (name, [plain, sealed], is_met) in rows {
-        println!(
-            "| {name} | {plain:.1} | {sealed:.1} | {:.3} |{}",
-            sealed / plain,
-            if is_met { "" } else { " MISSED" }
-        );
+    let names = ["cold read", "1,000 cached reads", "lone commit", "100 commits from each of 16 threads"];
+    for (name, sides) in names.into_iter().zip(times) {
+        let [plain, encrypted] = sides.map(median);
+        println!("{}", json!({ "what": name, "plain_us": plain, "encrypted_us": encrypted }));
     }
-    ExitCode::from(u8::from(rows.iter().any(|(.., is_met)| !is_met)))
 }

@@ -43,7 +43,10 @@ def tell(facts: dict[str, object], *cells: str) -> None:
 
 
 def run(*command, **options):
-    return subprocess.check_output(list(map(str, command)), stderr=subprocess.STDOUT, text=True, timeout=4000, cwd="/", **options)
+    try:
+        return subprocess.check_output(list(map(str, command)), stderr=subprocess.STDOUT, text=True, timeout=4000, cwd="/", **options)
+    except subprocess.CalledProcessError as error:
+        raise SystemExit(f"{error}\n{error.output}") from error
 
 
 @contextmanager

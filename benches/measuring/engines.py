@@ -112,8 +112,8 @@ LARGE_TABLES = Subject(
     "loads",
     lambda job: measure(job, LOADS, "--peers=quorate,floor,rocksdb,fjall,lmdb,redb,sqlite"),
     show_loads,
-    sizes={"rounds": (3, 1), "seconds": (0.5, 0.05), "entries": (1_000_000, 20_000), "settle": (3, 0)},
-    seconds=170,
+    sizes={"rounds": (3, 1), "seconds": (0.5, 0.05), "entries": (1_000_000, 20_000), "settle": (2, 0)},
+    seconds=200,
     needs=("rocksdb",),
     package="peers",
 )

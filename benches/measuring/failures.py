@@ -148,7 +148,7 @@ BACKUP = Subject(
     "backup",
     measure_backup,
     show_backup,
-    sizes={"rounds": (3, 1), "mib": (512, 16)},
-    seconds=85,
+    sizes={"rounds": (3, 1), "mib": (256, 16)},
+    seconds=75,
     needs=("minio", "mc"),
 )

@@ -40,7 +40,7 @@ def headline(stored: dict[str, Result]) -> tuple[Table, str]:
     for label, one in metrics.items():
         best = others(one)[0]
         rows.append([label, number(one.medians["quorate"]), number(one.medians["redb"]), f"{number(one.medians[best])} ({best})"])
-    machines = " ".join(dict.fromkeys(machine.line(stored[name]["machine"]) for name in SOURCES))
+    machines = " Also on ".join(dict.fromkeys(machine.line(stored[name]["machine"]) for name in SOURCES))
     ratios = [databases.ratio(postgres, f"pgbench tpcb-like, {clients} at once, /s") for clients in [16, 1]]
     below = (
         f"At a lone commit {faster(lone)} faster than quorate. From 16 threads {faster(many)}. "
@@ -48,4 +48,4 @@ def headline(stored: dict[str, Result]) -> tuple[Table, str]:
         f"(pgbench, 16 clients; {ratios[1]} with one client)."
     )
     head = ["", "quorate, six copies", "redb, one copy", f"the best of {len(others(lone))} other engines, one copy"]
-    return Table(f"Tables with values of 100 bytes, by `benches/measure.py`. {machines}", head, rows), below
+    return Table(f"Tables with values of 100 bytes, measured by `benches/measure.py` on {machines}", head, rows), below

@@ -89,7 +89,6 @@ class Runner:
 
     def run(self, *command: object, **variables: str) -> str:
         """Returns what the command prints, if it ends in time and without an error."""
-        name = Path(str(command[0])).name
         with tempfile.TemporaryFile() as out:
             with self.started(command, out, variables) as process:
                 try:
@@ -101,9 +100,9 @@ class Runner:
         with self.log.open("a") as log:
             log.write(text)
         if status is None:
-            raise self.failure(f"{name} was stopped at the time limit of {self.seconds:.0f} s, which --limit raises")
+            raise self.failure(f"a command was stopped at the time limit of {self.seconds:.0f} s, which --limit raises")
         if status != 0:
-            raise self.failure(f"{name} ended with status {status}")
+            raise self.failure(f"a command ended with status {status}")
         return text
 
     def lines(self, *command: object, **variables: str) -> list[Any]:
@@ -120,7 +119,7 @@ class Runner:
         with self.started(command, None, variables) as process:
             while True:
                 if process.poll() is not None or not self.left():
-                    raise self.failure(f"the server {Path(str(command[0])).name} did not start")
+                    raise self.failure("the server did not start")
                 with suppress(Failed):
                     self.run(*ping, **variables)
                     break

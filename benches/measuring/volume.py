@@ -1,17 +1,12 @@
 """A healthy volume: options, encryption, the size of commits, and constant overwriting."""
 
 import shutil
+import statistics
 from typing import Any
 
 from .subject import Job, Sizes, Subject, Table, median, number
 
-# The workloads of `quorate bench` that run with each flag.
-FLAGS = {
-    "default": ["commit_1", "load_json", "read_cold_json"],
-    "--stagger": ["commit_1"],
-    "--threads": ["commit_1"],
-    "--pack": ["load_json", "read_cold_json"],
-}
+# The label of each row, its flag, and its workload of `quorate bench`.
 OPTION_ROWS = [
     ("`stagger(true)`: a lone commit", "--stagger", "commit_1"),
     ("`io_uring(false)`: a lone commit", "--threads", "commit_1"),
@@ -29,27 +24,30 @@ SCALE_ROWS = {
     "1 thread, 131072 bytes": "128 KiB a commit",
     "1 thread, 1024 MiB of pages": "1 GiB of pages",
 }
+# These lines all measure the same: one thread, 100 bytes, and 64 MiB of pages.
+SCALE_BASE = ["1 threads, 100 bytes", "1 thread, 100 bytes", "1 thread, 64 MiB of pages"]
 
 
 def measure_options(job: Job) -> Any:
+    """Each run has a new volume, so that it does not pay for reclaiming what another one wrote."""
     quorate = job.programs["quorate"]
     volume = job.at / "volume"
-    results: dict[str, list[Any]] = {flag: [] for flag in FLAGS}
+    runs: dict[str, list[Any]] = {words: [] for _, flag, work in OPTION_ROWS for words in [work, f"{work} {flag}"]}
     for turn in range(int(job.sizes["rounds"])):
-        # A run may slow the next one down, so the order changes.
-        for flag in list(FLAGS)[:: -1 if turn % 2 else 1]:
+        for words in list(runs)[:: -1 if turn % 2 else 1]:
+            work, *flag = words.split()
             job.runner.run(quorate, "create", volume)
-            words = [f"--only={','.join(FLAGS[flag])}", f"--seconds={job.sizes['seconds'] * len(FLAGS[flag])}"]
-            results[flag] += job.runner.lines(quorate, "bench", volume, "--json", *words, *([] if flag == "default" else [flag]))
+            lines = job.runner.lines(quorate, "bench", volume, "--json", "--only", work, "--seconds", job.sizes["seconds"], *flag)
+            runs[words].append(lines[0][work])
             shutil.rmtree(volume)
-    return results
+    return runs
 
 
 def show_options(results: Any, sizes: Sizes) -> Table:
     rows = []
     for label, flag, work in OPTION_ROWS:
-        rounds = list(zip(results[flag], results["default"], strict=True))
-        rows.append([label, *(median(one[work][key] / usual[work][key] for one, usual in rounds) for key in ["p50_us", "cpu_us"])])
+        rounds = list(zip(results[f"{work} {flag}"], results[work], strict=True))
+        rows.append([label, *(median(one[key] / usual[key] for one, usual in rounds) for key in ["p50_us", "cpu_us"])])
     text = f"Ratios to the default options. Medians of {sizes['rounds']} rounds of {sizes['seconds'] / 2:g} s."
     return Table(text, ["", "time, p50", "processor time"], rows)
 
@@ -75,8 +73,8 @@ def measure_scale(job: Job) -> Any:
 
 
 def show_scale(results: Any, sizes: Sizes) -> Table:
-    usual = results["1 thread, 100 bytes"]
     keys = ["per_s", "p50_us", "p99_us", "cpu_us"]
+    usual = {key: statistics.median(results[name][key] for name in SCALE_BASE) for key in keys}
     rows = [[label, *(number(results[name][key] / usual[key]) for key in keys)] for name, label in SCALE_ROWS.items()]
     text = (
         "Ratios to one thread that changes 100 bytes a commit in 64 MiB of pages. "
@@ -108,7 +106,7 @@ def show_churn(results: Any, _: Sizes) -> Table:
     return Table(text, ["", "measured"], rows)
 
 
-OPTIONS = Subject("options", measure_options, show_options, sizes={"rounds": (3, 1), "seconds": (2, 1)}, seconds=60)
+OPTIONS = Subject("options", measure_options, show_options, sizes={"rounds": (3, 1), "seconds": (2, 1)}, seconds=65)
 ENCRYPTION = Subject("encryption", measure_encryption, show_encryption, sizes={"rounds": (4, 1)}, seconds=25)
 SCALE = Subject("scale", measure_scale, show_scale, sizes={"seconds": (1, 1)}, seconds=45)
 CHURN = Subject("churn", measure_churn, show_churn, sizes={"minutes": (1.0, 0.3)}, seconds=65)

@@ -36,6 +36,9 @@ struct Cli {
     /// Number of entries in the tables that are loaded, scanned, and read by `get_hot` and `get_cold`.
     #[arg(long, default_value_t = 10_000_000)]
     entries: u64,
+    /// Seconds that engines with work in the background get before the disk space of a loaded table is measured.
+    #[arg(long, default_value_t = 60)]
+    settle: u64,
     /// Run only these workloads, separated by commas: commit_1, commit_16, commit_16_grouped, pipelined_64,
     /// transactions, put_8_pages, batch_load, read_hot, read_cold, mixed_90_10, reopen_after_kill, load, scan, get_hot,
     /// get_cold, scale.
@@ -54,9 +57,6 @@ struct Cli {
     /// Write the table of results to this file, as Markdown, instead of to stdout.
     #[arg(long)]
     markdown: Option<PathBuf>,
-    /// Write one SVG chart for each workload to this directory.
-    #[arg(long)]
-    svg: Option<PathBuf>,
 }
 
 #[derive(Parser, Debug)]
@@ -107,6 +107,7 @@ fn measure(cli: &Cli, kinds: &[&'static peer::Kind], dirs: &[PathBuf]) -> Result
         time: Duration::from_secs_f64(cli.seconds),
         data: cli.data_mib << 20,
         entries: cli.entries,
+        settle: Duration::from_secs(cli.settle),
         dirs: dirs.to_vec(),
         only: cli.only.clone(),
     };
@@ -129,6 +130,7 @@ fn measure(cli: &Cli, kinds: &[&'static peer::Kind], dirs: &[PathBuf]) -> Result
         about["seconds"] = json!(cli.seconds);
         about["data_mib"] = json!(cli.data_mib);
         about["entries"] = json!(cli.entries);
+        about["settle"] = json!(cli.settle);
         about["load_average_at_end"] = json!(about::load());
         save(cli, &report, &about)?;
     }
@@ -145,12 +147,6 @@ fn save(cli: &Cli, report: &report::Report, about: &serde_json::Value) -> Result
     }
     if let Some(path) = &cli.markdown {
         write(path, &report.markdown())?;
-    }
-    if let Some(dir) = &cli.svg {
-        std::fs::create_dir_all(dir)?;
-        for (work, svg) in report.drawings() {
-            write(&dir.join(format!("{work}.svg")), &svg)?;
-        }
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Collects the results of all rounds, and writes them as JSON, as a Markdown table and as SVG bar charts.
+//! Collects the results of all rounds, and writes them as JSON and as a Markdown table.
 
 use crate::peer::Kind;
 use crate::work::{METRICS, Metric};
@@ -77,55 +77,6 @@ impl Report {
         let values = those.filter_map(|(i, value)| value.map(|v| (i, if metric.more_is_better { -v } else { v })));
         values.min_by(|(_, a), (_, b)| a.total_cmp(b)).map(|(i, _)| i)
     }
-
-    /// Returns the name and the SVG chart of each workload.
-    pub fn drawings(&self) -> Vec<(&'static str, String)> {
-        let mut works: Vec<&'static str> = METRICS.iter().map(|m| m.work).collect();
-        works.dedup();
-        works.into_iter().filter_map(|work| Some((work, self.drawing(work)?))).collect()
-    }
-
-    /// Draws one group of bars for each metric of `work`. Returns `None` if no engine has a result.
-    fn drawing(&self, work: &str) -> Option<String> {
-        const LEFT: f64 = 110.0;
-        const BAR: f64 = 480.0;
-        let (mut body, mut top) = (String::new(), 10.0);
-        for (m, metric) in METRICS.iter().enumerate().filter(|(_, m)| m.work == work) {
-            let medians = self.medians(m);
-            let most = medians.iter().flatten().copied().fold(0.0, f64::max);
-            if most <= 0.0 {
-                continue;
-            }
-            let better = if metric.more_is_better { "more is better" } else { "less is better" };
-            let _ = writeln!(
-                body,
-                "<text x=\"10\" y=\"{:.0}\" font-weight=\"bold\">{}, {} ({better})</text>",
-                top + 16.0,
-                title(metric),
-                metric.unit
-            );
-            top += 26.0;
-            for (kind, value) in self.kinds.iter().zip(&medians).filter_map(|(k, v)| Some((k, (*v)?))) {
-                let (width, colour) = ((BAR * value / most).max(1.0), colour(kind.name));
-                let (name, figure, y) = (kind.name, number(value), top + 13.0);
-                let _ = writeln!(
-                    body,
-                    "<text x=\"{:.0}\" y=\"{y:.0}\" text-anchor=\"end\">{name}</text>\
-                     <rect x=\"{LEFT}\" y=\"{top:.0}\" width=\"{width:.1}\" height=\"16\" fill=\"{colour}\"/>\
-                     <text x=\"{:.1}\" y=\"{y:.0}\">{figure}</text>",
-                    LEFT - 8.0,
-                    LEFT + width + 6.0
-                );
-                top += 20.0;
-            }
-            top += 14.0;
-        }
-        let head = format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"680\" height=\"{top:.0}\" viewBox=\"0 0 680 {top:.0}\" \
-             font-family=\"sans-serif\" font-size=\"12\">\n<rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n"
-        );
-        (!body.is_empty()).then(|| head + body.as_str() + "</svg>\n")
-    }
 }
 
 fn peers_of(facts: &Value) -> Map<String, Value> {
@@ -134,15 +85,6 @@ fn peers_of(facts: &Value) -> Map<String, Value> {
 
 fn title(metric: &Metric) -> String {
     if metric.what.is_empty() { metric.work.to_string() } else { format!("{} {}", metric.work, metric.what) }
-}
-
-fn colour(name: &str) -> &'static str {
-    match name {
-        "quorate" => "#1f5fa8",
-        "pages" => "#7fa6d1",
-        "floor" => "#b0b0b0",
-        _ => "#c8855e",
-    }
 }
 
 fn median(rounds: &[f64]) -> Option<f64> {

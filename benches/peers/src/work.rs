@@ -69,8 +69,6 @@ const CACHE_ALL: u64 = 4 << 30;
 const CHANGES: usize = 100;
 /// Bytes of an entry in a table: a key and a small value.
 const ENTRY: u64 = 16 + SMALL_BYTES as u64;
-/// Engines that work in the background get this long before the disk space of a table is measured.
-const SETTLE: Duration = Duration::from_secs(60);
 /// Pages in one commit of `batch_load`: 1 MiB.
 const BATCH: u64 = 64;
 /// Pages in one commit of `put_8_pages`, of `scale` and of the child process that is killed.
@@ -96,6 +94,8 @@ pub struct Plan {
     pub data: u64,
     /// Entries of the tables that are loaded.
     pub entries: u64,
+    /// Engines that work in the background get this long before the disk space of a table is measured.
+    pub settle: Duration,
     pub dirs: Vec<PathBuf>,
     /// The workloads to run. Empty means all.
     pub only: Vec<String>,
@@ -304,7 +304,7 @@ impl Bench<'_> {
                 self.hot(&*peer, "get_hot", &numbers)?;
             }
             if self.kind.settles && self.plan.wants(&["load"]) {
-                std::thread::sleep(SETTLE);
+                std::thread::sleep(self.plan.settle);
             }
         }
         peer.close()?;
@@ -379,7 +379,12 @@ impl Bench<'_> {
             self.tell("transactions", "", took.rate());
         }
         if self.plan.wants(&["put_8_pages"]) {
-            let put = |random: &mut Random| peer.commit_batch(&pool.pages(random.below(pages - PUT), PUT));
+            // The values are new ones, because SQLite writes nothing for a value that stays the same.
+            let put = |random: &mut Random| {
+                let first = random.below(pages - PUT);
+                let batch: Vec<_> = (first..first + PUT).map(|key| (key, pool.value(random.next(), PAGE))).collect();
+                peer.commit_batch(&batch)
+            };
             let mut took = threads(1, time, seed, put).context("put_8_pages")?;
             self.tell("put_8_pages", "p50", took.us(0.5));
             self.tell("put_8_pages", "p99", took.us(0.99));

@@ -1,11 +1,12 @@
 //! Measures how much two bad slots slow a volume down: commits while one slot's file system hangs and another slot's
-//! device does only 20 writes a second, and cold reads while one slot's device does only 200 reads a second. `slots.sh`
-//! prepares the disks and runs this program.
+//! device does only 20 writes a second, and cold reads while one slot's device does only 200 reads a second.
+//! `benches/measure.py --only slots` prepares the disks and runs this program. Each result is a line of JSON.
 #![allow(missing_docs, reason = "a program")]
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use quorate::{Options, PageId, Placement, Slot, Volume};
+use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -41,11 +42,6 @@ const SLOW_READS: u64 = 200;
 /// Number of pages in the volume.
 const PAGES: usize = 4096;
 const PAGE: usize = 16 << 10;
-
-fn median(mut all: Vec<f64>) -> f64 {
-    all.sort_by(f64::total_cmp);
-    all.get(all.len() / 2).copied().unwrap_or(f64::NAN)
-}
 
 /// Returns the p50 and p99 of `all` in microseconds.
 fn quantiles(mut all: Vec<Duration>) -> [f64; 2] {
@@ -155,13 +151,9 @@ fn limit(cli: &Cli, what: &str, a_second: u64) -> Result<()> {
     std::fs::write(&to, format!("{} {a_second}\n", cli.device)).with_context(|| to.display().to_string())
 }
 
-/// Prints one row of the table: medians of the rounds, then the median ratio of the volume with bad slots to the
-/// healthy one.
+/// Prints the p50 and p99 of each round in microseconds, of the healthy volume and of the one with bad slots.
 fn tell(name: &str, healthy: Vec<[f64; 2]>, ill: Vec<[f64; 2]>) {
-    let of = |all: &[[f64; 2]], q: usize| median(all.iter().map(|r| r[q]).collect());
-    let ratio = |q: usize| median(healthy.iter().zip(&ill).map(|(h, i)| i[q] / h[q]).collect());
-    let (h, i) = ([of(&healthy, 0), of(&healthy, 1)], [of(&ill, 0), of(&ill, 1)]);
-    println!("| {name} | {:.1} | {:.1} | {:.1} | {:.1} | {:.2} | {:.2} |", h[0], h[1], i[0], i[1], ratio(0), ratio(1));
+    println!("{}", json!({ "what": name, "healthy": healthy, "ill": ill }));
 }
 
 fn main() -> Result<()> {
@@ -190,7 +182,6 @@ fn main() -> Result<()> {
         volume.replace(Slot(slot), &place)?;
     }
     ensure!(volume.wait_repaired(Duration::from_secs(60)), "the volume was not repaired within a minute");
-    println!("| | healthy p50, µs | p99 | ill p50, µs | p99 | p50 x | p99 x |\n|---|---:|---:|---:|---:|---:|---:|");
     let mut all: [(Vec<[f64; 2]>, Vec<[f64; 2]>); 3] = Default::default();
     for round in 0..=cli.rounds {
         for (i, threads) in [1, 16].into_iter().enumerate() {
@@ -204,7 +195,7 @@ fn main() -> Result<()> {
         }
     }
     let [one, sixteen, mut cold] = all;
-    tell("commit, 1 thread: one slot hangs, one does 20 writes a second", one.0, one.1);
+    tell("commit, 1 thread", one.0, one.1);
     tell("commit, 16 threads", sixteen.0, sixteen.1);
     volume.close()?;
     {
@@ -225,7 +216,7 @@ fn main() -> Result<()> {
             cold.1.push(reads(&at, &pages, time, round as u64)?);
         }
         limit(&cli, "read", 0)?;
-        tell("cold read: one slot's device does 200 reads a second", cold.0, cold.1);
+        tell("cold read", cold.0, cold.1);
     }
     for dir in &dirs {
         std::fs::remove_dir_all(dir)?;

@@ -3,7 +3,7 @@
 
 use crate::peer::{self, Peer, Setup};
 use anyhow::{Context, Result};
-use rocksdb::{BlockBasedOptions, Cache, DB, Options, WriteBatch, WriteOptions};
+use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, WriteBatch, WriteOptions};
 
 struct Rocks {
     db: DB,
@@ -15,6 +15,8 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
     blocks.set_block_cache(&Cache::new_lru_cache(usize::try_from(setup.cache)?));
     let mut options = Options::default();
     options.create_if_missing(true);
+    // An installed library would compress by default, and gain nothing from random values.
+    options.set_compression_type(DBCompressionType::None);
     options.set_block_based_table_factory(&blocks);
     if setup.keep_log {
         options.set_write_buffer_size(512 << 20);
