@@ -43,6 +43,25 @@ fn empty(directory: &Path) {
 }
 
 #[test]
+fn three_directories_that_are_named_wrongly_get_no_new_store() {
+    let top = dir();
+    let three = make_azs(top.path());
+    fill(three.clone(), &Options::default());
+    let said = |at: &Path| refusal(top.path(), at, &Options::default()).to_string();
+    let whole = three.each_ref().map(|az| az.to_str().unwrap());
+    assert!(said(whole.join(",").as_ref()).contains(&format!("{whole:?}")));
+    for list in ["a,b,c", "a, b, c", "a,b,c,d,e,f"].map(|list| top.path().join(list)) {
+        assert!(said(&list).contains("as an array"), "{list:?}");
+        assert!(Store::join_or_create(&list, &Options::default()).is_err() && !list.exists());
+    }
+    assert!(said(&three[1]).contains("the second of a volume's three directories"));
+    // Commas in a directory that exists are part of its name.
+    fs::create_dir(top.path().join("x,y,z")).unwrap();
+    fill(top.path().join("x,y,z/store"), &Options::default());
+    fill(top.path().join("Doe, Jane"), &Options::default());
+}
+
+#[test]
 fn the_first_call_creates_and_the_second_opens() {
     let (top, three) = (dir(), dir());
     fs::create_dir_all(top.path().join("disk/lost+found")).unwrap();

@@ -7,10 +7,11 @@ use crate::engine::writer::locking::{OpenMode, refusal};
 use crate::engine::writer::open::OpenVolume;
 use crate::error::{OpenError, ReadError};
 use crate::keys::KeyError;
-use crate::lsn::PageId;
+use crate::lsn::{PageId, Slot};
 use crate::options::Options;
 use crate::placement::Placement;
 use crate::printable::PrintablePath;
+use std::path::Path;
 
 /// Calls `open`. If that may have failed for lack of a volume, and one can be created, the new one goes to `created`.
 pub(crate) fn open_or_create<T>(
@@ -26,12 +27,15 @@ pub(crate) fn open_or_create<T>(
     if !new_place::answers(at)? {
         return Err(failed);
     }
+    if let [only] = at.paths() {
+        check_is_no_list(only)?;
+    }
     new_place::in_new_directory(at, || {
         let _turn = CreationTurn::take(at, options.stall_max);
         match new_place::judge(at)? {
             PlaceVerdict::Create => {
                 at.paths().iter().try_for_each(|path| new_place::sync_name(path).map_err(io_at(path)))?;
-                created(OpenVolume::create(at, options)?)
+                created(OpenVolume::create(at, options).map_err(|e| explain_one_of_three(at, e))?)
             }
             // Another process may have created it meanwhile.
             PlaceVerdict::Open => match open() {
@@ -50,6 +54,37 @@ pub(crate) fn open_or_create<T>(
 fn may_lack_volume(e: &OpenError) -> bool {
     use OpenError::{Key, Missing, NoVolume, Quorum};
     matches!(e, NoVolume(_) | Missing(_) | Quorum { .. } | Key(KeyError::NotSealed))
+}
+
+/// Refuses a missing path that names directories as the command does, with commas between them.
+fn check_is_no_list(path: &Path) -> Result<(), OpenError> {
+    let commas = |path: &Path| path.to_string_lossy().matches(',').count();
+    let existing = path.ancestors().find(|above| above.symlink_metadata().is_ok());
+    let count = commas(path) - existing.map_or(0, commas) + 1;
+    let text = path.to_string_lossy();
+    let parts: Vec<&str> = text.rsplitn(count, ',').map(str::trim).collect();
+    let array = match parts[..] {
+        _ if parts.contains(&"") => return Ok(()),
+        [third, second, first] => [first, second, third],
+        [_, _, _, _, _, _] => ["first", "second", "third"],
+        _ => return Ok(()),
+    };
+    Err(OpenError::Placement(format!(
+        "{}: looks like a list of directories, so no volume is created there; pass three directories as an array, \
+         {array:?}, or make this one first if the commas are part of its name",
+        path.printable()
+    )))
+}
+
+/// A single directory that is not empty may be one of a volume's three.
+fn explain_one_of_three(at: &Placement, e: OpenError) -> OpenError {
+    let ([only], OpenError::NotEmpty(_)) = (at.paths(), &e) else { return e };
+    let Some(slot) = Slot::ALL.into_iter().find(|slot| only.join(format!("slot-{slot}")).is_dir()) else { return e };
+    let which = ["first", "second", "third"][slot.az()];
+    OpenError::Placement(format!(
+        "{}: is the {which} of a volume's three directories; pass all three as an array, in their order",
+        only.printable()
+    ))
 }
 
 fn was_here(at: &Placement) -> OpenError {
