@@ -274,15 +274,24 @@ pub(super) fn read<'a, T>(
 /// The key or the value that has these bytes.
 #[inline]
 pub(crate) fn decode<T: Value>(bytes: &[u8], is_key: bool) -> Result<T::SelfType<'_>, DecodeError> {
-    read(bytes, is_key, T::decode).map_err(|e| not_of_type(e, bytes.len(), &T::type_name()))
+    read(bytes, is_key, T::decode).map_err(|e| not_of_type(e, bytes, &T::type_name()))
 }
 
+/// The most bytes of a key or value that an error shows.
+const SHOWN_MAX: usize = 48;
+
 #[cold]
-fn not_of_type(DecodeError(what): DecodeError, len: usize, name: &str) -> DecodeError {
-    DecodeError::new(format!(
-        "{len} bytes are no `{name}`: {what}; read them with the program that wrote them, and give a type that has \
-         changed a new name"
-    ))
+fn not_of_type(DecodeError(what): DecodeError, bytes: &[u8], name: &str) -> DecodeError {
+    let len = bytes.len();
+    let shown = bytes[..len.min(SHOWN_MAX)].escape_ascii().to_string().replace("\\\"", "\"");
+    let more = if len > SHOWN_MAX { "..." } else { "" };
+    // These names stay when the program's type changes.
+    let advice = if name.contains(super::JSON) || name.contains("quorate::Postcard") {
+        "read them with a type that fits them, or write the entry anew: see \"Changing a type\" in the manual"
+    } else {
+        "read them with the program that wrote them, and give a type that has changed a new name"
+    };
+    DecodeError::new(format!("{len} bytes are no `{name}`: {what}; they are `{shown}`{more}; {advice}"))
 }
 
 #[cold]
