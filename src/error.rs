@@ -159,7 +159,7 @@ pub enum OpenError {
         why: &'static str,
     },
     /// Another process has the volume open for writing.
-    #[error("{} has the volume open for writing (epoch {}); close it there, or take it over with `quorate promote --force` or `Volume::take_over`", describe_holder(*.pid), EpochNumber(*.epoch))]
+    #[error("{} has the volume open for writing (epoch {}); to write here, close it there or stop that process; reading works beside it", describe_holder(*.pid), EpochNumber(*.epoch))]
     Locked {
         /// The process; 0 if it cannot be told here, because it runs in another container or on another machine.
         pid: u32,

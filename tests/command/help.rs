@@ -66,6 +66,7 @@ fn bash_completes_commands_and_flags() {
     let dir = common::dir();
     let script = dir.path().join("script");
     std::fs::write(&script, ok(&["completions", "bash"])).unwrap();
+    std::fs::create_dir(dir.path().join("disk")).unwrap();
     let complete = r#"source "$0"; COMP_WORDS=(quorate "$@"); COMP_CWORD=$#
         _quorate quorate "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo -n "${COMPREPLY[*]}""#;
     for (typed, offered) in [
@@ -74,8 +75,13 @@ fn bash_completes_commands_and_flags() {
         ("backup run db --rp", "--rpo"),
         ("hand-over db --js", "--json"),
         ("rewind db --dr", "--dry-run"),
+        ("get ", "disk"),
+        ("get a,d", "a,disk"),
+        ("import disk ", ""),
     ] {
-        let bash = Command::new("bash").args(["-c", complete, text(&script)]).args(typed.split(' ')).output().unwrap();
+        let mut bash = Command::new("bash");
+        bash.current_dir(dir.path()).args(["-c", complete, text(&script)]);
+        let bash = bash.args(typed.split(' ')).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&bash.stdout), offered, "{typed}: {bash:?}");
     }
     for shell in ["zsh", "fish"] {

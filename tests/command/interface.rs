@@ -61,7 +61,8 @@ const ACCEPTED: &str = "
     put a table -7 -1.5
     get a table key --at monday
     delete a table key
-    scan a table --from a --to b --at monday
+    drop a table
+    scan a table --from a --to b --at monday --limit 3
     dump a table --at monday
     load a table file
     load a table -
@@ -261,6 +262,7 @@ fn json_output_keeps_its_keys() {
     check("scan", 0, &["scan", &tables, "notes"]);
     check("dump", 0, &["dump", &tables, "notes"]);
     check("delete", 0, &["delete", &tables, "notes", "a"]);
+    check("drop", 0, &["drop", &tables, "notes"]);
     #[cfg(feature = "sim")]
     {
         check("sim", 0, &["sim", "--seed", "7", "--steps", "100"]);

@@ -7,6 +7,7 @@ mod clocks;
 mod conditions;
 mod escapes;
 mod files;
+mod first_hour;
 mod help;
 mod history;
 mod interface;

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 /// The commands by task, as the help, the man page and the reference page list them.
 pub const GROUPS: &[(&str, &[&str])] = &[
     ("Start", &["demo", "create", "completions", "man"]),
-    ("Tables", &["tables", "get", "put", "delete", "scan", "load", "dump"]),
+    ("Tables", &["tables", "get", "put", "delete", "scan", "load", "dump", "drop"]),
     ("Files", &["ls", "import", "export", "rm", "mount"]),
     ("SQL databases", &["sqlite", "postgres", "mariadb"]),
     ("Monitoring", &["info", "top", "metrics"]),
@@ -106,8 +106,8 @@ pub struct Global {
     /// Read only changes that are certain to stay. After a kill the last acknowledged ones may be missing
     #[arg(long, global = true, conflicts_with = "visible")]
     pub settled: bool,
-    /// Allow directories that do not survive a restart
-    #[arg(long, global = true, hide = true)]
+    /// Allow directories that do not survive a restart, such as those on a tmpfs
+    #[arg(long, global = true)]
     pub allow_volatile: bool,
     /// Shift this process's wall clock, for `torture`
     #[arg(long, global = true, hide = true, value_name = "SECONDS", default_value_t = 0)]
@@ -126,6 +126,7 @@ pub enum CliCommand {
     Put(tables::PutArguments),
     Get(tables::GetArguments),
     Delete(tables::DeleteArguments),
+    Drop(tables::DropArguments),
     Scan(tables::ScanArguments),
     Dump(tables::DumpArguments),
     Load(load::LoadArguments),
@@ -218,6 +219,7 @@ impl CliCommand {
             CliCommand::Put(arguments) => tables::put(&ctx, &arguments),
             CliCommand::Get(arguments) => tables::get(&ctx, &arguments),
             CliCommand::Delete(arguments) => tables::delete(&ctx, &arguments),
+            CliCommand::Drop(arguments) => tables::drop_table(&ctx, &arguments),
             CliCommand::Scan(arguments) => tables::scan(&ctx, &arguments),
             CliCommand::Dump(arguments) => tables::dump(&ctx, &arguments),
             CliCommand::Load(arguments) => load::run(&ctx, &arguments),

@@ -6,7 +6,7 @@ use crate::input::misnamed;
 use crate::input::unsettled::{self, StateChoice};
 use crate::input::volume_path::VolumePath;
 use crate::output;
-use crate::output::progress;
+use crate::output::{copies, progress};
 use quorate::printable::printable;
 use quorate::{CloseError, Options, Reader, RunningWriter, Volume};
 use serde_json::Value;
@@ -107,7 +107,10 @@ impl Context {
         if self.branch.is_some() {
             return Err(CliError::usage("a branch can only be read: `quorate choose` lets the volume go on with it"));
         }
-        Volume::open(path.0.clone(), &self.options).map_err(|e| misnamed::explain(path, e))
+        let without_slots = copies::azs_without_slots(path);
+        let volume = Volume::open(path.0.clone(), &self.options).map_err(|e| misnamed::explain(path, e))?;
+        copies::note_new_slots(&without_slots, &volume);
+        Ok(volume)
     }
 
     pub fn open_reader(&self, path: &VolumePath) -> Result<Reader, CliError> {
@@ -137,6 +140,9 @@ impl Context {
         let result = work(&volume);
         // Slots may have fallen behind, the more so the longer the work took.
         progress::wait_for_copies(self, &volume, COPIES_MIN + 2 * begun.elapsed());
+        if result.is_ok() {
+            copies::warn_of_missing(&volume.health());
+        }
         close(volume);
         result
     }
@@ -148,8 +154,11 @@ impl Context {
         here: impl FnOnce(&Volume) -> Result<R, CliError>,
         there: impl FnOnce(&RunningWriter) -> Result<R, CliError>,
     ) -> Result<R, CliError> {
-        match self.running_writer(path)? {
-            Some(writer) => there(&writer),
+        let reader = self.open_reader(path)?;
+        let running = reader.running_writer().map(|writer| (writer, reader.health()));
+        drop(reader);
+        match running {
+            Some((writer, health)) => there(&writer).inspect(|_| copies::warn_of_missing(&health)),
             None => self.with_writer(path, here),
         }
     }

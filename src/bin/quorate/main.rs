@@ -64,9 +64,24 @@ fn main() -> ExitCode {
 fn usage_error(e: &clap::Error) -> CliError {
     let text = e.to_string();
     let message = text.lines().map(str::trim).take_while(|l| !l.starts_with("Usage:") && !l.starts_with("For more"));
-    let message = message.filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" ");
+    let message = message.filter(|line| !line.is_empty()).map(|line| match line.strip_prefix("tip:") {
+        Some(tip) => format!(";{tip}"),
+        None => format!(" {line}"),
+    });
+    let message = message.collect::<String>();
+    let message = message.trim_start().trim_start_matches("error: ");
     let command = help::named_command(std::env::args_os().skip(1));
-    CliError::usage(format!("{}; see `{command} --help`", message.trim_start_matches("error: ")))
+    let is_extra_word = e.kind() == ErrorKind::UnknownArgument && !message.contains("argument '-");
+    let message = match &*command {
+        "quorate" if message.starts_with("unrecognized subcommand 'status'") => {
+            "unrecognized subcommand 'status'; `quorate info` shows the state of a volume".into()
+        }
+        "quorate create" if is_extra_word => {
+            format!("{message}; write three directories with commas and no spaces: a,b,c")
+        }
+        _ => message.to_string(),
+    };
+    CliError::usage(format!("{message}; see `{command} --help`"))
 }
 
 fn run(matches: &ArgMatches) -> Result<(), CliError> {

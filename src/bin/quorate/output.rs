@@ -1,5 +1,6 @@
 //! Users' data on its way out. A pipe or a file gets the very bytes. A terminal gets text that cannot steer it.
 
+pub mod copies;
 pub mod progress;
 pub mod render;
 pub mod space_chart;

@@ -249,7 +249,10 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     let refuse = |kind, why| Err(OpenError::FileSystem { path: path.to_path_buf(), kind, why });
     let volatile = file_system::is_volatile(kind);
     if volatile && !allow_volatile {
-        return refuse(kind, "its contents do not survive a restart; allow it with `allow_volatile`");
+        return refuse(
+            kind,
+            "its contents do not survive a restart; allow it with `--allow-volatile` or `Options::allow_volatile`",
+        );
     }
     if file_system::needs_permission(kind) && !allow_remote {
         return refuse(

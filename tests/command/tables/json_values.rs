@@ -24,8 +24,8 @@ fn json_is_shown_and_taken_as_json() {
     store.insert(COMPACT, 1, &b"\x03Ada\x24"[..]).unwrap().wait().unwrap();
     store.close().unwrap();
 
-    assert_eq!(ok(&["get", v, "json", "1"]), big);
-    assert_eq!(ok(&["get", v, "json", "2"]), "\"a\u{9b}\\n\"");
+    assert_eq!(ok(&["get", v, "json", "1"]), format!("{big}\n"));
+    assert_eq!(ok(&["get", v, "json", "2"]), "\"a\u{9b}\\n\"\n");
     assert_eq!(ok(&["get", v, "json", "1", "--json"]), format!("{{\"key\":1,\"value\":{big}}}\n"));
     ok(&["put", v, "json", "3", "{\n  \"a\": \"b c\"\n}\n"]);
     for no_json in ["Ada", "", "{\"a\":1} x", "NaN", "\"a\nb\""] {
@@ -51,5 +51,5 @@ fn json_is_shown_and_taken_as_json() {
     fails(&["load", v, "json", text(&file)], 1, &["line 1", "this is no JSON"]);
     fs::write(&file, "id,name\n5,Eve\n").unwrap();
     ok(&["load", v, "json", text(&file)]);
-    assert_eq!(ok(&["get", v, "json", "5"]), r#"{"name":"Eve"}"#);
+    assert_eq!(ok(&["get", v, "json", "5"]), "{\"name\":\"Eve\"}\n");
 }

@@ -1,13 +1,13 @@
 //! The command `create`: makes a new volume in empty directories.
 
-use crate::cli_error::CliError;
+use crate::cli_error::{CliError, is_of_key};
 use crate::context::{Context, close, warn};
 use crate::help::examples;
-use crate::input::parse;
 use crate::input::shared::{VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
+use crate::input::{misnamed, parse};
 use crate::output::render;
-use quorate::Volume;
+use quorate::{OpenError, Volume};
 use serde_json::json;
 use std::time::Duration;
 
@@ -32,6 +32,20 @@ pub struct CreateArguments {
     window_bytes: u64,
 }
 
+/// The error of a creation, with what the user may have overlooked.
+fn explain(ctx: &Context, path: &VolumePath, e: OpenError) -> CliError {
+    let has_volume = || Volume::open_read_only(path.0.clone(), &ctx.options).map_or_else(|e| is_of_key(&e), |_| true);
+    let message = match &e {
+        OpenError::NotEmpty(_) if has_volume() => format!(
+            "{}: is not empty, because a volume is there already; go on with that one, or name another place",
+            path.to_argument().display()
+        ),
+        OpenError::Missing(_) => format!("{e}{}", misnamed::spaces_hint(path)),
+        _ => return e.into(),
+    };
+    CliError { message, ..e.into() }
+}
+
 /// `quorate create`: makes the volume, and warns if AZs share a disk.
 pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     let CreateArguments { volume: ref path, page_size, pg_size, window, window_bytes } = *arguments;
@@ -39,7 +53,8 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     if !window.is_zero() {
         options = options.window(window, window_bytes);
     }
-    let volume = Volume::in_new_directory(&path.0, || Volume::create(path.0.clone(), &options))?;
+    let volume = Volume::in_new_directory(&path.0, || Volume::create(path.0.clone(), &options));
+    let volume = volume.map_err(|e| explain(ctx, path, e))?;
     let health = volume.health();
     close(volume);
     if path.0.is_single() {

@@ -171,12 +171,14 @@ impl Demo<'_> {
         self.step("Destroyed the directory of AZ 1, which held slots 2 and 3.")?;
         let segment = self.azs[2].join("slot-4").join("seg-00000000");
         std::fs::remove_file(&segment).map_err(at_path(&segment))?;
-        self.step("Destroyed the segment of slot 4, in AZ 2. Three copies are left.")
+        self.step(
+            "Destroyed the first segment of slot 4, in AZ 2. Four slots are left, and three of them are complete.",
+        )
     }
 
     fn read_what_is_left(&self) -> Result<(), CliError> {
         let reader = Volume::open_read_only(self.placement(), &self.options)?;
-        self.step("Opened the volume for reading.")?;
+        self.step("Opened the volume for reading. Slot 4 counts as ok until its copy is checked.")?;
         self.print_health(&reader.health())?;
         self.compare(reader.view())?;
         let bad = slots_with_differences(&reader.verify());

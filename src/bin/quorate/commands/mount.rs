@@ -30,6 +30,7 @@ pub fn with_store(
 ) -> Result<(), CliError> {
     ctx.options = ctx.options.cache_bytes(cache).on_event(|event| note(event));
     let volume = ctx.open_writer(path)?;
+    crate::output::copies::warn_of_missing(&volume.health());
     let store = Store::over(volume.clone()).map_err(CliError::from);
     let result = store.and_then(|store| freeing_after(&store, |store| work(&ctx, store)));
     crate::context::close(volume);

@@ -13,7 +13,7 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use clap::Subcommand;
-use quorate::{EpochNumber, Lsn, MemberInfo, RunningWriter};
+use quorate::{EpochNumber, HandOverError, Lsn, MemberInfo, RunningWriter};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -49,8 +49,9 @@ pub enum ProcessCommand {
         volume: VolumePath,
         /// The fail-over candidate's process, as `members` lists it [default: the first candidate]
         pid: Option<u32>,
-        /// Fence a writer that does not answer or is an older release. The candidates then choose by their tiers. For a
-        /// standby: promote it without its bucket
+        /// Fence a writer that does not answer or is an older release. Its commits fail from then on, and the
+        /// candidates choose by their tiers. Without a candidate nobody can write until you end the fenced process. For
+        /// a standby: promote it without its bucket
         #[arg(long, conflicts_with = "pid")]
         force: bool,
         /// For a standby: refuse unless the bucket has this state, which `switch` has printed
@@ -135,12 +136,19 @@ fn hand_over(ctx: &Context, path: &VolumePath, to: Option<u32>) -> Result<(), Cl
 
 /// Takes the volume by force, and gives it to the first heir that connects.
 fn fence(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+    let fenced = ctx.running_writer(path)?.map(|writer| writer.holder());
     let (volume, begun) = (quorate::Volume::take_over(path.0.clone(), &ctx.options)?, std::time::Instant::now());
     while begun.elapsed() < HAND_OVER_MAX / 3 && !volume.health().members.iter().any(MemberInfo::can_take_over) {
         std::thread::sleep(Duration::from_millis(100));
     }
     let handed = volume.hand_over(HAND_OVER_MAX);
     crate::context::close(volume);
-    handed.map_err(|e| CliError::new(format!("the last writer is fenced, but {e}")))?;
+    handed.map_err(|e| match (fenced, e) {
+        (Some(fenced), HandOverError::NoHeir) => CliError::new(format!(
+            "the last writer is fenced, and its commits fail, but no fail-over candidate has taken over: end {fenced}, \
+             which still holds the lock, and then start a writer"
+        )),
+        (_, e) => CliError::new(format!("the last writer is fenced, but {e}")),
+    })?;
     print_writer(ctx, &writer(ctx, path)?)
 }

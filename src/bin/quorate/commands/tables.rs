@@ -1,4 +1,4 @@
-//! The commands on tables: `tables`, `put`, `get`, `delete`, `scan` and `dump`.
+//! The commands on tables: `tables`, `put`, `get`, `delete`, `drop`, `scan` and `dump`.
 
 pub mod load;
 pub mod stored;
@@ -7,6 +7,7 @@ pub mod text;
 use crate::cli_error::{CliError, not_printed};
 use crate::context::Context;
 use crate::help::examples;
+use crate::input::misnamed::quoted;
 use crate::input::parse;
 use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
@@ -60,7 +61,14 @@ impl AnyTable {
     /// The stored bytes of a key that was typed on the command line.
     fn key(&self, text: &str) -> Result<Vec<u8>, CliError> {
         let bytes = text.strip_prefix(HEX).filter(|_| self.types[0] != TEXT).and_then(from_hex);
-        self.key.store(bytes.map_or_else(|| Field::Text(text.into()), Field::Stored)).map_err(CliError::usage)
+        self.key.store(bytes.map_or_else(|| Field::Text(text.into()), Field::Stored)).map_err(|why| {
+            if !self.types[0].starts_with('(') || text.trim_start().starts_with('[') {
+                return CliError::usage(why);
+            }
+            let array = Some(format!("[{text}]")).filter(|array| self.key.store(Field::Text(array.clone())).is_ok());
+            let array = quoted(array.as_deref().unwrap_or(r#"["Ada",7]"#).as_ref());
+            CliError::usage(format!("{why}; write a key of several parts as JSON, such as {array}"))
+        })
     }
 
     /// The line of an entry in JSON.
@@ -120,7 +128,7 @@ pub fn list(ctx: &Context, arguments: &TablesArguments) -> Result<(), CliError> 
 
 /// Print the value of a key
 ///
-/// A table of JSON values prints JSON.
+/// A table of JSON values prints a line of JSON. Other values end with a line feed only on a terminal.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate get db notes monday", r#"quorate get db notes monday --at "1h ago""#]))]
 pub struct GetArguments {
@@ -134,7 +142,7 @@ pub struct GetArguments {
     at: Option<String>,
 }
 
-/// `quorate get`: prints a value. A pipe gets it as it is.
+/// `quorate get`: prints a value. A pipe gets it as it is, and JSON as a line.
 pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
     let GetArguments { volume: path, table, key, at } = arguments;
     with_reader(ctx, path, at.as_deref(), |txn| {
@@ -142,6 +150,7 @@ pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
         let stored = any.key(key)?;
         let entries = txn.table(any.table())?;
         let mut output = stdout();
+        let mut ends_line = output.is_terminal();
         if any.value.is_plain() && !ctx.json {
             // It may be longer than memory.
             let value = entries.reader(&stored[..])?.ok_or_else(|| no_key(table, key))?;
@@ -157,12 +166,15 @@ pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
                 return ctx.print_data(any.line(&stored, value.value())?);
             }
             let text = match any.value.show(value.value()) {
-                Field::Json(json) => any.value.unquoted(json).into_bytes(),
+                Field::Json(json) => {
+                    ends_line |= any.value.has_json();
+                    any.value.unquoted(json).into_bytes()
+                }
                 Field::Text(_) | Field::Stored(_) => value.value().to_vec(),
             };
             output.write_all(&text).map_err(not_printed)?;
         }
-        let end = if output.is_terminal() { "\n" } else { "" };
+        let end = if ends_line { "\n" } else { "" };
         output.write_all(end.as_bytes()).and_then(|()| output.flush()).map_err(not_printed)
     })
 }
@@ -225,11 +237,35 @@ pub fn delete(ctx: &Context, arguments: &DeleteArguments) -> Result<(), CliError
     })
 }
 
+/// Remove a table with all its entries
+#[derive(clap::Args)]
+#[command(after_help = examples(&["quorate drop db notes"]))]
+pub struct DropArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The name of the table
+    #[arg(value_parser = parse::name)]
+    table: String,
+}
+
+/// `quorate drop`: removes a table, and frees its pages.
+pub fn drop_table(ctx: &Context, arguments: &DropArguments) -> Result<(), CliError> {
+    let DropArguments { volume: path, table } = arguments;
+    with_tables(ctx, path, |store| {
+        let (was_there, commit) = store.update(|txn| txn.remove_table(table))?;
+        commit.wait()?;
+        if !was_there {
+            return Err(no_table(table));
+        }
+        ctx.print(json!({ "dropped": table }), format_args!("dropped {table}"))
+    })
+}
+
 /// Print the entries of a table in the order of their keys
 ///
 /// Bytes that are no text are shown as hex:00ff. The other commands take a key in that form, too.
 #[derive(clap::Args)]
-#[command(after_help = examples(&["quorate scan db notes", "quorate scan db notes --from a --to n"]))]
+#[command(after_help = examples(&["quorate scan db notes", "quorate scan db notes --from a --to n --limit 10"]))]
 pub struct ScanArguments {
     #[arg(help = SOURCE)]
     volume: VolumePath,
@@ -241,16 +277,19 @@ pub struct ScanArguments {
     /// The key before which to stop
     #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     to: Option<String>,
+    /// Print at most this many entries
+    #[arg(long, value_name = "COUNT")]
+    limit: Option<usize>,
     #[arg(long, value_name = "RESTORE_POINT", help = TABLES_AT)]
     at: Option<String>,
 }
 
 /// `quorate scan`: a line for each entry.
 pub fn scan(ctx: &Context, arguments: &ScanArguments) -> Result<(), CliError> {
-    let ScanArguments { volume: path, table, from, to, at } = arguments;
+    let ScanArguments { volume: path, table, from, to, limit, at } = arguments;
     with_reader(ctx, path, at.as_deref(), |txn| {
         let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
-        print_entries(txn, &any, [from.as_deref(), to.as_deref()], |key, value| match ctx.json {
+        print_entries(txn, &any, [from.as_deref(), to.as_deref()], *limit, |key, value| match ctx.json {
             true => any.line(key, value),
             false => Ok(format!("{}\t{}", any.key.readable(key), any.value.readable(value))),
         })
@@ -258,6 +297,8 @@ pub fn scan(ctx: &Context, arguments: &ScanArguments) -> Result<(), CliError> {
 }
 
 /// Print a table as JSON Lines, which `load` reads
+///
+/// Unless keys and values are text, the first line has their types: `{"key_type":"u64","value_type":"str"}`.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate dump db notes"]))]
 pub struct DumpArguments {
@@ -277,15 +318,16 @@ pub fn dump(ctx: &Context, arguments: &DumpArguments) -> Result<(), CliError> {
         if any.types != [TEXT, TEXT] {
             ctx.print_data(types_line([&any.types[0], &any.types[1]]))?;
         }
-        print_entries(txn, &any, [None, None], |key, value| any.line(key, value))
+        print_entries(txn, &any, [None, None], None, |key, value| any.line(key, value))
     })
 }
 
-/// Prints the entries from the first of `keys` on, and below the second.
+/// Prints the entries from the first of `keys` on, and below the second: `limit` of them at most.
 fn print_entries(
     txn: &ReadTxn,
     any: &AnyTable,
     keys: [Option<&str>; 2],
+    limit: Option<usize>,
     line: impl Fn(&[u8], &[u8]) -> Result<String, CliError>,
 ) -> Result<(), CliError> {
     let [from, to] = keys.map(|key| key.map(|key| any.key(key)).transpose());
@@ -294,7 +336,7 @@ fn print_entries(
     let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
     let table = txn.table(any.table())?;
     let mut output = BufWriter::new(stdout());
-    for entry in table.range::<&[u8]>((from, to)) {
+    for entry in table.range::<&[u8]>((from, to)).take(limit.unwrap_or(usize::MAX)) {
         let (key, value): HeldEntry<RawBytes, RawBytes> = entry?;
         writeln!(output, "{}", line(key.value(), value.value())?).map_err(not_printed)?;
     }

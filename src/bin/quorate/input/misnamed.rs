@@ -36,9 +36,40 @@ pub fn explain(path: &VolumePath, e: OpenError) -> CliError {
                     volume.to_string_lossy()
                 ))
             }
-            _ => e.into(),
+            _ => match not_found(path, &e) {
+                Some(message) => CliError { message: message + &spaces_hint(path), ..e.into() },
+                None => e.into(),
+            },
         },
     }
+}
+
+/// The command's words for a volume, or for directories of one, that are not there.
+fn not_found(path: &VolumePath, e: &OpenError) -> Option<String> {
+    let create = "or make a volume with `quorate create`";
+    match e {
+        OpenError::Missing(at) => {
+            Some(format!("{}: no such directory; check the path, mount its disk, {create}", at.display()))
+        }
+        OpenError::NoVolume(at) => Some(format!("{}: holds no volume; check the path, {create}", at.display())),
+        OpenError::Quorum { slots, .. } if !path.0.is_single() => {
+            let missing = slots.0.iter().filter(|(_, fault)| matches!(fault, SlotFault::Missing));
+            let directories = missing.filter_map(|(slot, _)| path.0.paths().get(usize::from(slot.0 / 2)));
+            let mut names: Vec<String> = directories.map(|directory| format!("{directory:?}")).collect();
+            names.dedup();
+            (!names.is_empty()).then(|| format!("{e}; check {}", names.join(" and ")))
+        }
+        _ => None,
+    }
+}
+
+/// The end of an error about a missing directory, if there are spaces beside the commas.
+pub fn spaces_hint(path: &VolumePath) -> String {
+    let has_space = |directory: &&PathBuf| directory.to_str().is_some_and(|name| name.trim() != name);
+    let spaced = path.0.paths().iter().find(has_space).filter(|_| !path.0.is_single());
+    spaced
+        .map(|name| format!("; the space is part of the name {name:?}: write none beside the commas"))
+        .unwrap_or_default()
 }
 
 /// Fails for a URL, if a directory is left out, or if the order is wrong. An open would not succeed then, but a survey may.

@@ -105,7 +105,9 @@ impl ProgressLines {
                 let shrunk = last.map_or(0, |(before, _)| before.saturating_sub(repair.bytes_left));
                 self.done = repair.bytes_done.max(self.done + shrunk);
                 let done = if self.done == 0 { String::new() } else { format!("{} done, ", render::bytes(self.done)) };
-                format!("{done}{left} left {}", render_rate(repair)).trim_end().into()
+                let has_grown = last.is_some_and(|(before, _)| before < repair.bytes_left);
+                let more = if has_grown { "found more to check: " } else { "" };
+                format!("{more}{done}{left} left {}", render_rate(repair)).trim_end().into()
             }
         };
         self.last = Some((repair.bytes_left, now));
@@ -227,7 +229,7 @@ mod tests {
         for (seconds, bytes_left, line) in [
             (0, 500, Some("500 B left")),
             (2, 500, None),
-            (4, 900, Some("900 B left")),
+            (4, 900, Some("found more to check: 900 B left")),
             (6, 700, Some("200 B done, 700 B left")),
             (8, 700, None),
             (36, 700, Some("still 700 B left")),

@@ -290,9 +290,9 @@ impl TemporaryDirectories {
             fs::create_dir(&beside).map_err(at_path(&beside)).map_err(hint)?;
             clone.0.push(beside);
         }
+        crate::commands::history::clone::make_clone(ctx, origin, &clone.path(), at)?;
         let name = clone.path().to_argument();
         note(format!("the clone lies in {}, and is deleted when the server stops", name.display()));
-        crate::commands::history::clone::make_clone(ctx, origin, &clone.path(), at)?;
         Ok(clone)
     }
 

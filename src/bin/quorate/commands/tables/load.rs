@@ -24,7 +24,11 @@ const GIVING_BACK: Duration = Duration::from_secs(15);
 
 /// Fill a table from JSON Lines or CSV
 ///
-/// It writes all entries, or none if a line is wrong. A line has at most 64 MiB.
+/// It writes all entries, or none if a line is wrong. A line has at most 64 MiB. A table that exists keeps its other
+/// entries: new keys are added, and the same keys are overwritten.
+///
+/// A new table has text as keys and values. For other types begin JSON Lines with a line such as
+/// `{"key_type":"u64","value_type":"quorate::Json"}`, as `dump` does. `drop` removes a table.
 ///
 /// JSON Lines have one `{"key": ..., "value": ...}` in each line. In CSV the first line names the columns, and commas,
 /// semicolons or tabs separate them. The first column is the key, and the others become a JSON object. Spaces around

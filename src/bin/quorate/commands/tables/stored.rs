@@ -65,7 +65,7 @@ impl StoredType {
         shown.unwrap_or_else(|| Field::Stored(bytes.into()))
     }
 
-    fn has_json(&self) -> bool {
+    pub fn has_json(&self) -> bool {
         self.named.as_ref().is_some_and(NamedType::has_json)
     }
 

@@ -1,0 +1,47 @@
+//! Tells the user of a command that writes where copies are missing, and where new ones are made.
+
+use crate::context::{note, warn};
+use crate::input::volume_path::VolumePath;
+use quorate::{Away, Health, SlotHealth, Volume};
+use std::sync::{Once, mpsc};
+use std::time::Duration;
+
+/// The longest wait for a look at the directories. A disk may hang.
+const LOOK_MAX: Duration = Duration::from_secs(1);
+
+/// The AZs that have no directory of a slot. Empty if a disk does not answer.
+pub fn azs_without_slots(path: &VolumePath) -> Vec<usize> {
+    let slots = path.slots();
+    let (send, answer) = mpsc::sync_channel(1);
+    let look = move || {
+        let is_bare = |az: &usize| slots[2 * az..][..2].iter().all(|slot| slot.symlink_metadata().is_err());
+        drop(send.send((0..3).filter(is_bare).collect()));
+    };
+    let looking = std::thread::Builder::new().name("quorate-look".into()).spawn(look);
+    looking.ok().and_then(|_| answer.recv_timeout(LOOK_MAX).ok()).unwrap_or_default()
+}
+
+/// Names each of these AZs in which the open has made slots.
+pub fn note_new_slots(azs: &[usize], volume: &Volume) {
+    for &az in azs {
+        let health = volume.health();
+        if health.slots[2 * az..][..2].iter().any(|slot| matches!(slot.away, None | Some(Away::Behind))) {
+            let directory = health.azs[az].path.display();
+            note(format!("{directory} had no copy of the volume: two are made there, from the other directories"));
+        }
+    }
+}
+
+/// Warns if fewer than six slots take writes, once in a process.
+pub fn warn_of_missing(health: &Health) {
+    static WARNED: Once = Once::new();
+    let why = |slot: &SlotHealth| slot.away.map(|away| away.to_string()).or_else(|| slot.fault.clone());
+    let missing = health.slots.iter().filter_map(|slot| Some(format!("{}: {}", slot.path.display(), why(slot)?)));
+    let missing: Vec<String> = missing.collect();
+    if !missing.is_empty() {
+        let written = health.slots.len() - missing.len();
+        let missing = missing.join("; ");
+        let text = format!("only {written} of 6 copies are written: {missing}; `quorate info` tells what to do");
+        WARNED.call_once(|| warn(text));
+    }
+}
