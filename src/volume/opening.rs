@@ -20,6 +20,7 @@ impl Volume {
     /// | a creation that a kill or a full disk has cut short | finishes it, or begins anew |
     /// | no directory at the only path | makes it, durably, and creates the volume. The directory above must exist |
     /// | no directory at one of three paths | [`OpenError::Missing`] |
+    /// | a missing path such as `a,b,c`, or only one of a volume's three directories | [`OpenError::Placement`] |
     /// | other files | [`OpenError::NotEmpty`] |
     /// | the lock file of a killed writer, but nothing in the slots | [`OpenError::Quorum`] |
     /// | nothing, at or below a mount point whose disk is not mounted | [`OpenError::NotMounted`] |
