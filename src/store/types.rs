@@ -27,7 +27,6 @@ use std::fmt;
 use std::marker::PhantomData;
 
 /// The name of the type of JSON values.
-#[cfg(any(feature = "serde", feature = "cli"))]
 const JSON: &str = "quorate::Json";
 
 /// A type that a table can hold as values, and as keys if it is a [`Key`] as well.
