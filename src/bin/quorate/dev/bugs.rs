@@ -48,7 +48,7 @@ pub fn run(ctx: &Context, arguments: &BugsArguments) -> Result<(), CliError> {
     let BugsArguments { lives: runs_max, ref only } = *arguments;
     let mut missed = Vec::new();
     without_panic_messages(|| {
-        let is_chosen = |bug: &&Bug| match only[..] {
+        let is_chosen = |bug: &&Bug| match only.as_slice() {
             // Simulated runs have no tables.
             [] => !Bug::OF_TABLES.contains(bug) && !Bug::OF_UNITS.contains(bug),
             only => only.contains(&format!("{bug:?}")),
