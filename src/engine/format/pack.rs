@@ -73,7 +73,35 @@ fn push_long_length(packed: &mut Vec<u8>, len: usize) {
 /// The plain bytes. None if `packed` is no packed payload.
 pub fn unpack(packed: &[u8]) -> Option<Bytes> {
     let (len, block) = block::uncompressed_size(packed).ok().filter(|(len, _)| *len <= LEN_MAX)?;
-    block::decompress(block, len).ok().filter(|plain| plain.len() == len).map(Bytes::from)
+    let plain = with_zeros(block, len).or_else(|| block::decompress(block, len).ok());
+    plain.filter(|plain| plain.len() == len).map(Bytes::from)
+}
+
+/// Takes a length off the block that begins with four bits of a token.
+fn take_length(block: &mut &[u8], short: u8) -> Option<usize> {
+    if short < 15 {
+        return Some(short.into());
+    }
+    let full = block.iter().take_while(|byte| **byte == 255).count();
+    Some(15 + 255 * full + usize::from(block.split_off(..=full)?[full]))
+}
+
+/// The plain bytes of a block that [`without_zeros`] has made, and none for other blocks. The general decoder writes a run of
+/// zeros byte by byte.
+fn with_zeros(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
+    let token = *block.split_off_first()?;
+    let before = take_length(&mut block, token >> 4).and_then(|len| block.split_off(..len))?;
+    block = block.strip_prefix(&[1, 0]).filter(|_| before.ends_with(&[0]))?;
+    let zeros = take_length(&mut block, token & 15)? + 4;
+    let token = *block.split_off_first()?;
+    if take_length(&mut block, token >> 4)? != block.len() || before.len() + zeros + block.len() != len {
+        return None;
+    }
+    let mut plain = Vec::with_capacity(len);
+    plain.extend_from_slice(before);
+    plain.resize(before.len() + zeros, 0);
+    plain.extend_from_slice(block);
+    Some(plain)
 }
 
 #[cfg(test)]
