@@ -460,7 +460,7 @@ bugs! {
     /// A commit changes the newest durable version of a page, and not the newest one. Test:
     /// `a_commit_changes_the_newest_pages`.
     StalePage,
-    /// Only the first leaf that a transaction has read is checked. Test:
+    /// A range that a transaction has read is not checked. Test:
     /// `each_leaf_of_a_range_that_was_read_is_checked`.
     RangeUnchecked,
     /// A removed range is no conflict for transactions that have read it. Test:
@@ -475,6 +475,16 @@ bugs! {
     /// A range that is read from behind misses the last entry of each further leaf. Test:
     /// `a_range_is_read_whole_from_behind`.
     LeafEndMissed,
+    /// A state shows all entries that its journal's buffer has. Test: `a_state_has_no_later_entries_of_its_journal`.
+    LaterEntriesShown,
+    /// A commit that changes a tree leaves the buffered entries of its keys. Test: `a_direct_commit_hides_buffered_keys`.
+    BufferedKeyStays,
+    /// Buffered entries in a removed range still count. Test: `a_removed_range_hides_buffered_keys`.
+    HiddenRangeShown,
+    /// A merge writes an entry that a later commit has hidden. Test: `a_merge_leaves_out_hidden_keys`.
+    HiddenKeyMerged,
+    /// A commit adds to the value that its transaction has seen. Test: `a_sum_is_made_from_the_newest_value`.
+    StaleSum,
     ;
 
     /// An heir punches at once what earlier writers have freed.

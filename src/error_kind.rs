@@ -210,8 +210,9 @@ impl StoreError {
             Self::TooManyTables => Full,
             Self::Damaged { .. } | Self::Unreached(_) => Damaged,
             Self::NoSuchTable(_) | Self::NoSuchFile(_) | Self::FileIsGone | Self::ChangesGone { .. } => NotFound,
-            Self::NoThread(_) => Unavailable,
-            Self::OtherTypes { .. }
+            Self::NoThread(_) | Self::Busy { .. } => Unavailable,
+            Self::Overflow { .. }
+            | Self::OtherTypes { .. }
             | Self::KeyTooLong { .. }
             | Self::TooLong { .. }
             | Self::NoMemory { .. }

@@ -112,6 +112,7 @@ pub use crate::{
     secret::Secret,
     states::{Backtrack, Branch, Clock, Moment, PastCheckpoint, RestoredState, Snapshot, Unsettled},
     store::Store,
+    store::counter::Countable,
     store::error::StoreError,
     store::file::{FileInfo, ReadFile, WriteFile},
     store::file_handle::File,

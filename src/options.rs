@@ -33,6 +33,8 @@ pub struct Options {
     /// A checkpoint writes all changed leaves if that takes no more than 1/`leaves_share` of `checkpoint_bytes`.
     pub(crate) leaves_share: u64,
     pub(crate) cache_bytes: u64,
+    /// None: it follows from the cache.
+    pub(crate) write_buffer_bytes: Option<u64>,
     pub(crate) stall_max: Duration,
     pub(crate) whole_max: Duration,
     pub(crate) idle_after: Duration,
@@ -108,6 +110,7 @@ impl Default for Options {
             reclaim_readers: 8,
             leaves_share: 64,
             cache_bytes: memory::share(64 << 20, 8),
+            write_buffer_bytes: None,
             stall_max: Duration::from_secs(30),
             whole_max: Duration::from_secs(10),
             idle_after: Duration::from_millis(200),
@@ -196,6 +199,20 @@ impl Options {
     pub fn cache_bytes(mut self, bytes: u64) -> Options {
         self.cache_bytes = bytes.min(MOST_BYTES);
         self
+    }
+
+    /// Memory for the write buffer of tables, up to 2 GiB. The default is as much as the [cache](Options::cache_bytes) has, and
+    /// at most 64 MiB. It is taken only while tables are written. With 0 each commit changes its leaves itself.
+    ///
+    /// More makes random writes to a large table faster. It also makes an open after a crash and the reading of a past state
+    /// slower, and a process that reads beside the writer needs as much.
+    pub fn write_buffer_bytes(mut self, bytes: u64) -> Options {
+        self.write_buffer_bytes = Some(bytes.min(2 << 30));
+        self
+    }
+
+    pub(crate) fn write_buffer(&self) -> u64 {
+        self.write_buffer_bytes.unwrap_or(self.cache_bytes.clamp(256 << 10, 64 << 20))
     }
 
     /// How long commits wait while fewer than four slots can be written: 30 s by default, and at least 1 s, because a

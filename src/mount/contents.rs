@@ -4,7 +4,6 @@ use crate::bugs::seeded_bug;
 use crate::mount::error::CallError;
 use crate::mount::file_system::{FileSystem, WriteTimes};
 use crate::store::blocks::{Blocks, Detached, LEN_MAX};
-use crate::store::commit::Applied;
 use crate::store::edit::Edit;
 use crate::store::error::StoreError;
 use crate::store::file;
@@ -65,10 +64,8 @@ impl FileSystem {
         number: u64,
         change: impl Fn(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
     ) -> Result<(), CallError> {
-        let _turn = self.store.inner.turn();
-        let commit = self.store.inner.append(self.catalogue, &self.opened, &BTreeMap::new(), |_, edit| {
-            file::change(&self.catalogue, edit, number, &change).map(|_| Applied::default())
-        })?;
+        let apply = |edit: &mut Edit| file::change(&self.catalogue, edit, number, &change);
+        let commit = self.store.inner.change_files((self.catalogue, &self.opened), &BTreeMap::new(), apply)?;
         if commit.lsn().0 >= self.sent.load(Ordering::Relaxed) + UNSENT_MAX {
             self.sent.store(commit.lsn().0, Ordering::Relaxed);
             commit.send();

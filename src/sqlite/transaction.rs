@@ -4,7 +4,6 @@ use crate::lsn::Lsn;
 use crate::store::Store;
 use crate::store::blocks::Blocks;
 use crate::store::catalogue::Catalogue;
-use crate::store::commit::Applied;
 use crate::store::draft::Draft;
 use crate::store::error::StoreError;
 use crate::store::file;
@@ -110,7 +109,7 @@ impl Transaction {
     pub fn write_at(&mut self, file: &DatabaseFile, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         if self.changes.memory(self.state.page_size()) >= crate::memory::share(MEMORY_MAX as u64, 16) as isize {
             self.changes.spill(|| {
-                let _writing = file.store.inner.lock_writing()?;
+                let _trees = file.store.inner.lock_trees()?;
                 Draft::begin(&file.store.inner, file.catalogue, file.opened.again())
             })?;
         }
@@ -142,9 +141,9 @@ pub(super) fn commit(
         }
         files.push((file.number, base, changes));
     }
-    let _turn = first.store.inner.turn();
+    let inner = &first.store.inner;
     let mut after = Vec::new();
-    let commit = first.store.inner.commit(first.catalogue, &first.opened, &seen, |_, edit| {
+    let commit = inner.change_files((first.catalogue, &first.opened), &seen, |edit| {
         after.clear();
         for (number, base, changes) in &files {
             file::change(&first.catalogue, edit, *number, |edit, blocks| {
@@ -156,8 +155,9 @@ pub(super) fn commit(
                 Ok(detached)
             })?;
         }
-        Ok(Applied::default())
+        Ok(())
     })?;
+    let commit = inner.sent(commit);
     let versions = after.into_iter().map(|blocks| FileVersion { lsn: commit.lsn(), blocks }).collect();
     Ok((commit, versions))
 }

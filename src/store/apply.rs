@@ -1,86 +1,99 @@
-//! Puts the changes of a transaction into the newest trees. The caller holds the store's lock.
+//! Puts the changes of a transaction into the newest trees. The caller holds the lock of the trees.
 
 use crate::lsn::PageId;
 use crate::store::blocks::Blocks;
-use crate::store::catalogue::{Catalogue, Part};
+use crate::store::catalogue::{Catalogue, Part, TableEntry, TreeEntry};
 use crate::store::changes::TableChanges;
 use crate::store::error::StoreError;
-use crate::store::node::{self, CellValue};
+use crate::store::node::{self, CellValue, Node};
 use crate::store::pages::PagesMut;
+use crate::store::ranges::ALL_KEYS;
 use crate::store::tree::{Stored, Tree};
 use std::ops::Bound;
 
-/// Writes a value, beside its key if it is short enough there.
-pub(crate) fn insert(
-    catalogue: &Catalogue,
-    pages: &mut impl PagesMut,
-    tree: Tree,
-    key: &[u8],
-    value: &Stored,
-) -> Result<(), StoreError> {
-    let old = match value {
+/// Writes a value, beside its key if it is short enough there. Returns the one that it replaces.
+fn insert(pages: &mut impl PagesMut, tree: Tree, key: &[u8], value: &Stored) -> Result<Option<Stored>, StoreError> {
+    match value {
         Stored::Near(bytes) if bytes.len() > node::near_max(pages.page_size(), key.len()) => {
             let mut blocks = Blocks::EMPTY;
             blocks.write_at(pages, 0, bytes)?;
-            tree.insert(pages, key, CellValue::Far { len: blocks.len, root: blocks.root })?
+            tree.insert(pages, key, CellValue::Far { len: blocks.len, root: blocks.root })
         }
         Stored::Ahead(ahead) => {
             ahead.draft.end(pages)?;
-            tree.insert(pages, key, value.as_value())?
+            tree.insert(pages, key, value.as_value())
         }
-        _ => tree.insert(pages, key, value.as_value())?,
-    };
-    detach(catalogue, pages, old)
-}
-
-/// Removes an entry.
-pub(crate) fn remove(
-    catalogue: &Catalogue,
-    pages: &mut impl PagesMut,
-    tree: Tree,
-    key: &[u8],
-) -> Result<(), StoreError> {
-    let old = tree.remove(pages, key)?;
-    detach(catalogue, pages, old)
+        _ => tree.insert(pages, key, value.as_value()),
+    }
 }
 
 /// The pages of a value that is no longer in its table are freed in the background.
-fn detach(catalogue: &Catalogue, pages: &mut impl PagesMut, old: Option<Stored>) -> Result<(), StoreError> {
-    let Some(Stored::Far { len, root }) = old else { return Ok(()) };
-    detach_far(catalogue, pages, len, root)
-}
-
-fn detach_far(catalogue: &Catalogue, pages: &mut impl PagesMut, len: u64, root: PageId) -> Result<(), StoreError> {
+pub(crate) fn detach_far(
+    catalogue: &Catalogue,
+    pages: &mut impl PagesMut,
+    len: u64,
+    root: PageId,
+) -> Result<(), StoreError> {
     match Part::far(pages.page_size(), len, root) {
         Some(part) => catalogue.detach(pages, part),
         None => Ok(()),
     }
 }
 
-/// Applies all changes of a table to its tree. Returns whether whole ranges were removed.
+/// Applies all changes of a table to its tree. The store's own tables are not `counted`.
 pub(crate) fn apply(
+    catalogue: &Catalogue,
+    pages: &mut impl PagesMut,
+    table: &TableEntry,
+    is_counted: bool,
+    changes: &TableChanges,
+) -> Result<(), StoreError> {
+    let tree = table.tree();
+    if !is_counted {
+        return change(catalogue, pages, tree, changes, Part::Tree).map(drop);
+    }
+    let before = catalogue.tree_entry(pages, table.number)?;
+    let mut entry = before.unwrap_or(TreeEntry::uncounted(tree));
+    if let Some(entries) = changes.loaded {
+        entry = entry.recounted(tree, entries);
+    }
+    let series = entry.series;
+    entry = entry.grown(change(catalogue, pages, tree, changes, |root| Part::Range { series, root })?);
+    if entry.entries.is_none() || !changes.removed().is_empty() {
+        let bytes = pages.read(tree.root)?;
+        let root = Node::open(&bytes).map_err(|damage| damage.at(tree.root))?;
+        if root.is_leaf() {
+            entry = entry.recounted(tree, root.len() as u64);
+        }
+    }
+    if before == Some(entry) { Ok(()) } else { catalogue.set_tree_entry(pages, table.number, entry) }
+}
+
+/// Returns the entries that the tree has gained. Those in the subtrees of removed ranges do not count, and `part` names these.
+fn change(
     catalogue: &Catalogue,
     pages: &mut impl PagesMut,
     tree: Tree,
     changes: &TableChanges,
-) -> Result<bool, StoreError> {
-    let mut has_removed_ranges = false;
-    for (from, to) in changes.removed() {
-        has_removed_ranges = true;
+    part: impl Fn(PageId) -> Part,
+) -> Result<i64, StoreError> {
+    let mut growth = 0;
+    for (from, to) in changes.removed().iter() {
         let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let detached = tree.detach(pages, Bound::Included(from), to)?;
-        for root in detached.pages {
-            catalogue.detach(pages, Part::Tree(root))?;
-        }
-        for (len, root) in detached.far {
+        growth -= detached.entries as i64;
+        detached.pages.into_iter().try_for_each(|root| catalogue.detach(pages, part(root)))?;
+        detached.far.into_iter().try_for_each(|(len, root)| detach_far(catalogue, pages, len, root))?;
+    }
+    for (key, value) in changes.written(&ALL_KEYS) {
+        let old = match value {
+            Some(value) => insert(pages, tree, key, value)?,
+            None => tree.remove(pages, key)?,
+        };
+        growth += i64::from(value.is_some()) - i64::from(old.is_some());
+        if let Some(Stored::Far { len, root }) = old {
             detach_far(catalogue, pages, len, root)?;
         }
     }
-    for (key, value) in changes.written(&(Vec::new(), None)) {
-        match value {
-            Some(value) => insert(catalogue, pages, tree, key, value)?,
-            None => remove(catalogue, pages, tree, key)?,
-        }
-    }
-    Ok(has_removed_ranges)
+    Ok(growth)
 }

@@ -2,6 +2,11 @@
 //!
 //! Page 0 names its root. So every page of the volume is page 0, or is reached from the catalogue.
 
+mod journals;
+mod trees;
+
+pub(crate) use trees::TreeEntry;
+
 use crate::bugs::seeded_bug;
 use crate::lsn::PageId;
 use crate::store::blocks::{Blocks, Detached};
@@ -17,6 +22,8 @@ use std::ops::Bound;
 
 /// The begin of page 0: the mark, the version of the layout, and the catalogue's root.
 const MARK: &[u8; 8] = b"QSTORE01";
+/// The mark of a store that may have journals, and counts of entries.
+const BUFFERED_MARK: &[u8; 8] = b"QSTORE02";
 const ROOT_AT: usize = 8;
 const FIRST_PAGE_USED: usize = 16;
 
@@ -25,6 +32,8 @@ const COUNTER: u8 = 0;
 const TABLE: u8 = 1;
 const LIMBO: u8 = 2;
 const DRAFT: u8 = 3;
+const JOURNAL: u8 = 4;
+const TREE: u8 = 5;
 
 /// The counter of tables: the last number that was given to one.
 const TABLES: u8 = 0;
@@ -49,11 +58,16 @@ pub(crate) struct TableEntry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
     Tree(PageId),
+    /// A subtree of a removed range, whose entries the table's count includes: see [`TreeEntry`].
+    Range {
+        series: u32,
+        root: PageId,
+    },
     Blocks {
         level: u32,
         root: PageId,
     },
-    /// List pages, and the pages that they name: see [`draft`](crate::store::draft).
+    /// List pages, and the pages that they name: those of a [`draft`](crate::store::draft) or of a merged journal.
     Draft(PageId),
     /// List pages alone.
     List(PageId),
@@ -75,6 +89,7 @@ impl Part {
             Part::Old(OldPart::Directories, root) => (6, 0, root.0),
             Part::Old(OldPart::Index, root) => (7, 0, root.0),
             Part::Old(OldPart::Contents, root) => (8, 0, root.0),
+            Part::Range { series, root } => (9, series, root.0),
         })
     }
 
@@ -91,6 +106,7 @@ impl Part {
             6 => Part::Old(OldPart::Directories, root),
             7 => Part::Old(OldPart::Index, root),
             8 => Part::Old(OldPart::Contents, root),
+            9 => Part::Range { series: level, root },
             _ => return Err(DecodeError::new("a part of another release waits to be freed").into()),
         })
     }
@@ -98,10 +114,13 @@ impl Part {
     /// The part's own page, pages that it names, and the parts below it.
     pub fn take_apart(self, pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
         Ok(match self {
-            Part::Tree(root) => {
+            Part::Tree(root) | Part::Range { root, .. } => {
                 let below = check::below(root, &pages.read(root)?)?;
                 let far = below.far.into_iter().filter_map(|(len, root)| Part::far(pages.page_size(), len, root));
-                (vec![root], below.pages.into_iter().map(Part::Tree).chain(far).collect())
+                let part = |root| {
+                    if let Part::Range { series, .. } = self { Part::Range { series, root } } else { Part::Tree(root) }
+                };
+                (vec![root], below.pages.into_iter().map(part).chain(far).collect())
             }
             Part::TreeAlone(root) => {
                 let below = check::below(root, &pages.read(root)?)?;
@@ -150,7 +169,8 @@ impl Catalogue {
     pub fn find(pages: &impl ReadPages) -> Result<Option<Catalogue>, StoreError> {
         let Some(first) = pages.first_page()? else { return Ok(None) };
         let root = first[ROOT_AT..].first_chunk().map(|root| PageId(u64::from_le_bytes(*root)));
-        let is_ours = first.starts_with(MARK) && is_zero(&first[FIRST_PAGE_USED..]);
+        let is_ours =
+            (first.starts_with(MARK) || first.starts_with(BUFFERED_MARK)) && is_zero(&first[FIRST_PAGE_USED..]);
         match root {
             Some(root) if is_ours => Ok(Some(Catalogue { tree: Tree { root } })),
             _ if is_zero(&first) || old_files::root(pages)?.is_some() => Ok(None),

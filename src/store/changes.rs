@@ -1,47 +1,53 @@
-//! The changes that a transaction makes to a table, before they are in the table's tree.
+//! The changes that a transaction makes to a table, before they are stored.
 
 use crate::store::Inner;
+use crate::store::commit::reads::TableReads;
+use crate::store::counter::Addition;
+use crate::store::ranges::{self, ByteRange, RangeEnd, RangeSet};
 use crate::store::snapshot::TxnSnapshot;
 use crate::store::tree::Stored;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, btree_map};
-use std::ops::Bound;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 /// Bytes that an entry takes in memory beside its key and value.
 const OVERHEAD: usize = 64;
 
 /// Keys that were written, and ranges that were removed whole.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct TableChanges {
-    /// Ranges whose old entries are gone, by their begins. Each ends before its second key; None is the end of the
-    /// table. They do not overlap.
-    removed: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// Ranges whose old entries are gone.
+    removed: RangeSet,
     /// The value of each key that was written. None: the key was removed.
     written: BTreeMap<Vec<u8>, Option<Stored>>,
+    /// Written keys whose values are sums with a value that was not read. The commit makes them again from the newest one.
+    pub added: BTreeMap<Vec<u8>, Addition>,
     /// About the memory that they take.
     bytes: usize,
     /// The store, once a value was written ahead to its pages.
     store: Weak<Inner>,
+    /// The number of entries of the tree below the changes, if the transaction has loaded it.
+    pub loaded: Option<u64>,
+    /// The place for the keys that are read of the table. None if no other transaction can change it.
+    pub reads: Option<Arc<TableReads>>,
+    learned: Learned,
 }
 
-/// A key range: from the first key on, up to and without the second. None is the end of the table.
-pub(crate) type ByteRange = (Vec<u8>, Option<Vec<u8>>);
+/// Facts about the table with its changes that took time to find.
+#[derive(Default)]
+struct Learned(Mutex<TableFacts>);
 
-/// The key range within two bounds.
-pub(crate) fn key_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> ByteRange {
-    // The key that follows another one directly.
-    let after = |key: &[u8]| [key, &[0]].concat();
-    let from = match from {
-        Bound::Unbounded => Vec::new(),
-        Bound::Included(key) => key.to_vec(),
-        Bound::Excluded(key) => after(key),
-    };
-    let to = match to {
-        Bound::Unbounded => None,
-        Bound::Included(key) => Some(after(key)),
-        Bound::Excluded(key) => Some(key.to_vec()),
-    };
-    (from, to)
+#[derive(Clone, Default)]
+struct TableFacts {
+    len: Option<u64>,
+    /// Ranges without entries.
+    gaps: RangeSet,
+}
+
+impl Clone for Learned {
+    fn clone(&self) -> Learned {
+        Learned(Mutex::new(self.0.lock().clone()))
+    }
 }
 
 /// About the memory that an entry or a range takes.
@@ -58,6 +64,16 @@ fn in_memory(value: Option<&Stored>) -> Option<&[u8]> {
 }
 
 impl TableChanges {
+    /// No changes of a table whose reads are noted.
+    pub fn noting(reads: &Arc<TableReads>) -> TableChanges {
+        TableChanges { reads: Some(reads.clone()), ..TableChanges::default() }
+    }
+
+    /// No changes of a tree that the transaction has loaded.
+    pub fn of_loaded(entries: u64) -> TableChanges {
+        TableChanges { loaded: Some(entries), ..TableChanges::default() }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.removed.is_empty() && self.written.is_empty()
     }
@@ -72,19 +88,15 @@ impl TableChanges {
         self.store.upgrade().map(|store| TxnSnapshot::new(store.volume.newest()))
     }
 
-    /// The value after the changes. None if the changes do not tell, so that the table's tree does.
+    /// The value after the changes. None if the changes do not tell, so that the stored table does.
     pub fn get(&self, key: &[u8]) -> Option<Option<Stored>> {
         let written = self.written.get(key).cloned();
-        written.or_else(|| self.is_removed(key).then_some(None))
+        written.or_else(|| self.removed.around(key).map(|_| None))
     }
 
-    /// Whether the key lies in a range that was removed whole. It may have been written since.
-    pub fn is_removed(&self, key: &[u8]) -> bool {
-        if self.removed.is_empty() {
-            return false;
-        }
-        let before = self.removed.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
-        before.is_some_and(|(_, to)| to.as_ref().is_none_or(|to| key < &to[..]))
+    /// Whether the key's value follows from the one that is stored.
+    pub fn depends_on_stored(&self, key: &[u8]) -> bool {
+        self.added.contains_key(key) || !self.written.contains_key(key) && self.removed.around(key).is_none()
     }
 
     /// The bytes that `set` takes more, or less if it is negative.
@@ -99,58 +111,73 @@ impl TableChanges {
         if let Some(Stored::Ahead(ahead)) = &value {
             self.store = ahead.draft.store();
         }
+        let learned = self.learned.0.get_mut();
+        learned.len = None;
+        if value.is_some() {
+            learned.gaps.remove(&key);
+        }
+        self.added.remove(&key);
         self.written.insert(key, value);
     }
 
-    /// The ranges that overlap or touch a range, and the one that all of them become together.
-    fn joined(&self, range: &ByteRange) -> (Vec<ByteRange>, ByteRange) {
-        let (from, to) = range;
-        let touches = |(a, b): &(&Vec<u8>, &Option<Vec<u8>>)| {
-            b.as_ref().is_none_or(|b| b >= from) && to.as_ref().is_none_or(|to| *a <= to)
-        };
-        let old: Vec<ByteRange> = self.removed.iter().filter(touches).map(|(a, b)| (a.clone(), b.clone())).collect();
-        let joined = old
-            .iter()
-            .cloned()
-            .fold(range.clone(), |(from, to), (a, b)| (from.min(a), to.zip(b).map(|(to, b)| to.max(b))));
-        (old, joined)
+    /// Makes each sum again, with `sum`.
+    pub fn add_again<E>(&mut self, mut sum: impl FnMut(&[u8], Addition) -> Result<Stored, E>) -> Result<(), E> {
+        for (key, addition) in &self.added {
+            self.written.insert(key.clone(), Some(sum(key, *addition)?));
+        }
+        Ok(())
     }
 
     /// The bytes that `remove_range` takes more, or less if it is negative.
     pub fn range_growth(&self, range: &ByteRange) -> isize {
-        let (from, to) = range;
-        if to.as_ref().is_some_and(|to| to <= from) {
+        if ranges::is_empty(range) {
             return 0;
         }
         let gone: usize = self.written(range).map(|(key, value)| size(key, in_memory(value.as_ref()))).sum();
-        let (old, joined) = self.joined(range);
+        let (old, joined) = self.removed.joined(range);
         let ranges: usize = old.iter().map(|(from, to)| size(from, to.as_deref())).sum();
         size(&joined.0, joined.1.as_deref()) as isize - (gone + ranges) as isize
     }
 
     /// Removes all entries of a range.
-    pub fn remove_range(&mut self, range: ByteRange) {
-        if range.1.as_ref().is_some_and(|to| *to <= range.0) {
-            return;
+    pub fn remove_range(&mut self, range: &ByteRange) {
+        self.bytes = self.bytes.saturating_add_signed(self.range_growth(range));
+        self.removed.insert(range);
+        self.learned.0.get_mut().len = None;
+        let keys: Vec<Vec<u8>> = self.written(range).map(|(key, _)| key.clone()).collect();
+        for key in keys {
+            self.written.remove(&key);
+            self.added.remove(&key);
         }
-        self.bytes = self.bytes.saturating_add_signed(self.range_growth(&range));
-        let (old, joined) = self.joined(&range);
-        old.iter().for_each(|(from, _)| drop(self.removed.remove(from)));
-        self.removed.insert(joined.0, joined.1);
-        let (from, to) = range;
-        self.written.retain(|key, _| *key < from || to.as_ref().is_some_and(|to| key >= to));
     }
 
-    /// The ranges that were removed whole.
-    pub fn removed(&self) -> impl Iterator<Item = (&Vec<u8>, &Option<Vec<u8>>)> {
-        self.removed.iter()
+    /// The ranges that were removed whole. Keys in them may have been written since.
+    pub fn removed(&self) -> &RangeSet {
+        &self.removed
     }
 
     /// The keys of a range that were written, with their values, in order.
-    pub fn written(&self, (from, to): &ByteRange) -> btree_map::Range<'_, Vec<u8>, Option<Stored>> {
-        // A range whose end lies before its begin is empty, and would panic.
-        let to = to.as_ref().map_or(Bound::Unbounded, |to| Bound::Excluded(to.max(from)));
-        self.written.range::<Vec<u8>, _>((Bound::Included(from), to))
+    pub fn written(&self, range: &ByteRange) -> btree_map::Range<'_, Vec<u8>, Option<Stored>> {
+        self.written.range::<[u8], _>(ranges::bounds(range))
+    }
+
+    /// The number of entries after the changes, if it was noted since the last one.
+    pub fn known_len(&self) -> Option<u64> {
+        self.learned.0.lock().len
+    }
+
+    pub fn note_len(&self, len: u64) {
+        self.learned.0.lock().len = Some(len);
+    }
+
+    /// The range has no entries after the changes.
+    pub fn note_gap(&self, range: &ByteRange) {
+        self.learned.0.lock().gaps.insert(range);
+    }
+
+    /// A range without entries that has the keys at one end of another range.
+    pub fn gap_at_end_of(&self, end: RangeEnd, range: &ByteRange) -> Option<ByteRange> {
+        self.learned.0.lock().gaps.at_end_of(end, range).map(|(from, to)| (from.clone(), to.clone()))
     }
 }
 
@@ -179,7 +206,7 @@ mod tests {
                     _ => {
                         let to = if b < 39 { Some(vec![b]) } else { None };
                         let end = if b < 39 { b } else { 40 };
-                        changes.remove_range((vec![a], to));
+                        changes.remove_range(&(vec![a], to));
                         model.extend((a..end).map(|key| (key, None)));
                     }
                 }
@@ -187,20 +214,12 @@ mod tests {
                     let value = changes.get(&[key]).map(|value| in_memory(value.as_ref()).map(|bytes| bytes[0]));
                     prop_assert_eq!(value, model.get(&key).copied());
                 }
-                let ranges: Vec<_> = changes.removed().collect();
+                let ranges: Vec<_> = changes.removed().iter().collect();
                 prop_assert!(ranges.windows(2).all(|two| two[0].1.as_ref().is_some_and(|end| end < two[1].0)));
                 let ranges: usize = ranges.iter().map(|(from, to)| size(from, to.as_deref())).sum();
                 let written = changes.written.iter().map(|(key, value)| size(key, in_memory(value.as_ref())));
                 prop_assert_eq!(changes.bytes(), ranges + written.sum::<usize>());
             }
         }
-    }
-
-    #[test]
-    fn bounds_become_ranges_of_keys() {
-        let range = |from, to| key_range(from, to);
-        assert_eq!(range(Bound::Unbounded, Bound::Unbounded), (vec![], None));
-        assert_eq!(range(Bound::Included(b"a"), Bound::Excluded(b"b")), (b"a".to_vec(), Some(b"b".to_vec())));
-        assert_eq!(range(Bound::Excluded(b"a"), Bound::Included(b"b")), (b"a\0".to_vec(), Some(b"b\0".to_vec())));
     }
 }

@@ -21,7 +21,7 @@ pub(crate) const BATCH: usize = 4 << 20;
 pub(crate) const PART: usize = BATCH / 2;
 
 /// A list page holds the next list page, and then ids of pages. A 0 ends them.
-const IDS_AT: usize = 8;
+pub(crate) const IDS_AT: usize = 8;
 
 /// The next list page, and the pages that a list page names.
 pub(crate) fn listed(page: &[u8]) -> (Option<PageId>, Vec<PageId>) {
@@ -44,7 +44,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// The caller holds the store's lock.
+    /// The caller holds the lock of the trees.
     pub fn begin(inner: &Arc<Inner>, catalogue: Catalogue, mtr: Mtr) -> Result<Draft, StoreError> {
         let mut edit = Edit::new(&inner.volume, mtr.again());
         let first = edit.alloc()?;

@@ -5,6 +5,7 @@ use crate::engine::writer::content::KnownPage;
 use crate::error::{ReadError, WriteError};
 use crate::lsn::{Lsn, PageId};
 use crate::page::Page;
+use crate::store::commit::conflicts::WrittenKeys;
 use crate::store::difference;
 use crate::store::error::StoreError;
 use crate::store::pages::{PagesMut, ReadPages, zeros};
@@ -27,6 +28,10 @@ pub(crate) struct Edit {
     is_ahead: bool,
     /// A part is to be freed in the background.
     pub must_free: bool,
+    /// The entries of files that were changed, for the transactions that have read them.
+    pub written: WrittenKeys,
+    /// New pages are logged as images, so that they are cached.
+    is_merge: bool,
 }
 
 enum Changed {
@@ -47,7 +52,21 @@ impl AsRef<[u8]> for Shared {
 impl Edit {
     /// Begins with an MTR that has no changes yet.
     pub fn new(volume: &Volume, mtr: Mtr) -> Edit {
-        Edit { volume: volume.clone(), mtr, changed: BTreeMap::new(), is_ahead: false, must_free: false }
+        Edit {
+            volume: volume.clone(),
+            mtr,
+            changed: BTreeMap::new(),
+            is_ahead: false,
+            must_free: false,
+            written: WrittenKeys::default(),
+            is_merge: false,
+        }
+    }
+
+    /// An edit that writes many leaves anew.
+    pub fn of_merge(volume: &Volume, mut mtr: Mtr) -> Edit {
+        mtr.hands_over_images();
+        Edit { is_merge: true, ..Edit::new(volume, mtr) }
     }
 
     /// An edit whose new pages are written ahead of its commit.
@@ -90,9 +109,10 @@ impl Edit {
 
     /// The MTR with all changes.
     pub fn finish(self) -> Mtr {
-        let Edit { mut mtr, changed, .. } = self;
+        let Edit { mut mtr, changed, is_merge, .. } = self;
         for (page, changed) in changed {
             match changed {
+                Changed::New(now) if is_merge => drop(mtr.put(page, Bytes::from_owner(Shared(now)))),
                 Changed::New(now) => log(&mut mtr, page, zeros(now.len()), None, now),
                 Changed::Old { before, now } => log(&mut mtr, page, &before, Some(before.lsn()), now),
                 Changed::Freed => drop(mtr.free(page)),

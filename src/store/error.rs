@@ -94,7 +94,7 @@ pub enum StoreError {
         /// The limit.
         most: u64,
     },
-    /// A transaction that writes has read more than can be checked for conflicts.
+    /// A transaction that writes has read more of files than can be checked for conflicts.
     #[error("the transaction has read more than {most} pages: read with `Store::read` what need not be the newest")]
     ReadTooMuch {
         /// The limit.
@@ -156,6 +156,25 @@ pub enum StoreError {
     /// The call needs a thread, and none could be started. Nothing was done.
     #[error("no thread could be started ({0}): try again, or raise the limit of threads")]
     NoThread(#[source] std::io::Error),
+    /// An exclusive transaction has stayed open for [`Options::stall_max`](crate::Options::stall_max). Nothing was written.
+    #[error(
+        "an exclusive transaction has kept this one waiting for {}: commit or drop it first, or try again",
+        crate::printable::readable(*.waited)
+    )]
+    Busy {
+        /// The time for which nothing has moved.
+        waited: std::time::Duration,
+    },
+    /// The type of a counter cannot hold its sum. Nothing of the call, or of the commit, was written.
+    #[error(
+        "adding {amount} to a value of table {table:?} leaves the range of its type: add less, or use a wider type"
+    )]
+    Overflow {
+        /// The table's name.
+        table: String,
+        /// The amount that was added.
+        amount: i128,
+    },
     /// This member is not the writer.
     #[error(transparent)]
     NotHere(#[from] crate::members::NotHere),

@@ -6,7 +6,7 @@
 
 use crate::lsn::PageId;
 use crate::store::blocks::{Blocks, Detached, pages_of};
-use crate::store::catalogue::{Catalogue, Part};
+use crate::store::catalogue::{Catalogue, Part, TableEntry};
 use crate::store::edit::Edit;
 use crate::store::error::StoreError;
 use crate::store::file_changes::FileChanges;
@@ -17,7 +17,7 @@ use crate::store::read::{ReadTable, ReadTxn};
 use crate::store::rescue::{self, OnLoss};
 use crate::store::snapshot::{TxnSnapshot, fetch};
 use crate::store::stats::TableStats;
-use crate::store::tree::{Stored, Tree};
+use crate::store::tree::Stored;
 use crate::store::types::{Table, decode_key, decode_value, own_key};
 use crate::store::write::{WriteTable, WriteTxn};
 use bytes::Bytes;
@@ -101,13 +101,15 @@ fn list_tables(names: &Names, contents: &Contents) -> Result<Vec<FileInfo>, Stor
 /// The same, but for what lies in pages that cannot be read.
 fn list_left(names: &Names, contents: &Contents, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
     let mut below = BTreeMap::<u64, Vec<(String, u64)>>::new();
-    for (key, number) in names.tree.map_or(Ok(Vec::new()), |tree| rescue::readable_entries(&names.pages, tree, lost))? {
+    for (key, number) in
+        names.stored.map_or(Ok(Vec::new()), |table| rescue::readable_entries(&names.pages, table.tree, lost))?
+    {
         let (directory, name) = decode_key::<(u64, String)>(&key)?;
         below.entry(directory).or_default().push((name, decode_value::<u64>(&fetch(&names.pages, number)?)?));
     }
     let mut lens = BTreeMap::new();
     for (key, stored) in
-        contents.tree.map_or(Ok(Vec::new()), |tree| rescue::readable_entries(&contents.pages, tree, lost))?
+        contents.stored.map_or(Ok(Vec::new()), |table| rescue::readable_entries(&contents.pages, table.tree, lost))?
     {
         lens.insert(decode_key::<u64>(&key)?, blocks_of(stored).len);
     }
@@ -205,7 +207,7 @@ pub struct ReadFile {
 impl ReadFile {
     /// A value. `pages` is the state that it lies in.
     pub(crate) fn of_value(pages: &TxnSnapshot, value: Stored) -> ReadFile {
-        // Nothing notes the pages, because a value that changes gets new ones, and its leaf changes.
+        // Nothing notes the pages, because a value that changes gets new ones, and its key was noted.
         let state = || TxnSnapshot::new(pages.view.clone());
         let (pages, bytes) = match value {
             Stored::Near(bytes) => (state(), FileBytes::Near(bytes)),
@@ -559,15 +561,15 @@ pub(crate) fn apply(
     Ok(())
 }
 
-/// The tree of all contents, and the contents of one file.
+/// The table of all contents, and the contents of one file.
 pub(crate) fn contents_of(
     catalogue: &Catalogue,
     pages: &impl ReadPages,
     number: u64,
-) -> Result<(Tree, Blocks), StoreError> {
-    let tree = catalogue.table(pages, CONTENTS.name())?.ok_or(StoreError::FileIsGone)?.tree();
-    let stored = tree.get(pages, &own_key::<u64>(&number))?.ok_or(StoreError::FileIsGone)?;
-    Ok((tree, blocks_of(stored)))
+) -> Result<(TableEntry, Blocks), StoreError> {
+    let table = catalogue.table(pages, CONTENTS.name())?.ok_or(StoreError::FileIsGone)?;
+    let stored = table.tree().get(pages, &own_key::<u64>(&number))?.ok_or(StoreError::FileIsGone)?;
+    Ok((table, blocks_of(stored)))
 }
 
 /// Changes the contents of a file in the newest state.
@@ -576,14 +578,16 @@ pub(crate) fn change(
     edit: &mut Edit,
     number: u64,
     change: impl FnOnce(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
-) -> Result<Tree, StoreError> {
-    let (tree, mut blocks) = contents_of(catalogue, edit, number)?;
+) -> Result<(), StoreError> {
+    let (table, mut blocks) = contents_of(catalogue, edit, number)?;
     let before = blocks;
     for part in change(edit, &mut blocks)? {
         catalogue.detach(edit, Part::Blocks { level: part.level, root: part.root })?;
     }
     if blocks != before {
-        tree.insert(edit, &own_key::<u64>(&number), CellValue::Far { len: blocks.len, root: blocks.root })?;
+        let key = own_key::<u64>(&number);
+        table.tree().insert(edit, &key, CellValue::Far { len: blocks.len, root: blocks.root })?;
+        edit.written.add_key(table.number, &key);
     }
-    Ok(tree)
+    Ok(())
 }

@@ -1,21 +1,26 @@
 //! A file outside of a transaction: each write is a commit.
 
+use crate::store::Store;
+use crate::store::attributes::ATTRIBUTES;
 use crate::store::blocks::{Blocks, Detached};
 use crate::store::catalogue::Catalogue;
-use crate::store::commit::Applied;
+use crate::store::commit::turns::{TableScope, TurnKind};
 use crate::store::draft::Draft;
 use crate::store::edit::Edit;
 use crate::store::error::StoreError;
-use crate::store::file::{ReadFile, SHORT, change, contents_of, sought};
+use crate::store::file::{CONTENTS, NAMES, ReadFile, SHORT, change, contents_of, sought};
 use crate::store::snapshot::TxnSnapshot;
 use crate::store::tree::Stored;
-use crate::store::{Store, TURN_MAX};
+use crate::store::write::WriteTxn;
 use crate::volume::commit::Commit;
 use std::collections::BTreeMap;
 use std::io::{self, Read, SeekFrom};
+use std::time::Duration;
 
 /// The most bytes that one call of [`io::Write::write`] takes.
 const WRITE_MAX: usize = 4 << 20;
+/// Other commits to files wait at most this long for the commit of contents that are written already.
+const RESERVED: Duration = Duration::from_secs(10);
 
 /// A file, for reading and writing outside of a transaction. It reads the newest state, and each write is a commit.
 ///
@@ -71,17 +76,16 @@ impl Store {
         let catalogue = inner.catalogue()?;
         inner.free_before_growing();
         let mut draft = {
-            let _writing = inner.lock_writing()?;
+            let _trees = inner.lock_trees()?;
             Draft::begin(inner, catalogue, inner.volume.begin())?
         };
         let contents = draft.contents(begin.as_slice().chain(from))?;
         // Others wait, so that the contents need not be written again after a conflict.
-        let alone = inner.turns.try_write_for(TURN_MAX);
-        let txn = self.write()?;
+        let tables = TableScope::of([NAMES.name(), CONTENTS.name(), ATTRIBUTES.name()]);
+        let txn = WriteTxn::begin(self, Some(inner.take_turn(tables, TurnKind::Reserved(RESERVED))?))?;
         txn.keep(draft);
         txn.file(path)?.changes.replace(contents);
-        let commit = if alone.is_some() { txn.commit_in_turn() } else { txn.commit() };
-        Ok((contents.len, commit?))
+        Ok((contents.len, txn.commit()?))
     }
 }
 
@@ -124,11 +128,8 @@ impl File {
     ) -> Result<Commit, StoreError> {
         let inner = &self.store.inner;
         let catalogue = inner.catalogue()?;
-        let _turn = inner.turn();
-        inner.commit(catalogue, &inner.volume.begin(), &BTreeMap::new(), |_, edit| {
-            change(&catalogue, edit, self.number, &with)?;
-            Ok(Applied::default())
-        })
+        let apply = |edit: &mut Edit| change(&catalogue, edit, self.number, &with);
+        Ok(inner.sent(inner.change_files((catalogue, &inner.volume.begin()), &BTreeMap::new(), apply)?))
     }
 
     /// Writes from `offset` on, all bytes or none. The file becomes longer if need be; bytes that were never written

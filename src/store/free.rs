@@ -9,9 +9,11 @@ use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
 use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::snapshot::TxnSnapshot;
+use crate::store::tree::check;
 use crate::volume::mtr::Mtr;
 use crossbeam_channel::Receiver;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -31,6 +33,8 @@ struct FreeStep {
     freed: Vec<PageId>,
     /// Parts below them that are left.
     left: Vec<Part>,
+    /// The entries in the leaves of removed ranges, by the number of their table and the series of its count.
+    counted: BTreeMap<(u32, u32), u64>,
 }
 
 impl FreeStep {
@@ -47,6 +51,10 @@ impl FreeStep {
                 && let Some(part) = step.left.pop()
             {
                 let (named, below) = part.take_apart(pages)?;
+                if let Part::Range { series, root } = part {
+                    let page = check::below(root, &pages.read(root)?)?;
+                    *step.counted.entry((page.table, series)).or_default() += page.entries;
+                }
                 step.freed.extend(named);
                 step.left.extend(below);
             }
@@ -57,6 +65,11 @@ impl FreeStep {
     /// Frees the pages. The catalogue's entries for the parts are replaced by those of what is left.
     fn free(self, catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
         self.entries.iter().try_for_each(|entry| catalogue.forget(edit, entry))?;
+        for ((table, series), entries) in self.counted {
+            if let Some(entry) = catalogue.tree_entry(edit, table)?.filter(|entry| entry.series == series) {
+                catalogue.set_tree_entry(edit, table, entry.grown(-(entries as i64)))?;
+            }
+        }
         let left = self.left;
         seeded_bug!(HalfFreed: left = Vec::new());
         left.into_iter().try_for_each(|part| catalogue.detach(edit, part))?;
@@ -120,7 +133,7 @@ impl Inner {
         }
     }
 
-    /// Takes unused parts apart. Nothing changes these pages, so they are read without the store's lock.
+    /// Takes unused parts apart. Nothing changes these pages, so they are read without the lock of the trees.
     fn next_step(&self) -> Result<Option<Ready>, StoreError> {
         let mtr = self.volume.begin();
         let Some(FreeParts { catalogue, parts, snapshot }) = self.find_parts()? else { return Ok(None) };
@@ -129,7 +142,7 @@ impl Inner {
     }
 
     fn free(&self, Ready { mtr, catalogue, step, at }: Ready) -> Result<(), StoreError> {
-        let writing = self.lock_writing()?;
+        let trees = self.lock_trees()?;
         // A commit on a full volume has freed the same parts, and their ids may be others' by now.
         let are_gone = self.freeing.at_once.load(Ordering::SeqCst) > at.0;
         seeded_bug!(FreedTwice: are_gone = false);
@@ -140,7 +153,7 @@ impl Inner {
         let pages = step.freed.len() as u64;
         step.free(&catalogue, &mut edit)?;
         let commit = edit.finish().commit().map_err(of_commit)?;
-        drop(writing);
+        drop(trees);
         // So that freeing gets no further ahead than the disks are.
         commit.wait()?;
         self.freeing.steps.fetch_add(1, Ordering::SeqCst);
@@ -148,17 +161,21 @@ impl Inner {
         Ok(())
     }
 
-    /// Lets the volume finish the freeing while this store is open. A simulated volume keeps its own schedule.
+    /// Lets the volume finish the merge and the freeing while this store is open. A simulated volume keeps its own schedule.
     pub fn free_before_compact_and_close(self: &Arc<Inner>) {
         if !self.volume.is_driven() {
             let weak = Arc::downgrade(self);
-            // After an error the parts stay in the catalogue, and `Store::wait_freed` tells why.
-            self.volume
-                .free_unused_with(move || weak.upgrade().is_some_and(|inner| matches!(inner.free_some(), Ok(true))));
+            self.volume.free_unused_with(move |begun| weak.upgrade().is_some_and(|inner| inner.merge_or_free(begun)));
         }
     }
 
-    /// Finishes the freeing before a commit that may have to wait for room. That commit would hold the store's lock, which
+    /// Makes a step of the merge of the journals that are older than `before`, or else of the freeing. Returns whether it has.
+    /// After an error the journals and the parts stay in the catalogue, and `Store::wait_freed` tells why.
+    fn merge_or_free(self: &Arc<Inner>, before: Lsn) -> bool {
+        matches!(self.merge_some(before), Ok(true)) || matches!(self.free_some(), Ok(true))
+    }
+
+    /// Finishes the freeing before a commit that may have to wait for room. That commit would hold the lock of the trees, which
     /// the freeing needs, and the cleaner would relocate the very pages that are to be freed. The caller has no lock.
     pub fn free_before_growing(&self) {
         if self.freeing.is_running.load(Ordering::Relaxed) && self.volume.is_here() {
@@ -231,7 +248,7 @@ pub(crate) struct Freeing {
     pages: AtomicU64,
     /// Nobody can call `close`, so dropping the last handle finishes the freeing.
     pub ends_with_drop: AtomicBool,
-    /// The end of the last commit that has freed parts itself. Changed under the store's lock.
+    /// The end of the last commit that has freed parts itself. Changed under the lock of the trees.
     at_once: AtomicU64,
     is_running: AtomicBool,
     /// In a simulated volume: some parts should be freed.
@@ -254,18 +271,18 @@ impl Freeing {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// A commit that ends at `lsn` has freed parts. The caller holds the store's lock.
+    /// A commit that ends at `lsn` has freed parts. The caller holds the lock of the trees.
     pub fn has_freed_at_once(&self, lsn: Lsn) {
         self.at_once.store(lsn.0, Ordering::SeqCst);
     }
 
     /// The last handle of the store is gone.
-    fn is_over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         self.handles.lock().strong_count() == 0
     }
 }
 
-/// All handles of an open store. When the last one is dropped the thread ends, so that the volume closes at once.
+/// All handles of an open store. When the last one is dropped the threads end, so that the volume closes at once.
 pub(crate) struct Handles(Weak<Inner>);
 
 impl Handles {
@@ -284,11 +301,15 @@ impl Drop for Handles {
         let Some(inner) = self.0.upgrade().filter(|inner| inner.volume.is_here()) else { return };
         if inner.freeing.ends_with_drop.load(Ordering::Relaxed) {
             let begun = Instant::now();
+            let before = inner.volume.appended();
             // The next open frees the rest.
-            while begun.elapsed() < LAST_STEPS_MAX && matches!(inner.free_some(), Ok(true)) {}
+            while begun.elapsed() < LAST_STEPS_MAX && inner.merge_or_free(before) {}
         }
+        let deadline = Instant::now() + END_MAX;
+        let merger = inner.merger.end();
+        let _ = merger.map(|ended| ended.recv_deadline(deadline));
         let ended = inner.freeing.ended.lock().take();
-        let _ = ended.map(|ended| ended.recv_timeout(END_MAX));
+        let _ = ended.map(|ended| ended.recv_deadline(deadline));
     }
 }
 
@@ -310,6 +331,11 @@ pub(crate) mod tests {
         (dir, store)
     }
 
+    /// A range is removed from the tree at once, and a key only by the merge.
+    fn remove_from_tree(store: &Store) {
+        store.update(|txn| txn.table(BLOBS)?.remove_range(1..=1)).unwrap().1.wait().unwrap();
+    }
+
     fn check(store: &Store) {
         store.volume().sync().wait().unwrap();
         store.read().unwrap().verify().unwrap();
@@ -320,11 +346,11 @@ pub(crate) mod tests {
         let (_dir, store) = store();
         let inner = &store.inner;
         let alone = inner.freeing.turn.lock();
-        store.remove(BLOBS, 1).unwrap().wait().unwrap();
+        remove_from_tree(&store);
         let ready = inner.next_step().unwrap().unwrap();
         // As a commit does on a full volume.
         {
-            let _writing = inner.writing.lock();
+            let _trees = inner.lock_trees().unwrap();
             let mut edit = Edit::new(&inner.volume, inner.volume.begin());
             free_at_once(&ready.catalogue, &mut edit).unwrap();
             let commit = edit.finish().commit().unwrap();
@@ -344,7 +370,7 @@ pub(crate) mod tests {
         let (_dir, store) = store();
         let inner = &store.inner;
         let alone = inner.freeing.turn.lock();
-        store.remove(BLOBS, 1).unwrap().wait().unwrap();
+        remove_from_tree(&store);
         store.volume().snapshot("removed").unwrap();
         let ready = inner.next_step().unwrap().unwrap();
         store.volume().backtrack("removed").unwrap();

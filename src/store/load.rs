@@ -43,6 +43,8 @@ pub(crate) struct Load<'d> {
     sorted_max: usize,
     run: Option<SortedRun>,
     done: Vec<Tree>,
+    /// The entries of the tree that was finished last.
+    count: u64,
     /// Parts that were needed on the way, and values that were replaced.
     unused: Vec<Part>,
     /// A key that several entries have, if one was found.
@@ -52,6 +54,7 @@ pub(crate) struct Load<'d> {
 /// The tree with all entries, and the parts that were needed on the way.
 pub(crate) struct Loaded {
     pub tree: Tree,
+    pub entries: u64,
     pub unused: Vec<Part>,
     /// A key that several entries have. Those that the table had before do not count.
     pub repeated: Option<Vec<u8>>,
@@ -61,7 +64,7 @@ impl<'d> Load<'d> {
     pub fn new(draft: &'d mut Draft, table: u32) -> Load<'d> {
         let (entries, done, unused) = (EntryBatch::default(), Vec::new(), Vec::new());
         let sorted_max = crate::memory::share(SORTED_MAX as u64, 16) as usize;
-        Load { draft, table, entries, sorted_max, run: None, done, unused, repeated: None }
+        Load { draft, table, entries, sorted_max, run: None, done, count: 0, unused, repeated: None }
     }
 
     /// Adds an entry. Of several with the same key the last one counts.
@@ -117,6 +120,7 @@ impl<'d> Load<'d> {
 
     fn end_run(&mut self) -> Result<(), StoreError> {
         if let Some(run) = self.run.take() {
+            self.count = run.builder.entries;
             self.done.push(self.draft.make(|edit| run.builder.finish(edit))?);
         }
         Ok(())
@@ -145,7 +149,7 @@ impl<'d> Load<'d> {
             ([tree], None) => *tree,
             (all, old) => self.merge(all, old, &newest())?,
         };
-        Ok(Loaded { tree, unused: self.unused, repeated: self.repeated })
+        Ok(Loaded { tree, entries: self.count, unused: self.unused, repeated: self.repeated })
     }
 
     /// Makes one tree of several. Later ones replace the entries of earlier ones, and those of `old`.
@@ -176,6 +180,7 @@ impl<'d> Load<'d> {
             })?;
         }
         unused.extend(trees.iter().map(|tree| Part::TreeAlone(tree.root)));
+        self.count = run.builder.entries;
         self.draft.make(|edit| run.builder.finish(edit))
     }
 }

@@ -1,185 +1,170 @@
-//! The entries of a table as a transaction sees it: those of the table's tree, with the transaction's changes.
+//! The entries of a table as a transaction sees it: those that are stored, with the transaction's changes.
 
-use crate::store::changes::{ByteRange, TableChanges, key_range};
+use crate::store::changes::TableChanges;
+use crate::store::commit::reads::{SharedSpan, TableReads};
 use crate::store::error::StoreError;
-use crate::store::pages::ReadPages;
-use crate::store::tree::Tree;
-use crate::store::tree::range::{Entries, SharedEntry};
-use std::cmp::Ordering;
-use std::ops::Bound;
+use crate::store::node::CellValue;
+use crate::store::ranges::{self, ByteRange, RangeEnd, key_after};
+use crate::store::snapshot::TxnSnapshot;
+use crate::store::stored::{NextEntry, Peeked, StoredTable, TableCursor};
 
-/// Entries in order, from both ends. Between two calls the transaction may remove entries that were returned.
+/// After so many removed keys in a row the transaction remembers their range. Then later cursors jump over it, and draining
+/// a table from one end takes linear time.
+const GAP_MIN: u64 = 8;
+
+/// Entries in order, from both ends. Between two calls the transaction may remove entries that were returned. The default has
+/// none.
+#[derive(Default)]
 pub(crate) struct Merged {
-    tree: Option<Entries>,
-    /// The range of the written keys that were not looked at yet.
-    written: ByteRange,
-    /// Entries that were read from the tree at either end, and not returned yet.
-    first: Option<SharedEntry>,
-    last: Option<SharedEntry>,
+    stored: StoredEntries,
+    /// The keys that were read, and those that are left. None outside of a transaction that writes.
+    span: Option<SharedSpan>,
+    /// The keys that were left before the last step. It is kept for its memory.
+    before: ByteRange,
+}
+
+/// The stored entries that the transaction has not removed with their ranges.
+#[derive(Default)]
+struct StoredEntries {
+    cursor: TableCursor,
+    peeked: Peeked,
+    /// The number of removed ranges that it has passed over.
+    skipped: u64,
+}
+
+impl StoredEntries {
+    fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextEntry {
+        self.peeked.take_or(end, || {
+            while let Some(entry) = self.cursor.next(end, pages)? {
+                let Some((from, to)) = changes.removed().around(&entry.0) else { return Ok(Some(entry)) };
+                self.skipped += 1;
+                match if end == RangeEnd::Front { to.as_ref() } else { Some(from) } {
+                    Some(edge) => self.cursor.cut(end, edge)?,
+                    None => self.cursor = TableCursor::default(),
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
+        self.peeked.cut(end, key);
+        self.cursor.cut(end, key)
+    }
+
+    fn skipped(&self) -> u64 {
+        self.skipped + self.cursor.skipped()
+    }
+}
+
+/// Moves one end of a range past a key.
+fn pass(left: &mut ByteRange, end: RangeEnd, key: &[u8]) {
+    if end == RangeEnd::Front {
+        key.clone_into(&mut left.0);
+        left.0.push(0);
+    } else {
+        key.clone_into(left.1.get_or_insert_default());
+    }
 }
 
 impl Merged {
-    /// The entries within two bounds. A table that is new has no tree.
-    pub fn new(tree: Option<Tree>, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Merged {
-        let tree = tree.map(|tree| Entries::new(tree, from, to));
-        Merged { tree, written: key_range(from, to), first: None, last: None }
+    /// The entries within a range. A table that is new is not stored yet. A transaction has `changes`, and all calls get them.
+    pub fn new(
+        table: Option<StoredTable>,
+        pages: &TxnSnapshot,
+        changes: Option<&TableChanges>,
+        keys: ByteRange,
+    ) -> Result<Merged, StoreError> {
+        let cursor = table.map_or(Ok(TableCursor::default()), |table| table.cursor(pages, &keys))?;
+        let span = changes.map(|changes| TableReads::span(changes.reads.as_deref(), keys));
+        Ok(Merged { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
     }
 
-    /// No entries.
-    pub fn empty() -> Merged {
-        Merged::new(None, Bound::Unbounded, Bound::Excluded(&[]))
-    }
-
-    /// Leaves out all entries below the key.
-    pub fn seek(&mut self, key: &[u8]) -> Result<(), StoreError> {
-        if self.first.as_ref().is_none_or(|first| &first.0[..] < key) {
-            self.first = None;
-            self.last.take_if(|last| &last.0[..] < key);
-            self.tree.as_mut().map_or(Ok(()), |tree| tree.seek(key))?;
-        }
-        if &self.written.0[..] < key {
-            key.clone_into(&mut self.written.0);
-        }
-        Ok(())
-    }
-
-    /// The first entry of the tree that is left, and was not removed with its range.
-    fn first_of_tree(&mut self, pages: &impl ReadPages, changes: &TableChanges) -> NextEntry {
-        if let Some(entry) = self.first.take() {
-            return Ok(Some(entry));
-        }
-        let Some(tree) = &mut self.tree else { return Ok(None) };
-        while let Some((key, value)) = tree.next(pages)? {
-            if !changes.is_removed(&key) {
-                return Ok(Some((key, value)));
+    /// Leaves out all entries below the key. They do not count as read.
+    pub fn seek(&mut self, key: &[u8], changes: Option<&TableChanges>) -> Result<(), StoreError> {
+        if let Some((span, changes)) = self.span.as_mut().zip(changes) {
+            let left = span.lock().left.clone();
+            if let Some((_, to)) = left.filter(|(from, _)| &from[..] < key) {
+                *span = TableReads::span(changes.reads.as_deref(), (key.to_vec(), to));
             }
         }
-        Ok(self.last.take())
+        self.stored.cut(RangeEnd::Front, key)
     }
 
-    fn last_of_tree(&mut self, pages: &impl ReadPages, changes: &TableChanges) -> NextEntry {
-        if let Some(entry) = self.last.take() {
-            return Ok(Some(entry));
-        }
-        let Some(tree) = &mut self.tree else { return Ok(None) };
-        while let Some((key, value)) = tree.next_back(pages)? {
-            if !changes.is_removed(&key) {
-                return Ok(Some((key, value)));
-            }
-        }
-        Ok(self.first.take())
-    }
-
-    /// The entries of the tree, if the transaction has changed none.
-    pub fn unchanged(&mut self, changes: &TableChanges) -> Option<&mut Entries> {
-        self.tree.as_mut().filter(|_| changes.is_empty())
-    }
-
-    /// The first entry that is left.
-    pub fn next(&mut self, pages: &impl ReadPages, changes: &TableChanges) -> NextEntry {
-        if let Some(tree) = self.unchanged(changes) {
-            return tree.next(pages);
-        }
-        loop {
-            let old = self.first_of_tree(pages, changes)?;
-            let Some((key, value)) = changes.written(&self.written).next() else { return Ok(old) };
-            match old.as_ref().map_or(Ordering::Greater, |old| old.0[..].cmp(key)) {
-                Ordering::Less => return Ok(old),
-                Ordering::Equal => (),
-                Ordering::Greater => self.first = old,
-            }
-            // The key that follows it directly.
-            key.clone_into(&mut self.written.0);
-            self.written.0.push(0);
-            if let Some(value) = value {
-                return Ok(Some((key.clone().into(), value.clone())));
-            }
+    /// The entry at one end of those that are left.
+    #[inline]
+    pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: Option<&TableChanges>) -> NextEntry {
+        match changes {
+            None => self.stored.cursor.next(end, pages),
+            Some(changes) => self.next_with(end, pages, changes),
         }
     }
 
-    /// The last entry that is left.
-    pub fn next_back(&mut self, pages: &impl ReadPages, changes: &TableChanges) -> NextEntry {
-        if let Some(tree) = self.unchanged(changes) {
-            return tree.next_back(pages);
+    fn next_with(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextEntry {
+        let Some(mut span) = self.span.as_ref().map(|span| span.lock()) else { return Ok(None) };
+        let Some(left) = &mut span.left else { return Ok(None) };
+        self.before.0.clone_from(&left.0);
+        self.before.1.clone_from(&left.1);
+        let skipped = self.stored.skipped();
+        let found = find(&mut self.stored, left, end, pages, changes)?;
+        if self.stored.skipped() >= skipped + GAP_MIN {
+            let (from, to) = self.before.clone();
+            changes.note_gap(&match (&found, end) {
+                (None, _) => (from, to),
+                (Some((key, _)), RangeEnd::Front) => (from, Some(key.to_vec())),
+                (Some((key, _)), RangeEnd::Back) => (key_after(key), to),
+            });
         }
-        loop {
-            let old = self.last_of_tree(pages, changes)?;
-            let Some((key, value)) = changes.written(&self.written).next_back() else { return Ok(old) };
-            match old.as_ref().map_or(Ordering::Less, |old| old.0[..].cmp(key)) {
-                Ordering::Greater => return Ok(old),
-                Ordering::Equal => (),
-                Ordering::Less => self.last = old,
-            }
-            key.clone_into(self.written.1.get_or_insert_default());
-            if let Some(value) = value {
-                return Ok(Some((key.clone().into(), value.clone())));
-            }
+        match &found {
+            Some((key, _)) => pass(left, end, key),
+            None => span.left = None,
         }
+        Ok(found)
+    }
+
+    /// Calls `each` with the entries that are left, in order, until it returns false. The transaction has changed none.
+    pub fn visit_unchanged(
+        self,
+        pages: &TxnSnapshot,
+        mut each: impl FnMut(&[u8], CellValue<'_>) -> Result<bool, StoreError>,
+    ) -> Result<(), StoreError> {
+        let Some(span) = self.span else { return self.stored.cursor.visit(pages, each) };
+        // All of them count as read, unless `each` ends the visit.
+        let Some(mut left) = span.lock().left.take() else { return Ok(()) };
+        self.stored.cursor.visit(pages, |key, value| {
+            let goes_on = each(key, value)?;
+            if !goes_on {
+                pass(&mut left, RangeEnd::Front, key);
+                span.lock().left = Some(left.clone());
+            }
+            Ok(goes_on)
+        })
     }
 }
 
-/// The next entry, if one is left.
-pub(crate) type NextEntry = Result<Option<SharedEntry>, StoreError>;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::store::node::CellValue;
-    use crate::store::pages::PagesMut;
-    use crate::store::pages::memory::MemoryPages;
-    use crate::store::tree::Stored;
-    use bytes::Bytes;
-    use proptest::prelude::*;
-    use std::collections::BTreeMap;
-
-    proptest! {
-        #[test]
-        fn entries_come_in_order_from_both_ends(
-            old in prop::collection::btree_set(0u8..60, 0..40),
-            steps in prop::collection::vec((0u8..3, 0u8..60, 0u8..60), 0..20),
-            from in 0u8..60, to in 0u8..70, turns in prop::collection::vec((0u8..8, 0u8..70), 70),
-        ) {
-            let mut pages = MemoryPages::new(4096);
-            let root = pages.alloc().unwrap();
-            let tree = Tree::format(&mut pages, root, 1).unwrap();
-            let (mut changes, mut model) = (TableChanges::default(), BTreeMap::<u8, u8>::new());
-            for key in old {
-                tree.insert(&mut pages, &[key], CellValue::Near(&[100])).unwrap();
-                model.insert(key, 100);
+/// The entry at one end of `left`, which moves past the removed keys before that.
+fn find(
+    stored: &mut StoredEntries,
+    left: &mut ByteRange,
+    end: RangeEnd,
+    pages: &TxnSnapshot,
+    changes: &TableChanges,
+) -> NextEntry {
+    while !ranges::is_empty(left) {
+        if let Some((from, to)) = changes.gap_at_end_of(end, left) {
+            let Some(edge) = (if end == RangeEnd::Front { to } else { Some(from) }) else { break };
+            stored.cut(end, &edge)?;
+            if end == RangeEnd::Front { left.0 = edge } else { left.1 = Some(edge) }
+        } else {
+            let old = stored.next(end, pages, changes)?;
+            let Some((key, value)) = end.next(&mut changes.written(left)) else { return Ok(old) };
+            let first = stored.peeked.if_before(end, old, key).or_else(|| Some((key.clone().into(), value.clone()?)));
+            if first.is_some() {
+                return Ok(first);
             }
-            for (kind, a, b) in steps {
-                match kind {
-                    0 => {
-                        changes.set(vec![a], Some(Stored::Near(Bytes::copy_from_slice(&[b]))));
-                        model.insert(a, b);
-                    }
-                    1 => {
-                        changes.set(vec![a], None);
-                        model.remove(&a);
-                    }
-                    _ => {
-                        changes.remove_range((vec![a], Some(vec![b])));
-                        model.retain(|key, _| *key < a || *key >= b);
-                    }
-                }
-            }
-            let bounds = (Bound::Included(&[from][..]), Bound::Excluded(&[to][..]));
-            let mut merged = Merged::new(Some(tree), bounds.0, bounds.1);
-            let mut right: std::collections::VecDeque<_> =
-                model.into_iter().filter(|(key, _)| (from..to).contains(key)).collect();
-            for (turn, to) in turns {
-                let (got, right) = match turn {
-                    0 => {
-                        merged.seek(&[to]).unwrap();
-                        right.retain(|(key, _)| *key >= to);
-                        continue;
-                    }
-                    1..5 => (merged.next(&pages, &changes).unwrap(), right.pop_front()),
-                    _ => (merged.next_back(&pages, &changes).unwrap(), right.pop_back()),
-                };
-                let right = right.map(|(key, value)| (vec![key].into(), Stored::Near(Bytes::copy_from_slice(&[value]))));
-                prop_assert_eq!(got, right);
-            }
+            pass(left, end, key);
         }
+        stored.skipped += 1;
     }
+    Ok(None)
 }

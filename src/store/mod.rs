@@ -3,9 +3,12 @@
 pub(crate) mod apply;
 pub(crate) mod attributes;
 pub(crate) mod blocks;
+pub(crate) mod buffer;
 pub(crate) mod catalogue;
 pub(crate) mod changes;
 pub(crate) mod commit;
+pub(crate) mod count;
+pub(crate) mod counter;
 pub(crate) mod difference;
 pub(crate) mod draft;
 pub(crate) mod edit;
@@ -24,8 +27,8 @@ pub(crate) mod old_files;
 mod opening;
 pub(crate) mod pages;
 pub(crate) mod range;
+pub(crate) mod ranges;
 pub(crate) mod read;
-pub(crate) mod recent;
 #[cfg(feature = "redb")]
 mod redb;
 pub(crate) mod rescue;
@@ -35,6 +38,7 @@ pub(crate) mod small_bytes;
 pub(crate) mod snapshot;
 pub(crate) mod spill;
 pub(crate) mod stats;
+pub(crate) mod stored;
 pub(crate) mod stream;
 #[cfg(test)]
 mod tests;
@@ -46,18 +50,20 @@ pub(crate) mod write;
 
 use crate::engine::writer::pool::Pool;
 use crate::error::WriteError;
-use crate::lsn::{Lsn, PageId};
+use crate::lsn::PageId;
 use crate::options::Options;
 use crate::placement::Placement;
-use crate::store::catalogue::{Catalogue, TableEntry};
-use crate::store::commit::Applied;
+use crate::store::buffer::merger::Merger;
+use crate::store::catalogue::Catalogue;
+use crate::store::commit::Committer;
+use crate::store::commit::retries::Retries;
+use crate::store::commit::turns::{TableScope, TurnKind};
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
 use crate::store::free::{Freeing, Handles};
 use crate::store::range::Range;
 use crate::store::read::{Held, ReadTxn, check_name};
-use crate::store::recent::Recent;
-use crate::store::tree::Stored;
+use crate::store::snapshot::TxnSnapshot;
 use crate::store::types::{AsValue, Key, KeyRange, Table, Value, encode_key, encode_value};
 use crate::store::watch::hub::WatchHub;
 use crate::store::write::WriteTxn;
@@ -65,20 +71,12 @@ use crate::volume::Volume;
 use crate::volume::commit::Commit;
 use crate::volume::history::Point;
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use parking_lot::Mutex;
 use std::any::Any;
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
-
-/// An update that has met this many conflicts runs while other commits wait.
-const CONFLICTS: usize = 3;
-/// An update that has met this many conflicts fails. The last ones came from commits that could wait no longer.
-const CONFLICTS_MAX: usize = 20;
-/// A commit waits this long for an update that runs alone. That is a courtesy: conflicts are found all the same.
-const TURN_MAX: Duration = Duration::from_secs(1);
+use std::time::Instant;
 
 /// Tables in a volume: ordered maps from keys to values, in six copies.
 ///
@@ -128,9 +126,8 @@ impl WeakStore {
 /// An open store.
 pub(crate) struct Inner {
     pub volume: Volume,
-    /// The newest state is changed under this lock.
-    writing: Mutex<Writing>,
-    turns: RwLock<()>,
+    pub committer: Committer,
+    pub merger: Merger,
     /// The first list pages of pages that are being written ahead of a commit. An id can be here twice, because a draft
     /// may outlive its commit, and a later one may get its first page.
     pub drafts: Mutex<Vec<PageId>>,
@@ -142,37 +139,14 @@ pub(crate) struct Inner {
     pool: Arc<Pool>,
 }
 
-/// The state that commits share.
-#[derive(Default)]
-pub(crate) struct Writing {
-    /// The last changes of tables. A transaction that has read a whole table conflicts with them.
-    pub changed: Recent,
-    /// The last removals of ranges. They do not change the leaves within them, so they are a conflict for each
-    /// transaction that has read the table before.
-    pub removed: Recent,
-}
-
-impl Writing {
-    /// Whether ranges were removed from any of these tables since an address. That does not change the leaves within
-    /// them.
-    fn has_removed<'e>(&self, since: Lsn, mut tables: impl Iterator<Item = &'e TableEntry>) -> bool {
-        tables.any(|table| self.removed.is_newer(table.number, since))
-    }
-
-    /// Whether entries of any of these tables were changed since an address.
-    fn has_changed(&self, since: Lsn, tables: &[u32]) -> bool {
-        tables.iter().any(|table| self.changed.is_newer(*table, since))
-    }
-}
-
 impl Inner {
     fn new(volume: Volume) -> Inner {
         Inner {
             watches: WatchHub::new(volume.feed()),
             pool: run::pool(),
             volume,
-            writing: Mutex::default(),
-            turns: RwLock::new(()),
+            committer: Committer::default(),
+            merger: Merger::new(),
             drafts: Mutex::default(),
             numbers: AtomicU64::new(0),
             freeing: Freeing::default(),
@@ -183,18 +157,13 @@ impl Inner {
         if self.volume.is_here() { Ok(()) } else { Err(WriteError::Forked.into()) }
     }
 
-    /// Takes the lock under which changes are made.
-    pub fn lock_writing(&self) -> Result<MutexGuard<'_, Writing>, StoreError> {
-        self.check_here().map(|()| self.writing.lock())
-    }
-
     /// The catalogue of the newest state. It is made if the volume is blank, or has files that are not in tables yet.
     pub fn catalogue(&self) -> Result<Catalogue, StoreError> {
         let find = || Catalogue::find(&Edit::new(&self.volume, self.volume.begin()));
         if let Some(catalogue) = find()? {
             return Ok(catalogue);
         }
-        let _writing = self.lock_writing()?;
+        let _trees = self.lock_trees()?;
         if let Some(catalogue) = find()? {
             return Ok(catalogue);
         }
@@ -216,11 +185,6 @@ impl Inner {
         // A commit that is built on it comes later in the log.
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(catalogue)
-    }
-
-    /// Waits for an update that runs alone.
-    pub fn turn(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        self.turns.try_read_recursive_for(TURN_MAX)
     }
 }
 
@@ -249,9 +213,13 @@ impl Store {
     /// [`StoreError::NoStore`] if the volume holds another program's pages.
     pub fn over(volume: Volume) -> Result<Store, StoreError> {
         let store = Store::unopened(volume);
-        store.inner.catalogue()?;
-        // An earlier process may have left something.
-        store.inner.free_soon();
+        let inner = &store.inner;
+        let catalogue = inner.catalogue()?;
+        // An earlier process may have left something. If the catalogue cannot be read, the merge reports that.
+        inner.free_soon();
+        if !catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).is_ok_and(|journals| journals.is_empty()) {
+            inner.merge_soon(&mut inner.lock_newest());
+        }
         Ok(store)
     }
 
@@ -299,7 +267,7 @@ impl Store {
     /// # Errors
     /// The catalogue cannot be read.
     pub fn read(&self) -> Result<ReadTxn, StoreError> {
-        ReadTxn::of(self.inner.volume.view())
+        Ok(ReadTxn { snapshot: self.inner.volume.shared_state(TxnSnapshot::of_tables)? })
     }
 
     /// The value of a key in the newest durable state. A table that was never written has none.
@@ -345,12 +313,42 @@ impl Store {
     /// # Errors
     /// The catalogue cannot be read.
     pub fn write(&self) -> Result<WriteTxn, StoreError> {
-        WriteTxn::begin(self)
+        WriteTxn::begin(self, None)
+    }
+
+    /// Begins a transaction that never conflicts, because no other commit is made until it ends. It waits for exclusive
+    /// transactions that have begun before. Readers go on.
+    ///
+    /// Keep it short, and make no other commit from within it: that would wait for this one. A call that has waited for
+    /// [`Options::stall_max`] fails with [`StoreError::Busy`].
+    ///
+    /// ```
+    /// # use quorate::{Store, Table};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let store = Store::temporary()?;
+    /// const ORDERS: Table<u64, &str> = Table::new("orders");
+    /// let txn = store.write_exclusive()?;
+    /// let mut orders = txn.table(ORDERS)?;
+    /// let next = orders.last()?.map_or(1, |(last, _)| last.value() + 1);
+    /// orders.insert(next, "tea")?;
+    /// drop(orders);
+    /// txn.commit()?.wait()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`StoreError::Busy`], or the catalogue cannot be read.
+    #[doc(alias = "begin_write")]
+    pub fn write_exclusive(&self) -> Result<WriteTxn, StoreError> {
+        WriteTxn::begin(self, Some(self.inner.take_turn(TableScope::All, TurnKind::Exclusive)?))
     }
 
     /// Runs a transaction, and runs it again if another one has changed what it had read: the commit tells that, or
     /// `transaction` returns [`StoreError::Conflict`]. Returns the result of `transaction`, and the ticket of its commit.
     /// Nothing is written if `transaction` returns another error.
+    ///
+    /// After conflicts other commits to the tables that it uses wait for it, so even a long one gets through.
+    /// [The manual](crate::manual::tables) has the bounds.
     ///
     /// For `?` on errors of your own, call [`try_update`](Store::try_update).
     ///
@@ -394,51 +392,46 @@ impl Store {
         mut transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
         is_conflict: impl Fn(&E) -> bool,
     ) -> Result<(R, Commit), E> {
-        for conflicts in 0..=CONFLICTS_MAX {
-            let alone = if conflicts < CONFLICTS { None } else { self.inner.turns.try_write_for(TURN_MAX) };
-            let txn = self.write()?;
-            let result = match transaction(&txn) {
-                Ok(result) => result,
-                Err(e) if is_conflict(&e) || txn.has_met_conflict() => continue,
+        let mut retries = Retries::default();
+        loop {
+            let reserve = |(tables, time)| self.inner.take_turn(tables, TurnKind::Reserved(time));
+            let turn = retries.reservation.clone().map(reserve).transpose()?;
+            let begun = Instant::now();
+            let txn = WriteTxn::begin(self, turn)?;
+            let result = transaction(&txn);
+            let took = begun.elapsed();
+            let set = match result {
+                Err(e) if is_conflict(&e) || txn.has_met_conflict() => txn.into_write_set().0,
                 Err(e) => return Err(e),
+                Ok(result) => match txn.commit_keeping_set() {
+                    (Err(StoreError::Conflict), set) => set,
+                    (commit, _) => return Ok((result, commit?)),
+                },
             };
-            match if alone.is_some() { txn.commit_in_turn() } else { txn.commit() } {
-                Err(StoreError::Conflict) => (),
-                commit => return Ok((result, commit?)),
+            if !retries.after_conflict(took, set.used_tables()) {
+                return Err(StoreError::Conflict.into());
             }
         }
-        Err(StoreError::Conflict.into())
     }
 
-    /// Changes one entry outside of a transaction.
+    /// Writes or removes one entry outside of a transaction.
     fn change<K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
-        key: &[u8],
-        change: impl Fn(&Catalogue, &mut Edit, tree::Tree) -> Result<(), StoreError>,
+        key: Vec<u8>,
+        value: Option<Bytes>,
     ) -> Result<Commit, StoreError> {
         check_name(table.name())?;
-        let inner = &self.inner;
-        let catalogue = inner.catalogue()?;
-        // Under the lock all writers would wait for a leaf that is not cached. Pages may change during this read, so its
-        // result means nothing: the commit meets a real error again.
-        let newest = Edit::new(&inner.volume, inner.volume.begin());
-        if let Ok(Some(entry)) = catalogue.table(&newest, table.name()) {
-            drop(entry.tree().get(&newest, key));
+        if let Some(commit) = self.inner.commit_entry(table, &key, value.as_deref())? {
+            return Ok(commit);
         }
-        let _turn = inner.turn();
-        inner.commit(catalogue, &inner.volume.begin(), &BTreeMap::new(), |_, edit| {
-            let entry = match catalogue.table(edit, table.name())? {
-                Some(entry) => {
-                    table.check_types(entry.types.clone())?;
-                    entry
-                }
-                None => catalogue.make_table(edit, table.name(), table.types())?,
-            };
-            change(&catalogue, edit, entry.tree())?;
-            let trees = BTreeMap::from([(entry.number, entry.tree())]);
-            Ok(Applied { trees, changed: vec![entry.number], removed: Vec::new() })
-        })
+        let ((), commit) = self.update(|txn| match &value {
+            Some(value) => txn.table(table)?.put(key.clone(), value.clone()),
+            // No table has a longer key.
+            None if key.len() > self.key_max() => txn.table(table).map(drop),
+            None => txn.table(table)?.set(key.clone(), None),
+        })?;
+        Ok(commit)
     }
 
     /// Writes one entry, and makes the table if there is none. The key and the value have the table's types, or are
@@ -453,13 +446,7 @@ impl Store {
         value: impl Borrow<V::SelfType<'v>>,
     ) -> Result<Commit, StoreError> {
         let key = encode_key::<K>(key.borrow())?;
-        let value = Bytes::from(encode_value::<V>(value.borrow())?);
-        if value.len() > draft::PART {
-            let (_, commit) = self.update(|txn| txn.table(table)?.put(key.clone(), value.clone()))?;
-            return Ok(commit);
-        }
-        let value = Stored::Near(value);
-        self.change(table, &key, |catalogue, edit, tree| apply::insert(catalogue, edit, tree, &key, &value))
+        self.change(table, key, Some(encode_value::<V>(value.borrow())?.into()))
     }
 
     /// Removes one entry, if it is there.
@@ -471,8 +458,7 @@ impl Store {
         table: Table<'_, K, V>,
         key: impl Borrow<K::SelfType<'k>>,
     ) -> Result<Commit, StoreError> {
-        let key = encode_key::<K>(key.borrow())?;
-        self.change(table, &key, |catalogue, edit, tree| apply::remove(catalogue, edit, tree, &key))
+        self.change(table, encode_key::<K>(key.borrow())?, None)
     }
 
     /// Writes many entries, in any order, all or none: see [`WriteTable::load`](crate::WriteTable::load).
@@ -501,15 +487,16 @@ impl Store {
         txn.commit()
     }
 
-    /// Frees the pages of all that was removed or replaced, and returns when they are free. Without this it goes on in
-    /// the background. [`Volume::compact`] and [`close`](Store::close) finish it. Dropping the store leaves the rest to the
-    /// next open.
+    /// Merges the write buffer, frees the pages of all that was removed or replaced, and returns when they are free. Without
+    /// this it goes on in the background. [`Volume::compact`] and [`close`](Store::close) finish it. Dropping the store leaves
+    /// the rest to the next open.
     ///
     /// # Errors
     /// The volume cannot be read or written.
     pub fn wait_freed(&self) -> Result<(), StoreError> {
+        let merged = self.inner.merge_all();
         while self.inner.free_some()? {}
-        Ok(())
+        merged
     }
 
     /// The bytes of the pages that were freed since the store was opened, for `quorate load`.
@@ -518,8 +505,8 @@ impl Store {
         self.inner.freeing.pages() * self.volume().page_size() as u64
     }
 
-    /// Closes the volume: see [`Volume::close`]. First it frees the pages of all that was removed or replaced, for half
-    /// of [`Options::stall_max`] at most. The next open frees what is left then, or could not be freed.
+    /// Closes the volume: see [`Volume::close`]. First it does what [`wait_freed`](Store::wait_freed) does, for half of
+    /// [`Options::stall_max`] at most. The next open does the rest.
     ///
     /// # Errors
     /// Those of [`Volume::close`].

@@ -3,6 +3,7 @@
 
 use super::*;
 use std::io::{self, Read};
+use std::time::Duration;
 
 const NUMBERS: Table<u64, u64> = Table::new("numbers");
 
@@ -392,13 +393,12 @@ fn threads_that_share_a_transaction_can_all_use_files() {
 }
 
 #[test]
-fn a_load_notes_no_leaves_and_conflicts_with_every_change_of_its_table() {
+fn a_load_conflicts_with_every_change_of_its_table() {
     let (_dir, store) = store();
     store.load(NUMBERS, (0..10_000u64).map(|n| (n, n))).unwrap();
     let load = || {
         let txn = store.write().unwrap();
         txn.table(NUMBERS).unwrap().load([(5, 7)]).unwrap();
-        assert!(txn.seen.lock().is_empty());
         txn
     };
     let (undisturbed, inserted, removed) = (load(), load(), load());

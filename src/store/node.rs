@@ -30,7 +30,7 @@ const KIND: u8 = b'T';
 pub(crate) const LEVEL_MAX: u8 = 40;
 /// In place of the length of a value: it is far.
 const FAR: u16 = u16::MAX;
-const HEADER: usize = size_of::<Header>();
+pub(crate) const HEADER: usize = size_of::<Header>();
 const SLOT: usize = size_of::<CellSlot>();
 const CELL: usize = size_of::<Cell>();
 

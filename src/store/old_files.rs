@@ -327,7 +327,7 @@ fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Resu
 }
 
 /// Moves all files into tables of a new store, or none. An MTR has about `batch` bytes of changed pages. The caller
-/// holds the store's lock.
+/// holds the lock of the trees.
 pub(crate) fn move_over(inner: &Inner, batch: usize) -> Result<Catalogue, StoreError> {
     [PENDING_AT, GARBAGE_AT].into_iter().try_for_each(|chain| free_chain(inner, chain))?;
     let mut ahead = PagesAhead { inner, edit: Edit::new(&inner.volume, inner.volume.begin()), batch };

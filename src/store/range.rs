@@ -4,10 +4,11 @@ use crate::store::changes::TableChanges;
 use crate::store::error::StoreError;
 use crate::store::merged::Merged;
 use crate::store::node::CellValue;
+use crate::store::ranges::{RangeEnd, key_range};
 use crate::store::read::{Held, HeldEntry, ReadTable};
 use crate::store::snapshot::{TxnSnapshot, fetch};
+use crate::store::tree::Stored;
 use crate::store::tree::range::SharedEntry;
-use crate::store::tree::{Stored, Tree};
 use crate::store::types::{AsValue, EncodeError, EncodedBounds, Key, KeyPrefix, Value, decode, key_bytes, prefix_end};
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -16,35 +17,25 @@ use std::marker::PhantomData;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// An end of a range.
-#[derive(Clone, Copy)]
-pub(super) enum RangeEnd {
-    Front,
-    Back,
-}
-
 /// The place of an iterator in a table. After an error it has no more entries, because the error would come for ever.
 pub(super) struct EntryCursor {
     entries: Merged,
-    /// The error of a bound that could not be encoded, until it was returned.
-    refused: Option<EncodeError>,
+    /// The reason why it could not begin, until that was returned.
+    refused: Option<Box<StoreError>>,
 }
 
 impl EntryCursor {
-    pub fn new(tree: Option<Tree>, bounds: Result<EncodedBounds, EncodeError>) -> EntryCursor {
-        match bounds {
-            Ok((from, to)) => {
-                let entries = Merged::new(tree, from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
-                EntryCursor { entries, refused: None }
-            }
-            Err(e) => EntryCursor { entries: Merged::empty(), refused: Some(e) },
+    pub fn new<K: Key, V: Value>(table: &ReadTable<K, V>, bounds: Result<EncodedBounds, EncodeError>) -> EntryCursor {
+        match bounds.map_err(StoreError::from).and_then(|bounds| table.cursor(key_range(bounds))) {
+            Ok(entries) => EntryCursor { entries, refused: None },
+            Err(e) => EntryCursor { entries: Merged::default(), refused: Some(e.into()) },
         }
     }
 
     /// Ends the entries.
     #[cold]
     pub fn stop(&mut self) {
-        self.entries = Merged::empty();
+        self.entries = Merged::default();
     }
 
     /// The result of `read` for the next entry at one end.
@@ -53,14 +44,11 @@ impl EntryCursor {
         &mut self,
         end: RangeEnd,
         pages: &TxnSnapshot,
-        changes: &TableChanges,
+        changes: Option<&TableChanges>,
         read: impl FnOnce(SharedEntry) -> Result<T, StoreError>,
     ) -> Option<Result<T, StoreError>> {
-        let found = match end {
-            RangeEnd::Front => self.entries.next(pages, changes),
-            RangeEnd::Back => self.entries.next_back(pages, changes),
-        };
-        let Some(found) = found.transpose() else { return self.refused.take().map(|e| Err(e.into())) };
+        let found = self.entries.next(end, pages, changes);
+        let Some(found) = found.transpose() else { return self.refused.take().map(|e| Err(*e)) };
         let result = found.and_then(read);
         if result.is_err() {
             self.stop();
@@ -74,7 +62,7 @@ impl EntryCursor {
 /// That of a [`ReadTable`] borrows nothing, so a function can return it as `Range<'static, K, V>`.
 pub struct Range<'t, K, V> {
     pages: Cow<'t, TxnSnapshot>,
-    changes: Cow<'t, Arc<TableChanges>>,
+    changes: Cow<'t, Option<Arc<TableChanges>>>,
     /// Of an owned iterator: a state that has the values which were written ahead. The newest state may not, once the
     /// transaction has ended.
     ahead: Option<TxnSnapshot>,
@@ -88,7 +76,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
             pages: Cow::Borrowed(&table.pages),
             changes: Cow::Borrowed(&table.changes),
             ahead: None,
-            cursor: EntryCursor::new(table.tree, bounds),
+            cursor: EntryCursor::new(table, bounds),
             types: PhantomData,
         }
     }
@@ -110,7 +98,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// table.
     pub fn into_owned(self) -> Range<'static, K, V> {
         Range {
-            ahead: self.ahead.or_else(|| self.changes.pages_ahead()),
+            ahead: self.ahead.or_else(|| self.changes.as_deref()?.pages_ahead()),
             pages: Cow::Owned(self.pages.into_owned()),
             changes: Cow::Owned(self.changes.into_owned()),
             cursor: self.cursor,
@@ -128,7 +116,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn seek<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<(), StoreError> {
-        self.cursor.entries.seek(&key_bytes(&key)?)
+        self.cursor.entries.seek(&key_bytes(&key)?, self.changes.as_deref())
     }
 
     /// Calls `each` with the entries in order, as long as it returns true. This is the fastest way to read many
@@ -154,31 +142,33 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// The table cannot be read, or an entry is not of its types.
     pub fn visit(self, mut each: impl FnMut(K::SelfType<'_>, V::SelfType<'_>) -> bool) -> Result<(), StoreError> {
         let EntryCursor { mut entries, refused } = self.cursor;
+        refused.map_or(Ok(()), |e| Err(*e))?;
         let pages = &*self.pages;
+        let changes = self.changes.as_deref();
         let mut each = |key: &[u8], value: &[u8]| Ok(each(decode::<K>(key, true)?, decode::<V>(value, false)?));
-        if let Some(entries) = entries.unchanged(&self.changes) {
-            return entries.visit(pages, |key, value| match value {
+        if changes.is_none_or(TableChanges::is_empty) {
+            return entries.visit_unchanged(pages, |key, value| match value {
                 CellValue::Near(value) => each(key, value),
                 CellValue::Far { len, root } => each(key, &fetch(pages, Stored::Far { len, root })?),
             });
         }
-        while let Some((key, value)) = entries.next(pages, &self.changes)?
+        while let Some((key, value)) = entries.next(RangeEnd::Front, pages, changes)?
             && each(&key, &fetch_beside(pages, self.ahead.as_ref(), value)?)?
         {}
-        refused.map_or(Ok(()), |e| Err(e.into()))
+        Ok(())
     }
 
     #[inline]
     fn entry(&mut self, end: RangeEnd) -> Option<Result<HeldEntry<K, V>, StoreError>> {
         let pages = &*self.pages;
-        self.cursor.step(end, pages, &self.changes, |entry| match &self.ahead {
+        self.cursor.step(end, pages, self.changes.as_deref(), |entry| match &self.ahead {
             None => hold(pages, entry),
             ahead => Ok((Held::of_key(entry.0)?, Held::of_bytes(fetch_beside(pages, ahead.as_ref(), entry.1)?)?)),
         })
     }
 
     fn key(&mut self, end: RangeEnd) -> Option<Result<Held<K>, StoreError>> {
-        self.cursor.step(end, &self.pages, &self.changes, |(key, _)| Held::of_key(key))
+        self.cursor.step(end, &self.pages, self.changes.as_deref(), |(key, _)| Held::of_key(key))
     }
 }
 

@@ -1,15 +1,16 @@
 //! Reading tables: in a state that does not change, or within a transaction.
 
 use crate::lsn::Lsn;
-use crate::store::catalogue::Catalogue;
 use crate::store::changes::TableChanges;
+use crate::store::count;
 use crate::store::error::StoreError;
 use crate::store::merged::Merged;
 use crate::store::range::{Range, RangeKeys};
+use crate::store::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::small_bytes::SmallBytes;
 use crate::store::snapshot::{TxnSnapshot, fetch};
-use crate::store::tree::range::Entries;
-use crate::store::tree::{Stored, Tree};
+use crate::store::stored::StoredTable;
+use crate::store::tree::Stored;
 use crate::store::types::{
     AsValue, DecodeError, Exact, Key, KeyPrefix, KeyRange, Table, Value, decode, encode_bounds, key_bytes,
 };
@@ -17,14 +18,12 @@ use crate::volume::view::View;
 use bytes::Bytes;
 use std::borrow::Borrow;
 use std::marker::PhantomData;
-use std::ops::{Bound, RangeBounds};
+use std::ops::RangeBounds;
 use std::sync::Arc;
 
 /// All tables in one state, which later commits do not change. Reading never waits for writing.
 pub struct ReadTxn {
-    snapshot: TxnSnapshot,
-    /// None if nothing was ever stored.
-    catalogue: Option<Catalogue>,
+    pub(super) snapshot: TxnSnapshot,
 }
 
 /// A table's name, and the names of the types of its keys and values.
@@ -42,15 +41,20 @@ pub struct TableInfo {
 /// The names of the store's own tables begin with it.
 const SYSTEM: char = '\0';
 
+/// Whether it is not the name of one of the store's own tables.
+pub(crate) fn is_users(name: &str) -> bool {
+    !name.starts_with(SYSTEM)
+}
+
 /// Refuses the names of the store's own tables.
 pub(crate) fn check_name(name: &str) -> Result<(), StoreError> {
-    if name.starts_with(SYSTEM) { Err(StoreError::TableName(name.into())) } else { Ok(()) }
+    if is_users(name) { Ok(()) } else { Err(StoreError::TableName(name.into())) }
 }
 
 impl TableInfo {
     /// All tables but the store's own.
     pub(crate) fn all(tables: impl IntoIterator<Item = (String, [String; 2])>) -> Vec<TableInfo> {
-        let users = tables.into_iter().filter(|(name, _)| check_name(name).is_ok());
+        let users = tables.into_iter().filter(|(name, _)| is_users(name));
         users.map(|(name, [key_type, value_type])| TableInfo { name, key_type, value_type }).collect()
     }
 }
@@ -61,9 +65,7 @@ impl ReadTxn {
     /// # Errors
     /// [`StoreError::NoStore`] if the volume holds another program's pages.
     pub fn of(view: View) -> Result<ReadTxn, StoreError> {
-        let snapshot = TxnSnapshot::new(view);
-        let catalogue = Catalogue::find(&snapshot)?;
-        Ok(ReadTxn { snapshot, catalogue })
+        Ok(ReadTxn { snapshot: TxnSnapshot::of_tables(view)? })
     }
 
     /// The state's address in the log.
@@ -71,11 +73,11 @@ impl ReadTxn {
         self.snapshot.view.lsn()
     }
 
-    /// Whether pages of removed tables, ranges, values or files wait to be freed, for `quorate compact`.
+    /// Whether pages of removed tables, ranges, values or files wait to be freed, or a journal to be merged, for `quorate compact`.
     #[doc(hidden)]
     pub fn has_unfreed_pages(&self) -> Result<bool, StoreError> {
-        let Some(catalogue) = &self.catalogue else { return Ok(false) };
-        Ok(!catalogue.detached(&self.snapshot, 1)?.is_empty())
+        let Some(catalogue) = self.snapshot.catalogue()? else { return Ok(false) };
+        Ok(!catalogue.detached(&self.snapshot, 1)?.is_empty() || !catalogue.journals(&self.snapshot)?.is_empty())
     }
 
     pub(super) fn snapshot(&self) -> &TxnSnapshot {
@@ -87,7 +89,7 @@ impl ReadTxn {
     /// # Errors
     /// The catalogue cannot be read.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
-        let Some(catalogue) = &self.catalogue else { return Ok(Vec::new()) };
+        let Some(catalogue) = self.snapshot.catalogue()? else { return Ok(Vec::new()) };
         let all = catalogue.tables(&self.snapshot)?.into_iter();
         Ok(TableInfo::all(all.map(|(name, entry)| (name, entry.types))))
     }
@@ -107,17 +109,17 @@ impl ReadTxn {
     /// [`StoreError::OtherTypes`] if its keys or values have other types.
     pub fn table_or_empty<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<ReadTable<K, V>, StoreError> {
         match self.table(table) {
-            Err(StoreError::NoSuchTable(_)) => Ok(ReadTable::new(self.snapshot.clone(), None, TableChanges::default())),
+            Err(StoreError::NoSuchTable(_)) => Ok(ReadTable::new(self.snapshot.clone(), None, None)),
             opened => opened,
         }
     }
 
     /// Opens a table that exists, also one of the store's own.
     pub(crate) fn open<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<ReadTable<K, V>, StoreError> {
-        let entry = self.catalogue.map(|catalogue| catalogue.table(&self.snapshot, table.name())).transpose()?;
-        let Some(entry) = entry.flatten() else { return Err(StoreError::NoSuchTable(table.name().into())) };
-        table.check_types(entry.types.clone())?;
-        Ok(ReadTable::new(self.snapshot.clone(), Some(entry.tree()), TableChanges::default()))
+        let name = table.name();
+        let Some(entry) = self.snapshot.table(name)? else { return Err(StoreError::NoSuchTable(name.into())) };
+        table.check_types(&entry.types)?;
+        Ok(ReadTable::new(self.snapshot.clone(), Some(StoredTable::of(name, &entry)), None))
     }
 }
 
@@ -131,9 +133,9 @@ impl std::fmt::Debug for ReadTxn {
 pub struct ReadTable<K, V> {
     pub(crate) pages: TxnSnapshot,
     /// None for a table that the transaction has made, or that was never written.
-    pub(crate) tree: Option<Tree>,
-    /// Of the transaction. Empty for a reader. Iterators share them, and a change copies them if one still does.
-    pub(crate) changes: Arc<TableChanges>,
+    pub(crate) stored: Option<StoredTable>,
+    /// Of the transaction. None for a reader. Iterators share them, and a change copies them if one still does.
+    pub(crate) changes: Option<Arc<TableChanges>>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -201,16 +203,44 @@ where
 pub type HeldEntry<K, V> = (Held<K>, Held<V>);
 
 impl<K: Key, V: Value> ReadTable<K, V> {
-    pub(crate) fn new(pages: TxnSnapshot, tree: Option<Tree>, changes: TableChanges) -> ReadTable<K, V> {
-        ReadTable { pages, tree, changes: Arc::new(changes), types: PhantomData }
+    pub(crate) fn new(
+        pages: TxnSnapshot,
+        stored: Option<StoredTable>,
+        changes: Option<TableChanges>,
+    ) -> ReadTable<K, V> {
+        ReadTable { pages, stored, changes: changes.map(Arc::new), types: PhantomData }
+    }
+
+    /// The transaction depends on a key's value.
+    pub(super) fn note_read(&self, key: &[u8]) {
+        if let Some(changes) = &self.changes
+            && let Some(reads) = &changes.reads
+            && changes.depends_on_stored(key)
+        {
+            reads.note_key(key);
+        }
+    }
+
+    /// The transaction depends on all entries.
+    pub(super) fn note_all_read(&self) {
+        self.changes.iter().flat_map(|changes| &changes.reads).for_each(|reads| reads.note_all());
+    }
+
+    pub(super) fn get_unnoted(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+        match (self.changes.as_ref().and_then(|changes| changes.get(key)), self.stored) {
+            (Some(value), _) => Ok(value),
+            (None, Some(table)) => table.get(&self.pages, key),
+            (None, None) => Ok(None),
+        }
     }
 
     pub(crate) fn get_stored(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {
-        match (self.changes.get(key), self.tree) {
-            (Some(value), _) => Ok(value),
-            (None, Some(tree)) => tree.get(&self.pages, key),
-            (None, None) => Ok(None),
-        }
+        self.note_read(key);
+        self.get_unnoted(key)
+    }
+
+    pub(super) fn cursor(&self, keys: ByteRange) -> Result<Merged, StoreError> {
+        Merged::new(self.stored, &self.pages, self.changes.as_deref(), keys)
     }
 
     /// The value of a key.
@@ -280,20 +310,13 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         Range::all(self).next_back().transpose()
     }
 
-    /// The number of entries. It is counted leaf by leaf, so the time grows with the table.
+    /// The number of entries. The store keeps a count, so only the leaves of keys that were written lately are read.
     ///
     /// # Errors
     /// The table cannot be read.
     pub fn len(&self) -> Result<u64, StoreError> {
-        let Some(tree) = self.tree.filter(|_| self.changes.is_empty()) else {
-            let mut entries = Merged::new(self.tree, Bound::Unbounded, Bound::Unbounded);
-            let mut count = 0;
-            while entries.next(&self.pages, &self.changes)?.is_some() {
-                count += 1;
-            }
-            return Ok(count);
-        };
-        Entries::new(tree, Bound::Unbounded, Bound::Unbounded).count(&self.pages)
+        self.note_all_read();
+        count::len(&self.pages, self.stored, self.changes.as_deref())
     }
 
     /// Whether the table has no entries.
@@ -301,8 +324,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn is_empty(&self) -> Result<bool, StoreError> {
-        let mut entries = Merged::new(self.tree, Bound::Unbounded, Bound::Unbounded);
-        Ok(entries.next(&self.pages, &self.changes)?.is_none())
+        Ok(self.cursor(ALL_KEYS)?.next(RangeEnd::Front, &self.pages, self.changes.as_deref())?.is_none())
     }
 }
 

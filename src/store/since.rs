@@ -1,11 +1,14 @@
 //! The changes of a table between two states.
 
 use crate::lsn::PageId;
+use crate::store::buffer::layers::BufferLayers;
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
+use crate::store::ranges;
 use crate::store::read::{Held, ReadTable, ReadTxn};
 use crate::store::rescue::OwnedEntry;
 use crate::store::snapshot::{TxnSnapshot, fetch};
+use crate::store::stored::StoredTable;
 use crate::store::tree::diff::{self, Diff, KeySpan};
 use crate::store::tree::range::Entries;
 use crate::store::tree::{Stored, Tree};
@@ -49,12 +52,12 @@ impl EncodedChange {
 }
 
 /// [`find_table`] for some types.
-pub(crate) type TableFinder = fn(&ReadTxn, &str) -> Result<Option<Tree>, StoreError>;
+pub(crate) type TableFinder = fn(&ReadTxn, &str) -> Result<Option<StoredTable>, StoreError>;
 
-/// The tree of a table that must have these types. None if there is no such table.
-pub(crate) fn find_table<K: Key, V: Value>(txn: &ReadTxn, name: &str) -> Result<Option<Tree>, StoreError> {
+/// A table that must have these types. None if there is no such table.
+pub(crate) fn find_table<K: Key, V: Value>(txn: &ReadTxn, name: &str) -> Result<Option<StoredTable>, StoreError> {
     match txn.table(Table::<K, V>::new(name)) {
-        Ok(ReadTable { tree, .. }) => Ok(tree),
+        Ok(ReadTable { stored, .. }) => Ok(stored),
         Err(StoreError::NoSuchTable(_)) => Ok(None),
         Err(e) => Err(e),
     }
@@ -77,13 +80,13 @@ impl Comparison {
         self.old.view.lsn() == old.lsn() && self.new.view.lsn() == new.lsn()
     }
 
-    /// The entries that differ between a table's older and its newer tree.
+    /// The entries that differ between the older and the newer state of a table.
     pub fn entries(
         &mut self,
-        trees: (Option<Tree>, Option<Tree>),
+        (old, new): (Option<StoredTable>, Option<StoredTable>),
         keys: &KeySpan,
     ) -> Result<ChangedEntries, StoreError> {
-        let how = match trees {
+        let how = match (old.map(|table| table.tree), new.map(|table| table.tree)) {
             (Some(before), Some(after)) if before == after => {
                 let pages = self.pages()?;
                 How::Diff(Diff::within(after, &self.new, pages, keys)?)
@@ -93,7 +96,9 @@ impl Comparison {
                 StateEntries::new(after, &self.new, keys)?,
             ])),
         };
-        Ok(ChangedEntries { old: self.old.clone(), new: self.new.clone(), how })
+        let old = TableState { pages: self.old.clone(), table: old };
+        let new = TableState { pages: self.new.clone(), table: new };
+        Ok(ChangedEntries { buffered: buffered_keys(&old, &new, keys)?, old, new, how, of_trees: None })
     }
 
     fn pages(&mut self) -> Result<Arc<BTreeSet<PageId>>, StoreError> {
@@ -104,11 +109,50 @@ impl Comparison {
     }
 }
 
+/// A table in one state.
+struct TableState {
+    pages: TxnSnapshot,
+    table: Option<StoredTable>,
+}
+
+impl TableState {
+    /// A key's value. `in_tree` is the one in the tree, if that is known.
+    fn value(&self, key: &[u8], in_tree: Option<Option<Stored>>) -> Result<Option<Stored>, StoreError> {
+        let Some(table) = self.table else { return Ok(None) };
+        table.buffered(&self.pages, key)?.or(in_tree).map_or_else(|| table.tree.get(&self.pages, key), Ok)
+    }
+}
+
+/// The keys that may differ although the trees agree on them, the highest one first.
+fn buffered_keys(old: &TableState, new: &TableState, keys: &KeySpan) -> Result<Vec<Vec<u8>>, StoreError> {
+    let none = Arc::new(BufferLayers::default());
+    let sides = [(old.table, old.pages.layers()?.unwrap_or(&none)), (new.table, new.pages.layers()?.unwrap_or(&none))];
+    let pairs = [(sides[0], sides[1].1), (sides[1], sides[0].1)];
+    let hides = |((table, own), other): &((Option<StoredTable>, &Arc<BufferLayers>), &Arc<BufferLayers>)| {
+        table.is_some_and(|table| own.hides_more_than(other, table.number))
+    };
+    let all = old.table != new.table || pairs.iter().any(hides);
+    let range = (keys.from.clone(), keys.to.clone());
+    let mut found = Vec::new();
+    for ((table, own), other) in pairs {
+        let number = table.map(|table| table.number);
+        let entries = own.entries_beyond(other, all).filter(|entry| Some(entry.table) == number);
+        found.extend(entries.map(|entry| entry.key).filter(|key| ranges::contains(&range, key)));
+    }
+    found.sort_unstable();
+    found.dedup();
+    Ok(found.into_iter().rev().map(<[u8]>::to_vec).collect())
+}
+
 /// [`Changes`] as bytes.
 pub(crate) struct ChangedEntries {
-    old: TxnSnapshot,
-    new: TxnSnapshot,
+    old: TableState,
+    new: TableState,
     how: How,
+    /// The next key in which the trees differ, once it was found.
+    of_trees: Option<diff::ChangedKey>,
+    /// See [`buffered_keys`].
+    buffered: Vec<Vec<u8>>,
 }
 
 enum How {
@@ -144,7 +188,7 @@ impl StateEntries {
 impl ReadTxn {
     /// The entries of a table that were added, changed or removed between an older state and this one.
     ///
-    /// Only pages that differ are read, and branches above them, unless the table was loaded or made anew in between. To
+    /// Only the leaves of keys that were written or merged are read, and branches above them, unless the table was loaded or made anew in between. To
     /// wait for changes, use [`Store::watch`](crate::Store::watch).
     ///
     /// ```
@@ -171,36 +215,45 @@ impl ReadTxn {
         table: Table<'_, K, V>,
         older: &ReadTxn,
     ) -> Result<Changes<K, V>, StoreError> {
-        let trees = (find_table::<K, V>(older, table.name())?, find_table::<K, V>(self, table.name())?);
-        let entries = Comparison::new(older, self).entries(trees, &KeySpan::default())?;
+        let tables = (find_table::<K, V>(older, table.name())?, find_table::<K, V>(self, table.name())?);
+        let entries = Comparison::new(older, self).entries(tables, &KeySpan::default())?;
         Ok(Changes { entries, failed: false, types: PhantomData })
     }
 }
 
 impl ChangedEntries {
+    fn next_of_trees(&mut self) -> Result<Option<diff::ChangedKey>, StoreError> {
+        let [old, new] = match &mut self.how {
+            How::Diff(diff) => return diff.next(&self.old.pages, &self.new.pages),
+            How::Walk(both) => &mut **both,
+        };
+        let (a, b) = (old.first.as_ref().map(|e| &e.0), new.first.as_ref().map(|e| &e.0));
+        let has_old = b.is_none() || a.is_some() && a <= b;
+        let has_new = a.is_none() || b.is_some() && b <= a;
+        let old = if has_old { old.take(&self.old.pages)? } else { None };
+        let new = if has_new { new.take(&self.new.pages)? } else { None };
+        let key = old.as_ref().or(new.as_ref()).map(|entry| entry.0.clone());
+        Ok(key.map(|key| diff::ChangedKey { key, old: old.map(|entry| entry.1), new: new.map(|entry| entry.1) }))
+    }
+
     pub fn next(&mut self) -> Result<Option<EncodedChange>, StoreError> {
         loop {
-            let change = match &mut self.how {
-                How::Diff(diff) => diff.next(&self.old, &self.new)?,
-                How::Walk(both) => {
-                    let [old, new] = &mut **both;
-                    let (a, b) = (old.first.as_ref().map(|e| &e.0), new.first.as_ref().map(|e| &e.0));
-                    let (has_old, has_new) =
-                        (b.is_none() || a.is_some() && a <= b, a.is_none() || b.is_some() && b <= a);
-                    let old = if has_old { old.take(&self.old)? } else { None };
-                    let new = if has_new { new.take(&self.new)? } else { None };
-                    let key = old.as_ref().or(new.as_ref()).map(|entry| entry.0.clone());
-                    key.map(|key| diff::ChangedKey {
-                        key,
-                        old: old.map(|entry| entry.1),
-                        new: new.map(|entry| entry.1),
-                    })
-                }
+            if self.of_trees.is_none() {
+                self.of_trees = self.next_of_trees()?;
+            }
+            let of_trees = self.of_trees.take_if(|change| self.buffered.last().is_none_or(|key| change.key <= *key));
+            let buffered = self.buffered.pop_if(|key| of_trees.as_ref().is_none_or(|change| change.key == *key));
+            let (key, old, new) = match (of_trees, buffered) {
+                (Some(diff::ChangedKey { key, old, new }), _) => (key, Some(old), Some(new)),
+                (None, Some(key)) => (key, None, None),
+                (None, None) => return Ok(None),
             };
-            let Some(diff::ChangedKey { key, old, new }) = change else { return Ok(None) };
-            let bytes = |pages: &TxnSnapshot, value: Option<Stored>| value.map(|value| fetch(pages, value)).transpose();
-            let (old, new) = (bytes(&self.old, old)?, bytes(&self.new, new)?);
-            // A value may have been written again as it was.
+            let bytes = |state: &TableState, in_tree| {
+                state.value(&key, in_tree)?.map(|value| fetch(&state.pages, value)).transpose()
+            };
+            let old = bytes(&self.old, old)?;
+            let new = bytes(&self.new, new)?;
+            // A value may have been merged, or written again as it was.
             if old != new {
                 return Ok(Some(EncodedChange { key, old, new }));
             }

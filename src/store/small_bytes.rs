@@ -26,6 +26,11 @@ impl SmallBytes {
         }
         SmallBytes::Long(if first.is_empty() { page.slice_ref(second) } else { [first, second].concat().into() })
     }
+
+    #[inline]
+    pub fn copy(bytes: &[u8]) -> SmallBytes {
+        SmallBytes::joined(bytes, &[], &Bytes::new())
+    }
 }
 
 impl Deref for SmallBytes {

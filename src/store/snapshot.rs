@@ -1,49 +1,127 @@
 //! An unchanging state, as trees read it.
 
-use crate::bugs::seeded_bug;
 use crate::lsn::{Lsn, PageId};
 use crate::store::blocks::Blocks;
+use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::registry::{BufferRegistry, KeptBuffers};
+use crate::store::catalogue::{Catalogue, TableEntry};
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
-use crate::store::tree::{self, Stored};
+use crate::store::tree::Stored;
 use crate::volume::view::View;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 /// The most pages that are noted. They take about 200 MB.
 const SEEN_MAX: usize = 4 << 20;
-
-/// The versions of the leaves that a transaction has read. It conflicts with one that changes them.
-pub(crate) type SeenLeaves = Arc<Mutex<BTreeMap<PageId, Lsn>>>;
-
 /// The most branches that are kept.
 const BRANCHES_MAX: usize = 128;
+/// The most entries of tables that are kept.
+const TABLES_MAX: usize = 8;
 
-/// Branches that were read, each in the one place that its number gives. None is replaced, so that threads share no
-/// lock and no reference count.
-pub(crate) type BranchCache = Arc<OnceLock<Box<[OnceLock<(PageId, Bytes)>]>>>;
+/// The versions of the pages of files that a transaction has read. It conflicts with one that changes them.
+pub(crate) type SeenPages = Arc<Mutex<BTreeMap<PageId, Lsn>>>;
 
-/// A view's state. For a transaction that writes it notes the leaves that are read.
+/// A view's state. For the files of a transaction that writes it notes the pages that are read.
 #[derive(Clone)]
 pub(crate) struct TxnSnapshot {
-    pub view: View,
-    pub seen: Option<SeenLeaves>,
-    /// All pages are noted, because the contents of files have no leaves.
-    pub notes_all: bool,
-    pub branches: BranchCache,
+    state: Arc<ViewState>,
+    seen: Option<SeenPages>,
 }
+
+/// A view, and what its readers have found in it. Nothing is replaced, so that threads share no lock.
+pub(crate) struct ViewState {
+    pub view: View,
+    catalogue: OnceLock<Option<Catalogue>>,
+    tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
+    layers: OnceLock<Option<Arc<BufferLayers>>>,
+    /// The buffers that it probably has. After their merge it would have to read their journals again.
+    kept: OnceLock<KeptBuffers>,
+    /// Each branch lies in the one place that its number gives.
+    branches: OnceLock<Box<[KeptBranch]>>,
+}
+
+type KeptBranch = OnceLock<(PageId, Bytes)>;
 
 /// The place of a branch.
 fn place(page: PageId) -> usize {
     page.0 as usize % BRANCHES_MAX
 }
 
+impl Deref for TxnSnapshot {
+    type Target = ViewState;
+
+    fn deref(&self) -> &ViewState {
+        &self.state
+    }
+}
+
 impl TxnSnapshot {
-    /// A state for readers.
     pub fn new(view: View) -> TxnSnapshot {
-        TxnSnapshot { view, seen: None, notes_all: false, branches: BranchCache::default() }
+        let state = ViewState {
+            view,
+            catalogue: OnceLock::new(),
+            tables: Default::default(),
+            layers: OnceLock::new(),
+            kept: OnceLock::new(),
+            branches: OnceLock::new(),
+        };
+        TxnSnapshot { state: Arc::new(state), seen: None }
+    }
+
+    /// A state whose tables will be read. Fails if the volume holds another program's pages.
+    pub fn of_tables(view: View) -> Result<TxnSnapshot, StoreError> {
+        let pages = TxnSnapshot::new(view);
+        pages.catalogue()?;
+        pages.kept.get_or_init(|| BufferRegistry::of(&pages.view).newest());
+        Ok(pages)
+    }
+
+    /// The same state, of which each page that is read is noted.
+    pub fn noting(&self, seen: &SeenPages) -> TxnSnapshot {
+        TxnSnapshot { state: self.state.clone(), seen: Some(seen.clone()) }
+    }
+
+    /// None if nothing was ever stored.
+    pub fn catalogue(&self) -> Result<Option<Catalogue>, StoreError> {
+        once(&self.catalogue, || Catalogue::find(self)).copied()
+    }
+
+    pub fn table(&self, name: &str) -> Result<Option<Cow<'_, TableEntry>>, StoreError> {
+        if let Some((_, entry)) = self.tables.iter().map_while(OnceLock::get).find(|(known, _)| **known == *name) {
+            self.view.state().check()?;
+            return Ok(Some(Cow::Borrowed(entry)));
+        }
+        let Some(catalogue) = self.catalogue()? else { return Ok(None) };
+        let Some(entry) = catalogue.table(self, name)? else { return Ok(None) };
+        let free = self.tables.iter().find(|place| place.get().is_none());
+        // Another thread may have taken the place.
+        free.inspect(|place| _ = place.set((name.into(), entry.clone())));
+        Ok(Some(Cow::Owned(entry)))
+    }
+
+    /// The entries of its journals. None if it has no journal. The first call may read them.
+    #[inline]
+    pub fn layers(&self) -> Result<Option<&Arc<BufferLayers>>, StoreError> {
+        let read = || {
+            let journals = self.catalogue()?.map_or(Ok(Vec::new()), |catalogue| catalogue.journals(self))?;
+            let layers = BufferRegistry::of(&self.view).layers(self, journals)?;
+            Ok((!layers.0.is_empty()).then(|| Arc::new(layers)))
+        };
+        once(&self.layers, read).map(Option::as_ref)
+    }
+}
+
+/// The value of a cell. After an error the next call tries again.
+#[inline]
+fn once<T>(cell: &OnceLock<T>, find: impl FnOnce() -> Result<T, StoreError>) -> Result<&T, StoreError> {
+    match cell.get() {
+        Some(value) => Ok(value),
+        None => find().map(|value| cell.get_or_init(|| value)),
     }
 }
 
@@ -54,11 +132,8 @@ impl ReadPages for TxnSnapshot {
 
     fn read(&self, page: PageId) -> Result<Bytes, StoreError> {
         let read = self.view.read(page)?;
-        if let Some(seen) = &self.seen
-            && (self.notes_all || tree::is_leaf(&read))
-        {
+        if let Some(seen) = &self.seen {
             let mut seen = seen.lock();
-            seeded_bug!(RangeUnchecked: if !seen.is_empty() { return Ok(read.bytes()); });
             seen.insert(page, read.lsn());
             if seen.len() > SEEN_MAX {
                 return Err(StoreError::ReadTooMuch { most: SEEN_MAX });

@@ -2,9 +2,11 @@
 
 use crate::lsn::PageId;
 use crate::store::blocks::pages_of;
+use crate::store::count::buffered_growth;
 use crate::store::error::StoreError;
 use crate::store::node::{Damage, Node};
 use crate::store::pages::ReadPages;
+use crate::store::ranges::ALL_KEYS;
 use crate::store::read::ReadTable;
 use crate::store::tree::{Tree, check};
 use crate::store::types::{Key, Value};
@@ -32,7 +34,7 @@ pub struct TableStats {
 
 impl<K: Key, V: Value> ReadTable<K, V> {
     /// Counts the entries and the pages of a table, and takes no longer than `time`. Changes that are not committed do not
-    /// count.
+    /// count. Entries in the write buffer count, and take no pages of the table yet.
     ///
     /// The first half of the time is for the pages of the tree, of which only the branches are read. The second half is
     /// for entries and long values, for which the leaves are read.
@@ -53,11 +55,21 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn stats(&self, time: Duration) -> Result<TableStats, StoreError> {
+        self.note_all_read();
         let begin = Instant::now();
-        match self.tree {
-            Some(tree) => count(&self.pages, tree, |share| begin.elapsed() >= time.mul_f32(share)),
-            None => Ok(TableStats { is_complete: true, ..TableStats::default() }),
+        let Some(table) = self.stored else { return Ok(TableStats { is_complete: true, ..TableStats::default() }) };
+        let is_over = |share| begin.elapsed() >= time.mul_f32(share);
+        let mut stats = count(&self.pages, table.tree, is_over)?;
+        match buffered_growth(&self.pages, table, &ALL_KEYS, || is_over(1.0))? {
+            Some(growth) => stats.entries = stats.entries.saturating_add_signed(growth),
+            None => {
+                // Each buffered entry may remove one.
+                let layers = table.layers(&self.pages)?.into_iter().flat_map(|layers| &layers.0);
+                stats.entries = stats.entries.saturating_sub(layers.map(|layer| u64::from(layer.count)).sum());
+                stats.is_complete = false;
+            }
         }
+        Ok(stats)
     }
 }
 
@@ -89,11 +101,7 @@ fn count(pages: &impl ReadPages, tree: Tree, is_over: impl Fn(f32) -> bool) -> R
         }
         let bytes = pages.read(page)?;
         let below = check::below(page, &bytes)?;
-        if let Ok(node) = Node::open(&bytes)
-            && node.is_leaf()
-        {
-            stats.entries += node.len() as u64;
-        }
+        stats.entries += below.entries;
         stats.overflow_pages += below.far.iter().map(|(len, _)| pages_of(pages.page_size(), *len)).sum::<u64>();
         // The first child comes first.
         left.extend(below.pages.into_iter().rev());

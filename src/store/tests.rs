@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::{Held, ReadTable};
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 const NUMBERS: Table<u64, u64> = Table::new("numbers");
 const TEXTS: Table<&str, &str> = Table::new("texts");
@@ -84,16 +86,15 @@ fn a_transaction_conflicts_only_with_changes_of_what_it_has_read() {
     let (one, two, three, four) = (blind(2), blind(3), reading(), reading());
     one.commit().unwrap();
     two.commit().unwrap();
-    assert!(matches!(three.commit(), Err(StoreError::Conflict)));
-    reading().commit().unwrap();
+    three.commit().unwrap();
     assert!(matches!(four.commit(), Err(StoreError::Conflict)));
     // A table that was missing is there now.
     let (new, other) = (store.write().unwrap(), store.write().unwrap());
     new.table(TEXTS).unwrap().insert("a", "b").unwrap();
-    other.table(TEXTS).unwrap().insert("c", "d").unwrap();
+    other.table(TEXTS).unwrap().replace("a", "d").unwrap();
     new.commit().unwrap();
     assert!(matches!(other.commit(), Err(StoreError::Conflict)));
-    // A range was removed, which changes no leaf within it.
+    // A range was removed.
     let reader = reading();
     store.update(|txn| txn.table(NUMBERS)?.clear()).unwrap();
     assert!(matches!(reader.commit(), Err(StoreError::Conflict)));

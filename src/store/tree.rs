@@ -1,8 +1,6 @@
 //! Ordered maps from keys to values, as B+ trees.
 //!
 //! - A tree is named by its root, whose page id never changes: a root that is full moves its content down.
-//! - A change of the keys that a leaf covers always changes that leaf's page, or frees it. Transactions find conflicts
-//!   by that. The exception is `detach`, in its own file.
 //! - Only a root may be a leaf without entries, and no branch is without a child. One with a single child and no key
 //!   may remain where pages hold few long keys.
 //! - After an error the changes that were made must be dropped.
@@ -12,6 +10,7 @@ pub(crate) mod build;
 pub(crate) mod check;
 mod detach;
 pub(crate) mod diff;
+pub(crate) mod merge;
 pub(crate) mod range;
 mod relocate;
 #[cfg(test)]
@@ -84,11 +83,6 @@ impl Stored {
 struct Descent {
     branch: PageId,
     child: usize,
-}
-
-/// Whether the page is a leaf of a tree.
-pub(crate) fn is_leaf(page: &[u8]) -> bool {
-    Node::open(page).is_ok_and(|node| node.is_leaf())
 }
 
 /// Opens a page that lies directly below `above`, or the root.
@@ -283,8 +277,7 @@ impl Tree {
 
 /// Splits a full page, and puts an entry into one of the halves. Returns the left page, the separator, the right page.
 ///
-/// Where keys come in order the split is at that end, so that the pages behind are full. An entry moves in any case:
-/// otherwise the leaf would not change, although it no longer covers the new key.
+/// Where keys come in order the split is at that end, so that the pages behind are full.
 fn split(
     pages: &mut impl PagesMut,
     page: PageId,

@@ -195,9 +195,15 @@ impl<'a, K: Key, V: Value> Table<'a, K, V> {
     }
 
     /// Refuses a table that keeps other types than these.
-    pub(crate) fn check_types(&self, stored: [String; 2]) -> Result<(), StoreError> {
-        let asked = self.types();
-        if stored == asked { Ok(()) } else { Err(StoreError::OtherTypes { table: self.name.into(), stored, asked }) }
+    pub(crate) fn check_types(&self, stored: &[String; 2]) -> Result<(), StoreError> {
+        let is_same = match self.stored_types {
+            Some(names) => *stored == names,
+            None => stored[0] == K::type_name() && stored[1] == V::type_name(),
+        };
+        if is_same {
+            return Ok(());
+        }
+        Err(StoreError::OtherTypes { table: self.name.into(), stored: stored.clone(), asked: self.types() })
     }
 }
 

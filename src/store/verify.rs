@@ -1,7 +1,9 @@
 //! Walks all tables and files of a store, and checks that keys are in order and that each page is used exactly once.
 
 use crate::lsn::PageId;
+use crate::store::buffer::registry::check_journal;
 use crate::store::catalogue::{Catalogue, Part};
+use crate::store::count::check_count;
 use crate::store::error::StoreError;
 use crate::store::node::Node;
 use crate::store::old_files;
@@ -43,22 +45,24 @@ impl Reached {
         Ok(())
     }
 
-    /// Checks a tree, and marks its pages and those of its far values.
-    fn check_tree(&mut self, pages: &impl ReadPages, tree: Tree, table: u32) -> Result<(), StoreError> {
+    /// Checks a tree, and marks its pages and those of its far values. Returns the number of its entries.
+    fn check_tree(&mut self, pages: &impl ReadPages, tree: Tree, table: u32) -> Result<u64, StoreError> {
         if Node::open(&pages.read(tree.root)?).is_ok_and(|root| root.place().table != table) {
             return Err(StoreError::Damaged { page: tree.root, what: "it belongs to another table" });
         }
         let mut result = Ok(());
+        let mut entries = 0;
         tree.check(pages, &mut |page, bytes| {
             if result.is_err() {
                 return;
             }
             result = self.mark(page).and_then(|()| below(page, bytes)).and_then(|below| {
+                entries += below.entries;
                 let mut far = below.far.into_iter().filter_map(|(len, root)| Part::far(pages.page_size(), len, root));
                 far.try_for_each(|part| self.mark_part(pages, part))
             });
         })?;
-        result
+        result.map(|()| entries)
     }
 }
 
@@ -76,7 +80,12 @@ impl ReadTxn {
         if let Some(catalogue) = Catalogue::find(pages)? {
             reached.check_tree(pages, catalogue.tree(), Catalogue::NUMBER)?;
             for (_, entry) in catalogue.tables(pages)? {
-                reached.check_tree(pages, entry.tree(), entry.number)?;
+                let entries = reached.check_tree(pages, entry.tree(), entry.number)?;
+                check_count(pages, catalogue, entry.number, entry.tree(), entries)?;
+            }
+            for journal in catalogue.journals(pages)? {
+                check_journal(pages, &journal)?;
+                reached.mark_part(pages, Part::Draft(journal.list))?;
             }
             catalogue.unused(pages)?.into_iter().try_for_each(|part| reached.mark_part(pages, part))?;
         } else {

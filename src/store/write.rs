@@ -1,9 +1,8 @@
 //! Transactions that change tables.
 //!
-//! A transaction reads an unchanging state, the newest one when it began, and keeps its changes in memory. To commit,
-//! the store's lock is taken, the leaves that were read must still have the versions that were read, and the changes
-//! are put into the newest trees. So transactions are serializable in the order of their commits, and writing a key
-//! that was not read conflicts with nobody.
+//! A transaction reads an unchanging state, the newest one when it began. It notes the keys and ranges that it reads, and keeps
+//! its changes in memory. It commits if no commit since its begin has written one of these keys. So transactions are
+//! serializable in the order of their commits, and writing a key that was not read conflicts with nobody.
 
 mod extract;
 mod table;
@@ -13,26 +12,30 @@ pub use table::WriteTable;
 
 use crate::lsn::PageId;
 use crate::store::Store;
-use crate::store::apply;
 use crate::store::catalogue::{Catalogue, Part, TableEntry};
 use crate::store::changes::TableChanges;
-use crate::store::commit::Applied;
+use crate::store::commit::conflicts::OpenTxn;
+use crate::store::commit::direct::check_versions;
+use crate::store::commit::reads::TableReads;
+use crate::store::commit::turns::Turn;
+use crate::store::commit::write_set::{Now, OpenedTable, WriteSet, reads_of};
 use crate::store::draft::{Ahead, Draft};
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
-use crate::store::file;
 use crate::store::file_changes::FileChanges;
-use crate::store::read::{ReadTable, TableInfo, check_name};
-use crate::store::snapshot::{SeenLeaves, TxnSnapshot};
+use crate::store::read::{ReadTable, TableInfo, check_name, is_users};
+use crate::store::snapshot::{SeenPages, TxnSnapshot};
+use crate::store::stored::StoredTable;
 use crate::store::tree::Stored;
 use crate::store::types::{Key, Table, Value};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use crate::volume::view::View;
 use parking_lot::{Mutex, ReentrantMutex};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicIsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
 
 /// The most memory that the changes of a transaction take.
 const CHANGES_MAX: isize = 256 << 20;
@@ -46,7 +49,10 @@ const CHANGES_MAX: isize = 256 << 20;
 pub struct WriteTxn {
     store: Store,
     snapshot: TxnSnapshot,
-    pub(super) seen: SeenLeaves,
+    open: OpenTxn,
+    /// It keeps other commits waiting.
+    turn: Option<Turn>,
+    seen: SeenPages,
     catalogue: Catalogue,
     mtr: Mtr,
     tables: Mutex<BTreeMap<String, OpenedTable>>,
@@ -56,14 +62,14 @@ pub struct WriteTxn {
     pub(super) files: Mutex<BTreeMap<u64, Option<FileChanges>>>,
     /// Threads that share the transaction open the tables of files one after the other.
     pub(super) naming: ReentrantMutex<()>,
-    /// The numbers of tables that were read whole, without noting their leaves.
-    whole: Mutex<Vec<u32>>,
+    /// Memory that the notes of its reads take.
+    noted: Arc<AtomicUsize>,
     /// Parts that the commit leaves behind.
     pub(super) unused: Mutex<Vec<Part>>,
     /// Pages that were written ahead of the commit. Each load has its own, so that one that fails leaves nothing.
     drafts: Mutex<Vec<Draft>>,
     /// The state that has the tables which the transaction has loaded. All that it had read before was still the same.
-    loaded: Mutex<Option<View>>,
+    loaded: Mutex<Option<TxnSnapshot>>,
     /// Memory that the changes take.
     bytes: AtomicIsize,
     /// See [`WriteTxn::makes_room`].
@@ -83,40 +89,26 @@ impl Drop for Poison<'_> {
     }
 }
 
-/// A table that the transaction has looked up.
-struct OpenedTable {
-    /// Its entry when the transaction began.
-    before: Option<TableEntry>,
-    now: Now,
-}
-
-/// A table within the transaction.
-enum Now {
-    Missing,
-    /// A handle has it.
-    Open,
-    /// Its entry, unless the transaction makes it, its types, and its changes.
-    Changed(Option<TableEntry>, [String; 2], TableChanges),
-}
-
 impl WriteTxn {
-    pub(crate) fn begin(store: &Store) -> Result<WriteTxn, StoreError> {
+    pub(crate) fn begin(store: &Store, turn: Option<Turn>) -> Result<WriteTxn, StoreError> {
         let inner = &store.inner;
         let catalogue = inner.catalogue()?;
-        // In this order a rewind in between is noticed by the MTR.
-        let (mtr, view) = (inner.volume.begin(), inner.volume.newest());
-        let seen = SeenLeaves::default();
+        // In this order a commit or a rewind in between is noticed.
+        let open = inner.committer.conflicts.begin();
+        let mtr = inner.volume.begin();
         Ok(WriteTxn {
             store: store.clone(),
-            snapshot: TxnSnapshot { seen: Some(seen.clone()), ..TxnSnapshot::new(view) },
-            seen,
+            snapshot: TxnSnapshot::of_tables(inner.volume.newest())?,
+            open,
+            turn,
+            seen: SeenPages::default(),
             catalogue,
             mtr,
             tables: Mutex::default(),
             listed: Mutex::default(),
             files: Mutex::default(),
             naming: ReentrantMutex::default(),
-            whole: Mutex::default(),
+            noted: Arc::default(),
             unused: Mutex::default(),
             drafts: Mutex::default(),
             loaded: Mutex::default(),
@@ -136,31 +128,39 @@ impl WriteTxn {
         result
     }
 
-    /// The catalogue is read without noting its leaves, because its entries are compared one by one.
-    fn plain(&self) -> TxnSnapshot {
-        TxnSnapshot { seen: None, ..self.snapshot.clone() }
-    }
-
     fn look_up(&self, name: &str) -> Result<OpenedTable, StoreError> {
-        let before = self.catalogue.table(&self.plain(), name)?;
+        let before = self.snapshot.table(name)?.map(Cow::into_owned);
+        let reads = Arc::new(TableReads::new(&self.noted));
         let now = match &before {
-            Some(entry) => Now::Changed(Some(entry.clone()), entry.types.clone(), TableChanges::default()),
+            Some(entry) => Now::Changed(Some(entry.clone()), entry.types.clone(), TableChanges::noting(&reads)),
             None => Now::Missing,
         };
-        Ok(OpenedTable { before, now })
+        Ok(OpenedTable { before, now, reads, is_fixed: false })
     }
 
-    /// Calls `with` with a table as it is within the transaction.
-    fn with<R>(&self, name: &str, with: impl FnOnce(&mut Now) -> Result<R, StoreError>) -> Result<R, StoreError> {
+    /// Calls `with` with a table that no handle has.
+    fn with_table<R>(
+        &self,
+        name: &str,
+        with: impl FnOnce(&mut OpenedTable) -> Result<R, StoreError>,
+    ) -> Result<R, StoreError> {
         let mut tables = self.tables.lock();
         if !tables.contains_key(name) {
             tables.insert(name.into(), self.look_up(name)?);
         }
         match tables.get_mut(name) {
             Some(OpenedTable { now: Now::Open, .. }) => Err(StoreError::TableIsOpen(name.into())),
-            Some(table) => with(&mut table.now),
+            Some(table) => with(table),
             None => unreachable!("it was just put there"),
         }
+    }
+
+    /// Calls `with` with what a name leads to. The transaction conflicts with another one that changes that.
+    fn with<R>(&self, name: &str, with: impl FnOnce(&mut Now) -> Result<R, StoreError>) -> Result<R, StoreError> {
+        self.with_table(name, |table| {
+            table.is_fixed = true;
+            with(&mut table.now)
+        })
     }
 
     /// Whether there is a table with this name.
@@ -179,25 +179,24 @@ impl WriteTxn {
 
     /// The same, for the store's own tables, too.
     pub(crate) fn open<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<WriteTable<'_, K, V>, StoreError> {
-        let (entry, changes) = self.with(table.name(), |now| {
-            let (entry, changes) = match std::mem::replace(now, Now::Open) {
-                Now::Changed(entry, types, changes) => match table.check_types(types.clone()) {
-                    Ok(()) => (entry, changes),
-                    Err(e) => {
-                        *now = Now::Changed(entry, types, changes);
-                        return Err(e);
-                    }
-                },
-                _ => (None, TableChanges::default()),
-            };
-            Ok((entry, changes))
+        let name = table.name();
+        let (entry, types, changes) = self.with_table(name, |opened| {
+            if let Now::Changed(_, types, _) = &opened.now {
+                table.check_types(types)?;
+            }
+            Ok(match std::mem::replace(&mut opened.now, Now::Open) {
+                Now::Changed(entry, types, changes) => (entry, types, changes),
+                _ if opened.is_fixed => (None, table.types(), TableChanges::default()),
+                // Another transaction may make it first.
+                _ => (None, table.types(), TableChanges::noting(&opened.reads)),
+            })
         })?;
         // A tree that the transaction has loaded is newer than the state that it reads.
-        let is_loaded = entry.as_ref().is_some_and(|entry| !self.is_named(entry.root));
-        let loaded = self.loaded.lock().clone().filter(|_| is_loaded);
-        let pages = loaded.map_or_else(|| self.snapshot.clone(), TxnSnapshot::new);
-        let read = ReadTable::new(pages, entry.as_ref().map(TableEntry::tree), changes);
-        Ok(WriteTable { txn: self, name: table.name().into(), entry, types: table.types(), read })
+        let loaded = changes.loaded.and_then(|_| self.loaded.lock().clone());
+        let is_buffered = loaded.is_none() && is_users(name);
+        let stored = entry.as_ref().map(|entry| StoredTable { is_buffered, ..StoredTable::of(name, entry) });
+        let read = ReadTable::new(loaded.unwrap_or_else(|| self.snapshot.clone()), stored, Some(changes));
+        Ok(WriteTable { txn: self, name: name.into(), entry, types, read })
     }
 
     /// Removes a table with all that it holds. The time that this takes does not depend on its size. Returns whether
@@ -210,7 +209,7 @@ impl WriteTxn {
         let removed = self.with(name, |now| Ok(std::mem::replace(now, Now::Missing)))?;
         let Now::Changed(entry, _, changes) = removed else { return Ok(false) };
         // One that this transaction has loaded.
-        let loaded = entry.filter(|entry| !self.is_named(entry.root));
+        let loaded = entry.filter(|_| changes.loaded.is_some());
         self.unused.lock().extend(loaded.map(|entry| Part::Tree(entry.root)));
         self.take_memory(-(changes.bytes() as isize))?;
         Ok(true)
@@ -242,7 +241,7 @@ impl WriteTxn {
     /// # Errors
     /// The catalogue cannot be read, or a table is open.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
-        let before = self.catalogue.tables(&self.plain())?;
+        let before = self.catalogue.tables(&self.snapshot)?;
         // A table that is made meanwhile is a conflict.
         *self.listed.lock() = Some(before.clone());
         let mut all: BTreeMap<String, [String; 2]> =
@@ -250,7 +249,7 @@ impl WriteTxn {
         for (name, table) in &*self.tables.lock() {
             match &table.now {
                 Now::Missing => drop(all.remove(name)),
-                Now::Open if check_name(name).is_ok() => return Err(StoreError::TableIsOpen(name.clone())),
+                Now::Open if is_users(name) => return Err(StoreError::TableIsOpen(name.clone())),
                 // Another thread works with files.
                 Now::Open => (),
                 Now::Changed(_, types, _) => drop(all.insert(name.clone(), types.clone())),
@@ -266,92 +265,64 @@ impl WriteTxn {
     /// and it can be run again. [`StoreError::TooLarge`] if one commit cannot hold it. [`StoreError::Poisoned`] after a
     /// panic in a change.
     pub fn commit(self) -> Result<Commit, StoreError> {
-        let store = self.store.clone();
-        let _turn = store.inner.turn();
-        self.commit_in_turn()
+        self.commit_keeping_set().0
     }
 
-    /// Commits without waiting for a thread that has the store alone.
-    pub(crate) fn commit_in_turn(self) -> Result<Commit, StoreError> {
-        if self.is_poisoned.load(Ordering::Relaxed) {
-            return Err(StoreError::Poisoned);
-        }
-        let WriteTxn {
-            store,
-            snapshot,
-            seen,
-            catalogue,
-            mtr,
-            tables,
-            listed,
-            files,
-            whole,
-            drafts,
-            unused,
-            loaded,
-            makes_room,
-            ..
-        } = self;
-        let (inner, tables, listed) = (&store.inner, tables.into_inner(), listed.into_inner());
-        let (files, whole, unused) = (files.into_inner(), whole.into_inner(), unused.into_inner());
-        let has_changed = |file: &Option<FileChanges>| file.as_ref().is_some_and(|changes| !changes.is_unchanged());
-        if tables.values().all(OpenedTable::is_unchanged) && !files.values().any(has_changed) {
+    /// The same. The write set tells which tables it has used.
+    pub(super) fn commit_keeping_set(self) -> (Result<Commit, StoreError>, WriteSet) {
+        let is_poisoned = self.is_poisoned.load(Ordering::Relaxed);
+        let store = self.store.clone();
+        let (mut set, turn) = self.into_write_set();
+        let commit = match set.is_empty() {
+            _ if is_poisoned => Err(StoreError::Poisoned),
             // It has read one state. Others see the same once that is durable.
-            return Ok(inner.volume.commit_nothing());
-        }
-        let seen = std::mem::take(&mut *seen.lock());
-        // Its views would keep a full volume from freeing space for the commit.
-        let began = snapshot.view.lsn();
-        drop((snapshot, loaded));
-        inner.commit(catalogue, &mtr, &seen, |writing, edit| {
-            let has_changed = writing.has_changed(began, &whole)
-                || !seen.is_empty()
-                    && writing.has_removed(began, tables.values().filter_map(|table| table.before.as_ref()));
-            let is_listed =
-                |tables: &Vec<(String, TableEntry)>| Ok::<_, StoreError>(catalogue.tables(edit)? == *tables);
-            if has_changed || !listed.as_ref().map_or(Ok(true), is_listed)? {
-                return Err(StoreError::Conflict);
-            }
-            let applied = apply_all(&catalogue, edit, &tables, &unused)?;
-            if makes_room.load(Ordering::Relaxed) {
-                edit.mtr().detaches();
-            }
-            file::apply(&catalogue, edit, &files)?;
-            drafts.lock().iter().try_for_each(|draft| draft.end(edit))?;
-            Ok(applied)
-        })
+            true => Ok(store.inner.volume.commit_nothing()),
+            false => store.inner.commit(&mut set, turn),
+        };
+        (commit, set)
+    }
+
+    /// Its views end here. They would keep a full volume from freeing space for the commit.
+    pub(super) fn into_write_set(self) -> (WriteSet, Option<Turn>) {
+        let set = WriteSet {
+            open: self.open,
+            began: self.snapshot.view.lsn(),
+            mtr: self.mtr,
+            catalogue: self.catalogue,
+            seen: std::mem::take(&mut *self.seen.lock()),
+            tables: self.tables.into_inner(),
+            listed: self.listed.into_inner(),
+            files: self.files.into_inner(),
+            unused: self.unused.into_inner(),
+            drafts: self.drafts.into_inner(),
+            makes_room: self.makes_room.into_inner(),
+        };
+        (set, self.turn)
     }
 
     /// A number for a table that the transaction makes.
     fn new_table_number(&self) -> Result<u32, StoreError> {
         let inner = &self.store.inner;
-        let _writing = inner.lock_writing()?;
+        let _trees = inner.lock_trees()?;
         let mut edit = Edit::new(&inner.volume, self.mtr.again());
         let number = self.catalogue.new_number(&mut edit)?;
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(number)
     }
 
-    /// Fails if another transaction has changed what this one has read. A tree that was loaded leads to long values of
-    /// the old one, whose pages may be others' then.
-    fn check_conflicts(&self) -> Result<(), StoreError> {
-        let (began, tables, whole) = (self.snapshot.view.lsn(), self.tables.lock(), self.whole.lock());
-        {
-            let writing = self.store.inner.lock_writing()?;
-            let mut before = tables.values().filter_map(|table| table.before.as_ref());
-            if writing.has_changed(began, &whole) || writing.has_removed(began, &mut before) {
-                return Err(StoreError::Conflict);
-            }
-        }
-        let mut mtr = self.mtr.again();
-        self.seen.lock().iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
-        drop(mtr.commit().map_err(of_commit)?);
-        Ok(())
-    }
-
-    /// Remembers a conflict that a call returns before the commit.
-    fn note_conflict(&self, error: &StoreError) {
-        self.has_met_conflict.fetch_or(matches!(error, StoreError::Conflict), Ordering::Relaxed);
+    /// The newest state. Fails if another transaction has changed what this one has read: a tree that was loaded leads to long
+    /// values of the old one, whose pages may be others' then.
+    fn newest_unchanged(&self) -> Result<TxnSnapshot, StoreError> {
+        let inner = &self.store.inner;
+        let newest = TxnSnapshot::of_tables(self.newest())?;
+        let tables = self.tables.lock();
+        let state = inner.lock_commits(&self.mtr)?;
+        let has_conflict = inner.committer.conflicts.any_since(self.snapshot.view.lsn(), reads_of(&tables));
+        drop(state);
+        let checked =
+            if has_conflict { Err(StoreError::Conflict) } else { check_versions(&self.mtr, &self.seen.lock()) };
+        self.has_met_conflict.fetch_or(matches!(checked, Err(StoreError::Conflict)), Ordering::Relaxed);
+        checked.map(|()| newest)
     }
 
     /// Whether a call has returned a conflict. The caller may have wrapped it in an error of its own.
@@ -367,7 +338,7 @@ impl WriteTxn {
     /// Begins to write pages ahead of the commit. They are freed again unless the transaction keeps them.
     pub(super) fn begin_draft(&self) -> Result<Draft, StoreError> {
         self.store.inner.free_before_growing();
-        let _writing = self.store.inner.lock_writing()?;
+        let _trees = self.store.inner.lock_trees()?;
         Draft::begin(&self.store.inner, self.catalogue, self.mtr.again())
     }
 
@@ -392,9 +363,9 @@ impl WriteTxn {
         self.store.inner.volume.newest()
     }
 
-    /// The state that the transaction reads. All pages are noted, and not only the leaves of trees.
+    /// The state that the transaction reads. The pages are noted, because the contents of files have no keys.
     pub(super) fn all_pages(&self) -> TxnSnapshot {
-        TxnSnapshot { notes_all: true, ..self.snapshot.clone() }
+        self.snapshot.noting(&self.seen)
     }
 
     /// A number for a new file or directory. It follows from the state, so that a simulated run can be repeated.
@@ -423,67 +394,4 @@ impl std::fmt::Debug for WriteTxn {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("WriteTxn").field("lsn", &self.snapshot.view.lsn()).finish_non_exhaustive()
     }
-}
-
-impl OpenedTable {
-    fn is_unchanged(&self) -> bool {
-        match &self.now {
-            Now::Missing => self.before.is_none(),
-            Now::Changed(entry, _, changes) => changes.is_empty() && entry.is_some() && *entry == self.before,
-            Now::Open => false,
-        }
-    }
-
-    /// The root of the tree that has the name now.
-    fn root(&self) -> Option<PageId> {
-        match &self.now {
-            Now::Changed(Some(entry), ..) => Some(entry.root),
-            _ => None,
-        }
-    }
-}
-
-/// Puts all changes into the newest state.
-fn apply_all(
-    catalogue: &Catalogue,
-    edit: &mut Edit,
-    tables: &BTreeMap<String, OpenedTable>,
-    unused: &[Part],
-) -> Result<Applied, StoreError> {
-    let kept: Vec<PageId> = tables.values().filter_map(OpenedTable::root).collect();
-    for (name, table) in tables {
-        if catalogue.table(edit, name)? != table.before {
-            return Err(StoreError::Conflict);
-        }
-        let Some(before) = &table.before else { continue };
-        if table.root() != Some(before.root) {
-            catalogue.remove_table(edit, name)?;
-        }
-        if !kept.contains(&before.root) && !unused.contains(&Part::TreeAlone(before.root)) {
-            catalogue.detach(edit, Part::Tree(before.root))?;
-        }
-    }
-    unused.iter().try_for_each(|part| catalogue.detach(edit, *part))?;
-    let mut applied = Applied::default();
-    for (name, table) in tables {
-        let (entry, changes) = match &table.now {
-            Now::Missing => continue,
-            Now::Open => return Err(StoreError::TableIsOpen(name.clone())),
-            Now::Changed(None, types, changes) => (catalogue.make_table(edit, name, types.clone())?, changes),
-            Now::Changed(Some(entry), _, changes) => {
-                if table.before.as_ref() != Some(entry) {
-                    catalogue.set_table(edit, name, entry)?;
-                }
-                (entry.clone(), changes)
-            }
-        };
-        if !changes.is_empty() {
-            applied.changed.push(entry.number);
-        }
-        if apply::apply(catalogue, edit, entry.tree(), changes)? {
-            applied.removed.push(entry.number);
-        }
-        applied.trees.insert(entry.number, entry.tree());
-    }
-    Ok(applied)
 }

@@ -16,10 +16,11 @@ pub(crate) mod view;
 use crate::audit::Action;
 use crate::engine;
 use crate::engine::writer::open::OpenVolume;
+use crate::engine::writer::view_limits::SharedView;
 use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError};
 use crate::health::Health;
 use crate::keys::Keys;
-use crate::lsn::{PageId, Slot};
+use crate::lsn::{Lsn, PageId, Slot};
 use crate::options::Options;
 use crate::page::Page;
 use crate::placement::Placement;
@@ -176,6 +177,49 @@ impl Volume {
     /// last state. To be sure that the view was the newest one, wait for [`sync`](Volume::sync) afterwards.
     pub fn view(&self) -> View {
         View::of_volume(self.handle.writer.view(), &self.handle)
+    }
+
+    /// The result of `make` for a view of the newest durable state. Callers share it until there is a newer state.
+    pub(crate) fn shared_state<T: Any + Clone + Send + Sync, E>(
+        &self,
+        make: impl FnOnce(View) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let writer = &self.handle.writer;
+        let vdl = writer.front.vdl();
+        if writer.reads.is_here()
+            && let Some(shared) = &*writer.view_limits.shared.load()
+            && shared.view.lsn() >= vdl
+            && shared.view.check().is_ok()
+            && let Some(state) = shared.state.downcast_ref::<T>()
+        {
+            return Ok(state.clone());
+        }
+        let view = self.view();
+        let state = make(view.clone())?;
+        let shared =
+            SharedView { since: writer.clock.now(), view: view.state().clone(), state: Box::new(state.clone()) };
+        if writer.view_limits.shared.swap(Some(Arc::new(shared))).is_none() {
+            writer.background.wake();
+        }
+        Ok(state)
+    }
+
+    /// The end of the last MTR that was appended.
+    pub(crate) fn appended(&self) -> Lsn {
+        self.handle.writer.appended()
+    }
+
+    /// False once the volume is closed, read-only or taken over.
+    pub(crate) fn takes_writes(&self) -> bool {
+        self.handle.writer.check_open().is_ok()
+    }
+
+    pub(crate) fn write_buffer_bytes(&self) -> u64 {
+        self.handle.writer.options.write_buffer()
+    }
+
+    pub(crate) fn stall_max(&self) -> std::time::Duration {
+        self.handle.writer.options.stall_max
     }
 
     /// A view of everything that was appended so far, which may not be durable yet. It includes the caller's own last

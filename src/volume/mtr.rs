@@ -40,9 +40,17 @@ pub struct Mtr {
 }
 
 impl super::Volume {
-    /// Has `compact` and `close` call `step` until it returns false. It commits an MTR that frees unused pages.
-    pub(crate) fn free_unused_with(&self, step: impl Fn() -> bool + Send + Sync + 'static) {
+    /// Has `compact` and `close` call `step` until it returns false. It commits an MTR that frees unused pages, and is
+    /// given the end of the log before the first step.
+    pub(crate) fn free_unused_with(&self, step: impl Fn(Lsn) -> bool + Send + Sync + 'static) {
         *self.handle.writer.cleaner.free_step.lock() = Some(Arc::new(step));
+    }
+
+    /// Whether the log can probably grow by so many bytes.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        let w = &self.handle.writer;
+        let (held, most) = w.replication.log_bytes(w, w.front.tail());
+        held + bytes <= most && !w.replicator().has_full_disk()
     }
 
     /// Frees unused pages while the log is in the last extent that its limit allows, for `stall_max` at most.
@@ -223,6 +231,21 @@ impl Mtr {
     /// After the MTR nothing leads to some pages any more, and later ones free them. So a full volume takes it.
     pub(crate) fn detaches(&mut self) {
         self.content.detaches = true;
+    }
+
+    /// See [`MtrContent::never_folds`].
+    pub(crate) fn never_folds(&mut self) {
+        self.content.never_folds = true;
+    }
+
+    /// See [`MtrContent::hands_over_images`].
+    pub(crate) fn hands_over_images(&mut self) {
+        self.content.hands_over_images = true;
+    }
+
+    /// The number of rewinds before it began.
+    pub(crate) fn timeline(&self) -> u64 {
+        self.content.timeline
     }
 
     /// Makes the commit fail if the page has another version than this one.

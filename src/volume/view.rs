@@ -1,6 +1,6 @@
 //! Views: durable, unchanging states of a volume.
 
-use crate::engine::page::views::ReadPoint;
+use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::engine::snapshots::diff;
 use crate::engine::writer::open::OpenVolume;
 use crate::error::ReadError;
@@ -128,6 +128,22 @@ impl View {
 
     pub(crate) fn state(&self) -> &ReadPoint {
         &self.state
+    }
+
+    /// See [`ReadPoint::read_in_order`].
+    pub(crate) fn read_in_order<E: From<ReadError>>(
+        &self,
+        pages: &[PageId],
+        each: impl FnMut(PageId, &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.state.read_in_order(pages, each)
+    }
+
+    /// The memory that the readers of all views of this open volume share. There is one type of it.
+    pub(crate) fn structure<T: SharedStructure + Default>(&self) -> Arc<T> {
+        let mut shared = self.state.reads().structure.lock();
+        let any: Arc<dyn std::any::Any + Send + Sync> = shared.get_or_insert_with(|| Arc::new(T::default())).clone();
+        any.downcast().unwrap_or_else(|_| unreachable!("only the tables keep one"))
     }
 
     /// Bytes in a page.

@@ -25,6 +25,8 @@ pub struct LogBuffer {
     state: Mutex<BufferState>,
     /// Everything below is filled. It is raised only under the append lock.
     published: AtomicU64,
+    /// A copy of the state's, for readers that take no lock.
+    vdl: AtomicU64,
     /// Notified when `published` rises.
     filled: Condvar,
 }
@@ -125,6 +127,7 @@ impl LogBuffer {
                 waiting: 0,
             }),
             published: AtomicU64::new(begin.0),
+            vdl: AtomicU64::new(begin.0),
             filled: Condvar::new(),
         }
     }
@@ -264,7 +267,14 @@ impl LogBuffer {
 
     /// VDL has moved: the ring may reuse the frames below.
     pub fn set_vdl(&self, vdl: Lsn) {
-        self.state.lock().vdl = vdl;
+        let mut state = self.state.lock();
+        state.vdl = vdl;
+        self.vdl.store(vdl.0, Ordering::Release);
+    }
+
+    /// VDL without the lock. No view that was taken before has a higher one.
+    pub fn vdl(&self) -> Lsn {
+        Lsn(self.vdl.load(Ordering::Acquire))
     }
 
     /// The next byte that will be reserved.

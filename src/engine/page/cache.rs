@@ -9,6 +9,7 @@ use crate::engine::log::buffer::LogBuffer;
 use crate::engine::page::cached::CachedPage;
 use crate::engine::page::entry_cache::EntryCache;
 use crate::engine::page::log_reader::{LogReader, NODE, OwnedRecord};
+use crate::engine::page::log_window::LogWindow;
 use crate::engine::page::overlay::{Layer, PageVersion};
 use crate::engine::page::superseded::{SupersededVersion, SupersededVersions};
 use crate::error::ReadError;
@@ -360,8 +361,34 @@ impl Pages {
         Ok((cached.contents.into_bytes(), if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn }))
     }
 
-    /// Makes a page from its chain, and caches it. Of the records in `ahead` only those count to which the chain leads.
+    /// The page as it was after the record at `head`, which is not cached afterwards. Its records probably lie in the window.
+    pub(super) fn read_once(&self, page: PageId, head: PageHead, window: &mut LogWindow) -> Result<Bytes, ReadError> {
+        if let Some(cached) = self.cached(head.lsn) {
+            return Ok(cached.contents.into_bytes());
+        }
+        let mut chain = Vec::new();
+        let mut at = head.lsn;
+        while !at.is_none() && chain.len() <= CHAIN_MAX {
+            let near = (!self.is_in_buffer(at)).then(|| window.record(&self.reader, at)).flatten();
+            let record = near.map_or_else(|| self.record(page, at, DELTA), Ok)?;
+            let below = if record.fields.kind == RecordKind::Delta { record.fields.prev } else { Lsn::NONE };
+            chain.push((std::mem::replace(&mut at, below), record));
+        }
+        Ok(self.apply_chain(page, head, &mut chain)?.contents.into_bytes())
+    }
+
+    /// Makes a page from its chain, and caches it.
     fn put_together(
+        &self,
+        page: PageId,
+        head: PageHead,
+        ahead: &mut Vec<(Lsn, OwnedRecord)>,
+    ) -> Result<CachedPage, ReadError> {
+        self.apply_chain(page, head, ahead).inspect(|made| self.keep(head.lsn, made.clone()))
+    }
+
+    /// Makes a page from its chain. Of the records in `ahead` only those count to which the chain leads.
+    fn apply_chain(
         &self,
         page: PageId,
         head: PageHead,
@@ -421,9 +448,7 @@ impl Pages {
             }
             bytes = page.freeze();
         }
-        let made = CachedPage { contents: bytes.into(), original_lsn, ..made };
-        self.keep(head.lsn, made.clone());
-        Ok(made)
+        Ok(CachedPage { contents: bytes.into(), original_lsn, ..made })
     }
 }
 

@@ -6,6 +6,7 @@
 use crate::engine::checkpoint::page_table;
 use crate::engine::disk::opener::Opener;
 use crate::engine::page::cache::{PREFETCH_MAX, PageHead, PageIndex, Pages};
+use crate::engine::page::log_window::LogWindow;
 use crate::engine::page::read_ahead::ReadAhead;
 use crate::error::ReadError;
 use crate::lsn::{Lsn, PageId};
@@ -32,6 +33,12 @@ pub(crate) struct Pinned {
     map: Mutex<Option<Arc<PageIndex>>>,
 }
 
+/// Memory that the readers of the structure in the pages keep beside the cache.
+pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
+    /// About its bytes.
+    fn memory(&self) -> u64;
+}
+
 /// The reading side of an open volume, with or without a writer.
 pub(crate) struct Reads {
     pub pages: Pages,
@@ -39,6 +46,7 @@ pub(crate) struct Reads {
     pub closed: AtomicBool,
     /// The error of views without an index, while the member that reads here is stuck.
     pub stuck: Mutex<Option<Stuck>>,
+    pub structure: Mutex<Option<Arc<dyn SharedStructure>>>,
     opener: Opener,
     ahead: Arc<ReadAhead>,
 }
@@ -58,6 +66,7 @@ impl Reads {
             views: Mutex::default(),
             closed: AtomicBool::new(false),
             stuck: Mutex::new(None),
+            structure: Mutex::new(None),
             opener: Opener::new(),
             ahead: Arc::default(),
         }
@@ -211,6 +220,27 @@ impl ReadPoint {
         read().map_err(|e| with_read_point(e, self.0.lsn))
     }
 
+    /// Reads pages that were written one after the other, each in many small parts. It reads their part of the log once, in
+    /// place of each record, and caches nothing.
+    pub fn read_in_order<E: From<ReadError>>(
+        &self,
+        ids: &[PageId],
+        mut each: impl FnMut(PageId, &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let map = self.map()?;
+        let pages = &self.0.reads.pages;
+        let mut window = LogWindow::default();
+        for id in ids {
+            let mut read = || {
+                let head = pages.head(&map, *id, || self.0.lsn)?;
+                self.check_not_revoked()?;
+                pages.read_once(*id, head.ok_or(ReadError::NoSuchPage(*id))?, &mut window)
+            };
+            each(*id, &read().map_err(|e| with_read_point(e, self.0.lsn))?)?;
+        }
+        Ok(())
+    }
+
     /// The page's newest record in this state, if it can be found.
     pub fn head(&self, page: PageId) -> Option<PageHead> {
         self.0.reads.pages.head(&*self.map().ok()?, page, || self.0.lsn).ok()?
@@ -342,6 +372,14 @@ impl ReadPoint {
     /// of a revoked view may already be dropped.
     pub fn check_not_revoked(&self) -> Result<(), ReadError> {
         if self.0.map.lock().is_some() { Ok(()) } else { Err(ReadError::ReadPointGone(self.0.lsn)) }
+    }
+
+    /// Fails if the view cannot be read.
+    #[inline]
+    pub fn check(&self) -> Result<(), ReadError> {
+        self.0.reads.check_open()?;
+        self.0.reads.pages.reader.vault.check_key()?;
+        self.check_not_revoked().map_err(|_| self.0.reads.why_gone(self.0.lsn))
     }
 
     /// The index that the view reads, or the reason why it cannot be read.

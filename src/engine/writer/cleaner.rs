@@ -479,6 +479,7 @@ impl Cleaner {
 
     /// A writer has no space: requests some, unless the last request found nothing and little has died since.
     pub fn request_room(&self, w: &Writer) {
+        w.view_limits.drop_shared();
         if w.members.end_holds(w) {
             self.punch_cleaned(w, &mut self.state.lock(), w.clock.now());
         }

@@ -80,6 +80,10 @@ pub(crate) struct MtrContent {
     pub wide: bool,
     /// The MTR detaches pages: nothing leads to them afterwards, so that later MTRs can free them.
     pub detaches: bool,
+    /// Its pages are written in small parts and seldom read, so they are folded only where they must be.
+    pub never_folds: bool,
+    /// Each image is a whole allocation, and will be read soon. It is cached as it is, and logged without its zeros.
+    pub hands_over_images: bool,
     /// How often the volume had been rewound when the MTR began.
     pub timeline: u64,
     /// See [`MtrContent::packed`]. It is kept while the MTR waits for space.
@@ -158,6 +162,13 @@ impl MtrContent {
             return &[];
         }
         self.packed.get_or_init(|| self.changes.iter().map(|c| pack::pack(c.what.payload())).collect())
+    }
+
+    /// The same where only images are packed, and only by leaving out their longest run of zeros.
+    pub fn without_zeros(&self) -> &[Option<Bytes>] {
+        let packed =
+            |c: &MtrChange| if let ChangeKind::Put(image) = &c.what { pack::without_zeros(image) } else { None };
+        self.packed.get_or_init(|| self.changes.iter().map(packed).collect())
     }
 
     /// The pages that the MTR frees.

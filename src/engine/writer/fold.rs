@@ -73,7 +73,7 @@ pub fn fold(w: &Writer, content: &MtrContent, heads: &ByPage<Option<PageHead>>) 
         let unknown = below.is_some_and(|h| h.deeper);
         let over_head = below.map_or(0, |h| usize::from(h.depth)) + depths.below;
         let must = unknown || over_head.max(depths.own) >= usize::from(DEPTH_MAX);
-        let wanted = below.is_some_and(|h| h.depth >= depth_target(size, depths.largest));
+        let wanted = !content.never_folds && below.is_some_and(|h| h.depth >= depth_target(size, depths.largest));
         if !must && (!wanted || spare < size) {
             continue;
         }

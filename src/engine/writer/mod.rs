@@ -80,7 +80,7 @@ mod slow_slots;
 mod tail_merge;
 pub(crate) mod tickets;
 pub(crate) mod timeline;
-mod view_limits;
+pub(crate) mod view_limits;
 pub(crate) mod wake;
 
 /// An open volume that takes writes.
@@ -285,16 +285,17 @@ impl Writer {
         self.clock.now().saturating_add(self.options.stall_max)
     }
 
-    /// The bytes of memory that ring, cache and overlay take, and the most that they may take.
+    /// The bytes of memory that ring, cache, overlay and write buffer take, and the most that they may take.
     pub fn memory(&self) -> (u64, u64) {
         let map = self.reads.pages.map();
         let layers = map.current.bytes() + map.frozen.as_ref().map_or(0, |l| l.bytes());
         let layers = layers + map.root.pending.bytes();
-        let used = self.front.ring.bytes() + self.reads.pages.cached_bytes() + layers;
+        let structure = self.reads.structure.lock().clone().map_or(0, |structure| structure.memory());
+        let used = self.front.ring.bytes() + self.reads.pages.cached_bytes() + layers + structure;
         let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
         let cache = self.options.cache_bytes.max(64 * u64::from(self.geometry.page_size));
         // Two layers, versions for views, and pending changes of the page table.
-        (used, ring + cache + 4 * self.options.overlay_bytes)
+        (used, ring + cache + self.options.write_buffer() + 4 * self.options.overlay_bytes)
     }
 }
 

@@ -231,7 +231,11 @@ impl Appender {
             }
         }
         let (folds, freed) = (fold(w, content, &heads)?, content.freed());
-        let packed = if w.packs() { content.packed() } else { &[] };
+        let packed = match w.packs() {
+            true => content.packed(),
+            false if content.hands_over_images => content.without_zeros(),
+            false => &[],
+        };
         let steps = known_steps(w, content, &heads, &folds);
         // A volume that has ended reports that, and not what its last state would give.
         w.check_open()?;
@@ -401,6 +405,13 @@ impl Appender {
         }
         // Before the records can be read, so that a thread that reads them and then calls `sync` waits for them.
         self.end.fetch_max(end.0, Ordering::SeqCst);
+        for (p, (lsn, ..)) in planned.iter().zip(&reservation.records) {
+            if let Some(new) =
+                p.after.as_ref().filter(|_| p.fields.kind == RecordKind::Image && p.fields.prev.is_none())
+            {
+                w.reads.pages.keep(*lsn, CachedPage::image(*lsn, new.clone(), Lsn::NONE));
+            }
+        }
         w.front.publish(reservation);
         spans::mark(At::Encoded);
         self.cache_changed(w, &changed, &planned);
@@ -452,6 +463,9 @@ fn known_steps(
     folds: &ByPage<Folded>,
 ) -> KnownSteps {
     let mut known = KnownSteps::default();
+    if content.never_folds {
+        return known;
+    }
     for change in content.changes.iter().filter(|c| matches!(c.what, ChangeKind::Patch { .. })) {
         let head = heads.get(&change.page).copied().flatten().filter(|h| h.depth > 0);
         if let Some(head) = head
@@ -516,6 +530,7 @@ fn plan_records(
             ChangeKind::Patch { after: Some(known), .. } if before.is_some_and(|h| h.lsn == known.seen) => {
                 Some(known.bytes.clone())
             }
+            ChangeKind::Put(image) if content.hands_over_images => Some(image.clone()),
             _ => None,
         };
         let mut record = PlannedRecord::of_page(change.page, kind, patch, packed.get(i).cloned().flatten());

@@ -1,21 +1,51 @@
 //! Revokes views that are too old, and the oldest ones while views keep too much memory or space.
 
+use crate::engine::page::views::ReadPoint;
 use crate::engine::writer::Writer;
 use crate::options::NEVER;
+use arc_swap::ArcSwapOption;
+use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+
+/// The longest time for which readers share a view, or a hundredth of the age at which views are revoked.
+const SHARED_MAX: Duration = Duration::from_millis(100);
+
+/// A view that readers share while it is the newest durable one, in the form that they have given it.
+pub(crate) struct SharedView {
+    pub since: Duration,
+    pub view: ReadPoint,
+    pub state: Box<dyn Any + Send + Sync>,
+}
 
 /// Whether views have to be watched.
 #[derive(Default)]
 pub(crate) struct ViewLimits {
     /// Views were taken: the background thread wakes when one may have been kept for too long.
     pub taken: AtomicBool,
+    pub shared: ArcSwapOption<SharedView>,
 }
 
 impl ViewLimits {
-    /// Revokes views that passed a limit. Returns how long until the next one is too old.
+    /// The shared view must not keep log from being freed once its readers have ended.
+    pub fn drop_shared(&self) {
+        if self.shared.load().is_some() {
+            self.shared.store(None);
+        }
+    }
+
+    /// Ends views that passed a limit. Returns how long until the next one is too old.
     pub fn enforce(&self, w: &Writer, now: Duration) -> Option<Duration> {
+        let most = SHARED_MAX.min(w.options.view_time / 100);
+        let shared = self.shared.load().as_ref().map(|shared| (shared.since + most).saturating_sub(now));
+        if shared == Some(Duration::ZERO) {
+            self.drop_shared();
+        }
+        shared.filter(|left| !left.is_zero()).into_iter().chain(self.revoke(w, now)).min()
+    }
+
+    fn revoke(&self, w: &Writer, now: Duration) -> Option<Duration> {
         if !self.taken.load(Ordering::SeqCst) {
             return None;
         }

@@ -14,6 +14,8 @@ pub(crate) struct Builder {
     table: u32,
     /// The page at each level that is being filled, from the leaves up.
     levels: Vec<Level>,
+    /// The number of entries so far.
+    pub entries: u64,
 }
 
 /// A page that is being filled.
@@ -31,7 +33,7 @@ struct Level {
 impl Builder {
     /// The tree's root is a page that exists. It is written at the end.
     pub fn new(tree: Tree, table: u32) -> Builder {
-        Builder { tree, table, levels: vec![Level::default()] }
+        Builder { tree, table, levels: vec![Level::default()], entries: 0 }
     }
 
     /// Adds an entry. Its key must be above the last one.
@@ -53,6 +55,7 @@ impl Builder {
             }
         }
         self.levels[0].push(key, value);
+        self.entries += 1;
         Ok(())
     }
 

@@ -15,17 +15,22 @@ pub(crate) struct Below {
     pub pages: Vec<PageId>,
     /// The lengths and the roots of far values.
     pub far: Vec<(u64, PageId)>,
+    /// The number of a leaf's entries.
+    pub entries: u64,
+    /// The number of the page's table.
+    pub table: u32,
 }
 
 /// The pages and far values directly below a page. `page` names it in errors.
 pub(crate) fn below(page: PageId, bytes: &[u8]) -> Result<Below, StoreError> {
     let damaged = |damage: Damage| damage.at(page);
     let node = open(bytes, page, None)?;
+    let table = node.place().table;
     if !node.is_leaf() {
         let pages = (0..=node.len()).map(|child| node.child(child)).collect::<Result<_, _>>().map_err(damaged)?;
-        return Ok(Below { pages, far: Vec::new() });
+        return Ok(Below { pages, table, ..Below::default() });
     }
-    Ok(Below { pages: Vec::new(), far: far(&node, 0..node.len()).map_err(damaged)? })
+    Ok(Below { pages: Vec::new(), far: far(&node, 0..node.len()).map_err(damaged)?, entries: node.len() as u64, table })
 }
 
 /// The lengths and the roots of a leaf's far values.

@@ -11,10 +11,8 @@ use std::ops::Bound;
 
 impl Tree {
     /// Removes all keys of a range. Only the pages along its two edges are read and changed. Returns the subtrees that
-    /// hung between them, and the edges' far values. The caller frees them, page by page: `below` names what a page
-    /// refers to.
-    ///
-    /// The leaves of these subtrees do not change now: transactions must find their conflicts with it by other means.
+    /// hung between them, and the edges' far values and number of entries. The caller frees them, page by page: `below`
+    /// names what a page refers to.
     pub fn detach(&self, pages: &mut impl PagesMut, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Below, StoreError> {
         let (from, to) = Cut::range(from, to);
         let mut loose = Below::default();
@@ -48,6 +46,7 @@ fn detach(
         let start = from.map_or(Ok(0), |from| node.before(&from.key, from.after)).map_err(damaged)?;
         let range = start..end.max(start);
         loose.far.extend(far(&node, range.clone()).map_err(damaged)?);
+        loose.entries += range.len() as u64;
         drop(bytes);
         if !range.is_empty() {
             node::remove(pages.edit(page)?, range.clone()).map_err(damaged)?;

@@ -5,6 +5,7 @@ use crate::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::node::{self, CellValue, Damage, Entry, Node};
 use crate::store::pages::ReadPages;
+use crate::store::ranges::key_range;
 use crate::store::tree::{Stored, Tree, open};
 use bytes::Bytes;
 use std::cmp::Ordering;
@@ -30,23 +31,9 @@ pub(crate) struct KeySpan {
 }
 
 impl KeySpan {
-    pub fn of((from, to): (Bound<Vec<u8>>, Bound<Vec<u8>>)) -> KeySpan {
-        let from = match from {
-            Bound::Included(key) => key,
-            Bound::Excluded(key) => KeySpan::after(&key),
-            Bound::Unbounded => Vec::new(),
-        };
-        let to = match to {
-            Bound::Included(key) => Some(KeySpan::after(&key)),
-            Bound::Excluded(key) => Some(key),
-            Bound::Unbounded => None,
-        };
+    pub fn of(bounds: (Bound<Vec<u8>>, Bound<Vec<u8>>)) -> KeySpan {
+        let (from, to) = key_range(bounds);
         KeySpan { from, to }
-    }
-
-    /// The lowest key above this one.
-    fn after(key: &[u8]) -> Vec<u8> {
-        [key, &[0]].concat()
     }
 }
 

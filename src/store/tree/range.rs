@@ -210,6 +210,17 @@ impl Entries {
         }
         Ok(())
     }
+
+    /// Leaves out all entries from the key on.
+    pub fn seek_back(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        self.move_cut()?;
+        let to = Cut { key: key.to_vec(), after: false };
+        if self.to.as_ref().is_none_or(|own| to < *own) {
+            self.to = Some(to);
+            self.leaf = None;
+        }
+        Ok(())
+    }
 }
 
 impl Leaf {

@@ -54,8 +54,8 @@ impl<'f> WatchRound<'f> {
             self.compared.push(Comparison::new(old, new));
         }
         let at = known.unwrap_or(self.compared.len() - 1);
-        let trees = ((watched.find)(old, &watched.table)?, (watched.find)(new, &watched.table)?);
-        self.compared[at].entries(trees, &watched.keys)
+        let tables = ((watched.find)(old, &watched.table)?, (watched.find)(new, &watched.table)?);
+        self.compared[at].entries(tables, &watched.keys)
     }
 }
 

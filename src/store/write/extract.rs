@@ -2,7 +2,8 @@
 
 use super::WriteTable;
 use crate::store::error::StoreError;
-use crate::store::range::{EntryCursor, RangeEnd, hold};
+use crate::store::range::{EntryCursor, hold};
+use crate::store::ranges::RangeEnd;
 use crate::store::read::HeldEntry;
 use crate::store::types::{Key, KeyRange, Value};
 use std::iter::FusedIterator;
@@ -45,7 +46,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     where
         F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
     {
-        let cursor = EntryCursor::new(self.tree, self.txn.guard(|| KeyRange::encode_range(&keys)));
+        let cursor = EntryCursor::new(self, self.txn.guard(|| KeyRange::encode_range(&keys)));
         Extract { table: self, cursor, take }
     }
 }
@@ -65,7 +66,7 @@ where
     fn find(&mut self, end: RangeEnd) -> Result<Option<HeldEntry<K, V>>, StoreError> {
         loop {
             let pages = &self.table.pages;
-            let found = self.cursor.step(end, pages, &self.table.changes, |entry| hold::<K, V>(pages, entry));
+            let found = self.cursor.step(end, pages, self.table.changes.as_deref(), |entry| hold::<K, V>(pages, entry));
             let Some((key, value)) = found.transpose()? else { return Ok(None) };
             if (self.take)(key.value(), value.value()) {
                 self.table.set(key.bytes().to_vec(), None).inspect_err(|_| self.cursor.stop())?;

@@ -1,18 +1,20 @@
 //! A table within a transaction.
 
-use super::{Now, WriteTxn};
+use super::WriteTxn;
 use crate::store::catalogue::{Part, TableEntry};
-use crate::store::changes::{ByteRange, TableChanges, key_range};
+use crate::store::changes::TableChanges;
+use crate::store::commit::write_set::Now;
 use crate::store::draft::PART;
 use crate::store::error::StoreError;
 use crate::store::file::ReadFile;
 use crate::store::load::{Load, Loaded};
-use crate::store::merged::Merged;
 use crate::store::node;
 use crate::store::pages::ReadPages;
 use crate::store::range::{Range, RangeKeys};
+use crate::store::ranges::{ALL_KEYS, ByteRange, RangeEnd, key_range};
 use crate::store::read::{Held, HeldEntry, ReadTable};
 use crate::store::snapshot::TxnSnapshot;
+use crate::store::stored::StoredTable;
 use crate::store::tree::Stored;
 use crate::store::types::{
     AsValue, EncodeError, Exact, Key, KeyPrefix, KeyRange, Updatable, Value, encode_bounds, encode_key, encode_value,
@@ -21,13 +23,16 @@ use crate::store::types::{
 use bytes::Bytes;
 use std::borrow::Borrow;
 use std::error::Error;
-use std::ops::{Bound, Deref, RangeBounds};
+use std::ops::{Deref, RangeBounds};
 use std::sync::Arc;
+
+/// Once a transaction has asked for the length of a table, it counts so many entries of a range that it removes.
+const COUNTED_MAX: u64 = 4096;
 
 /// A table within a transaction, for reading and writing. It reads the transaction's own changes.
 pub struct WriteTable<'t, K: Key, V: Value> {
     pub(in crate::store) txn: &'t WriteTxn,
-    pub(super) name: String,
+    pub(in crate::store) name: String,
     pub(super) entry: Option<TableEntry>,
     /// The names of the types of its keys and values.
     pub(super) types: [String; 2],
@@ -44,7 +49,7 @@ impl<K: Key, V: Value> Deref for WriteTable<'_, K, V> {
 
 impl<K: Key, V: Value> Drop for WriteTable<'_, K, V> {
     fn drop(&mut self) {
-        let changes = std::mem::take(Arc::make_mut(&mut self.read.changes));
+        let changes = self.read.changes.take().map(Arc::unwrap_or_clone).unwrap_or_default();
         if let Some(table) = self.txn.tables.lock().get_mut(&self.name) {
             table.now = Now::Changed(self.entry.take(), std::mem::take(&mut self.types), changes);
         }
@@ -67,10 +72,27 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
 
     pub(in crate::store) fn set(&mut self, key: Vec<u8>, value: Option<Stored>) -> Result<(), StoreError> {
         self.check_key(&key)?;
-        let changes = Arc::make_mut(&mut self.read.changes);
-        self.txn.take_memory(changes.growth(&key, value.as_ref()))?;
+        let after = |len: u64| {
+            // After an error the next call of `len` counts anew, and meets it again.
+            let was_there = self.get_unnoted(&key).ok()?.is_some();
+            (len + u64::from(value.is_some())).checked_sub(was_there.into())
+        };
+        let len = self.known_len().and_then(after);
+        let txn = self.txn;
+        let changes = self.changes_mut();
+        txn.take_memory(changes.growth(&key, value.as_ref()))?;
         changes.set(key, value);
+        len.inspect(|len| changes.note_len(*len));
         Ok(())
+    }
+
+    fn known_len(&self) -> Option<u64> {
+        self.read.changes.as_ref()?.known_len()
+    }
+
+    /// They are copied first if an iterator shares them.
+    pub(in crate::store) fn changes_mut(&mut self) -> &mut TableChanges {
+        Arc::make_mut(self.read.changes.get_or_insert_default())
     }
 
     /// Writes the bytes of a value. Long ones are written ahead, and take no memory.
@@ -208,23 +230,36 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         &mut self,
         keys: impl RangeBounds<B>,
     ) -> Result<(), StoreError> {
-        let (from, to) = self.txn.guard(|| encode_bounds::<K, Exact, B>(&keys))?;
-        let range = key_range(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
-        self.remove_keys(range)
+        let bounds = self.txn.guard(|| encode_bounds::<K, Exact, B>(&keys))?;
+        self.remove_keys(&key_range(bounds))
     }
 
-    fn remove_keys(&mut self, range: ByteRange) -> Result<(), StoreError> {
-        let changes = Arc::make_mut(&mut self.read.changes);
-        self.txn.take_memory(changes.range_growth(&range))?;
+    fn remove_keys(&mut self, range: &ByteRange) -> Result<(), StoreError> {
+        let len = self.known_len().and_then(|len| len.checked_sub(self.count_few(range)?));
+        let txn = self.txn;
+        let changes = self.changes_mut();
+        txn.take_memory(changes.range_growth(range))?;
         changes.remove_range(range);
+        len.inspect(|len| changes.note_len(*len));
         Ok(())
+    }
+
+    /// The number of entries in a range. None if they are many, or cannot be read.
+    fn count_few(&self, range: &ByteRange) -> Option<u64> {
+        let mut entries = self.cursor(range.clone()).ok()?;
+        for count in 0..COUNTED_MAX {
+            if entries.next(RangeEnd::Front, &self.pages, self.changes.as_deref()).ok()?.is_none() {
+                return Some(count);
+            }
+        }
+        None
     }
 
     /// Writes many entries, in any order, at the speed of the log. They may be more than memory holds, because they are
     /// written ahead of the commit. Of several with the same key the last one counts.
     ///
-    /// The table gets a new tree, so this is for loads that are large beside what it has. A transaction that has opened
-    /// the table before conflicts with it.
+    /// The table gets a new tree, so this is for loads that are large beside what it has. It counts as a read
+    /// and a write of all keys.
     ///
     /// # Errors
     /// [`StoreError::KeyTooLong`]; [`StoreError::Conflict`] if another transaction has changed what this one has read; or
@@ -271,17 +306,15 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
             Some(entry) => entry.number,
             None => self.txn.new_table_number()?,
         };
-        // A change of any entry is a conflict, so that there is no need to note each leaf.
-        self.txn.whole.lock().push(number);
-        self.read.pages.seen = None;
+        self.note_all_read();
+        // Otherwise the entries that it has are loaded as well, and nothing is left of the old tree.
+        let is_unchanged = self.changes_mut().is_empty() && self.merge_buffered()?;
         let mut draft = self.txn.begin_draft()?;
         let mut load = Load::new(&mut draft, number);
-        // Earlier changes of the transaction are loaded as well, and then nothing is left of the old tree.
-        let is_unchanged = self.read.changes.is_empty();
         if !is_unchanged {
-            let ReadTable { pages, tree, changes, .. } = &self.read;
-            let mut entries = Merged::new(*tree, Bound::Unbounded, Bound::Unbounded);
-            while let Some((key, value)) = entries.next(pages, changes)? {
+            let ReadTable { pages, changes, .. } = &self.read;
+            let mut entries = self.cursor(ALL_KEYS)?;
+            while let Some((key, value)) = entries.next(RangeEnd::Front, pages, changes.as_deref())? {
                 match value {
                     Stored::Near(bytes) => load.push(&key, &bytes)?,
                     far => load.push_contents(&key, ReadFile::of_value(pages, far))?,
@@ -295,26 +328,37 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
                 return Ok(load.repeated);
             }
         }
-        let old = self.read.tree.filter(|_| is_unchanged).map(|tree| (tree, &self.read.pages));
-        let Loaded { tree, unused, repeated } = load.finish(old, || TxnSnapshot::new(self.txn.newest()))?;
+        let old = self.stored.filter(|_| is_unchanged).map(|table| (table.tree, &self.read.pages));
+        let Loaded { tree, entries, unused, repeated } = load.finish(old, || TxnSnapshot::new(self.txn.newest()))?;
         if must_be_distinct && repeated.is_some() {
             return Ok(repeated);
         }
-        let pages = self.txn.newest();
-        self.txn.check_conflicts().inspect_err(|e| self.txn.note_conflict(e))?;
+        let pages = self.txn.newest_unchanged()?;
         *self.txn.loaded.lock() = Some(pages.clone());
         self.txn.keep(draft);
-        let replaced = self.read.tree.map(|tree| match is_unchanged {
+        let replaced = self.stored.map(|StoredTable { tree, .. }| match is_unchanged {
             true => Part::TreeAlone(tree.root),
             false => Part::Tree(tree.root),
         });
         // A tree that the catalogue names is detached with its entry, unless its far values go on.
         let is_named = self.entry.as_ref().is_some_and(|entry| self.txn.is_named(entry.root));
         self.txn.unused.lock().extend(unused.into_iter().chain(replaced.filter(|_| is_unchanged || !is_named)));
-        self.txn.take_memory(-(self.read.changes.bytes() as isize))?;
+        self.txn.take_memory(-(self.changes_mut().bytes() as isize))?;
         self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
-        self.read = ReadTable::new(TxnSnapshot::new(pages), Some(tree), TableChanges::default());
+        let stored = StoredTable { number, tree, is_buffered: false };
+        self.read = ReadTable::new(pages, Some(stored), Some(TableChanges::of_loaded(entries)));
         Ok(None)
+    }
+
+    /// Has the table's buffered entries merged, and goes on in the state after that. Returns whether its tree has all entries.
+    fn merge_buffered(&mut self) -> Result<bool, StoreError> {
+        let Some(table) = self.stored else { return Ok(true) };
+        if table.is_merged(&self.pages)? {
+            return Ok(true);
+        }
+        self.txn.store.inner.merge_all()?;
+        self.read.pages = self.txn.newest_unchanged()?;
+        table.is_merged(&self.pages)
     }
 
     /// Removes all entries. The time that this takes does not depend on their number.
@@ -322,7 +366,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// # Errors
     /// [`StoreError::TooLarge`].
     pub fn clear(&mut self) -> Result<(), StoreError> {
-        self.remove_keys((Vec::new(), None))
+        self.remove_keys(&ALL_KEYS)
     }
 }
 

@@ -18,8 +18,9 @@ pub(super) struct Unfinished {
     left_at: Duration,
 }
 
-/// Frees some pages that the structure in the volume does not use any more. Returns whether it has.
-pub(crate) type UnusedPagesStep = Arc<dyn Fn() -> bool + Send + Sync>;
+/// Frees some pages that the structure in the volume does not use any more. Returns whether it has. It is given the end
+/// of the log before the first step, so that later commits do not keep it going.
+pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn) -> bool + Send + Sync>;
 
 impl Cleaner {
     /// Has the structure in the volume free its unused pages, for `most` and one step. Until then they count as live.
@@ -32,7 +33,8 @@ impl Cleaner {
     pub fn free_unused_while(&self, w: &Writer, most: Duration, is_needed: impl Fn() -> bool) -> bool {
         let Some(step) = self.free_step.lock().clone() else { return true };
         let deadline = w.clock.now().saturating_add(most);
-        while !w.tickets.is_over() && is_needed() && step() {
+        let begun = w.appended();
+        while !w.tickets.is_over() && is_needed() && step(begun) {
             if w.clock.now() >= deadline {
                 return false;
             }
@@ -46,6 +48,7 @@ impl Cleaner {
         if !self.free_unused(w, most) {
             return false;
         }
+        w.view_limits.drop_shared();
         let resumed = self.unfinished.lock().take().filter(|work| begun < work.left_at + RESUMED_WITHIN);
         let mut redo = resumed.map_or(Some(w.appended()), |work| work.redo);
         loop {

@@ -1,0 +1,141 @@
+//! Reads the buffered entries of a table in order of their keys, from both ends.
+
+use crate::store::buffer::journal::JournalEntry;
+use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
+use crate::store::ranges::{ByteRange, RangeEnd};
+use std::cmp::Ordering;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The keys of a run that are left.
+struct RunPart {
+    layer: usize,
+    keys: KeyRun,
+    left: Range<usize>,
+}
+
+impl RunPart {
+    #[inline]
+    fn key(&self, end: RangeEnd) -> Option<SortedKey> {
+        end.next(&mut self.left.clone()).map(|at| self.keys[at])
+    }
+
+    /// Leaves out the keys below this one, or those from this one on.
+    fn cut(&mut self, layers: &BufferLayers, end: RangeEnd, table: u32, key: &[u8]) {
+        let buffer = &layers.0[self.layer].buffer;
+        let head = head_of(table, key);
+        let below = self.keys[self.left.clone()].partition_point(|own| own.order(buffer, head, || key).is_lt());
+        match end {
+            RangeEnd::Front => self.left.start += below,
+            RangeEnd::Back => self.left.end = self.left.start + below,
+        }
+    }
+}
+
+/// The entries that tell the values of keys within a range: inserts and removals.
+pub(crate) struct BufferCursor {
+    layers: Arc<BufferLayers>,
+    table: u32,
+    /// Those of the newest layer come first.
+    parts: Vec<RunPart>,
+    /// The layer and the place of the entry at either end, once it was looked at.
+    peeked: [Option<(usize, u32)>; 2],
+    /// The number of keys that were passed over, because they are hidden or removed.
+    pub skipped: u64,
+}
+
+impl BufferCursor {
+    /// None if no key of the range is buffered.
+    pub fn new(layers: &Arc<BufferLayers>, table: u32, (from, to): &ByteRange) -> Option<BufferCursor> {
+        let mut parts = Vec::new();
+        for (number, layer) in layers.0.iter().enumerate().rev() {
+            for keys in layer.buffer.runs(layer.end) {
+                let left = 0..keys.partition_point(|key| key.table() <= table);
+                let mut part = RunPart { layer: number, keys, left };
+                part.cut(layers, RangeEnd::Front, table, from);
+                to.iter().for_each(|to| part.cut(layers, RangeEnd::Back, table, to));
+                if !part.left.is_empty() {
+                    parts.push(part);
+                }
+            }
+        }
+        (!parts.is_empty()).then(|| BufferCursor {
+            layers: layers.clone(),
+            table,
+            parts,
+            peeked: [None; 2],
+            skipped: 0,
+        })
+    }
+
+    /// The entry at one end. It stays there until [`pass`](Self::pass).
+    #[inline]
+    pub fn peek(&mut self, end: RangeEnd) -> Option<JournalEntry<'_>> {
+        if self.peeked[end as usize].is_none() {
+            self.peeked[end as usize] = self.find(end).or_else(|| self.peeked[end.other() as usize].take());
+        }
+        self.peeked[end as usize].map(|at| self.entry(at))
+    }
+
+    /// Goes past the entry that `peek` has returned.
+    #[inline]
+    pub fn pass(&mut self, end: RangeEnd) {
+        self.peeked[end as usize] = None;
+    }
+
+    /// Calls `each` with the entries in order, as long as it returns true.
+    pub fn visit<E>(&mut self, mut each: impl FnMut(JournalEntry<'_>) -> Result<bool, E>) -> Result<(), E> {
+        while self.peek(RangeEnd::Front).map_or(Ok(false), &mut each)? {
+            self.pass(RangeEnd::Front);
+        }
+        Ok(())
+    }
+
+    /// Leaves out the keys below this one, or those from this one on.
+    pub fn cut(&mut self, end: RangeEnd, key: &[u8]) {
+        self.parts.iter_mut().for_each(|part| part.cut(&self.layers, end, self.table, key));
+        self.peeked = self.peeked.map(|at| at.filter(|at| !end.cuts_off(key, self.entry(*at).key)));
+    }
+
+    #[inline]
+    fn entry(&self, (layer, place): (usize, u32)) -> JournalEntry<'_> {
+        self.layers.0[layer].buffer.version(place).entry
+    }
+
+    /// Takes keys from the runs until one has an entry that counts.
+    fn find(&mut self, end: RangeEnd) -> Option<(usize, u32)> {
+        let layers = &self.layers.0;
+        let order =
+            |(a, one): (usize, SortedKey), (b, other): (usize, SortedKey)| match (a, one.first) == (b, other.first) {
+                true => Ordering::Equal,
+                false => one.order(&layers[a].buffer, other.head, || other.bytes(&layers[b].buffer)),
+            };
+        loop {
+            let keys = self.parts.iter().filter_map(|part| Some((part.layer, part.key(end)?)));
+            let next = keys.min_by(|a, b| end.order(order(*a, *b)))?;
+            let mut newest = None;
+            for part in &mut self.parts {
+                let Some(key) = part.key(end).filter(|key| order((part.layer, *key), next).is_eq()) else { continue };
+                end.next(&mut part.left);
+                let layer = &layers[part.layer];
+                if newest.is_none() && key.first < layer.end {
+                    newest = layer.buffer.find_in_cell(key.cell, layer.end).map(|version| (part.layer, version));
+                }
+            }
+            match newest {
+                Some((layer, version)) if self.layers.counts(layer, version) => return Some((layer, version.place)),
+                _ => self.skipped += 1,
+            }
+        }
+    }
+}
+
+impl Drop for BufferCursor {
+    fn drop(&mut self) {
+        // A few are not worth a write to memory that all readers share.
+        if self.skipped >= 16 {
+            self.layers.note_waste(self.skipped);
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The entries of one journal in memory: in the order of their commits, with a hash index to the newest one of each key.
+//! Readers take no lock.
+
+use crate::store::buffer::journal::{Journal, JournalEntry, JournalKind};
+use crate::store::buffer::memory::{AtomicWords, ByteArena};
+use crate::store::buffer::sorted::SortedKeys;
+use crate::store::error::StoreError;
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use zerocopy::little_endian::U32;
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+
+/// The place of the first entry. 0 is that of none.
+pub(super) const FIRST_PLACE: u32 = 1;
+/// The most bytes that an entry takes beside those in its journal: its links, two cells, its end, and its sorted key.
+pub(super) const OVERHEAD: usize = size_of::<VersionLinks>() + 2 * 4 + 4 + 24;
+
+/// It stands before each entry in the arena.
+#[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct VersionLinks {
+    /// The key's cell in the index.
+    cell: U32,
+    /// The number of the key's earlier versions, and the place of the last one.
+    depth: U32,
+    before: U32,
+    /// An earlier version, or its own place. With these a search takes logarithmic time, also for a key that is a counter.
+    jump: U32,
+}
+
+/// An entry in a buffer.
+#[derive(Clone, Copy)]
+pub(crate) struct BufferedVersion<'b> {
+    pub place: u32,
+    pub entry: JournalEntry<'b>,
+    links: &'b VersionLinks,
+}
+
+impl BufferedVersion<'_> {
+    /// The place of the next entry.
+    pub(super) fn end(&self) -> u32 {
+        self.place + (size_of::<VersionLinks>() + self.entry.len()) as u32
+    }
+
+    /// Its key's cell in the index, if it is the first version of a key.
+    pub(super) fn new_cell(&self) -> Option<u32> {
+        (self.links.depth == 0 && self.entry.kind != JournalKind::HideRange).then(|| self.links.cell.get())
+    }
+}
+
+/// The memory of one journal.
+pub(crate) struct WriteBuffer {
+    pub journal: Journal,
+    arena: ByteArena,
+    /// Open addressing, at most half full. A cell has the place of a key's newest version in `place_mask`, and bits of the
+    /// hash above it.
+    cells: AtomicWords,
+    place_mask: u32,
+    hasher: foldhash::quality::RandomState,
+    /// The place behind each entry.
+    ends: AtomicWords,
+    len: AtomicU32,
+    /// The places of the entries that hide ranges.
+    hidden_ranges: RwLock<Vec<u32>>,
+    /// The number of the journal's pages that were read to their ends.
+    pages_read: Mutex<usize>,
+    pub(super) sorted: Mutex<SortedKeys>,
+    /// Work of readers that a merge would have spared them, in entries passed over.
+    pub wasted: AtomicU64,
+}
+
+/// The right to add entries to a buffer.
+pub(crate) struct BufferFiller<'b> {
+    buffer: &'b WriteBuffer,
+    pub(super) pages_read: MutexGuard<'b, usize>,
+}
+
+impl WriteBuffer {
+    pub fn new(journal: Journal) -> Result<WriteBuffer, StoreError> {
+        let entries = journal.limits.entries as usize;
+        let bytes = FIRST_PLACE as usize + journal.limits.bytes as usize + entries * size_of::<VersionLinks>();
+        let refused = |e: std::io::Error| {
+            let why = format!(
+                "there is no memory for a write buffer of {bytes} bytes ({e}): lower `Options::write_buffer_bytes`"
+            );
+            StoreError::Other(std::io::Error::new(e.kind(), why).into())
+        };
+        let arena = ByteArena::new(bytes).map_err(refused)?;
+        assert!(arena.append(&[0; FIRST_PLACE as usize], &[]), "the arena has room for it");
+        Ok(WriteBuffer {
+            journal,
+            arena,
+            cells: AtomicWords::new(2 * entries + 1).map_err(refused)?,
+            place_mask: (bytes.next_power_of_two() - 1) as u32,
+            hasher: Default::default(),
+            ends: AtomicWords::new(entries).map_err(refused)?,
+            len: AtomicU32::new(0),
+            hidden_ranges: RwLock::default(),
+            pages_read: Mutex::new(0),
+            sorted: Mutex::default(),
+            wasted: AtomicU64::new(0),
+        })
+    }
+
+    /// The number of entries.
+    pub fn len(&self) -> u32 {
+        self.len.load(Ordering::Acquire)
+    }
+
+    /// About the bytes of memory that it takes.
+    pub fn memory(&self) -> u64 {
+        (self.arena.bytes().len() + self.len() as usize * (OVERHEAD - size_of::<VersionLinks>())) as u64
+    }
+
+    /// The place behind the first `count` entries, which it has.
+    pub(super) fn end_of(&self, count: u32) -> u32 {
+        count.checked_sub(1).map_or(FIRST_PLACE, |last| self.ends[last as usize].load(Ordering::Relaxed))
+    }
+
+    /// The bytes that the journal has of the `count` entries below a place.
+    pub(super) fn bytes_below(end: u32, count: u32) -> u32 {
+        end - FIRST_PLACE - count * size_of::<VersionLinks>() as u32
+    }
+
+    pub(super) fn hidden_ranges(&self, end: u32) -> Vec<u32> {
+        self.hidden_ranges.read().iter().copied().take_while(|place| *place < end).collect()
+    }
+
+    /// The entry that begins at a place.
+    #[inline]
+    pub(super) fn version(&self, place: u32) -> BufferedVersion<'_> {
+        let split = VersionLinks::ref_from_prefix(&self.arena.bytes()[place as usize..]).ok();
+        let version =
+            split.and_then(|(links, rest)| Some(BufferedVersion { place, entry: JournalEntry::decode(rest)?, links }));
+        version.unwrap_or_else(|| unreachable!("a place is known only after its entry was appended"))
+    }
+
+    /// The entries between two places, oldest first.
+    pub(super) fn versions(&self, from: u32, end: u32) -> impl Iterator<Item = BufferedVersion<'_>> {
+        let at = move |place: u32| (place < end).then(|| self.version(place));
+        std::iter::successors(at(from), move |version| at(version.end()))
+    }
+
+    /// A key's cell, the bits of its hash that belong there, and its newest version.
+    #[inline]
+    fn cell_of(&self, table: u32, key: &[u8]) -> (usize, u32, Option<BufferedVersion<'_>>) {
+        let cells = &*self.cells;
+        let hash = self.hasher.hash_one((table, key));
+        let tag = hash as u32 & !self.place_mask;
+        let mut cell = (((hash >> 32) * cells.len() as u64) >> 32) as usize;
+        loop {
+            let word = cells[cell].load(Ordering::Acquire);
+            if word == 0 {
+                return (cell, tag, None);
+            }
+            if word & !self.place_mask == tag {
+                let version = self.version(word & self.place_mask);
+                if version.entry.table == table && version.entry.key == key {
+                    return (cell, tag, Some(version));
+                }
+            }
+            cell = if cell + 1 == cells.len() { 0 } else { cell + 1 };
+        }
+    }
+
+    /// A key's newest version below a place.
+    #[inline]
+    pub(super) fn find(&self, table: u32, key: &[u8], end: u32) -> Option<BufferedVersion<'_>> {
+        self.below(self.cell_of(table, key).2?, end)
+    }
+
+    /// The same for the key that has this cell.
+    #[inline]
+    pub(super) fn find_in_cell(&self, cell: u32, end: u32) -> Option<BufferedVersion<'_>> {
+        self.below(self.version(self.cells[cell as usize].load(Ordering::Acquire) & self.place_mask), end)
+    }
+
+    #[inline]
+    fn below<'b>(&'b self, mut version: BufferedVersion<'b>, end: u32) -> Option<BufferedVersion<'b>> {
+        while version.place >= end {
+            let VersionLinks { depth, before, jump, .. } = version.links;
+            if *depth == 0 {
+                return None;
+            }
+            version = self.version(if jump.get() >= end { jump.get() } else { before.get() });
+        }
+        Some(version)
+    }
+
+    /// The jump of the version after this one. Two jumps of equal length in a row become one.
+    fn jump_after(&self, before: BufferedVersion<'_>) -> u32 {
+        let near = self.version(before.links.jump.get());
+        let far = self.version(near.links.jump.get());
+        let [a, b, c] = [before, near, far].map(|version| version.links.depth.get());
+        if a - b == b - c { far.place } else { before.place }
+    }
+
+    /// Waits for another thread that adds entries.
+    pub fn filler(&self) -> BufferFiller<'_> {
+        BufferFiller { buffer: self, pages_read: self.pages_read.lock() }
+    }
+}
+
+impl BufferFiller<'_> {
+    /// Adds an entry, which is given with its bytes. Returns false if it exceeds the journal's limits.
+    #[must_use]
+    pub fn push(&mut self, entry: JournalEntry<'_>, bytes: &[u8]) -> bool {
+        let buffer = self.buffer;
+        let len = buffer.len();
+        let place = buffer.end_of(len);
+        let is_range = entry.kind == JournalKind::HideRange;
+        let (cell, tag, before) = if is_range { (0, 0, None) } else { buffer.cell_of(entry.table, entry.key) };
+        let links = VersionLinks {
+            cell: U32::new(cell as u32),
+            depth: before.map_or(U32::ZERO, |before| before.links.depth + 1),
+            before: before.map_or(0, |before| before.place).into(),
+            jump: before.map_or(place, |before| buffer.jump_after(before)).into(),
+        };
+        if len == buffer.journal.limits.entries || !buffer.arena.append(links.as_bytes(), bytes) {
+            return false;
+        }
+        if is_range {
+            buffer.hidden_ranges.write().push(place);
+        } else {
+            buffer.cells[cell].store(tag | place, Ordering::Release);
+        }
+        buffer.ends[len as usize].store(buffer.arena.bytes().len() as u32, Ordering::Relaxed);
+        buffer.len.store(len + 1, Ordering::Release);
+        true
+    }
+}

@@ -1,0 +1,291 @@
+//! The pages of a journal.
+//!
+//! ```text
+//! page:    'J' | number of entries on earlier pages u32 | entries | zeros
+//! entry:   kind u8 | table u32 | length of the key u16 | of the value u16 | key | value
+//! ```
+//!
+//! All numbers are little-endian. List pages name the pages in order, as those of a [`draft`](crate::store::draft) do.
+
+use crate::error::WriteError;
+use crate::lsn::PageId;
+use crate::store::draft::IDS_AT;
+use crate::store::error::StoreError;
+use crate::store::node::{self, Damage};
+use crate::store::pages::ReadPages;
+use crate::volume::mtr::Mtr;
+use zerocopy::little_endian::{U16, U32};
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+
+const MARK: u8 = b'J';
+const PAGE_HEADER: usize = 5;
+pub(crate) const ENTRY_HEADER: usize = size_of::<EntryHeader>();
+/// A page gets no more deltas. With 32 the engine would read it, and log it again as a whole.
+const DELTAS_MAX: u8 = 30;
+
+#[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct EntryHeader {
+    kind: u8,
+    table: U32,
+    key: U16,
+    value: U16,
+}
+
+/// A journal's entry in the catalogue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Journal {
+    /// The end of the log when it was made. No two journals have the same, not even after a rewind.
+    pub id: u64,
+    /// Its first list page.
+    pub list: PageId,
+    pub limits: JournalSize,
+}
+
+/// A number of entries, and their bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct JournalSize {
+    pub entries: u32,
+    pub bytes: u32,
+}
+
+impl JournalSize {
+    /// The limits of the largest journal.
+    pub const MAX: JournalSize = JournalSize { entries: 1 << 23, bytes: 1 << 30 };
+
+    pub fn plus(self, more: JournalSize) -> JournalSize {
+        JournalSize { entries: self.entries.saturating_add(more.entries), bytes: self.bytes.saturating_add(more.bytes) }
+    }
+
+    pub fn fits(self, limits: JournalSize) -> bool {
+        self.entries <= limits.entries && self.bytes <= limits.bytes
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum JournalKind {
+    Insert = 1,
+    Remove = 2,
+    /// Earlier entries of the key do not count, so the tree tells its value.
+    Hide = 3,
+    /// The same for all keys from `key` to `value`, both included.
+    HideRange = 4,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct JournalEntry<'a> {
+    pub kind: JournalKind,
+    pub table: u32,
+    pub key: &'a [u8],
+    pub value: &'a [u8],
+}
+
+impl<'a> JournalEntry<'a> {
+    /// Writes a value, or removes the key.
+    pub fn change(table: u32, key: &'a [u8], value: Option<&'a [u8]>) -> JournalEntry<'a> {
+        let kind = if value.is_some() { JournalKind::Insert } else { JournalKind::Remove };
+        JournalEntry { kind, table, key, value: value.unwrap_or_default() }
+    }
+
+    /// The value that it writes, if it is an insert.
+    #[inline]
+    pub fn written(&self) -> Option<&'a [u8]> {
+        (self.kind == JournalKind::Insert).then_some(self.value)
+    }
+
+    #[inline]
+    pub fn len(&self) -> usize {
+        ENTRY_HEADER + self.key.len() + self.value.len()
+    }
+
+    /// The entry with which the bytes begin.
+    #[inline]
+    pub fn decode(bytes: &'a [u8]) -> Option<JournalEntry<'a>> {
+        let (header, rest) = EntryHeader::ref_from_prefix(bytes).ok()?;
+        let (key, rest) = rest.split_at_checked(header.key.get().into())?;
+        let kind = match header.kind {
+            1 => JournalKind::Insert,
+            2 => JournalKind::Remove,
+            3 => JournalKind::Hide,
+            4 => JournalKind::HideRange,
+            _ => return None,
+        };
+        Some(JournalEntry { kind, table: header.table.get(), key, value: rest.get(..header.value.get().into())? })
+    }
+
+    /// Whether a leaf can hold it. Only such entries are written to a journal.
+    pub fn fits(&self, page_size: usize) -> bool {
+        let most = node::key_max(page_size);
+        let is_range = self.kind == JournalKind::HideRange;
+        self.key.len() <= most
+            && self.value.len() <= if is_range { most } else { node::near_max(page_size, self.key.len()) }
+    }
+}
+
+/// Each entry in these bytes, with its own bytes.
+pub(super) fn entries_in(mut bytes: &[u8]) -> impl Iterator<Item = (JournalEntry<'_>, &[u8])> {
+    std::iter::from_fn(move || {
+        let entry = JournalEntry::decode(bytes)?;
+        Some((entry, bytes.split_off(..entry.len())?))
+    })
+}
+
+/// The entries of one commit.
+#[derive(Default)]
+pub(crate) struct JournalBatch {
+    bytes: Vec<u8>,
+    count: u32,
+}
+
+impl JournalBatch {
+    /// Adds an entry that [fits](JournalEntry::fits).
+    pub fn push(&mut self, entry: JournalEntry<'_>) {
+        let header = EntryHeader {
+            kind: entry.kind as u8,
+            table: entry.table.into(),
+            key: U16::new(entry.key.len() as u16),
+            value: U16::new(entry.value.len() as u16),
+        };
+        self.bytes.reserve(entry.len());
+        [header.as_bytes(), entry.key, entry.value].iter().for_each(|part| self.bytes.extend_from_slice(part));
+        self.count += 1;
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    pub fn size(&self) -> JournalSize {
+        JournalSize { entries: self.count, bytes: u32::try_from(self.bytes.len()).unwrap_or(u32::MAX) }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (JournalEntry<'_>, &[u8])> {
+        entries_in(&self.bytes)
+    }
+}
+
+/// The place of a journal's next entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct JournalEnd {
+    /// The last list page, and the offset behind its last id.
+    list: PageId,
+    listed: usize,
+    /// The last page, the offset behind its last entry, and the number of its deltas.
+    page: PageId,
+    used: usize,
+    deltas: u8,
+    pub size: JournalSize,
+}
+
+impl JournalEnd {
+    /// Of a journal without pages.
+    pub fn new(list: PageId) -> JournalEnd {
+        JournalEnd { list, listed: IDS_AT, page: PageId::ROOT, used: 0, deltas: DELTAS_MAX, size: Default::default() }
+    }
+
+    /// Adds entries to an MTR, with one patch for each page. Returns the end that the journal has if the MTR is appended.
+    pub fn write(mut self, mtr: &mut Mtr, page_size: usize, batch: &JournalBatch) -> Result<JournalEnd, WriteError> {
+        let mut left = &batch.bytes[..];
+        let mut new_ids = Vec::new();
+        if self.deltas < DELTAS_MAX {
+            let some = self.take(&mut left, page_size - self.used);
+            if !some.is_empty() {
+                mtr.patch(self.page, self.used as u32, some);
+                self.used += some.len();
+                self.deltas += 1;
+            }
+        }
+        while !left.is_empty() {
+            let before = self.size.entries.to_le_bytes();
+            let page = [&[MARK], &before[..], self.take(&mut left, page_size - PAGE_HEADER)].concat();
+            assert!(page.len() > PAGE_HEADER, "an entry takes at most half of a page");
+            self.page = mtr.alloc()?;
+            mtr.patch(self.page, 0, &page);
+            self.used = page.len();
+            self.deltas = 1;
+            new_ids.extend(self.page.0.to_le_bytes());
+        }
+        self.list(mtr, page_size, &new_ids).map(|()| self)
+    }
+
+    /// Takes as many whole entries as fit into `room`.
+    fn take<'b>(&mut self, left: &mut &'b [u8], room: usize) -> &'b [u8] {
+        let mut len = 0;
+        for (entry, _) in entries_in(left) {
+            if len + entry.len() > room {
+                break;
+            }
+            len += entry.len();
+            self.size.entries += 1;
+        }
+        self.size.bytes += len as u32;
+        left.split_off(..len).unwrap_or_default()
+    }
+
+    fn list(&mut self, mtr: &mut Mtr, page_size: usize, mut ids: &[u8]) -> Result<(), WriteError> {
+        while !ids.is_empty() {
+            if self.listed == page_size {
+                let next = mtr.alloc()?;
+                mtr.patch(self.list, 0, &next.0.to_le_bytes());
+                self.list = next;
+                self.listed = IDS_AT;
+            }
+            let some = ids.split_off(..ids.len().min(page_size - self.listed)).unwrap_or_default();
+            mtr.patch(self.list, self.listed as u32, some);
+            self.listed += some.len();
+        }
+        Ok(())
+    }
+}
+
+/// A page of a journal, for reading.
+pub(super) struct JournalPage<'a> {
+    /// The number of entries on earlier pages.
+    pub before: u32,
+    /// The number of its own entries.
+    pub count: u32,
+    entries: &'a [u8],
+}
+
+impl<'a> JournalPage<'a> {
+    pub fn open(page: &'a [u8]) -> Result<JournalPage<'a>, Damage> {
+        let Some((&[MARK, a, b, c, d], rest)) = page.split_first_chunk::<PAGE_HEADER>() else {
+            return Err(Damage("it should belong to a journal"));
+        };
+        let whole = entries_in(rest).take_while(|(entry, _)| entry.fits(page.len()));
+        let (count, len) = whole.fold((0, 0), |(count, len), (entry, _)| (count + 1, len + entry.len()));
+        if rest.get(len).is_some_and(|kind| *kind != 0) {
+            return Err(Damage("an entry of its journal is malformed"));
+        }
+        Ok(JournalPage { before: u32::from_le_bytes([a, b, c, d]), count, entries: &rest[..len] })
+    }
+
+    pub fn entries(&self) -> impl Iterator<Item = (JournalEntry<'a>, &'a [u8])> + use<'a> {
+        entries_in(self.entries)
+    }
+}
+
+/// The ids of a journal's pages, as its list pages have them.
+pub(super) struct JournalPages(Vec<bytes::Bytes>);
+
+impl JournalPages {
+    pub fn read(pages: &impl ReadPages, journal: &Journal) -> Result<JournalPages, StoreError> {
+        let lists_max = journal.limits.entries as usize * 8 / (pages.page_size() - IDS_AT) + 1;
+        let mut lists = Vec::new();
+        let mut next = journal.list;
+        while next != PageId::ROOT {
+            if lists.len() == lists_max {
+                return Err(Damage("its journal has more pages than entries").at(next));
+            }
+            let list = pages.read(next)?;
+            next = PageId(list.first_chunk().map_or(0, |id| u64::from_le_bytes(*id)));
+            let count = list[IDS_AT..].as_chunks().0.partition_point(|id| *id != [0; 8]);
+            lists.push(list.slice(IDS_AT..IDS_AT + 8 * count));
+        }
+        Ok(JournalPages(lists))
+    }
+
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = PageId> {
+        self.0.iter().flat_map(|ids| ids.as_chunks().0).map(|id| PageId(u64::from_le_bytes(*id)))
+    }
+}

@@ -1,0 +1,273 @@
+//! Puts the entries of the oldest journal into the trees, in order of their keys and in small steps. Then it frees the journal.
+
+use crate::bugs::seeded_bug;
+use crate::error::ReadError;
+use crate::error_kind::ErrorKind;
+use crate::lsn::{Lsn, PageId};
+use crate::store::Inner;
+use crate::store::apply;
+use crate::store::buffer::journal::{JournalBatch, JournalEntry};
+use crate::store::buffer::layers::{BufferLayer, BufferLayers};
+use crate::store::buffer::sorted::{KeyRun, SortedKey};
+use crate::store::catalogue::Catalogue;
+use crate::store::commit::is_full;
+use crate::store::edit::{Edit, of_commit};
+use crate::store::error::StoreError;
+use crate::store::pages::ReadPages;
+use crate::store::snapshot::TxnSnapshot;
+use crate::store::tree::merge::{KeyChange, TreeEffects};
+use crate::volume::commit::Commit;
+use crate::volume::mtr::Mtr;
+use std::sync::Arc;
+
+/// A step ends at about this many bytes of log, or an eighth of its journal's limit. Commits wait behind it in the one log.
+const STEP_BYTES: usize = 128 << 10;
+/// The most leaves of a step. They are read at the same time.
+const STEP_LEAVES: usize = 64;
+/// The most keys of a step.
+const STEP_KEYS: usize = 2048;
+/// The most bytes of entries that move on to a newer journal, because their leaves cannot be read.
+const LEFT_MAX: usize = 256 << 10;
+
+/// A merge under way.
+pub(crate) struct JournalMerge {
+    /// Its steps fail after a rewind, as this does.
+    mtr: Mtr,
+    catalogue: Catalogue,
+    layer: BufferLayer,
+    keys: KeyRun,
+    /// The number of keys that are done.
+    done: usize,
+    /// Those of them whose leaves cannot be read, their bytes, and the last reason.
+    left: Vec<SortedKey>,
+    left_bytes: usize,
+    damage: Option<String>,
+    /// The last step. The next one is made while it is written.
+    in_flight: Option<Commit>,
+}
+
+/// The result of a step.
+pub(crate) enum MergeStep {
+    /// There is no journal to merge.
+    Idle,
+    Moved,
+    /// A journal is gone. Some of its entries may have moved on to a newer one, for this reason.
+    Ended(Option<String>),
+}
+
+/// Whether the error is one of a few pages, so that other leaves can be merged.
+fn is_damage(e: &StoreError) -> bool {
+    e.kind() == ErrorKind::Damaged || matches!(e, StoreError::Read(ReadError::Lost { .. }))
+}
+
+impl JournalMerge {
+    /// The address at which its journal was made.
+    pub fn journal(&self) -> Lsn {
+        Lsn(self.layer.buffer.journal.id)
+    }
+
+    /// The number of the next keys that belong to one table and to at most `most` leaves, and these leaves.
+    fn plan(&self, pages: &TxnSnapshot, most: usize) -> Result<(usize, Vec<PageId>), StoreError> {
+        let rest = &self.keys[self.done..];
+        let table = rest[0].table();
+        let of_table = &rest[..rest.partition_point(|key| key.table() == table)];
+        let Some(entry) = self.catalogue.tree_entry(pages, table)? else { return Ok((of_table.len(), Vec::new())) };
+        let keys = &of_table[..of_table.len().min(STEP_KEYS)];
+        let buffer = &self.layer.buffer;
+        let mut count = 0;
+        let mut leaves = Vec::new();
+        while count < keys.len() && leaves.len() < most {
+            let path = entry.tree.path_to(pages, keys[count].bytes(buffer))?;
+            count += keys[count..].iter().take_while(|key| path.covers(key.bytes(buffer))).count();
+            leaves.push(path.leaf);
+        }
+        Ok((count, leaves))
+    }
+
+    /// The entry that the trees need for a key. None if it is hidden, or a newer journal has the key.
+    fn entry<'l>(&self, layers: &'l BufferLayers, key: &SortedKey) -> Option<JournalEntry<'l>> {
+        let found = layers.entry_of_oldest(key);
+        seeded_bug!(HiddenKeyMerged: found = found.or_else(|| layers.0[0].entry_in_cell(key.cell)));
+        found
+    }
+
+    /// Changes the leaves of some of the next `count` keys, and returns their number.
+    fn apply(&self, edit: &mut Edit, layers: &BufferLayers, count: usize) -> Result<usize, StoreError> {
+        let keys = &self.keys[self.done..][..count];
+        let table = keys[0].table();
+        // A table without an entry was removed.
+        let Some(entry) = self.catalogue.tree_entry(edit, table)? else { return Ok(count) };
+        let step_bytes = STEP_BYTES.min(self.layer.buffer.journal.limits.bytes as usize / 8).max(1);
+        let mut bytes = 0;
+        let mut places = Vec::new();
+        let mut changes: Vec<KeyChange<'_>> = Vec::new();
+        let mut end = count;
+        for (place, key) in keys.iter().enumerate() {
+            if bytes >= step_bytes {
+                end = place;
+                break;
+            }
+            let Some(entry) = self.entry(layers, key) else { continue };
+            bytes += entry.len();
+            places.push(place);
+            changes.push((entry.key, entry.written()));
+        }
+        let mut effects = TreeEffects::default();
+        let mut done = 0;
+        while done < changes.len() && effects.logged < step_bytes {
+            done += entry.tree.change_leaf(edit, &changes[done..], &mut effects)?;
+        }
+        effects.far.iter().try_for_each(|(len, root)| apply::detach_far(&self.catalogue, edit, *len, *root))?;
+        if effects.growth != 0 {
+            self.catalogue.set_tree_entry(edit, table, entry.grown(effects.growth))?;
+        }
+        Ok(places.get(done).copied().unwrap_or(end))
+    }
+
+    /// Leaves the next keys to a later merge. Fails if they are too many.
+    fn leave(&mut self, count: usize, reason: StoreError) -> Result<(), StoreError> {
+        let keys = &self.keys[self.done..][..count];
+        let entries = keys.iter().filter_map(|key| self.layer.entry_in_cell(key.cell));
+        let bytes = self.left_bytes + entries.map(|entry| entry.len()).sum::<usize>();
+        if bytes > LEFT_MAX {
+            return Err(reason);
+        }
+        self.left.extend_from_slice(keys);
+        self.left_bytes = bytes;
+        self.damage = Some(reason.to_string());
+        self.done += count;
+        Ok(())
+    }
+}
+
+impl Inner {
+    /// Makes one step of the merge. If no journal is closed, it closes the open one if that is older than `before`.
+    pub(super) fn merge_step(
+        self: &Arc<Inner>,
+        work: &mut Option<JournalMerge>,
+        before: Lsn,
+    ) -> Result<MergeStep, StoreError> {
+        work.take_if(|merge| merge.mtr.check_timeline().is_err());
+        let merge = match work {
+            Some(merge) => merge,
+            None => match self.begin_merge(before)? {
+                Some(merge) => work.insert(merge),
+                None => return Ok(MergeStep::Idle),
+            },
+        };
+        let steps = self.freeing.steps();
+        let step = if merge.done < merge.keys.len() { self.merge_keys(merge) } else { self.end_merge(merge) };
+        match step {
+            Ok(Some(last)) => {
+                let ended = work.take();
+                // Durable states have the journal until now, and readers would have to read it again.
+                last.wait()?;
+                self.lock_newest().journals.iter().for_each(|journals| journals.release_merged(&self.volume));
+                Ok(MergeStep::Ended(ended.and_then(|merge| merge.damage)))
+            }
+            Ok(None) => Ok(MergeStep::Moved),
+            // The next step begins anew.
+            Err(_) if merge.mtr.check_timeline().is_err() => Ok(MergeStep::Moved),
+            Err(e) if is_full(&e) && self.has_made_room(steps) => Ok(MergeStep::Moved),
+            Err(e) => Err(e),
+        }
+    }
+
+    fn begin_merge(&self, before: Lsn) -> Result<Option<JournalMerge>, StoreError> {
+        if self.lock_newest().journals.is_none() {
+            // Journals of an earlier writer are read without the lock, which commits to files need, too.
+            TxnSnapshot::new(self.volume.newest()).layers()?;
+        }
+        let mut state = self.lock_newest();
+        let mtr = self.volume.begin();
+        state.follow(mtr.timeline());
+        let Some(catalogue) = state.catalogue(&self.volume)? else { return Ok(None) };
+        let journals = state.journals(&self.volume)?;
+        if journals.closed.is_empty() && journals.open.as_ref().is_some_and(|open| open.buffer.journal.id < before.0) {
+            journals.close();
+        }
+        let oldest = journals.closed.first().filter(|oldest| before.is_none() || oldest.buffer.journal.id < before.0);
+        let Some(layer) = oldest.cloned() else { return Ok(None) };
+        drop(state);
+        let keys = layer.buffer.one_run(layer.end);
+        Ok(Some(JournalMerge {
+            mtr,
+            catalogue,
+            layer,
+            keys,
+            done: 0,
+            left: Vec::new(),
+            left_bytes: 0,
+            damage: None,
+            in_flight: None,
+        }))
+    }
+
+    /// Merges the next keys. After an error of some page it tries one leaf alone, and leaves out the keys of that one.
+    fn merge_keys(self: &Arc<Inner>, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
+        let mut count = 1;
+        let mut merge_leaves = |merge: &mut JournalMerge, most| {
+            let pages = TxnSnapshot::new(self.volume.newest());
+            count = 1;
+            let (planned, leaves) = merge.plan(&pages, most)?;
+            count = planned;
+            pages.prefetch(&leaves);
+            // The view would keep a full volume from freeing space for the step.
+            drop(pages);
+            self.append_step(merge, planned)
+        };
+        let merged = match merge_leaves(merge, STEP_LEAVES) {
+            Err(e) if is_damage(&e) => merge_leaves(merge, 1),
+            merged => merged,
+        };
+        match merged {
+            Err(e) if is_damage(&e) => merge.leave(count, e)?,
+            Err(e) => return Err(e),
+            Ok(commit) => {
+                commit.send();
+                merge.in_flight.replace(commit).map_or(Ok(()), |earlier| earlier.wait())?;
+            }
+        }
+        self.lock_commits(&merge.mtr)?.journals(&self.volume)?.merged = merge.done as f64 / merge.keys.len() as f64;
+        Ok(None)
+    }
+
+    fn append_step(self: &Arc<Inner>, merge: &mut JournalMerge, count: usize) -> Result<Commit, StoreError> {
+        // Keys are hidden only under this lock.
+        let _trees = self.lock_trees()?;
+        let layers = self.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
+        let mut edit = Edit::of_merge(&self.volume, merge.mtr.again());
+        let done = merge.apply(&mut edit, &layers, count)?;
+        let must_free = edit.must_free;
+        let mut mtr = edit.finish();
+        if must_free {
+            mtr.detaches();
+        }
+        let commit = mtr.append().map_err(of_commit)?;
+        merge.done += done;
+        if must_free {
+            self.free_soon();
+        }
+        Ok(commit)
+    }
+
+    /// Removes the journal. Entries that could not be merged move on to the open one.
+    fn end_merge(self: &Arc<Inner>, merge: &JournalMerge) -> Result<Option<Commit>, StoreError> {
+        let _trees = self.lock_trees()?;
+        let mut state = self.lock_commits(&merge.mtr)?;
+        let journals = state.journals(&self.volume)?;
+        let layers = journals.layers();
+        let mut left = JournalBatch::default();
+        merge.left.iter().filter_map(|key| merge.entry(&layers, key)).for_each(|entry| left.push(entry));
+        if !left.is_empty() {
+            journals.make_room(&self.volume, (merge.catalogue, &merge.mtr), left.size(), true)?;
+        }
+        let mut edit = Edit::new(&self.volume, merge.mtr.again());
+        merge.catalogue.remove_journal(&mut edit, &merge.layer.buffer.journal)?;
+        edit.mtr().detaches();
+        let commit = journals.append(edit.finish(), self.volume.page_size(), &left).map_err(of_commit)?;
+        journals.remove_oldest();
+        self.free_soon();
+        Ok(Some(commit))
+    }
+}

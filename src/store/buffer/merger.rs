@@ -1,0 +1,209 @@
+//! When journals are merged, and by which thread. A store has a thread for that as long as it has a journal.
+
+use crate::engine::disk::limits::start_thread;
+use crate::engine::writer::tickets::Parked;
+use crate::lsn::Lsn;
+use crate::store::Inner;
+use crate::store::buffer::merge::{JournalMerge, MergeStep};
+use crate::store::buffer::pace::{AGE_MAX, IDLE};
+use crate::store::commit::state::CommitState;
+use crate::store::error::StoreError;
+use crossbeam_channel::Receiver;
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// The pause after a step that has failed. It doubles with each further one, up to the second time.
+const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// A commit that waits for the merge looks again after this time, also without news.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+pub(crate) struct Merger {
+    /// It is held for a step, and taken before the lock of the trees.
+    work: Mutex<Option<JournalMerge>>,
+    sleeper: Arc<Parked>,
+    /// Disconnected when the thread has ended.
+    ended: Mutex<Option<Receiver<()>>>,
+    /// The reason why entries were left unmerged, or why the last step has failed.
+    trouble: Mutex<Option<String>>,
+    /// In a simulated volume: the number of commits.
+    commits: AtomicU64,
+}
+
+impl Merger {
+    pub fn new() -> Merger {
+        Merger {
+            work: Mutex::default(),
+            sleeper: Arc::new(Parked::new()),
+            ended: Mutex::default(),
+            trouble: Mutex::default(),
+            commits: AtomicU64::new(0),
+        }
+    }
+
+    /// No step is made until the guard is dropped.
+    #[cfg(test)]
+    pub fn hold(&self) -> impl Sized {
+        self.work.lock()
+    }
+
+    /// Wakes the thread, which ends because the store has no handle left. Returns what tells of its end.
+    pub fn end(&self) -> Option<Receiver<()>> {
+        self.sleeper.unpark();
+        self.ended.lock().take()
+    }
+}
+
+/// The memory of the thread between its turns.
+struct MergerThread {
+    store: Weak<Inner>,
+    /// The open journal, its number of entries, and the time since which it has them.
+    seen: (u64, u32, Instant),
+    /// The pause after the next failure, and the end of that after the last one.
+    pause: Duration,
+    paused_until: Instant,
+    /// It has told the store of its end.
+    has_ended: bool,
+}
+
+impl MergerThread {
+    /// Does what is due. Returns the time until the next turn, or none at the end.
+    fn turn(&mut self) -> Option<Duration> {
+        let inner = self.store.upgrade()?;
+        let now = Instant::now();
+        let mut state = inner.lock_newest();
+        let is_over = inner.freeing.is_over() || !inner.volume.takes_writes();
+        if is_over || state.journals.as_ref().is_some_and(|journals| journals.is_empty()) {
+            state.has_merger = false;
+            self.has_ended = true;
+            return None;
+        }
+        if now < self.paused_until {
+            return Some(self.paused_until - now);
+        }
+        if let Some(journals) = state.journals.as_mut().filter(|journals| journals.closed.is_empty())
+            && let Some(open) = &journals.open
+        {
+            if (self.seen.0, self.seen.1) != (open.buffer.journal.id, open.buffer.len()) {
+                self.seen = (open.buffer.journal.id, open.buffer.len(), now);
+            }
+            // Entries that could not be merged are tried again only as often as any journal is merged.
+            let is_idle = now - self.seen.2 >= IDLE && inner.merger.trouble.lock().is_none();
+            if !is_idle && now.saturating_duration_since(open.opened_at) < AGE_MAX {
+                return Some(IDLE / 4);
+            }
+            journals.close();
+        }
+        let may_be_empty = state.journals.is_none();
+        drop(state);
+        match inner.merge_some(Lsn::NONE) {
+            // A state without a catalogue has no journal.
+            Ok(false) if may_be_empty => drop(inner.lock_newest().journals(&inner.volume)),
+            Ok(_) => self.pause = AFTER_FAILURE.0,
+            Err(_) => {
+                self.paused_until = Instant::now() + self.pause;
+                self.pause = AFTER_FAILURE.1.min(2 * self.pause);
+            }
+        }
+        Some(Duration::ZERO)
+    }
+}
+
+impl Drop for MergerThread {
+    /// After a panic commits merge by themselves, or start another thread.
+    fn drop(&mut self) {
+        if let Some(inner) = self.store.upgrade().filter(|_| !self.has_ended) {
+            inner.lock_newest().has_merger = false;
+        }
+    }
+}
+
+impl Inner {
+    /// Makes one step of the merge of the journals that are older than `before`, or with `Lsn::NONE` of all that are closed.
+    /// Returns whether there was any. The caller has no lock.
+    pub fn merge_some(self: &Arc<Inner>, before: Lsn) -> Result<bool, StoreError> {
+        self.check_here()?;
+        let mut work = self.merger.work.lock();
+        let is_newer = work.as_ref().is_some_and(|merge| !before.is_none() && merge.journal() >= before);
+        let step = if is_newer { Ok(MergeStep::Idle) } else { self.merge_step(&mut work, before) };
+        if !matches!(step, Ok(MergeStep::Idle)) {
+            self.lock_newest().journals.iter_mut().for_each(|journals| journals.is_stuck = step.is_err());
+            self.committer.merge_moved.notify_all();
+        }
+        match &step {
+            Ok(MergeStep::Ended(damage)) => self.report_merge(damage.clone()),
+            Err(e) if self.volume.takes_writes() => self.report_merge(Some(e.to_string())),
+            _ => (),
+        }
+        // The thread and a caller that waits for the merge take turns.
+        MutexGuard::unlock_fair(work);
+        step.map(|step| !matches!(step, MergeStep::Idle))
+    }
+
+    fn report_merge(&self, trouble: Option<String>) {
+        *self.merger.trouble.lock() = trouble;
+    }
+
+    /// Merges all that was committed before the call.
+    pub fn merge_all(self: &Arc<Inner>) -> Result<(), StoreError> {
+        let before = self.volume.appended();
+        while self.merge_some(before)? {}
+        Ok(())
+    }
+
+    /// Starts the thread, or wakes it. A simulated volume keeps its own schedule.
+    pub fn merge_soon(self: &Arc<Inner>, state: &mut CommitState) {
+        if self.volume.is_driven() || state.journals.as_ref().is_some_and(|journals| journals.is_empty()) {
+            return;
+        }
+        let sleeper = self.merger.sleeper.clone();
+        if state.has_merger {
+            return sleeper.unpark();
+        }
+        let store = Arc::downgrade(self);
+        let (running, ended) = crossbeam_channel::bounded::<()>(0);
+        let run = move || {
+            // Dropped last, when the thread no longer keeps the volume open.
+            let _running = running;
+            let now = Instant::now();
+            let mut thread =
+                MergerThread { store, seen: (0, 0, now), pause: AFTER_FAILURE.0, paused_until: now, has_ended: false };
+            while let Some(pause) = thread.turn() {
+                if !pause.is_zero() {
+                    sleeper.park(pause);
+                }
+            }
+        };
+        // Without a thread the commits merge when they have to.
+        if start_thread("quorate-merge", 1 << 20, Duration::ZERO, run).is_ok() {
+            state.has_merger = true;
+            *self.merger.ended.lock() = Some(ended);
+        }
+    }
+
+    /// Waits for the next step of the merge, or makes it. A step that fails marks the merge as stuck, and then no commit waits.
+    pub fn wait_for_merge(self: &Arc<Inner>, mut state: MutexGuard<'_, CommitState>) {
+        if !state.has_merger && self.volume.takes_writes() {
+            self.merge_soon(&mut state);
+        }
+        if state.has_merger {
+            self.committer.merge_moved.wait_for(&mut state, LOOK_AGAIN);
+        } else {
+            drop(state);
+            drop(self.merge_some(Lsn::NONE));
+        }
+    }
+
+    /// In a simulated volume makes a step after every other commit, and closes the journal now and then, as idle time would.
+    pub fn merge_if_simulated(self: &Arc<Inner>) {
+        if !self.volume.is_driven() {
+            return;
+        }
+        let commits = self.merger.commits.fetch_add(1, Ordering::SeqCst);
+        if commits % 2 == 1 {
+            // After an error the merge is stuck until a later step succeeds.
+            drop(self.merge_some(if commits % 32 == 31 { self.volume.appended() } else { Lsn::NONE }));
+        }
+    }
+}

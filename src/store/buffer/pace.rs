@@ -1,0 +1,86 @@
+//! The sizes of journals, and the times at which a commit waits and a merge begins. Pure.
+
+use crate::store::buffer::index::OVERHEAD;
+use crate::store::buffer::journal::JournalSize;
+use std::time::Duration;
+
+/// A journal ends after this many bytes of log, or twice its own limit if that is more. Reading it reads all of that log.
+const LOG_MAX: u64 = 64 << 20;
+/// A journal is merged after this time without a commit.
+pub(super) const IDLE: Duration = Duration::from_secs(1);
+/// And at this age. Until then long values that it replaces take space.
+pub(super) const AGE_MAX: Duration = Duration::from_secs(60);
+/// A larger commit changes the trees directly. An MTR holds twice as much.
+const COMMIT_MAX: u32 = 4 << 20;
+/// Commits can fill this share of a journal while the merge of the one before it has done nothing.
+const HEAD_START: f64 = 0.1;
+
+/// The limits of a journal, if the buffers of two may take this much memory.
+pub(crate) fn limits(memory: u64) -> JournalSize {
+    let one = memory / 2;
+    let entries = (one / 160).min(JournalSize::MAX.entries.into());
+    let bytes = (one - entries * OVERHEAD as u64).min(JournalSize::MAX.bytes.into());
+    JournalSize { entries: entries as u32, bytes: bytes as u32 }
+}
+
+/// The largest commit that goes to a journal.
+pub(crate) fn commit_max(limits: JournalSize) -> JournalSize {
+    JournalSize { entries: limits.entries / 4, bytes: (limits.bytes / 4).min(COMMIT_MAX) }
+}
+
+/// The share of its limits that a journal has used.
+pub(crate) fn fill(size: JournalSize, limits: JournalSize) -> f64 {
+    let share = |used: u32, most: u32| f64::from(used) / f64::from(most.max(1));
+    share(size.entries, limits.entries).max(share(size.bytes, limits.bytes))
+}
+
+/// Whether a commit waits for the merge. `fill` is that of the open journal, and `unmerged` is the share of a full journal
+/// that the merge still has to do. So the open journal is full when the merge ends, and no commit waits for all of it.
+pub(crate) fn must_wait(fill: f64, unmerged: f64) -> bool {
+    unmerged > 0.0 && fill > 1.0 - (1.0 - HEAD_START) * unmerged.min(1.0)
+}
+
+/// Whether a journal that is not full should be merged all the same. `wasted` is the work that it has cost readers: a queue
+/// passes over its removed keys at each look, for example. A merge costs about as much as four looks at each entry.
+pub(crate) fn should_end(size: JournalSize, limits: JournalSize, log: u64, wasted: u64) -> bool {
+    log > LOG_MAX.max(2 * u64::from(limits.bytes)) || wasted > 20_000 + 4 * u64::from(size.entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_full_buffers_take_no_more_than_their_memory() {
+        for memory in [0, 1000, 256 << 10, 64 << 20, u64::MAX] {
+            let limits = limits(memory);
+            assert!(limits.fits(JournalSize::MAX));
+            assert!(2 * (u64::from(limits.bytes) + u64::from(limits.entries) * OVERHEAD as u64) <= memory);
+        }
+    }
+
+    #[test]
+    fn commits_keep_step_with_the_merge() {
+        let rows = [
+            (0.99, 0.0, false),
+            (0.09, 1.0, false),
+            (0.11, 1.0, true),
+            (0.09, 2.0, false),
+            (0.54, 0.5, false),
+            (0.56, 0.5, true),
+            (0.9, 0.01, false),
+        ];
+        for (fill, unmerged, waits) in rows {
+            assert_eq!(must_wait(fill, unmerged), waits, "{fill} {unmerged}");
+        }
+    }
+
+    #[test]
+    fn a_journal_ends_early_after_much_log_or_much_wasted_work() {
+        let size = JournalSize { entries: 1000, bytes: 100_000 };
+        for (log, wasted, ends) in [(0, 0, false), (LOG_MAX, 24_000, false), (LOG_MAX + 1, 0, true), (0, 24_001, true)]
+        {
+            assert_eq!(should_end(size, limits(64 << 20), log, wasted), ends, "{log} {wasted}");
+        }
+    }
+}

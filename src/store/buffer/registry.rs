@@ -1,0 +1,132 @@
+//! Finds the buffered entries of any view. All views of an open volume share the buffers, and each journal page is read once.
+
+use crate::bugs::seeded_bug;
+use crate::engine::page::views::SharedStructure;
+use crate::lsn::{Lsn, PageId};
+use crate::store::buffer::index::{BufferFiller, WriteBuffer};
+use crate::store::buffer::journal::{Journal, JournalPage, JournalPages};
+use crate::store::buffer::layers::{BufferLayer, BufferLayers};
+use crate::store::error::StoreError;
+use crate::store::node::Damage;
+use crate::store::pages::ReadPages;
+use crate::store::snapshot::TxnSnapshot;
+use crate::volume::view::View;
+use parking_lot::Mutex;
+use std::sync::{Arc, Weak};
+
+/// Buffers that stay in memory as long as this does.
+pub(crate) type KeptBuffers = Arc<Vec<Arc<WriteBuffer>>>;
+
+#[derive(Default)]
+pub(crate) struct BufferRegistry(Mutex<RegisteredBuffers>);
+
+#[derive(Default)]
+struct RegisteredBuffers {
+    all: Vec<Weak<WriteBuffer>>,
+    /// Those of the newest state that is known, and its address.
+    newest: KeptBuffers,
+    newest_at: Lsn,
+    /// Those of the older state that was read last.
+    past: KeptBuffers,
+}
+
+impl SharedStructure for BufferRegistry {
+    fn memory(&self) -> u64 {
+        self.0.lock().all.iter().filter_map(Weak::upgrade).map(|buffer| buffer.memory()).sum()
+    }
+}
+
+impl BufferRegistry {
+    pub fn of(view: &View) -> Arc<BufferRegistry> {
+        view.structure()
+    }
+
+    /// The buffer of a journal. A new one is empty.
+    pub fn buffer(&self, journal: Journal) -> Result<Arc<WriteBuffer>, StoreError> {
+        let all = &mut self.0.lock().all;
+        all.retain(|buffer| buffer.strong_count() > 0);
+        if let Some(known) = all.iter().filter_map(Weak::upgrade).find(|buffer| buffer.journal == journal) {
+            return Ok(known);
+        }
+        let new = Arc::new(WriteBuffer::new(journal)?);
+        all.push(Arc::downgrade(&new));
+        Ok(new)
+    }
+
+    pub fn newest(&self) -> KeptBuffers {
+        self.0.lock().newest.clone()
+    }
+
+    /// Keeps the buffers of a state for later readers.
+    pub fn keep(&self, at: Lsn, layers: &BufferLayers) {
+        let mut buffers = Arc::new(layers.0.iter().map(|layer| layer.buffer.clone()).collect());
+        let known = &mut *self.0.lock();
+        std::mem::swap(if at >= known.newest_at { &mut known.newest } else { &mut known.past }, &mut buffers);
+        known.newest_at = known.newest_at.max(at);
+    }
+
+    pub fn forget_past(&self) {
+        let past = std::mem::take(&mut self.0.lock().past);
+        drop(past);
+    }
+
+    /// The entries of these journals, which a state has.
+    pub fn layers(&self, pages: &TxnSnapshot, journals: Vec<Journal>) -> Result<BufferLayers, StoreError> {
+        let layer = |journal| read_layer(pages, self.buffer(journal)?);
+        let layers = BufferLayers(journals.into_iter().map(layer).collect::<Result<_, _>>()?);
+        self.keep(pages.view.lsn(), &layers);
+        Ok(layers)
+    }
+}
+
+/// The last page tells how many entries the state has. The buffer gets those that it lacks.
+fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Result<BufferLayer, StoreError> {
+    let ids = JournalPages::read(pages, &buffer.journal)?;
+    let Some(last) = ids.iter().next_back() else { return Ok(BufferLayer::new(buffer, 0)) };
+    let bytes = pages.read(last)?;
+    let last_page = JournalPage::open(&bytes).map_err(|damage| damage.at(last))?;
+    let count = last_page.before.saturating_add(last_page.count);
+    if buffer.len() < count {
+        // The writer holds this from before its append until the buffer has the commit.
+        let mut filler = buffer.filler();
+        if buffer.len() < last_page.before {
+            let unread: Vec<PageId> = ids.iter().skip(*filler.pages_read).take_while(|id| *id != last).collect();
+            pages.view.read_in_order(&unread, |id, bytes| {
+                add(&buffer, &mut filler, id, &JournalPage::open(bytes).map_err(|damage| damage.at(id))?)?;
+                *filler.pages_read += 1;
+                Ok::<_, StoreError>(())
+            })?;
+        }
+        add(&buffer, &mut filler, last, &last_page)?;
+    }
+    seeded_bug!(LaterEntriesShown: count = buffer.len());
+    Ok(BufferLayer::new(buffer, count))
+}
+
+/// Adds those entries of a page that the buffer lacks.
+fn add(
+    buffer: &WriteBuffer,
+    filler: &mut BufferFiller<'_>,
+    id: PageId,
+    page: &JournalPage<'_>,
+) -> Result<(), StoreError> {
+    let known = buffer.len().checked_sub(page.before).ok_or(Damage("entries of its journal are missing").at(id))?;
+    match page.entries().skip(known as usize).all(|(entry, bytes)| filler.push(entry, bytes)) {
+        true => Ok(()),
+        false => Err(Damage("its journal is longer than the catalogue says").at(id)),
+    }
+}
+
+/// Reads every page of a journal, whatever a buffer has of it, and checks that they follow each other.
+pub(crate) fn check_journal(pages: &TxnSnapshot, journal: &Journal) -> Result<(), StoreError> {
+    let ids: Vec<PageId> = JournalPages::read(pages, journal)?.iter().collect();
+    let mut count = 0;
+    pages.view.read_in_order(&ids, |id, bytes| {
+        let page = JournalPage::open(bytes).map_err(|damage| damage.at(id))?;
+        if page.before != count || page.count > journal.limits.entries - count {
+            return Err(Damage("it does not follow the page before it in its journal").at(id));
+        }
+        count += page.count;
+        Ok(())
+    })
+}

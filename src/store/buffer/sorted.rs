@@ -1,0 +1,100 @@
+//! The keys of a buffer in order. A commit sorts nothing: scans and the merge sort the keys that have come since the last time.
+
+use crate::store::buffer::index::{FIRST_PLACE, WriteBuffer};
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// Each run is at least this many times as long as the next one. So there are few, and a key is moved a few times.
+const RUN_FACTOR: usize = 8;
+
+/// The table's number, and the first twelve bytes of the key. They decide most comparisons.
+pub(super) type KeyHead = (u64, u64);
+
+pub(super) fn head_of(table: u32, key: &[u8]) -> KeyHead {
+    let mut bytes = [0; 16];
+    let len = key.len().min(12);
+    bytes[..4].copy_from_slice(&table.to_be_bytes());
+    bytes[4..4 + len].copy_from_slice(&key[..len]);
+    let number = u128::from_be_bytes(bytes);
+    ((number >> 64) as u64, number as u64)
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct SortedKey {
+    pub head: KeyHead,
+    /// The place of its first version.
+    pub first: u32,
+    /// Its cell in the index, which leads to all versions.
+    pub cell: u32,
+}
+
+impl SortedKey {
+    pub fn table(&self) -> u32 {
+        (self.head.0 >> 32) as u32
+    }
+
+    #[inline]
+    pub fn bytes<'b>(&self, buffer: &'b WriteBuffer) -> &'b [u8] {
+        buffer.version(self.first).entry.key
+    }
+
+    /// Its order beside a key with this head.
+    #[inline]
+    pub fn order<'k>(&self, buffer: &WriteBuffer, head: KeyHead, key: impl FnOnce() -> &'k [u8]) -> Ordering {
+        self.head.cmp(&head).then_with(|| self.bytes(buffer).cmp(key()))
+    }
+}
+
+/// Keys in order. No two runs of a buffer have the same key.
+pub(super) type KeyRun = Arc<Vec<SortedKey>>;
+
+#[derive(Default)]
+pub(super) struct SortedKeys {
+    /// The keys below this place are in the runs.
+    end: u32,
+    /// The longest comes first.
+    runs: Vec<KeyRun>,
+}
+
+impl WriteBuffer {
+    /// Runs that have all keys below a place, and perhaps later ones.
+    pub(super) fn runs(&self, end: u32) -> Vec<KeyRun> {
+        let mut sorted = self.sorted.lock();
+        let versions = self.versions(sorted.end.max(FIRST_PLACE), end);
+        let keys = versions.filter_map(|version| {
+            let cell = version.new_cell()?;
+            Some(SortedKey { head: head_of(version.entry.table, version.entry.key), first: version.place, cell })
+        });
+        let mut new: Vec<SortedKey> = keys.collect();
+        sorted.end = sorted.end.max(end);
+        if !new.is_empty() {
+            new.sort_unstable_by(|a, b| self.order(a, b));
+            while let Some(last) = sorted.runs.pop_if(|last| last.len() < RUN_FACTOR * new.len()) {
+                new = self.joined(&last, &new);
+            }
+            sorted.runs.push(Arc::new(new));
+        }
+        sorted.runs.clone()
+    }
+
+    /// The same as one run.
+    pub(super) fn one_run(&self, end: u32) -> KeyRun {
+        let runs = self.runs(end).into_iter().rev();
+        runs.reduce(|short, long| Arc::new(self.joined(&long, &short))).unwrap_or_default()
+    }
+
+    fn order(&self, a: &SortedKey, b: &SortedKey) -> Ordering {
+        a.order(self, b.head, || b.bytes(self))
+    }
+
+    fn joined<'k>(&self, mut a: &'k [SortedKey], mut b: &'k [SortedKey]) -> Vec<SortedKey> {
+        let mut all = Vec::with_capacity(a.len() + b.len());
+        while let (Some(one), Some(other)) = (a.first(), b.first()) {
+            let lower = if self.order(one, other).is_lt() { &mut a } else { &mut b };
+            all.extend(lower.split_off_first());
+        }
+        all.extend_from_slice(a);
+        all.extend_from_slice(b);
+        all
+    }
+}

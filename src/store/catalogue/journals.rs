@@ -1,0 +1,42 @@
+//! The catalogue's entries for journals.
+
+use super::{Catalogue, JOURNAL, Part};
+use crate::lsn::PageId;
+use crate::store::buffer::journal::{Journal, JournalSize};
+use crate::store::error::StoreError;
+use crate::store::node::Damage;
+use crate::store::pages::{PagesMut, ReadPages};
+use crate::store::types::{decode_key, decode_value, own_key, own_value};
+
+fn key(journal: &Journal) -> Vec<u8> {
+    own_key::<(u8, u64)>(&(JOURNAL, journal.id))
+}
+
+impl Catalogue {
+    /// All journals, oldest first.
+    pub fn journals(&self, pages: &impl ReadPages) -> Result<Vec<Journal>, StoreError> {
+        let mut found = self.entries(JOURNAL);
+        let mut all = Vec::new();
+        while let Some((key, value)) = found.next(pages)? {
+            let (_, id) = decode_key::<(u8, u64)>(&key)?;
+            let (list, entries, bytes) = decode_value::<(u64, u32, u32)>(&self.near(value)?)?;
+            let limits = JournalSize { entries, bytes };
+            if !limits.fits(JournalSize::MAX) {
+                return Err(Damage("it names a journal that is longer than any can be").at(self.tree.root));
+            }
+            all.push(Journal { id, list: PageId(list), limits });
+        }
+        Ok(all)
+    }
+
+    pub fn add_journal(&self, pages: &mut impl PagesMut, journal: &Journal) -> Result<(), StoreError> {
+        let Journal { list, limits, .. } = journal;
+        self.put(pages, &key(journal), &own_value::<(u64, u32, u32)>(&(list.0, limits.entries, limits.bytes)))
+    }
+
+    /// Its entries no longer count, and its pages are freed in the background.
+    pub fn remove_journal(&self, pages: &mut impl PagesMut, journal: &Journal) -> Result<(), StoreError> {
+        self.tree.remove(pages, &key(journal))?;
+        self.detach(pages, Part::Draft(journal.list))
+    }
+}

@@ -1,0 +1,64 @@
+//! The catalogue's entries for the trees of users' tables, by the tables' numbers. A merge finds a tree by them, and they count
+//! its entries.
+
+use super::{BUFFERED_MARK, Catalogue, ROOT_AT, TREE};
+use crate::lsn::PageId;
+use crate::store::error::StoreError;
+use crate::store::pages::{PagesMut, ReadPages};
+use crate::store::tree::Tree;
+use crate::store::types::{decode_value, own_key, own_value};
+
+/// A table has none until a commit of format 3 changes it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct TreeEntry {
+    pub tree: Tree,
+    /// The entries in the tree, and in the parts of removed ranges that have this `series` and are not freed yet. Removing a
+    /// range does not read its leaves, and freeing does. None if the tree was made in format 2 and not counted since.
+    pub entries: Option<u64>,
+    /// It grows whenever the count begins anew.
+    pub series: u32,
+}
+
+impl TreeEntry {
+    pub fn uncounted(tree: Tree) -> TreeEntry {
+        TreeEntry { tree, entries: None, series: 0 }
+    }
+
+    /// The table has this tree, with exactly so many entries.
+    pub fn recounted(self, tree: Tree, entries: u64) -> TreeEntry {
+        TreeEntry { tree, entries: Some(entries), series: self.series.wrapping_add(1) }
+    }
+
+    pub fn grown(self, by: i64) -> TreeEntry {
+        TreeEntry { entries: self.entries.and_then(|entries| entries.checked_add_signed(by)), ..self }
+    }
+}
+
+fn key(table: u32) -> Vec<u8> {
+    own_key::<(u8, u32)>(&(TREE, table))
+}
+
+impl Catalogue {
+    pub fn tree_entry(&self, pages: &impl ReadPages, table: u32) -> Result<Option<TreeEntry>, StoreError> {
+        let Some(bytes) = self.get(pages, &key(table))? else { return Ok(None) };
+        let (root, series, entries) = decode_value::<(u64, u32, u64)>(&bytes)?;
+        Ok(Some(TreeEntry {
+            tree: Tree { root: PageId(root) },
+            entries: (entries != u64::MAX).then_some(entries),
+            series,
+        }))
+    }
+
+    /// From the first one on earlier releases refuse the store. They would miss the journals, and leave the counts wrong.
+    pub fn set_tree_entry(&self, pages: &mut impl PagesMut, table: u32, entry: TreeEntry) -> Result<(), StoreError> {
+        if !pages.read(PageId::ROOT)?.starts_with(BUFFERED_MARK) {
+            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
+        }
+        let fields = (entry.tree.root.0, entry.series, entry.entries.unwrap_or(u64::MAX));
+        self.put(pages, &key(table), &own_value::<(u64, u32, u64)>(&fields))
+    }
+
+    pub fn remove_tree_entry(&self, pages: &mut impl PagesMut, table: u32) -> Result<(), StoreError> {
+        self.tree.remove(pages, &key(table)).map(drop)
+    }
+}

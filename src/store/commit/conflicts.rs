@@ -1,0 +1,185 @@
+//! The keys that commits have written since the oldest open transaction began.
+
+use crate::bugs::seeded_bug;
+use crate::engine::disk::opener::Opener;
+use crate::lsn::Lsn;
+use crate::store::commit::reads::KeysRead;
+use crate::store::commit::recent::Recent;
+use crate::store::ranges::ByteRange;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// The most memory that the keys take, or a sixteenth of the memory limit. Of older commits only the tables are remembered.
+const KEYS_MAX: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+
+/// The keys and ranges that one commit writes, each with its table's number.
+#[derive(Clone, Default)]
+pub(crate) struct WrittenKeys {
+    bytes: Vec<u8>,
+    /// The end of each key in `bytes`.
+    keys: Vec<(u32, u32)>,
+    ranges: Vec<(u32, ByteRange)>,
+}
+
+impl WrittenKeys {
+    pub fn add_key(&mut self, table: u32, key: &[u8]) {
+        self.bytes.extend_from_slice(key);
+        self.keys.push((table, self.bytes.len() as u32));
+    }
+
+    pub fn add_range(&mut self, table: u32, range: ByteRange) {
+        self.ranges.push((table, range));
+    }
+
+    fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.ranges.is_empty()
+    }
+
+    fn keys(&self) -> impl Iterator<Item = (u32, &[u8])> {
+        let mut from = 0;
+        self.keys
+            .iter()
+            .map(move |(table, end)| (*table, &self.bytes[std::mem::replace(&mut from, *end as usize)..from]))
+    }
+
+    fn memory(&self) -> u64 {
+        let ranges = self.ranges.iter().map(|(_, (from, to))| 96 + from.len() + to.as_ref().map_or(0, Vec::len));
+        (128 + self.bytes.capacity() + 8 * self.keys.capacity() + ranges.sum::<usize>()) as u64
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Conflicts(Mutex<CommitHistory>);
+
+#[derive(Default)]
+struct CommitHistory {
+    /// The end of the last commit.
+    last: Lsn,
+    /// The number of open transactions that have begun after each commit, and of all.
+    open: BTreeMap<Lsn, usize>,
+    open_count: usize,
+    commits: VecDeque<(Lsn, WrittenKeys)>,
+    memory: u64,
+    forgotten: Recent,
+}
+
+/// Later commits are remembered as long as this exists.
+pub(crate) struct OpenTxn {
+    conflicts: Arc<Conflicts>,
+    after: Lsn,
+    opener: Opener,
+}
+
+impl Conflicts {
+    /// A transaction calls this before it takes its view.
+    pub fn begin(self: &Arc<Conflicts>) -> OpenTxn {
+        let mut history = self.0.lock();
+        let after = history.last;
+        *history.open.entry(after).or_default() += 1;
+        history.open_count += 1;
+        OpenTxn { conflicts: self.clone(), after, opener: Opener::new() }
+    }
+
+    /// Remembers a commit, unless no transaction is open but its `own`. The caller holds the lock of commits.
+    pub fn record(&self, end: Lsn, own: Option<&OpenTxn>, written: impl FnOnce() -> WrittenKeys) {
+        let history = &mut *self.0.lock();
+        history.last = end;
+        if history.open_count == usize::from(own.is_some()) {
+            return;
+        }
+        let written = written();
+        if written.is_empty() {
+            return;
+        }
+        history.memory += written.memory();
+        history.commits.push_back((end, written));
+        while history.memory > crate::memory::share(KEYS_MAX, 16)
+            && let Some((end, old)) = history.commits.pop_front()
+        {
+            history.memory -= old.memory();
+            let tables = old.keys.iter().map(|key| key.0).chain(old.ranges.iter().map(|range| range.0));
+            tables.for_each(|table| history.forgotten.note(table, end));
+        }
+    }
+
+    /// Whether a commit after `since` has written something that was read. The caller holds the lock of commits.
+    pub fn any_since(&self, since: Lsn, mut reads: BTreeMap<u32, MutexGuard<'_, KeysRead>>) -> bool {
+        reads.retain(|_, read| !read.is_empty());
+        if reads.is_empty() {
+            return false;
+        }
+        let history = self.0.lock();
+        let mut later = history.commits.iter().rev().take_while(|(end, _)| *end > since);
+        reads.keys().any(|table| history.forgotten.is_newer(*table, since))
+            || later.any(|(_, written)| {
+                let ranges = &written.ranges[..];
+                seeded_bug!(RemovalUnseen: ranges = &ranges[..0]);
+                written.keys().any(|(table, key)| reads.get(&table).is_some_and(|read| read.has(key)))
+                    || ranges.iter().any(|(table, range)| reads.get_mut(table).is_some_and(|read| read.overlaps(range)))
+            })
+    }
+}
+
+impl Drop for OpenTxn {
+    fn drop(&mut self) {
+        // In a forked child the lock may be held for ever.
+        if !self.opener.is_here() {
+            return;
+        }
+        let history = &mut *self.conflicts.0.lock();
+        history.open_count -= 1;
+        if let Some(count) = history.open.get_mut(&self.after) {
+            *count -= 1;
+            if *count == 0 {
+                history.open.remove(&self.after);
+            }
+        }
+        let oldest = history.open.first_key_value().map_or(Lsn::MAX, |(after, _)| *after);
+        let needless = history.commits.iter().take_while(|(end, _)| *end <= oldest).count();
+        history.memory -= history.commits.drain(..needless).map(|(_, written)| written.memory()).sum::<u64>();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::commit::reads::TableReads;
+
+    fn write(conflicts: &Conflicts, end: u64, table: u32, key: &[u8]) {
+        let mut written = WrittenKeys::default();
+        written.add_key(table, key);
+        conflicts.record(Lsn(end), None, || written);
+    }
+
+    fn conflicts_with(conflicts: &Conflicts, since: u64, table: u32, key: &[u8]) -> bool {
+        let reads = TableReads::new(&Arc::default());
+        reads.note_key(key);
+        conflicts.any_since(Lsn(since), BTreeMap::from([(table, reads.settled())]))
+    }
+
+    #[test]
+    fn keys_are_remembered_for_open_transactions_alone() {
+        let conflicts = Arc::new(Conflicts::default());
+        write(&conflicts, 10, 1, b"a");
+        assert_eq!(conflicts.0.lock().memory, 0);
+        let open = conflicts.begin();
+        write(&conflicts, 20, 1, b"b");
+        let rows = [(10, 1, b"b", true), (20, 1, b"b", false), (10, 2, b"b", false), (10, 1, b"a", false)];
+        for (since, table, key, is_conflict) in rows {
+            assert_eq!(conflicts_with(&conflicts, since, table, key), is_conflict, "{since} {table} {key:?}");
+        }
+        drop(open);
+        assert_eq!(conflicts.0.lock().memory, 0);
+    }
+
+    #[test]
+    fn beyond_the_memory_conflicts_go_by_tables() {
+        let conflicts = Arc::new(Conflicts::default());
+        let _open = conflicts.begin();
+        (1..20_000).for_each(|end| write(&conflicts, end, 1, &end.to_be_bytes()));
+        assert!(conflicts.0.lock().memory <= KEYS_MAX);
+        assert!(conflicts_with(&conflicts, 0, 1, b"other") && !conflicts_with(&conflicts, 0, 2, b"other"));
+        assert!(!conflicts_with(&conflicts, 19_000, 1, b"other"));
+    }
+}

@@ -1,0 +1,199 @@
+//! The journals of the newest state, as their writer knows them.
+
+use crate::error::WriteError;
+use crate::lsn::Lsn;
+use crate::store::buffer::index::WriteBuffer;
+use crate::store::buffer::journal::{Journal, JournalBatch, JournalEnd, JournalSize};
+use crate::store::buffer::layers::{BufferLayer, BufferLayers};
+use crate::store::buffer::pace;
+use crate::store::buffer::registry::BufferRegistry;
+use crate::store::catalogue::Catalogue;
+use crate::store::edit::{Edit, of_commit};
+use crate::store::error::StoreError;
+use crate::store::pages::PagesMut;
+use crate::store::snapshot::TxnSnapshot;
+use crate::volume::Volume;
+use crate::volume::commit::Commit;
+use crate::volume::mtr::Mtr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+/// With so many journals that wait for the merge, commits open no other. There are more than one only after kills.
+const CLOSED_MAX: usize = 4;
+/// The room for a merge is checked again after so many bytes of log.
+const ROOM_CHECKED_FOR: u64 = 256 << 10;
+
+/// The journal that takes commits.
+pub(crate) struct OpenJournal {
+    pub buffer: Arc<WriteBuffer>,
+    end: JournalEnd,
+    pub opened_at: Instant,
+}
+
+pub(crate) struct Journals {
+    registry: Arc<BufferRegistry>,
+    /// Those that wait for the merge, oldest first.
+    pub closed: Vec<BufferLayer>,
+    pub open: Option<OpenJournal>,
+    /// The share of the oldest one that is merged.
+    pub merged: f64,
+    /// The most that was left to merge since no journal was closed, in full journals.
+    backlog: f64,
+    /// The last step of the merge has failed.
+    pub is_stuck: bool,
+    /// The volume had room for a merge when the log was a little below this address.
+    has_room_until: Lsn,
+}
+
+/// The way of a commit that could go to a journal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Admission {
+    Append,
+    /// It needs a new journal.
+    Open,
+    /// It waits for the next step of the merge.
+    Wait,
+    /// It changes the trees, because the merge cannot keep up its part.
+    Direct,
+}
+
+/// The share of a full journal that a closed one has.
+fn weight(layer: &BufferLayer, limits: JournalSize) -> f64 {
+    pace::fill(layer.size(), limits)
+}
+
+impl Journals {
+    /// Reads the journals that an earlier writer has left, or this one before a rewind. None of them takes more commits.
+    pub fn of(newest: &TxnSnapshot) -> Result<Journals, StoreError> {
+        Ok(Journals {
+            registry: BufferRegistry::of(&newest.view),
+            closed: newest.layers()?.map_or(Vec::new(), |layers| layers.0.clone()),
+            open: None,
+            merged: 0.0,
+            backlog: 0.0,
+            is_stuck: false,
+            has_room_until: Lsn::NONE,
+        })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.closed.is_empty() && self.open.is_none()
+    }
+
+    /// The buffered entries of the newest state.
+    pub fn layers(&self) -> BufferLayers {
+        let open = self.open.as_ref().map(|open| BufferLayer::new(open.buffer.clone(), open.end.size.entries));
+        BufferLayers(self.closed.iter().cloned().chain(open).collect())
+    }
+
+    /// Leaves the open journal to the merge.
+    pub fn close(&mut self) {
+        self.closed.extend(self.open.take().map(|open| BufferLayer::new(open.buffer, open.end.size.entries)));
+    }
+
+    /// The oldest journal is no longer in the newest state.
+    pub fn remove_oldest(&mut self) {
+        self.closed.remove(0);
+        self.merged = 0.0;
+        if self.closed.is_empty() {
+            self.backlog = 0.0;
+        }
+    }
+
+    /// Lets the buffers go that no durable state needs any more.
+    pub fn release_merged(&self, volume: &Volume) {
+        self.registry.keep(volume.appended(), &self.layers());
+        self.registry.forget_past();
+    }
+
+    /// The share of its work that the merge has left, of a full journal at most.
+    fn unmerged(&mut self, limits: JournalSize) -> f64 {
+        let all: f64 = self.closed.iter().map(|layer| weight(layer, limits)).sum();
+        self.backlog = self.backlog.max(all);
+        let done = self.closed.first().map_or(0.0, |oldest| weight(oldest, limits) * self.merged);
+        (all - done) / self.backlog.max(1.0)
+    }
+
+    /// A merge takes space before it frees any. So a volume that is nearly full keeps no journal.
+    fn has_room_for_merge(&mut self, volume: &Volume, more: JournalSize) -> bool {
+        let now = volume.appended();
+        if now < self.has_room_until {
+            return true;
+        }
+        let sizes = self.closed.iter().map(BufferLayer::size).chain(self.open.as_ref().map(|open| open.end.size));
+        let buffered: u64 = sizes.chain([more]).map(|size| u64::from(size.bytes)).sum();
+        let has_room = volume.has_room_for(4 * (buffered + ROOM_CHECKED_FOR));
+        self.has_room_until = if has_room { now + ROOM_CHECKED_FOR } else { Lsn::NONE };
+        has_room
+    }
+
+    /// Decides about a commit of this size, and closes the open journal if its time has come.
+    pub fn admit(&mut self, volume: &Volume, size: JournalSize, limits: JournalSize) -> Admission {
+        if !self.has_room_for_merge(volume, size) {
+            self.close();
+            return Admission::Direct;
+        }
+        let held_up = if self.is_stuck { Admission::Direct } else { Admission::Wait };
+        let Some(open) = &self.open else {
+            return if self.closed.len() < CLOSED_MAX { Admission::Open } else { held_up };
+        };
+        let Journal { id, limits: own, .. } = open.buffer.journal;
+        let used = open.end.size;
+        let is_full = !used.plus(size).fits(own);
+        if self.closed.is_empty() {
+            let wasted = open.buffer.wasted.load(Ordering::Relaxed);
+            if !is_full && !pace::should_end(used, own, volume.appended().0.saturating_sub(id), wasted) {
+                return Admission::Append;
+            }
+            self.close();
+            return Admission::Open;
+        }
+        let is_ahead = !self.is_stuck && pace::must_wait(pace::fill(used, own), self.unmerged(limits));
+        if is_full || is_ahead { held_up } else { Admission::Append }
+    }
+
+    /// Opens a journal with at least these limits, unless the open one has room for `size`. The caller holds the lock of the
+    /// trees, too. With `is_urgent` a full volume takes it.
+    pub fn make_room(
+        &mut self,
+        volume: &Volume,
+        (catalogue, mtr): (Catalogue, &Mtr),
+        size: JournalSize,
+        is_urgent: bool,
+    ) -> Result<(), StoreError> {
+        if self.open.as_ref().is_some_and(|open| open.end.size.plus(size).fits(open.buffer.journal.limits)) {
+            return Ok(());
+        }
+        let usual = pace::limits(volume.write_buffer_bytes());
+        let limits = if size.fits(usual) { usual } else { usual.plus(size) };
+        let mut edit = Edit::new(volume, mtr.again());
+        let journal = Journal { id: volume.appended().0, list: edit.alloc()?, limits };
+        let buffer = self.registry.buffer(journal)?;
+        catalogue.add_journal(&mut edit, &journal)?;
+        if is_urgent {
+            edit.mtr().detaches();
+        }
+        // The commit that needs it comes later in the log.
+        let made = edit.finish().append().map_err(of_commit)?;
+        self.close();
+        self.open = Some(OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: Instant::now() });
+        self.registry.keep(made.lsn(), &self.layers());
+        Ok(())
+    }
+
+    /// Appends an MTR with entries for which the open journal has room.
+    pub fn append(&mut self, mut mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
+        let Some(open) = self.open.as_mut().filter(|_| !batch.is_empty()) else {
+            assert!(batch.is_empty(), "a journal was opened for the entries");
+            return mtr.append();
+        };
+        let end = open.end.write(&mut mtr, page_size, batch)?;
+        // A reader whose view has the commit waits here until the buffer has it, too.
+        let mut filler = open.buffer.filler();
+        let commit = mtr.append()?;
+        assert!(batch.iter().all(|(entry, bytes)| filler.push(entry, bytes)), "the journal has room for the entries");
+        open.end = end;
+        Ok(commit)
+    }
+}

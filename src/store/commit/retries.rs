@@ -1,0 +1,80 @@
+//! How a closure that has met conflicts runs the next time. Pure.
+
+use crate::store::commit::turns::TableScope;
+use std::time::Duration;
+
+/// After so many conflicts it reserves the tables that it has used: other commits to them wait.
+const CONFLICTS: usize = 3;
+/// It does so after the first one if a run takes this long.
+const SLOW: Duration = Duration::from_millis(20);
+/// After so many it reserves all tables, because it uses other ones each time.
+const CONFLICTS_FOR_ALL: usize = 10;
+/// After so many it fails. Only commits of its own thread, and of other closures that reserve, get past a reservation.
+const CONFLICTS_MAX: usize = 20;
+/// A reservation lasts four times as long as the longest run without one, and at least this long.
+const RESERVED_MIN: Duration = Duration::from_secs(1);
+/// Each one that has not lasted for the run doubles the next. After so many the closure fails: it probably waits for a
+/// commit that waits for it.
+const EXPIRED_MAX: u32 = 4;
+
+#[derive(Default)]
+pub(crate) struct Retries {
+    conflicts: usize,
+    expired: u32,
+    longest: Duration,
+    /// The tables to reserve for the next run, and the time.
+    pub reservation: Option<(TableScope, Duration)>,
+    used: Option<TableScope>,
+}
+
+impl Retries {
+    /// A run that has used these tables has ended with a conflict. Returns whether there is another one.
+    pub fn after_conflict(&mut self, took: Duration, used: TableScope) -> bool {
+        self.conflicts += 1;
+        match &self.reservation {
+            Some((_, time)) => self.expired += u32::from(took >= *time),
+            None => self.longest = self.longest.max(took),
+        }
+        let used = if self.conflicts < CONFLICTS_FOR_ALL { used } else { TableScope::All };
+        let used = self.used.take().into_iter().fold(used, TableScope::with);
+        if self.conflicts >= CONFLICTS || self.longest >= SLOW {
+            self.reservation = Some((used.clone(), RESERVED_MIN.max(4 * self.longest) * (1 << self.expired)));
+        }
+        self.used = Some(used);
+        self.conflicts <= CONFLICTS_MAX && self.expired < EXPIRED_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds that are reserved after each run, until the closure fails. Each run takes so many milliseconds.
+    fn reserved(runs: impl IntoIterator<Item = u64>) -> Vec<u64> {
+        let mut retries = Retries::default();
+        let after = |took| {
+            let goes_on = retries.after_conflict(Duration::from_millis(took), TableScope::of(["a"]));
+            goes_on.then(|| retries.reservation.as_ref().map_or(0, |(_, time)| time.as_secs()))
+        };
+        runs.into_iter().map_while(after).collect()
+    }
+
+    #[test]
+    fn a_slow_closure_reserves_at_once_and_one_that_outlasts_its_reservations_fails() {
+        assert_eq!(reserved([1; 4]), [0, 0, 1, 1]);
+        assert_eq!(reserved([3000, 3000]), [12, 12]);
+        assert_eq!(reserved([50, 1000, 2000, 4000, 8000, 1]), [1, 2, 4, 8]);
+        assert_eq!(reserved([1; 100]).len(), CONFLICTS_MAX);
+    }
+
+    #[test]
+    fn it_reserves_each_table_that_a_run_has_used() {
+        let mut retries = Retries::default();
+        for name in ["a", "b", "a"] {
+            assert!(retries.after_conflict(Duration::ZERO, TableScope::of([name])));
+        }
+        assert_eq!(retries.reservation.as_ref().unwrap().0, TableScope::of(["a", "b"]));
+        (3..CONFLICTS_FOR_ALL).for_each(|_| assert!(retries.after_conflict(Duration::ZERO, TableScope::of(["a"]))));
+        assert_eq!(retries.reservation.unwrap().0, TableScope::All);
+    }
+}

@@ -1,0 +1,191 @@
+//! The queue of transactions that must not conflict, and of the commits that wait for them. It is empty nearly always.
+
+use crate::engine::disk::opener::Opener;
+use crate::store::error::StoreError;
+use parking_lot::{Condvar, Mutex};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::ThreadId;
+use std::time::{Duration, Instant};
+
+/// Tables by their names.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum TableScope {
+    All,
+    Named(BTreeSet<String>),
+}
+
+impl TableScope {
+    pub fn of<'n>(names: impl IntoIterator<Item = &'n str>) -> TableScope {
+        TableScope::Named(names.into_iter().map(String::from).collect())
+    }
+
+    pub fn with(self, other: TableScope) -> TableScope {
+        match (self, other) {
+            (TableScope::Named(own), TableScope::Named(other)) => TableScope::Named(&own | &other),
+            _ => TableScope::All,
+        }
+    }
+
+    fn overlaps(&self, other: &TableScope) -> bool {
+        match (self, other) {
+            (TableScope::Named(own), TableScope::Named(other)) => !own.is_disjoint(other),
+            _ => true,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum TurnKind {
+    /// For one commit that has had to wait. It keeps later reservations out, and no other commit.
+    Commit,
+    /// For a closure on this thread, and at most this long. Conflicts are found all the same.
+    Reserved(Duration),
+    /// Without an end.
+    Exclusive,
+}
+
+struct QueuedTurn {
+    id: u64,
+    scope: TableScope,
+    kind: TurnKind,
+    thread: ThreadId,
+    /// The end of a reservation that has begun.
+    until: Option<Instant>,
+}
+
+impl QueuedTurn {
+    fn has_expired(&self, now: Instant) -> bool {
+        self.until.is_some_and(|until| until <= now)
+    }
+
+    fn holds_up(&self, scope: &TableScope, kind: TurnKind, now: Instant) -> bool {
+        (self.kind, kind) != (TurnKind::Commit, TurnKind::Commit)
+            && !self.has_expired(now)
+            && self.scope.overlaps(scope)
+    }
+
+    /// A commit from within its closure would wait for itself.
+    fn is_running_here(&self, now: Instant) -> bool {
+        self.until.is_some_and(|until| now < until) && self.thread == std::thread::current().id()
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Turns {
+    /// In order of arrival, and the last id.
+    queue: Mutex<(Vec<QueuedTurn>, u64)>,
+    is_used: AtomicBool,
+    moved: Condvar,
+}
+
+/// A place in the queue, before which nothing holds it up.
+pub(crate) struct Turn {
+    turns: Arc<Turns>,
+    id: u64,
+    opener: Opener,
+}
+
+impl Turns {
+    /// Whether a commit that writes these tables may go on. The caller holds the lock of commits.
+    pub fn lets(&self, own: Option<&Turn>, writes: impl FnOnce() -> TableScope) -> bool {
+        if !self.is_used.load(Ordering::SeqCst) {
+            return true;
+        }
+        let queue = &self.queue.lock().0;
+        let now = Instant::now();
+        let is_own = |turn: &QueuedTurn| own.is_some_and(|own| own.id == turn.id) && !turn.has_expired(now);
+        let scope = writes();
+        queue.iter().any(|turn| is_own(turn) || turn.is_running_here(now))
+            || !queue.iter().any(|turn| turn.holds_up(&scope, TurnKind::Commit, now))
+    }
+
+    /// Waits for all earlier turns that hold this one up. Fails if none of them has ended or had an end for `most`.
+    pub fn wait(self: &Arc<Turns>, scope: TableScope, kind: TurnKind, most: Duration) -> Result<Turn, StoreError> {
+        // Declared first, because its drop takes the lock.
+        let mut turn = Turn { turns: self.clone(), id: 0, opener: Opener::new() };
+        let mut queue = self.queue.lock();
+        queue.1 += 1;
+        turn.id = queue.1;
+        queue.0.push(QueuedTurn { id: turn.id, scope, kind, thread: std::thread::current().id(), until: None });
+        self.is_used.store(true, Ordering::SeqCst);
+        let mut progress = (Instant::now(), usize::MAX);
+        loop {
+            let now = Instant::now();
+            let place = queue.0.partition_point(|other| other.id < turn.id);
+            let (earlier, [own, ..]) = queue.0.split_at_mut(place) else {
+                unreachable!("only its drop removes a turn")
+            };
+            let is_nested = kind != TurnKind::Exclusive && earlier.iter().any(|other| other.is_running_here(now));
+            if is_nested || !earlier.iter().any(|other| other.holds_up(&own.scope, kind, now)) {
+                if let TurnKind::Reserved(time) = kind {
+                    own.until = Some(now + time);
+                    // Those behind it learn its end.
+                    self.moved.notify_all();
+                }
+                drop(queue);
+                return Ok(turn);
+            }
+            let next_end = earlier.iter().filter_map(|other| other.until).filter(|until| now < *until).min();
+            if place < progress.1 || next_end.is_some() {
+                progress = (next_end.unwrap_or(now), place);
+            } else if now.saturating_duration_since(progress.0) >= most {
+                return Err(StoreError::Busy { waited: most });
+            }
+            let left = most.saturating_sub(now.saturating_duration_since(progress.0));
+            self.moved.wait_for(&mut queue, next_end.map_or(left, |end| end - now).min(crate::options::NEVER));
+        }
+    }
+}
+
+impl Turn {
+    pub fn is_exclusive(&self) -> bool {
+        self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && turn.kind == TurnKind::Exclusive)
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        // In a forked child the lock may be held for ever.
+        if self.opener.is_here() {
+            let queue = &mut self.turns.queue.lock().0;
+            queue.retain(|turn| turn.id != self.id);
+            self.turns.is_used.store(!queue.is_empty(), Ordering::SeqCst);
+            self.turns.moved.notify_all();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(600);
+
+    fn elsewhere<R: Send>(work: impl FnOnce() -> R + Send) -> R {
+        std::thread::scope(|scope| scope.spawn(work).join().unwrap())
+    }
+
+    #[test]
+    fn a_reservation_holds_up_the_commits_of_other_threads_to_its_tables() {
+        let turns = Arc::new(Turns::default());
+        let turn = turns.wait(TableScope::of(["a", "b"]), TurnKind::Reserved(LONG), LONG).unwrap();
+        let lets = |name| turns.lets(None, || TableScope::of([name]));
+        assert!(lets("a") && elsewhere(|| lets("c") && !lets("b")));
+        drop(turn);
+        assert!(elsewhere(|| lets("b")));
+    }
+
+    #[test]
+    fn a_commit_waits_out_a_reservation_and_gives_up_at_an_exclusive_transaction() {
+        let turns = Arc::new(Turns::default());
+        let short = Duration::from_millis(20);
+        let commit = || elsewhere(|| turns.wait(TableScope::of(["a"]), TurnKind::Commit, short).map(drop));
+        let _expires = turns.wait(TableScope::All, TurnKind::Reserved(5 * short), LONG).unwrap();
+        commit().unwrap();
+        let exclusive = turns.wait(TableScope::All, TurnKind::Exclusive, LONG).unwrap();
+        assert!(matches!(commit(), Err(StoreError::Busy { .. })));
+        assert!(turns.lets(Some(&exclusive), || TableScope::All) && !turns.lets(None, || TableScope::of(["a"])));
+    }
+}

@@ -1,0 +1,301 @@
+//! The commit of a transaction as data: all that it has read, and all that it changes.
+
+use crate::bugs::seeded_bug;
+use crate::lsn::{Lsn, PageId};
+use crate::store::apply;
+use crate::store::buffer::cursor::BufferCursor;
+use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind, JournalSize};
+use crate::store::buffer::layers::BufferLayers;
+use crate::store::catalogue::{Catalogue, Part, TableEntry};
+use crate::store::changes::TableChanges;
+use crate::store::commit::conflicts::{OpenTxn, WrittenKeys};
+use crate::store::commit::direct::ChangedTrees;
+use crate::store::commit::reads::{KeysRead, TableReads};
+use crate::store::commit::turns::TableScope;
+use crate::store::draft::Draft;
+use crate::store::edit::Edit;
+use crate::store::error::StoreError;
+use crate::store::file::{self, CONTENTS};
+use crate::store::file_changes::FileChanges;
+use crate::store::ranges::{ALL_KEYS, ByteRange, RangeEnd};
+use crate::store::read::is_users;
+use crate::store::snapshot::TxnSnapshot;
+use crate::store::stored::value_of;
+use crate::store::tree::Stored;
+use crate::volume::mtr::Mtr;
+use parking_lot::MutexGuard;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A range with more buffered keys is hidden by one entry. Such entries cost each later read some time, so they are rare.
+const HIDDEN_ONE_BY_ONE: usize = 64;
+
+/// A name of a table that a transaction has looked up.
+pub(crate) struct OpenedTable {
+    /// Its entry when the transaction began.
+    pub before: Option<TableEntry>,
+    pub now: Now,
+    /// The keys that were read of the table that had the name.
+    pub reads: Arc<TableReads>,
+    /// The transaction has removed or renamed it, or asked whether it exists. So the entry must stay as it was.
+    pub is_fixed: bool,
+}
+
+/// A table within the transaction.
+#[expect(clippy::large_enum_variant, reason = "nearly all are the large one")]
+pub(crate) enum Now {
+    Missing,
+    /// A handle has it.
+    Open,
+    /// Its entry, unless the transaction makes it, its types, and its changes.
+    Changed(Option<TableEntry>, [String; 2], TableChanges),
+}
+
+impl OpenedTable {
+    pub fn is_unchanged(&self) -> bool {
+        match &self.now {
+            Now::Missing => self.before.is_none(),
+            Now::Changed(entry, _, changes) => changes.is_empty() && entry.is_some() && *entry == self.before,
+            Now::Open => false,
+        }
+    }
+
+    /// Whether the name leads to another tree afterwards, or to none.
+    pub fn changes_its_entry(&self) -> bool {
+        self.before.as_ref() != self.stored().map(|(entry, _)| entry)
+    }
+
+    /// The table that has the name now, with its changes. None if there is none, or the commit makes it.
+    fn stored(&self) -> Option<(&TableEntry, &TableChanges)> {
+        match &self.now {
+            Now::Changed(Some(entry), _, changes) => Some((entry, changes)),
+            _ => None,
+        }
+    }
+
+    /// Takes over the entry that the name has in the newest state. Returns false if that is a conflict. It is none if
+    /// another transaction has loaded the table, or has made it first: the keys that were read tell.
+    pub fn rebase(&mut self, newest: Option<&TableEntry>) -> bool {
+        if self.before.as_ref() == newest {
+            return true;
+        }
+        let (Some(newest), Now::Changed(entry, types, changes)) = (newest, &mut self.now) else { return false };
+        let is_same =
+            self.before.as_ref().is_none_or(|before| before.number == newest.number) && *types == newest.types;
+        if self.is_fixed || changes.loaded.is_some() || !is_same {
+            return false;
+        }
+        *entry = Some(newest.clone());
+        self.before.clone_from(entry);
+        true
+    }
+}
+
+/// The keys that were read, by the numbers of their tables.
+pub(crate) fn reads_of(tables: &BTreeMap<String, OpenedTable>) -> BTreeMap<u32, MutexGuard<'_, KeysRead>> {
+    tables.values().filter_map(|table| Some((table.before.as_ref()?.number, table.reads.settled()))).collect()
+}
+
+pub(crate) struct WriteSet {
+    pub open: OpenTxn,
+    /// The address of the state that it has read.
+    pub began: Lsn,
+    /// It notices a rewind since then.
+    pub mtr: Mtr,
+    pub catalogue: Catalogue,
+    /// The versions of the pages of files that it has read.
+    pub seen: BTreeMap<PageId, Lsn>,
+    pub tables: BTreeMap<String, OpenedTable>,
+    /// All tables that there were, if it has asked for them.
+    pub listed: Option<Vec<(String, TableEntry)>>,
+    pub files: BTreeMap<u64, Option<FileChanges>>,
+    /// Parts that the commit leaves behind.
+    pub unused: Vec<Part>,
+    /// Pages that were written ahead of the commit.
+    pub drafts: Vec<Draft>,
+    /// A later commit frees pages because of this one, so a full volume should take it.
+    pub makes_room: bool,
+}
+
+impl WriteSet {
+    fn changes_files(&self) -> bool {
+        self.files.values().flatten().any(|changes| !changes.is_unchanged())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.tables.values().all(OpenedTable::is_unchanged) && !self.changes_files()
+    }
+
+    pub fn written_tables(&self) -> TableScope {
+        let changed = self.tables.iter().filter(|(_, table)| !table.is_unchanged()).map(|(name, _)| &name[..]);
+        TableScope::of(changed.chain(self.changes_files().then_some(CONTENTS.name())))
+    }
+
+    /// The tables whose changes can be a conflict, and those that it writes.
+    pub fn used_tables(&self) -> TableScope {
+        if self.listed.is_some() { TableScope::All } else { TableScope::of(self.tables.keys().map(|name| &name[..])) }
+    }
+
+    /// The stored tables of users whose entries it changes.
+    pub fn changed_tables(&self) -> impl Iterator<Item = (&str, &TableEntry, &TableChanges)> {
+        let stored = self
+            .tables
+            .iter()
+            .filter_map(|(name, table)| table.stored().map(|(entry, changes)| (&name[..], entry, changes)));
+        stored.filter(|(name, _, changes)| is_users(name) && (!changes.is_empty() || changes.loaded.is_some()))
+    }
+
+    /// Whether it changes nothing but entries of users' tables that exist, one by one.
+    fn changes_only_entries(&self) -> bool {
+        let is_plain = |(name, table): (&String, &OpenedTable)| {
+            let keeps_tree = |(entry, changes): (&TableEntry, &TableChanges)| {
+                table.before.as_ref() == Some(entry) && changes.removed().is_empty()
+            };
+            table.is_unchanged() || is_users(name) && table.stored().is_some_and(keeps_tree)
+        };
+        self.tables.iter().all(is_plain) && !self.changes_files() && self.unused.is_empty() && self.drafts.is_empty()
+    }
+
+    /// The commit as entries of a journal. None if it is larger than `most`, or must change the trees.
+    pub fn as_entries(&self, page_size: usize, most: JournalSize) -> Option<JournalBatch> {
+        if !self.changes_only_entries() {
+            return None;
+        }
+        let mut batch = JournalBatch::default();
+        for (_, table, changes) in self.changed_tables() {
+            for (key, value) in changes.written(&ALL_KEYS) {
+                let entry = match value {
+                    None => JournalEntry::change(table.number, key, None),
+                    Some(Stored::Near(value)) => JournalEntry::change(table.number, key, Some(value)),
+                    Some(_) => return None,
+                };
+                entry.fits(page_size).then(|| batch.push(entry)).filter(|()| batch.size().fits(most))?;
+            }
+        }
+        Some(batch)
+    }
+
+    pub fn has_sums(&self) -> bool {
+        self.changed_tables().any(|(_, _, changes)| !changes.added.is_empty())
+    }
+
+    /// Adds to the values of the newest state.
+    pub fn add_again(&mut self, pages: &TxnSnapshot, layers: &BufferLayers) -> Result<(), StoreError> {
+        seeded_bug!(StaleSum: return Ok(()));
+        for (name, table) in &mut self.tables {
+            let Now::Changed(Some(entry), _, changes) = &mut table.now else { continue };
+            changes.add_again(|key, addition| {
+                let buffered = layers.find(entry.number, key).map(value_of);
+                addition.sum(name, pages, buffered.map_or_else(|| entry.tree().get(pages, key), Ok)?)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The entries that hide the buffered values of all keys that it changes in the trees. None if they are more than `most`.
+    pub fn hiding(&self, layers: &Arc<BufferLayers>, most: u32) -> Option<JournalBatch> {
+        let mut batch = JournalBatch::default();
+        seeded_bug!(BufferedKeyStays: return Some(batch));
+        for (_, entry, changes) in self.changed_tables() {
+            let table = entry.number;
+            if changes.loaded.is_some() {
+                hide_range(&mut batch, layers, table, &ALL_KEYS);
+                continue;
+            }
+            for (from, to) in changes.removed().iter() {
+                hide_range(&mut batch, layers, table, &(from.clone(), to.clone()));
+            }
+            let keys =
+                changes.written(&ALL_KEYS).map(|(key, _)| key).filter(|key| changes.removed().around(key).is_none());
+            for key in keys.filter(|key| layers.find(table, key).is_some()) {
+                batch.push(JournalEntry { kind: JournalKind::Hide, table, key, value: &[] });
+                (batch.size().bytes <= most).then_some(())?;
+            }
+        }
+        (batch.size().bytes <= most).then_some(batch)
+    }
+
+    /// Adds the keys that it writes. `made` has the numbers of the tables that it has made, by their names.
+    pub fn add_written(&self, written: &mut WrittenKeys, made: &BTreeMap<String, u32>) {
+        for (name, table) in &self.tables {
+            let entry = table.stored().map(|(entry, _)| entry);
+            if table.changes_its_entry() {
+                table.before.iter().chain(entry).for_each(|entry| written.add_range(entry.number, ALL_KEYS));
+            }
+            let Now::Changed(_, _, changes) = &table.now else { continue };
+            let Some(number) = entry.map(|entry| entry.number).or_else(|| made.get(name).copied()) else { continue };
+            changes.removed().iter().for_each(|(from, to)| written.add_range(number, (from.clone(), to.clone())));
+            changes.written(&ALL_KEYS).for_each(|(key, _)| written.add_key(number, key));
+        }
+    }
+
+    /// Puts all changes into the newest trees. Each table [has the newest entry](OpenedTable::rebase). `made` gets the numbers
+    /// of new tables.
+    pub fn apply(&self, edit: &mut Edit, made: &mut BTreeMap<String, u32>) -> Result<ChangedTrees, StoreError> {
+        let catalogue = &self.catalogue;
+        self.detach_old_tables(edit)?;
+        let mut trees = ChangedTrees::new();
+        for (name, table) in self.tables.iter().filter(|(_, table)| !table.is_unchanged()) {
+            let (entry, changes) = match &table.now {
+                Now::Missing => continue,
+                Now::Open => return Err(StoreError::TableIsOpen(name.clone())),
+                Now::Changed(None, types, changes) => {
+                    let entry = catalogue.make_table(edit, name, types.clone())?;
+                    made.insert(name.clone(), entry.number);
+                    (entry, changes)
+                }
+                Now::Changed(Some(entry), _, changes) => {
+                    if table.before.as_ref() != Some(entry) {
+                        catalogue.set_table(edit, name, entry)?;
+                    }
+                    (entry.clone(), changes)
+                }
+            };
+            apply::apply(catalogue, edit, &entry, is_users(name), changes)?;
+            trees.insert(entry.number, entry.tree());
+        }
+        if self.makes_room {
+            edit.mtr().detaches();
+        }
+        file::apply(catalogue, edit, &self.files)?;
+        self.drafts.iter().try_for_each(|draft| draft.end(edit))?;
+        Ok(trees)
+    }
+
+    /// Removes the names and the trees that are gone. A merge drops the buffered entries of a table without a tree.
+    fn detach_old_tables(&self, edit: &mut Edit) -> Result<(), StoreError> {
+        let catalogue = &self.catalogue;
+        let kept = || self.tables.values().filter_map(OpenedTable::stored).map(|(entry, _)| entry);
+        let roots: BTreeSet<PageId> = kept().map(|entry| entry.root).collect();
+        let numbers: BTreeSet<u32> = kept().map(|entry| entry.number).collect();
+        for (name, table) in &self.tables {
+            let Some(before) = &table.before else { continue };
+            if table.stored().is_none_or(|(entry, _)| entry.root != before.root) {
+                catalogue.remove_table(edit, name)?;
+            }
+            if !numbers.contains(&before.number) {
+                catalogue.remove_tree_entry(edit, before.number)?;
+            }
+            if !roots.contains(&before.root) && !self.unused.contains(&Part::TreeAlone(before.root)) {
+                catalogue.detach(edit, Part::Tree(before.root))?;
+            }
+        }
+        self.unused.iter().try_for_each(|part| catalogue.detach(edit, *part))
+    }
+}
+
+fn hide_range(batch: &mut JournalBatch, layers: &Arc<BufferLayers>, table: u32, range: &ByteRange) {
+    let Some(mut cursor) = BufferCursor::new(layers, table, range) else { return };
+    let mut take = |end| {
+        let key = cursor.peek(end).map(|entry| entry.key.to_vec());
+        cursor.pass(end);
+        key
+    };
+    let keys: Vec<Vec<u8>> = (0..HIDDEN_ONE_BY_ONE).map_while(|_| take(RangeEnd::Front)).collect();
+    match keys.first().zip(take(RangeEnd::Back)) {
+        Some((key, last)) => batch.push(JournalEntry { kind: JournalKind::HideRange, table, key, value: &last }),
+        None => {
+            keys.iter().for_each(|key| batch.push(JournalEntry { kind: JournalKind::Hide, table, key, value: &[] }))
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Counts the entries of a table without reading it whole.
+
+use crate::lsn::PageId;
+use crate::store::catalogue::{Catalogue, Part, TreeEntry};
+use crate::store::changes::TableChanges;
+use crate::store::error::StoreError;
+use crate::store::pages::ReadPages;
+use crate::store::ranges::{self, ALL_KEYS, ByteRange};
+use crate::store::snapshot::TxnSnapshot;
+use crate::store::stored::StoredTable;
+use crate::store::tree::range::Entries;
+use crate::store::tree::{Tree, check};
+
+/// A look into a tree takes about as long as passing over so many buffered entries.
+const LOOK_COST: u64 = 8;
+
+/// Counts the entries below some pages, one page at a time.
+struct LeafWalk {
+    left: Vec<PageId>,
+    entries: u64,
+}
+
+impl LeafWalk {
+    /// Returns the count once it is complete.
+    fn step(&mut self, pages: &impl ReadPages) -> Result<Option<u64>, StoreError> {
+        let Some(page) = self.left.pop() else { return Ok(Some(self.entries)) };
+        let below = check::below(page, &pages.read(page)?)?;
+        self.entries += below.entries;
+        self.left.extend(below.pages);
+        Ok(None)
+    }
+}
+
+/// The parts of removed ranges that a table's count still includes.
+fn unfreed(pages: &impl ReadPages, catalogue: Catalogue, table: u32, series: u32) -> Result<LeafWalk, StoreError> {
+    let mut left = Vec::new();
+    for part in catalogue.unused(pages)? {
+        if let Part::Range { series: own, root } = part
+            && own == series
+            && check::below(root, &pages.read(root)?)?.table == table
+        {
+            left.push(root);
+        }
+    }
+    Ok(LeafWalk { left, entries: 0 })
+}
+
+/// Fails unless a table's entry has the count that its tree has.
+pub(crate) fn check_count(
+    pages: &impl ReadPages,
+    catalogue: Catalogue,
+    table: u32,
+    tree: Tree,
+    entries: u64,
+) -> Result<(), StoreError> {
+    let Some(entry) = catalogue.tree_entry(pages, table)? else { return Ok(()) };
+    let mut walk = unfreed(pages, catalogue, table, entry.series)?;
+    while walk.step(pages)?.is_none() {}
+    match entry.tree == tree && entry.entries.is_none_or(|count| count == entries + walk.entries) {
+        true => Ok(()),
+        false => Err(StoreError::Damaged { page: tree.root, what: "the catalogue has another count of its table" }),
+    }
+}
+
+/// The entries of a table's tree. While a removed range is being freed it reads that or the tree, whichever is smaller.
+fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
+    let Some(catalogue) = pages.catalogue()? else { return Ok(0) };
+    let Some(TreeEntry { entries: Some(entries), series, .. }) = catalogue.tree_entry(pages, table.number)? else {
+        return of_leaves(pages, table.tree, &ALL_KEYS);
+    };
+    let mut removed = unfreed(pages, catalogue, table.number, series)?;
+    let mut left = LeafWalk { left: vec![table.tree.root], entries: 0 };
+    loop {
+        if let Some(removed) = removed.step(pages)? {
+            return Ok(entries.saturating_sub(removed));
+        }
+        if let Some(entries) = left.step(pages)? {
+            return Ok(entries);
+        }
+    }
+}
+
+fn of_leaves(pages: &TxnSnapshot, tree: Tree, keys: &ByteRange) -> Result<u64, StoreError> {
+    let (from, to) = ranges::bounds(keys);
+    Entries::new(tree, from, to).count(pages)
+}
+
+/// The entries of a range that the write buffer adds to the tree's. None if `is_late` has become true before that was known.
+pub(crate) fn buffered_growth(
+    pages: &TxnSnapshot,
+    table: StoredTable,
+    keys: &ByteRange,
+    is_late: impl Fn() -> bool,
+) -> Result<Option<i64>, StoreError> {
+    let Some(mut cursor) = table.buffer_cursor(pages, keys)? else { return Ok(Some(0)) };
+    let mut growth = Some(0);
+    let mut looks = 0;
+    cursor.visit(|entry| {
+        let is_in_tree = table.tree.get(pages, entry.key)?.is_some();
+        growth =
+            growth.filter(|_| !is_late()).map(|sum| sum + i64::from(entry.written().is_some()) - i64::from(is_in_tree));
+        looks += 1;
+        Ok::<_, StoreError>(growth.is_some())
+    })?;
+    cursor.skipped += looks * LOOK_COST;
+    Ok(growth)
+}
+
+/// The stored entries of a range. `loaded` is the count of a tree that the catalogue does not have yet.
+fn of_stored(
+    pages: &TxnSnapshot,
+    table: StoredTable,
+    keys: &ByteRange,
+    loaded: Option<u64>,
+) -> Result<u64, StoreError> {
+    let in_tree = match *keys == ALL_KEYS {
+        true => loaded.map_or_else(|| of_tree(pages, table), Ok)?,
+        false => of_leaves(pages, table.tree, keys)?,
+    };
+    Ok(in_tree.saturating_add_signed(buffered_growth(pages, table, keys, || false)?.unwrap_or(0)))
+}
+
+/// The entries of a table, with the changes of a transaction.
+pub(crate) fn len(
+    pages: &TxnSnapshot,
+    table: Option<StoredTable>,
+    changes: Option<&TableChanges>,
+) -> Result<u64, StoreError> {
+    let loaded = changes.and_then(|changes| changes.loaded);
+    let stored = |keys: &ByteRange| table.map_or(Ok(0), |table| of_stored(pages, table, keys, loaded));
+    let Some(changes) = changes else { return stored(&ALL_KEYS) };
+    if let Some(len) = changes.known_len() {
+        return Ok(len);
+    }
+    let mut len = stored(&ALL_KEYS)?;
+    for (from, to) in changes.removed().iter() {
+        len = len.saturating_sub(stored(&(from.clone(), to.clone()))?);
+    }
+    for (key, value) in changes.written(&ALL_KEYS) {
+        let table = table.filter(|_| changes.removed().around(key).is_none());
+        let was_there = table.map_or(Ok(None), |table| table.get(pages, key))?.is_some();
+        len = (len + u64::from(value.is_some())).saturating_sub(was_there.into());
+    }
+    changes.note_len(len);
+    Ok(len)
+}

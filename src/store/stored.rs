@@ -1,0 +1,186 @@
+//! A table as a state has it: the entries of its tree, and above them those of the write buffer.
+
+use crate::store::buffer::cursor::BufferCursor;
+use crate::store::buffer::journal::JournalEntry;
+use crate::store::buffer::layers::BufferLayers;
+use crate::store::catalogue::TableEntry;
+use crate::store::error::StoreError;
+use crate::store::node::CellValue;
+use crate::store::ranges::{self, ByteRange, RangeEnd};
+use crate::store::read::is_users;
+use crate::store::small_bytes::SmallBytes;
+use crate::store::snapshot::TxnSnapshot;
+use crate::store::tree::range::{Entries, SharedEntry};
+use crate::store::tree::{Stored, Tree};
+use bytes::Bytes;
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// The next entry, if one is left.
+pub(crate) type NextEntry = Result<Option<SharedEntry>, StoreError>;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct StoredTable {
+    pub number: u32,
+    pub tree: Tree,
+    /// False for the store's own tables, so that files never depend on a journal, and for a tree that a transaction has loaded.
+    pub is_buffered: bool,
+}
+
+/// The value that a buffered entry gives its key. It is copied, so that it does not keep the buffer in memory.
+pub(crate) fn value_of(entry: JournalEntry<'_>) -> Option<Stored> {
+    entry.written().map(|value| Stored::Near(Bytes::copy_from_slice(value)))
+}
+
+impl StoredTable {
+    pub fn of(name: &str, entry: &TableEntry) -> StoredTable {
+        StoredTable { number: entry.number, tree: entry.tree(), is_buffered: is_users(name) }
+    }
+
+    #[inline]
+    pub fn layers<'p>(&self, pages: &'p TxnSnapshot) -> Result<Option<&'p Arc<BufferLayers>>, StoreError> {
+        if self.is_buffered { pages.layers() } else { Ok(None) }
+    }
+
+    /// A key's value, if the write buffer tells it.
+    #[inline]
+    pub fn buffered(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Option<Stored>>, StoreError> {
+        let Some(entry) = self.layers(pages)?.and_then(|layers| layers.find(self.number, key)) else { return Ok(None) };
+        pages.view.state().check()?;
+        Ok(Some(value_of(entry)))
+    }
+
+    pub fn get(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+        self.buffered(pages, key)?.map_or_else(|| self.tree.get(pages, key), Ok)
+    }
+
+    /// The buffered entries within a range, if there may be any.
+    pub fn buffer_cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<Option<BufferCursor>, StoreError> {
+        Ok(self.layers(pages)?.and_then(|layers| BufferCursor::new(layers, self.number, keys)))
+    }
+
+    /// Whether the tree alone has all entries.
+    pub fn is_merged(&self, pages: &TxnSnapshot) -> Result<bool, StoreError> {
+        let cursor = self.buffer_cursor(pages, &ranges::ALL_KEYS)?;
+        Ok(cursor.is_none_or(|mut cursor| cursor.peek(RangeEnd::Front).is_none()))
+    }
+
+    pub fn cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<TableCursor, StoreError> {
+        let (from, to) = ranges::bounds(keys);
+        let tree = Some(Entries::new(self.tree, from, to));
+        Ok(TableCursor { tree, buffered: self.buffer_cursor(pages, keys)?, peeked: Peeked::default() })
+    }
+}
+
+/// The entries that were read at either end of a lower layer, and not returned yet.
+#[derive(Default)]
+pub(crate) struct Peeked([Option<SharedEntry>; 2]);
+
+impl Peeked {
+    /// The entry at one end. `next` reads it from the layer.
+    #[inline]
+    pub fn take_or(&mut self, end: RangeEnd, next: impl FnOnce() -> NextEntry) -> NextEntry {
+        match self.0[end as usize].take() {
+            None => Ok(next()?.or_else(|| self.0[end.other() as usize].take())),
+            peeked => Ok(peeked),
+        }
+    }
+
+    /// Returns the lower layer's entry if it comes before the upper layer's key. Otherwise it waits here, or is replaced.
+    #[inline]
+    pub fn if_before(&mut self, end: RangeEnd, lower: Option<SharedEntry>, upper: &[u8]) -> Option<SharedEntry> {
+        match end.order(lower.as_ref()?.0[..].cmp(upper)) {
+            Ordering::Less => return lower,
+            Ordering::Equal => (),
+            Ordering::Greater => self.0[end as usize] = lower,
+        }
+        None
+    }
+
+    pub fn cut(&mut self, end: RangeEnd, key: &[u8]) {
+        self.0.iter_mut().for_each(|peeked| drop(peeked.take_if(|entry| end.cuts_off(key, &entry.0))));
+    }
+}
+
+/// The entries of a table within a range, in order, from both ends. The default has none.
+#[derive(Default)]
+pub(crate) struct TableCursor {
+    tree: Option<Entries>,
+    buffered: Option<BufferCursor>,
+    peeked: Peeked,
+}
+
+impl TableCursor {
+    /// The entry at one end of those that are left.
+    #[inline]
+    pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextEntry {
+        let Some(tree) = &mut self.tree else { return Ok(None) };
+        let mut of_tree = || if end == RangeEnd::Front { tree.next(pages) } else { tree.next_back(pages) };
+        let Some(buffered) = &mut self.buffered else { return of_tree() };
+        loop {
+            let old = self.peeked.take_or(end, &mut of_tree)?;
+            let Some(entry) = buffered.peek(end) else { return Ok(old) };
+            if let Some(old) = self.peeked.if_before(end, old, entry.key) {
+                return Ok(Some(old));
+            }
+            let found = value_of(entry).map(|value| (SmallBytes::copy(entry.key), value));
+            buffered.pass(end);
+            if found.is_some() {
+                return Ok(found);
+            }
+            buffered.skipped += 1;
+        }
+    }
+
+    /// The number of buffered keys that it has passed over.
+    pub fn skipped(&self) -> u64 {
+        self.buffered.as_ref().map_or(0, |buffered| buffered.skipped)
+    }
+
+    /// Leaves out the entries below a key, or those from that key on, without reading them.
+    pub fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
+        self.peeked.cut(end, key);
+        self.buffered.iter_mut().for_each(|buffered| buffered.cut(end, key));
+        let Some(tree) = &mut self.tree else { return Ok(()) };
+        if end == RangeEnd::Front { tree.seek(key) } else { tree.seek_back(key) }
+    }
+
+    /// Calls `each` with the entries that are left, in order, until it returns false. Keys and values are borrowed.
+    pub fn visit(
+        mut self,
+        pages: &TxnSnapshot,
+        mut each: impl FnMut(&[u8], CellValue<'_>) -> Result<bool, StoreError>,
+    ) -> Result<(), StoreError> {
+        if self.peeked.0.iter().any(Option::is_some) {
+            while let Some((key, value)) = self.next(RangeEnd::Front, pages)?
+                && each(&key, value.as_value())?
+            {}
+            return Ok(());
+        }
+        let Some(mut tree) = self.tree else { return Ok(()) };
+        let Some(mut buffered) = self.buffered else { return tree.visit(pages, each) };
+        let mut goes_on = true;
+        let mut skipped = 0;
+        let mut either = |key: &[u8], value: Option<CellValue<'_>>| {
+            skipped += u64::from(value.is_none());
+            value.map_or(Ok(true), |value| each(key, value))
+        };
+        tree.visit(pages, |key, value| {
+            while let Some(entry) = buffered.peek(RangeEnd::Front).filter(|entry| entry.key <= key) {
+                let replaces = entry.key == key;
+                goes_on = either(entry.key, entry.written().map(CellValue::Near))?;
+                buffered.pass(RangeEnd::Front);
+                if replaces || !goes_on {
+                    return Ok(goes_on);
+                }
+            }
+            goes_on = either(key, Some(value))?;
+            Ok(goes_on)
+        })?;
+        if goes_on {
+            buffered.visit(|entry| either(entry.key, entry.written().map(CellValue::Near)))?;
+        }
+        buffered.skipped += skipped;
+        Ok(())
+    }
+}

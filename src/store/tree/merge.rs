@@ -1,0 +1,277 @@
+//! Puts many changes into a tree, leaf by leaf.
+
+use crate::lsn::PageId;
+use crate::store::error::StoreError;
+use crate::store::node::{self, CellValue, Damage, Entry, Node};
+use crate::store::pages::{PagesMut, ReadPages};
+use crate::store::tree::{Descent, Tree, open};
+
+/// A key, and its new near value. None removes the key.
+pub(crate) type KeyChange<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// The effects of changes beside those on pages.
+#[derive(Default, Debug)]
+pub(crate) struct TreeEffects {
+    /// The entries that the tree has more than before.
+    pub growth: i64,
+    /// The far values that it has lost, with their lengths. The caller frees them.
+    pub far: Vec<(u64, PageId)>,
+    /// About the bytes that the log takes for it.
+    pub logged: usize,
+}
+
+impl TreeEffects {
+    fn lose(&mut self, value: CellValue<'_>) {
+        self.growth -= 1;
+        if let CellValue::Far { len, root } = value {
+            self.far.push((len, root));
+        }
+    }
+}
+
+/// The way to the leaf that covers a key.
+pub(crate) struct LeafPath {
+    steps: Vec<Descent>,
+    pub leaf: PageId,
+    /// The lowest key behind the leaf.
+    end: Option<Vec<u8>>,
+}
+
+impl LeafPath {
+    /// Whether the leaf covers a key that is not below the one that has led to it.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.end.as_deref().is_none_or(|end| key < end)
+    }
+}
+
+impl Tree {
+    /// It reads no leaf but the root.
+    pub fn path_to(&self, pages: &impl ReadPages, key: &[u8]) -> Result<LeafPath, StoreError> {
+        let mut path = LeafPath { steps: Vec::new(), leaf: self.root, end: None };
+        let mut above = None;
+        while above != Some(1) {
+            let branch = path.leaf;
+            let damaged = |damage: Damage| damage.at(branch);
+            let bytes = pages.read(branch)?;
+            let node = open(&bytes, branch, above)?;
+            if node.is_leaf() {
+                break;
+            }
+            let child = node.before(key, true).map_err(damaged)?;
+            if child < node.len() {
+                path.end = Some(node.entry(child).map_err(damaged)?.key());
+            }
+            path.steps.push(Descent { branch, child });
+            path.leaf = node.child(child).map_err(damaged)?;
+            above = Some(node.place().level);
+        }
+        if path.covers(key) { Ok(path) } else { Err(node::OUT_OF_ORDER.at(self.root)) }
+    }
+
+    /// Applies those changes that belong to the leaf of the first one, and returns their number. Their keys ascend.
+    pub fn change_leaf(
+        &self,
+        pages: &mut impl PagesMut,
+        changes: &[KeyChange<'_>],
+        effects: &mut TreeEffects,
+    ) -> Result<usize, StoreError> {
+        let Some((first, _)) = changes.first() else { return Ok(0) };
+        let path = self.path_to(pages, first)?;
+        let changes = &changes[..changes.partition_point(|(key, _)| path.covers(key))];
+        let page = pages.edit(path.leaf)?;
+        open(page, path.leaf, Some(1))?;
+        let growth = effects.growth;
+        let done = change_in_place(page, changes, effects).map_err(|damage| damage.at(path.leaf))?;
+        if done < changes.len() {
+            self.split_for(pages, &path, &changes[done..], effects)?;
+        } else if effects.growth < growth || changes.iter().any(|(_, value)| value.is_none()) {
+            self.settle(pages, path.steps, path.leaf)?;
+        }
+        Ok(changes.len())
+    }
+
+    /// Spreads the entries of a full leaf, and changes of which the first is an insert, over as many leaves as they need.
+    fn split_for(
+        &self,
+        pages: &mut impl PagesMut,
+        path: &LeafPath,
+        changes: &[KeyChange<'_>],
+        effects: &mut TreeEffects,
+    ) -> Result<(), StoreError> {
+        let leaf = if path.steps.is_empty() { self.move_down(pages)? } else { path.leaf };
+        let damaged = |damage: Damage| damage.at(leaf);
+        let old = pages.read(leaf)?;
+        let node = open(&old, leaf, None)?;
+        let is_append = node.find(changes[0].0).map_err(damaged)? == Err(node.len());
+        let entries = with_changes(node, changes, effects).map_err(damaged)?;
+        // Where keys come in order the leaf stays as it is, and the new ones are filled.
+        let mut from = if is_append { node.len() } else { 0 };
+        for len in part_lens(&entries[from..], pages.page_size(), is_append) {
+            let part = &entries[from..from + len];
+            let id = if from == 0 { leaf } else { pages.alloc()? };
+            let page = pages.edit(id)?;
+            page.fill(0);
+            node::write(page, node.place(), part, usize::MAX).map_err(damaged)?;
+            effects.logged += Node::open(page).map_err(damaged)?.used();
+            if let Some(before) = entries[..from].last() {
+                let first = part[0].key();
+                self.add_leaf(pages, node::separator(&before.key(), &first), id)?;
+            }
+            from += len;
+        }
+        Ok(())
+    }
+
+    /// Names a new leaf in its parent.
+    fn add_leaf(&self, pages: &mut impl PagesMut, separator: &[u8], leaf: PageId) -> Result<(), StoreError> {
+        let mut steps = self.path_to(pages, separator)?.steps;
+        let Descent { branch, child } = steps.pop().ok_or(Damage("it should be a branch").at(self.root))?;
+        self.put(pages, steps, branch, child, separator, CellValue::Near(&leaf.0.to_le_bytes()))
+    }
+}
+
+/// Applies changes until an insert finds the page full, and returns their number. That insert's old entry is gone.
+fn change_in_place(page: &mut [u8], changes: &[KeyChange<'_>], effects: &mut TreeEffects) -> Result<usize, Damage> {
+    // A record's header, and the slots that move.
+    effects.logged += 400;
+    for (done, (key, value)) in changes.iter().enumerate() {
+        let node = Node::open(page)?;
+        let found = node.find(key)?;
+        let (Ok(index) | Err(index)) = found;
+        let mut is_written = false;
+        if found.is_ok() {
+            effects.lose(node.entry(index)?.value);
+            is_written = value.map_or(Ok(false), |value| node::replace(page, index, CellValue::Near(value)))?;
+            if !is_written {
+                node::remove(page, index..index + 1)?;
+            }
+        }
+        let Some(value) = value else { continue };
+        if !is_written && !node::insert(page, index, key, CellValue::Near(value))? {
+            return Ok(done);
+        }
+        effects.growth += 1;
+        effects.logged += key.len() + value.len();
+    }
+    Ok(changes.len())
+}
+
+/// The entries of a leaf after changes.
+fn with_changes<'a>(
+    node: Node<'a>,
+    changes: &[KeyChange<'a>],
+    effects: &mut TreeEffects,
+) -> Result<Vec<Entry<'a>>, Damage> {
+    let mut entries = Vec::with_capacity(node.len() + changes.len());
+    let mut taken = 0;
+    for (key, value) in changes {
+        let found = node.find(key)?;
+        let (Ok(index) | Err(index)) = found;
+        (taken..index).try_for_each(|index| node.entry(index).map(|entry| entries.push(entry)))?;
+        taken = index + usize::from(found.is_ok());
+        if found.is_ok() {
+            effects.lose(node.entry(index)?.value);
+        }
+        if let Some(value) = value {
+            entries.push(Entry { prefix: &[], rest: key, value: CellValue::Near(value) });
+            effects.growth += 1;
+        }
+    }
+    entries.extend(node.entries(taken..node.len())?);
+    Ok(entries)
+}
+
+/// The number of entries for each leaf. The leaves are `full`, or else about equal and at most nine tenths full.
+fn part_lens(entries: &[Entry<'_>], page_size: usize, full: bool) -> Vec<usize> {
+    let prefix = entries.first().zip(entries.last()).map_or(0, |(first, last)| first.common(&last.key()));
+    let room = page_size - node::HEADER - prefix;
+    let mut left: usize = entries.iter().map(|entry| entry.size(prefix)).sum();
+    let mut lens = Vec::new();
+    let mut rest = entries;
+    while !rest.is_empty() {
+        let wanted = if full { room } else { left / left.div_ceil(room / 10 * 9) };
+        let mut size = 0;
+        let takes = |entry: &&Entry<'_>| {
+            let fits = size < wanted && size + entry.size(prefix) <= room;
+            size += if fits { entry.size(prefix) } else { 0 };
+            fits
+        };
+        let len = rest.iter().take_while(takes).count().max(1);
+        lens.push(len);
+        left -= size;
+        rest = &rest[len..];
+    }
+    lens
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::pages::memory::MemoryPages;
+    use crate::store::tree::Stored;
+    use crate::store::tree::range::Entries;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+    use std::ops::Bound;
+
+    fn merge(tree: Tree, pages: &mut MemoryPages, changes: &BTreeMap<Vec<u8>, Option<Vec<u8>>>) -> TreeEffects {
+        let changes: Vec<KeyChange<'_>> = changes.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
+        let mut effects = TreeEffects::default();
+        let mut done = 0;
+        while done < changes.len() {
+            done += tree.change_leaf(pages, &changes[done..], &mut effects).unwrap();
+        }
+        effects
+    }
+
+    fn empty_tree() -> (Tree, MemoryPages) {
+        let mut pages = MemoryPages::new(4096);
+        let root = pages.alloc().unwrap();
+        (Tree::format(&mut pages, root, 1).unwrap(), pages)
+    }
+
+    #[test]
+    fn keys_that_come_in_order_fill_their_leaves() {
+        let (tree, mut pages) = empty_tree();
+        for batch in 0..100_u32 {
+            let keys = batch * 70..(batch + 1) * 70;
+            merge(tree, &mut pages, &keys.map(|key| (key.to_be_bytes().to_vec(), Some(vec![7; 100]))).collect());
+        }
+        assert!(pages.pages.len() * 4096 < 7000 * 112 * 11 / 10, "{} pages", pages.pages.len());
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+        #[test]
+        fn merged_batches_make_the_tree_of_a_map(
+            padding in prop_oneof![Just(0_usize), Just(300), Just(980)],
+            batches in prop::collection::vec((0u16..500, 1u16..300, 1usize..5, 0u8..4, 0usize..1100), 1..12),
+        ) {
+            let (tree, mut pages) = empty_tree();
+            let mut model = BTreeMap::new();
+            for (from, count, step, removes, len) in batches {
+                let change = |n: u16| {
+                    let key = [vec![(n / 200) as u8; padding], n.to_be_bytes().to_vec()].concat();
+                    let value = vec![n as u8; (len * usize::from(n % 3)).min(node::near_max(4096, key.len()))];
+                    (key, (n as u8 % 3 >= removes).then_some(value))
+                };
+                let changes: BTreeMap<_, _> = (from..from + count).step_by(step).map(change).collect();
+                let before = model.len() as i64;
+                let effects = merge(tree, &mut pages, &changes);
+                for (key, value) in changes {
+                    match value {
+                        Some(value) => model.insert(key, Stored::Near(value.into())),
+                        None => model.remove(&key),
+                    };
+                }
+                prop_assert_eq!(effects.growth, model.len() as i64 - before);
+                let mut reached = 0;
+                tree.check(&pages, &mut |_, _| reached += 1).unwrap();
+                prop_assert_eq!(reached, pages.pages.len());
+                let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
+                let found = std::iter::from_fn(|| entries.next(&pages).unwrap()).map(|(key, value)| (key.to_vec(), value));
+                prop_assert!(found.eq(model.clone()));
+            }
+        }
+    }
+}
