@@ -210,7 +210,8 @@ impl StoreError {
             Self::TooManyTables => Full,
             Self::Damaged { .. } | Self::Unreached(_) => Damaged,
             Self::NoSuchTable(_) | Self::NoSuchFile(_) | Self::FileIsGone | Self::ChangesGone { .. } => NotFound,
-            Self::NoThread(_) | Self::Busy { .. } => Unavailable,
+            Self::NoThread(_) => Unavailable,
+            Self::Busy { .. } => Retry,
             Self::Overflow { .. }
             | Self::OtherTypes { .. }
             | Self::KeyTooLong { .. }

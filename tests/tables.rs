@@ -1,5 +1,6 @@
 //! Tables and files on real disks: kills, lost directories, rewinds beneath open transactions, other programs' volumes.
 
+mod conflicts;
 mod encoding;
 #[cfg(feature = "redb")]
 mod from_redb;

@@ -17,7 +17,7 @@ use crate::store::changes::TableChanges;
 use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::direct::check_versions;
 use crate::store::commit::reads::TableReads;
-use crate::store::commit::turns::Turn;
+use crate::store::commit::turns::HeldTurn;
 use crate::store::commit::write_set::{Now, OpenedTable, WriteSet, reads_of};
 use crate::store::draft::{Ahead, Draft};
 use crate::store::edit::{Edit, of_commit};
@@ -51,7 +51,7 @@ pub struct WriteTxn {
     snapshot: TxnSnapshot,
     open: OpenTxn,
     /// It keeps other commits waiting.
-    turn: Option<Turn>,
+    turn: Option<HeldTurn>,
     seen: SeenPages,
     catalogue: Catalogue,
     mtr: Mtr,
@@ -90,7 +90,7 @@ impl Drop for Poison<'_> {
 }
 
 impl WriteTxn {
-    pub(crate) fn begin(store: &Store, turn: Option<Turn>) -> Result<WriteTxn, StoreError> {
+    pub(crate) fn begin(store: &Store, turn: Option<HeldTurn>) -> Result<WriteTxn, StoreError> {
         let inner = &store.inner;
         let catalogue = inner.catalogue()?;
         // In this order a commit or a rewind in between is noticed.
@@ -283,7 +283,7 @@ impl WriteTxn {
     }
 
     /// Its views end here. They would keep a full volume from freeing space for the commit.
-    pub(super) fn into_write_set(self) -> (WriteSet, Option<Turn>) {
+    pub(super) fn into_write_set(self) -> (WriteSet, Option<HeldTurn>) {
         let set = WriteSet {
             open: self.open,
             began: self.snapshot.view.lsn(),

@@ -25,10 +25,10 @@ pub(crate) struct WriterKeys {
     pub sealer: ArcSwapOption<Sealer>,
     /// The keys in the named manifest.
     pub named: Mutex<Option<KeyList>>,
-    change: Mutex<Option<KeyChange>>,
+    change: Mutex<Option<RekeyUnderWay>>,
 }
 
-struct KeyChange {
+struct RekeyUnderWay {
     sealer: Arc<Sealer>,
     /// The end of the filler of step 2.
     filler: Option<Lsn>,
@@ -44,7 +44,7 @@ impl WriterKeys {
         {
             let old = ring.key_at(key, Lsn::NONE).filter(|_| key != PLAIN);
             sealer = old.map(|old| Sealer::of(Run { key, ..new.run }, old, ring.list.newest.log));
-            (named, change) = (None, Some(KeyChange { sealer: Arc::new(new), filler: None }));
+            (named, change) = (None, Some(RekeyUnderWay { sealer: Arc::new(new), filler: None }));
         }
         WriterKeys { sealer: ArcSwapOption::from_pointee(sealer), named: Mutex::new(named), change: Mutex::new(change) }
     }
@@ -57,7 +57,7 @@ impl WriterKeys {
             return Ok(false);
         }
         let ring = new.clone().after(w.vault().ring().as_deref(), w.replication.kept_from())?;
-        *change = Some(KeyChange { sealer: Arc::new(Sealer::begin(&ring, w.number)?), filler: None });
+        *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, w.number)?), filler: None });
         w.vault().set_ring(Some(ring));
         Ok(true)
     }
@@ -70,7 +70,7 @@ impl WriterKeys {
             w.checkpointer.begin(w);
             return true;
         }
-        let Some(KeyChange { sealer, filler }) = &mut *change else { return false };
+        let Some(RekeyUnderWay { sealer, filler }) = &mut *change else { return false };
         match filler {
             None => *filler = w.appender.append_padding(w, 0),
             Some(end) if w.tickets.vdl() < *end => (),

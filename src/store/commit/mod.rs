@@ -24,7 +24,7 @@ use crate::store::commit::conflicts::{Conflicts, OpenTxn, WrittenKeys};
 use crate::store::commit::direct::ChangedTrees;
 use crate::store::commit::journals::Admission;
 use crate::store::commit::state::CommitState;
-use crate::store::commit::turns::{TableScope, Turn, TurnKind, Turns};
+use crate::store::commit::turns::{HeldTurn, TableScope, TurnKind, Turns};
 use crate::store::commit::write_set::{WriteSet, reads_of};
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
@@ -106,7 +106,7 @@ impl Inner {
     }
 
     /// Waits until no earlier transaction keeps these tables. Afterwards later ones are kept from them, as `kind` says.
-    pub fn take_turn(&self, tables: TableScope, kind: TurnKind) -> Result<Turn, StoreError> {
+    pub fn take_turn(&self, tables: TableScope, kind: TurnKind) -> Result<HeldTurn, StoreError> {
         self.check_here()?;
         let turn = self.committer.turns.wait(tables, kind, self.volume.stall_max())?;
         // A commit that has not seen the turn ends before this lock is free.
@@ -143,7 +143,7 @@ impl Inner {
     }
 
     /// Commits a transaction. `turn` is the one with which it has begun.
-    pub fn commit(self: &Arc<Inner>, set: &mut WriteSet, mut turn: Option<Turn>) -> Result<Commit, StoreError> {
+    pub fn commit(self: &Arc<Inner>, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
         let mut needs_trees = false;
         let mut merges = 0;
         let mut reserved = None;
@@ -166,7 +166,7 @@ impl Inner {
                 }
                 Ok(CommitStep::NeedsMerge) => {
                     // Others have written its keys again during the first merge.
-                    if merges > 0 && !turn.as_ref().is_some_and(Turn::is_exclusive) {
+                    if merges > 0 && !turn.as_ref().is_some_and(HeldTurn::is_exclusive) {
                         drop((turn.take(), reserved.take()));
                         reserved = Some(self.take_turn(set.written_tables(), TurnKind::Reserved(MERGES_MAX.1))?);
                     }
@@ -254,7 +254,7 @@ impl Inner {
         Ok(())
     }
 
-    fn try_journal(self: &Arc<Inner>, set: &mut WriteSet, turn: Option<&Turn>) -> Result<CommitStep, StoreError> {
+    fn try_journal(self: &Arc<Inner>, set: &mut WriteSet, turn: Option<&HeldTurn>) -> Result<CommitStep, StoreError> {
         let most = pace::commit_max(pace::limits(self.volume.write_buffer_bytes()));
         let page_size = self.volume.page_size();
         let Some(mut batch) = set.as_entries(page_size, most) else { return Ok(CommitStep::NeedsTrees) };
@@ -331,7 +331,7 @@ impl Inner {
         opened
     }
 
-    fn try_trees(self: &Arc<Inner>, set: &mut WriteSet, turn: Option<&Turn>) -> Result<CommitStep, StoreError> {
+    fn try_trees(self: &Arc<Inner>, set: &mut WriteSet, turn: Option<&HeldTurn>) -> Result<CommitStep, StoreError> {
         self.free_before_growing();
         self.read_leaves(set);
         let _trees = self.lock_trees()?;

@@ -81,7 +81,7 @@ pub(crate) struct Turns {
 }
 
 /// A place in the queue, before which nothing holds it up.
-pub(crate) struct Turn {
+pub(crate) struct HeldTurn {
     turns: Arc<Turns>,
     id: u64,
     opener: Opener,
@@ -89,7 +89,7 @@ pub(crate) struct Turn {
 
 impl Turns {
     /// Whether a commit that writes these tables may go on. The caller holds the lock of commits.
-    pub fn lets(&self, own: Option<&Turn>, writes: impl FnOnce() -> TableScope) -> bool {
+    pub fn lets(&self, own: Option<&HeldTurn>, writes: impl FnOnce() -> TableScope) -> bool {
         if !self.is_used.load(Ordering::SeqCst) {
             return true;
         }
@@ -102,9 +102,9 @@ impl Turns {
     }
 
     /// Waits for all earlier turns that hold this one up. Fails if none of them has ended or had an end for `most`.
-    pub fn wait(self: &Arc<Turns>, scope: TableScope, kind: TurnKind, most: Duration) -> Result<Turn, StoreError> {
+    pub fn wait(self: &Arc<Turns>, scope: TableScope, kind: TurnKind, most: Duration) -> Result<HeldTurn, StoreError> {
         // Declared first, because its drop takes the lock.
-        let mut turn = Turn { turns: self.clone(), id: 0, opener: Opener::new() };
+        let mut turn = HeldTurn { turns: self.clone(), id: 0, opener: Opener::new() };
         let mut queue = self.queue.lock();
         queue.1 += 1;
         turn.id = queue.1;
@@ -139,13 +139,13 @@ impl Turns {
     }
 }
 
-impl Turn {
+impl HeldTurn {
     pub fn is_exclusive(&self) -> bool {
         self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && turn.kind == TurnKind::Exclusive)
     }
 }
 
-impl Drop for Turn {
+impl Drop for HeldTurn {
     fn drop(&mut self) {
         // In a forked child the lock may be held for ever.
         if self.opener.is_here() {
