@@ -457,11 +457,11 @@ bugs! {
 
     /// The branch above does not learn of a page that was split off. Test: `a_page_that_is_split_off_is_named_above`.
     SplitUnnamed,
-    /// A commit changes the newest durable version of a page, and not the newest one. Test:
+    /// A direct commit changes the newest durable version of a page, and not the newest one. Test:
     /// `a_commit_changes_the_newest_pages`.
     StalePage,
     /// A range that a transaction has read is not checked. Test:
-    /// `each_leaf_of_a_range_that_was_read_is_checked`.
+    /// `each_key_of_a_range_that_was_read_is_checked`.
     RangeUnchecked,
     /// A removed range is no conflict for transactions that have read it. Test:
     /// `a_removed_range_conflicts_with_its_readers`.
@@ -485,6 +485,16 @@ bugs! {
     HiddenKeyMerged,
     /// A commit adds to the value that its transaction has seen. Test: `a_sum_is_made_from_the_newest_value`.
     StaleSum,
+    /// A single key that a transaction has read is not checked. Test: `a_key_that_was_read_is_checked`.
+    KeyUnchecked,
+    /// A commit that goes to a journal is no conflict for anybody. Test: `a_buffered_write_conflicts_with_its_readers`.
+    BufferedWriteUnseen,
+    /// Each write to a table is a conflict for all that have read it. Test: `a_write_to_another_key_is_no_conflict`.
+    ConflictByTable,
+    /// A journal is freed after the first step of its merge. Test: `a_journal_stays_until_all_of_it_is_merged`.
+    JournalFreedEarly,
+    /// A writer overlooks the journals that an earlier one has left. Test: `the_next_writer_finishes_a_merge`.
+    LeftJournalOverlooked,
     ;
 
     /// An heir punches at once what earlier writers have freed.

@@ -156,7 +156,9 @@ impl Inner {
             },
         };
         let steps = self.freeing.steps();
-        let step = if merge.done < merge.keys.len() { self.merge_keys(merge) } else { self.end_merge(merge) };
+        let is_merged = merge.done >= merge.keys.len();
+        seeded_bug!(JournalFreedEarly: is_merged = is_merged || merge.done > 0);
+        let step = if is_merged { self.end_merge(merge) } else { self.merge_keys(merge) };
         match step {
             Ok(Some(last)) => {
                 let ended = work.take();

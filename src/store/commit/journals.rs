@@ -1,5 +1,6 @@
 //! The journals of the newest state, as their writer knows them.
 
+use crate::bugs::seeded_bug;
 use crate::error::WriteError;
 use crate::lsn::Lsn;
 use crate::store::buffer::index::WriteBuffer;
@@ -66,9 +67,11 @@ fn weight(layer: &BufferLayer, limits: JournalSize) -> f64 {
 impl Journals {
     /// Reads the journals that an earlier writer has left, or this one before a rewind. None of them takes more commits.
     pub fn of(newest: &TxnSnapshot) -> Result<Journals, StoreError> {
+        let closed = newest.layers()?.map_or(Vec::new(), |layers| layers.0.clone());
+        seeded_bug!(LeftJournalOverlooked: closed = Vec::new());
         Ok(Journals {
             registry: BufferRegistry::of(&newest.view),
-            closed: newest.layers()?.map_or(Vec::new(), |layers| layers.0.clone()),
+            closed,
             open: None,
             merged: 0.0,
             backlog: 0.0,

@@ -14,6 +14,7 @@ pub(crate) mod state;
 pub(crate) mod turns;
 pub(crate) mod write_set;
 
+use crate::bugs::seeded_bug;
 use crate::error::WriteError;
 use crate::lsn::{Lsn, PageId};
 use crate::store::Inner;
@@ -61,6 +62,9 @@ pub(crate) struct Committer {
     pub merge_moved: Condvar,
     pub conflicts: Arc<Conflicts>,
     turns: Arc<Turns>,
+    /// The number of times that each [`Admission`] was decided.
+    #[cfg(test)]
+    pub admitted: Mutex<[u64; 4]>,
 }
 
 /// The result of one try to commit.
@@ -283,7 +287,12 @@ impl Inner {
             return Ok(CommitStep::NeedsTrees);
         }
         let journals = state.journals(&self.volume)?;
-        let appended = match journals.admit(&self.volume, batch.size(), limits) {
+        let admission = journals.admit(&self.volume, batch.size(), limits);
+        #[cfg(test)]
+        {
+            self.committer.admitted.lock()[admission as usize] += 1;
+        }
+        let appended = match admission {
             Admission::Append => {
                 let mut mtr = mtr.again();
                 mtr.never_folds();
@@ -291,6 +300,7 @@ impl Inner {
                 journals.append(mtr, self.volume.page_size(), &batch).map_err(of_commit).map(|commit| {
                     self.committer.conflicts.record(commit.lsn(), txn, || {
                         let mut written = WrittenKeys::default();
+                        seeded_bug!(BufferedWriteUnseen: return written);
                         batch.iter().for_each(|(entry, _)| written.add_key(entry.table, entry.key));
                         written
                     });

@@ -56,6 +56,7 @@ impl KeysRead {
     }
 
     pub fn has(&self, key: &[u8]) -> bool {
+        seeded_bug!(ConflictByTable: return true);
         self.keys.contains(key) || self.ranges.around(key).is_some()
     }
 
@@ -88,6 +89,7 @@ impl TableReads {
     }
 
     pub fn note_key(&self, key: &[u8]) {
+        seeded_bug!(KeyUnchecked: return);
         let mut read = self.keys.lock();
         if !read.keys.contains(key) && self.has_room(&mut read, key.len()) {
             read.keys.insert(key.to_vec());
