@@ -1,7 +1,7 @@
 //! Commits that change no byte. The writer acknowledges them without a write, and a writer that was taken over does not.
 
 use crate::common::{self, PATIENCE};
-use quorate::{Commit, Options, PageId, Store, Table, Volume, WriteError};
+use quorate::{Commit, Options, PageId, Store, StoreError, Table, Volume, WriteError};
 use std::error::Error;
 use std::path::Path;
 use std::pin::pin;
@@ -62,7 +62,7 @@ fn polled(commit: &Commit) -> Result<(), WriteError> {
     Ok(())
 }
 
-const COMMITS: [(&str, Call); 13] = [
+const COMMITS: [(&str, Call); 12] = [
     ("an empty MTR", |s| Ok(s.volume().begin().commit()?.wait()?)),
     ("an MTR that only expects", |s| {
         let mut mtr = s.volume().begin();
@@ -72,14 +72,19 @@ const COMMITS: [(&str, Call); 13] = [
     ("a sync", |s| Ok(s.volume().sync().wait()?)),
     ("a sync that is awaited", |s| Ok(awaited(s.volume().sync())?)),
     ("a sync that is polled", |s| Ok(polled(&s.volume().sync())?)),
-    ("a removal of an absent key", |s| Ok(s.remove(ROLES, "ada")?.wait()?)),
-    ("an insert of the old value", |s| Ok(s.insert(ROLES, "bob", "guest")?.wait()?)),
+    ("a take of an absent key", |s| Ok(s.update(|txn| txn.table(ROLES)?.take("ada"))?.1.wait()?)),
     ("an update that reads", |s| Ok(s.update(|txn| txn.table(ROLES)?.contains("ada"))?.1.wait()?)),
     ("an empty transaction", |s| Ok(s.write()?.commit()?.wait()?)),
     ("a write of equal bytes", |s| Ok(s.file("file")?.write_at(0, b"same")?.wait()?)),
     ("the same length", |s| Ok(s.file("file")?.set_len(4)?.wait()?)),
     ("a file's sync", |s| Ok(s.file("file")?.sync()?)),
     ("a removal of an absent file", |s| Ok(s.update(|txn| txn.remove_file("absent"))?.1.wait()?)),
+];
+
+/// These read nothing, so they are written although they change nothing.
+const BLIND: [(&str, Call); 2] = [
+    ("a removal of an absent key", |s| Ok(s.remove(ROLES, "ada")?.wait()?)),
+    ("an insert of the old value", |s| Ok(s.insert(ROLES, "bob", "guest")?.wait()?)),
 ];
 
 const OTHERS: [(&str, Call); 6] = [
@@ -108,7 +113,7 @@ fn all_fail_after_a_takeover(calls: &[(&str, Call)]) {
 
 #[test]
 fn a_writer_that_was_taken_over_acknowledges_no_commit() {
-    all_fail_after_a_takeover(&COMMITS);
+    all_fail_after_a_takeover(&[&COMMITS[..], &BLIND].concat());
 }
 
 #[test]
@@ -148,11 +153,25 @@ fn the_error_leaves_no_outcome_in_doubt() {
     let old = filled(dir.path());
     let new = Store::over(Volume::take_over(dir.path(), &quiet()).unwrap()).unwrap();
     new.insert(ROLES, "ada", "admin").unwrap().wait().unwrap();
-    let refused = old.remove(ROLES, "ada").map_err(|e| e.to_string()).and_then(|commit| match commit.wait() {
+    let taken = old.update(|txn| txn.table(ROLES)?.take("ada"));
+    let refused = taken.map_err(|e| e.to_string()).and_then(|(_, commit)| match commit.wait() {
         Err(WriteError::ReadOnly(why)) => Err::<(), _>(why),
         other => panic!("{other:?}"),
     });
     assert!(refused.unwrap_err().contains("taken over"));
+    assert!(new.read().unwrap().table(ROLES).unwrap().contains("ada").unwrap());
+}
+
+#[test]
+fn a_blind_removal_of_a_writer_that_was_taken_over_has_not_survived() {
+    let dir = common::dir();
+    let old = filled(dir.path());
+    let new = Store::over(Volume::take_over(dir.path(), &quiet()).unwrap()).unwrap();
+    new.insert(ROLES, "ada", "admin").unwrap().wait().unwrap();
+    match old.remove(ROLES, "ada").and_then(|commit| Ok(commit.wait()?)) {
+        Err(StoreError::Write(WriteError::Unknown { unknown, .. })) => assert!(!new.volume().outcome(unknown).unwrap()),
+        other => assert!(matches!(other, Err(StoreError::Write(WriteError::ReadOnly(_)))), "{other:?}"),
+    }
     assert!(new.read().unwrap().table(ROLES).unwrap().contains("ada").unwrap());
 }
 
