@@ -1,8 +1,8 @@
 //! The floor: bare writes that show how fast the disks allow six copies to be. It writes six files, two in each
 //! directory, in the way a volume writes its segments: whole blocks with O_DIRECT and `RWF_DSYNC` through io_uring, one
-//! write a file at a time, into allocated but unwritten space. A file that lags behind catches up with its next write.
-//! A commit is durable when four files have it. `quorate bench` has the same floor, but allocates before the clock
-//! starts; here allocation is timed, as it is for the other engines.
+//! write a file at a time, into space that was zeroed before the clock started. At the end of that space it begins again
+//! at the start. A file that lags behind catches up with its next write. A commit is durable when four files have it.
+//! `quorate bench` has the same floor.
 #![allow(unsafe_code)]
 
 use crate::peer::{PAGE, Peer, Setup, Ticket};
@@ -10,7 +10,7 @@ use crate::pool::Random;
 use anyhow::{Context, Result, bail, ensure};
 use io_uring::{IoUring, opcode, types};
 use parking_lot::{Condvar, Mutex};
-use rustix::fs::{FallocateFlags, Mode, OFlags, SeekFrom, fallocate};
+use rustix::fs::{Mode, OFlags};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::LazyLock;
 
@@ -20,16 +20,16 @@ const QUORUM: usize = 4;
 const BLOCK: u64 = 4096;
 /// Largest size of one write in bytes, the same as in a volume.
 const WRITE_MAX: u64 = 1 << 20;
-/// Bytes of space that are allocated ahead at a time.
+/// Writes begin within this many bytes of a file, so they never need new space.
 const ROOM: u64 = 64 << 20;
 /// The value of `RWF_DSYNC`.
 const DSYNC: i32 = 2;
 
 struct File {
     fd: OwnedFd,
-    /// The file is durable up to this offset.
+    /// The number of bytes that are durable in the file, with those that it has overwritten.
     cursor: u64,
-    /// The offset where the write in flight ends, if there is one.
+    /// That number after the write in flight, if there is one.
     busy: Option<u64>,
 }
 
@@ -47,8 +47,6 @@ struct Writer {
     ring: IoUring,
     /// The contents of every write. Aligned to 4,096 bytes for O_DIRECT.
     buffer: &'static [u8],
-    /// Space in the files is allocated up to this offset.
-    room: u64,
     tail: u64,
     sealed: u64,
     /// For each group, its end in the files, and the bytes of payload that were submitted up to it.
@@ -59,6 +57,8 @@ struct Floor {
     state: Mutex<State>,
     bell: Condvar,
     writer: Mutex<Writer>,
+    /// Bytes at the start of the first file that commits have written before the open.
+    kept: u64,
 }
 
 #[repr(align(4096))]
@@ -83,44 +83,36 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
         let fd = rustix::fs::open(&path, flags, Mode::from(0o600)).context("the floor's file")?;
         files.push(File { fd, cursor: 0, busy: None });
     }
-    let mut writer = Writer {
-        files,
-        ring: IoUring::new(32)?,
-        buffer: &BYTES.0,
-        room: 0,
-        tail: 0,
-        sealed: 0,
-        groups: Default::default(),
-    };
-    writer.make_room()?;
-    Ok(Box::new(Floor { state: Mutex::default(), bell: Condvar::new(), writer: Mutex::new(writer) }))
+    let kept = u64::try_from(rustix::fs::fstat(&files[0].fd)?.st_size)?;
+    files.iter().try_for_each(|file| zero(&file.fd)).context("space for the floor")?;
+    let writer =
+        Writer { files, ring: IoUring::new(32)?, buffer: &BYTES.0, tail: 0, sealed: 0, groups: Default::default() };
+    Ok(Box::new(Floor { state: Mutex::default(), bell: Condvar::new(), writer: Mutex::new(writer), kept }))
+}
+
+/// Fills the file with durable zeros, from its end to that of the last possible write.
+fn zero(fd: &OwnedFd) -> Result<()> {
+    let start = u64::try_from(rustix::fs::fstat(fd)?.st_size)?;
+    let zeros = Box::new(Aligned([0; WRITE_MAX as usize]));
+    for offset in (start..ROOM + WRITE_MAX).step_by(zeros.0.len()) {
+        ensure!(rustix::io::pwrite(fd, &zeros.0, offset)? == zeros.0.len(), "the disk is full");
+    }
+    Ok(rustix::fs::fsync(fd)?)
 }
 
 impl Writer {
-    fn make_room(&mut self) -> Result<()> {
-        for file in &self.files {
-            fallocate(&file.fd, FallocateFlags::empty(), self.room, ROOM).context("space for the floor")?;
-        }
-        self.room += ROOM;
-        Ok(())
-    }
-
     /// Returns whether at least four files have no write in flight, so that they can take a group now.
     fn takes_a_group(&self) -> bool {
         self.files.iter().filter(|f| f.busy.is_none()).count() >= QUORUM
     }
 
     /// Makes one group of all payload up to `handed_in` that is in no group yet, padded to whole blocks.
-    fn seal(&mut self, handed_in: u64) -> Result<()> {
+    fn seal(&mut self, handed_in: u64) {
         if handed_in > self.sealed {
             self.tail += (handed_in - self.sealed).next_multiple_of(BLOCK);
             self.sealed = handed_in;
             self.groups.push_back((self.tail, handed_in));
-            while self.tail > self.room {
-                self.make_room()?;
-            }
         }
-        Ok(())
     }
 
     /// Queues a write for every file that has none in flight and is behind the tail.
@@ -132,7 +124,7 @@ impl Writer {
             let to = self.tail.min(file.cursor + WRITE_MAX);
             let fd = types::Fd(file.fd.as_raw_fd());
             let entry = opcode::Write::new(fd, self.buffer.as_ptr(), (to - file.cursor) as u32)
-                .offset(file.cursor)
+                .offset(file.cursor % ROOM)
                 .rw_flags(DSYNC)
                 .build()
                 .user_data(i as u64)
@@ -234,7 +226,7 @@ impl Floor {
         loop {
             if w.takes_a_group() {
                 let handed_in = self.state.lock().handed_in;
-                w.seal(handed_in)?;
+                w.seal(handed_in);
             }
             w.write()?;
             w.wait()?;
@@ -262,7 +254,7 @@ impl Peer for Floor {
     /// Reads a page from any place of the first file that has data, past the kernel's page cache.
     fn read(&self, keys: &[u64], see: &mut dyn FnMut(&[u8])) -> Result<()> {
         let file = &self.writer.lock().files[0].fd;
-        let pages = rustix::fs::seek(file, SeekFrom::Hole(0))? / PAGE as u64;
+        let pages = self.kept / PAGE as u64;
         let mut page = Aligned([0; PAGE]);
         for key in keys {
             let read = rustix::io::pread(file, &mut page.0, Random::new(*key).below(pages) * PAGE as u64)?;
@@ -272,7 +264,13 @@ impl Peer for Floor {
         Ok(())
     }
 
+    /// Cuts the zeros off the first file, so that the next open knows where the data ends.
     fn close(self: Box<Self>) -> Result<()> {
-        Ok(())
+        let mut writer = self.writer.lock();
+        while writer.files[0].busy.is_some() {
+            writer.wait()?;
+        }
+        let first = &writer.files[0];
+        Ok(rustix::fs::ftruncate(&first.fd, first.cursor.max(self.kept).min(ROOM))?)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! It writes six files, one in each slot's AZ directory, as a volume writes its segments: whole blocks, direct I/O,
 //! each write durable by `RWF_DSYNC`, through io_uring if the volume uses it and else by threads, into space that was
-//! allocated ahead and never written, one write per file at a time. A file that is behind takes everything up to the
+//! zeroed before the clock started, one write per file at a time. A file that is behind takes everything up to the
 //! tail with its next write. A write counts once four files have it. Nothing is encoded, checksummed, copied or
 //! indexed.
 //!
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// The most bytes of one write, as in the volume.
 const WRITE_MAX: u64 = 1 << 20;
-/// Bytes that are allocated for one round. The next round starts at the beginning of the files again.
+/// Bytes that one round can write. The next round starts at the beginning of the files again.
 const ROUND_SPACE: u64 = 64 << 20;
 /// A write that takes longer ends the benchmark.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,6 +59,7 @@ pub struct Floor {
     backend: Backend,
     /// Removed when this is dropped.
     dirs: Vec<PathBuf>,
+    is_zeroed: bool,
     block: u64,
     tail: u64,
 }
@@ -67,7 +68,8 @@ impl Floor {
     /// Makes the files beside the slots of a volume.
     pub fn create(volume: &VolumePath, block: u32, uring: bool) -> Result<Floor, CliError> {
         let backend = Backend::Threads(Vec::new(), crossbeam_channel::never());
-        let mut floor = Floor { files: Vec::new(), backend, dirs: Vec::new(), block: u64::from(block), tail: 0 };
+        let mut floor =
+            Floor { files: Vec::new(), backend, dirs: Vec::new(), is_zeroed: false, block: u64::from(block), tail: 0 };
         for (i, slot) in volume.slots().iter().enumerate() {
             let Some(az) = slot.parent().filter(|az| az.is_dir()) else { continue };
             remove_leftovers(az);
@@ -87,7 +89,12 @@ impl Floor {
             return Err(CliError::new("the AZ directories of fewer than four slots are there: mount a missing disk"));
         }
         floor.backend = floor.start_backend(uring)?;
-        floor.start_round()?;
+        for file in &floor.files {
+            match rustix::fs::fallocate(&file.fd, FallocateFlags::empty(), 0, ROUND_SPACE + WRITE_MAX) {
+                Ok(()) | Err(Errno::OPNOTSUPP) => (),
+                Err(e) => return Err(no_space(&e.into())),
+            }
+        }
         Ok(floor)
     }
 
@@ -122,7 +129,7 @@ impl Floor {
         self.files.iter().any(|file| file.writing.is_some())
     }
 
-    /// Prepares a round: waits for all writes, and allocates new space. Its time must not count.
+    /// Prepares a round: waits for all writes, and zeroes the files if it is the first. Its time must not count.
     pub fn start_round(&mut self) -> Result<(), CliError> {
         while self.is_writing() {
             self.wait()?;
@@ -130,20 +137,15 @@ impl Floor {
         self.tail = 0;
         for file in &mut self.files {
             file.durable = 0;
-            let allocated = rustix::fs::ftruncate(&file.fd, 0)
-                .and_then(|()| rustix::fs::fallocate(&file.fd, FallocateFlags::empty(), 0, ROUND_SPACE + WRITE_MAX));
-            match allocated {
-                Ok(()) | Err(Errno::OPNOTSUPP) => (),
-                Err(e) => {
-                    let hint = "free 400 MiB on the disks of the volume";
-                    return Err(CliError::new(format!("cannot allocate space for the benchmark: {e}; {hint}")));
-                }
+            if !self.is_zeroed {
+                zero(&file.fd).map_err(|e| no_space(&e))?;
             }
         }
+        self.is_zeroed = true;
         Ok(())
     }
 
-    /// Whether the allocated space of this round is used up.
+    /// Whether the space of this round is used up.
     pub fn is_full(&self) -> bool {
         self.tail + WRITE_MAX > ROUND_SPACE
     }
@@ -300,6 +302,18 @@ impl Drop for Floor {
             let _ = std::fs::remove_dir_all(dir);
         }
     }
+}
+
+/// Writes all space of a round. The first write to allocated space also changes the file system's journal, and takes
+/// twice as long.
+fn zero(fd: &OwnedFd) -> io::Result<()> {
+    let zeros = MmapMut::map_anon(WRITE_MAX as usize)?;
+    (0..=ROUND_SPACE).step_by(zeros.len()).try_for_each(|offset| write_durably(fd, &zeros, offset))
+}
+
+fn no_space(cause: &io::Error) -> CliError {
+    let hint = "free 400 MiB on the disks of the volume";
+    CliError::new(format!("cannot allocate space for the benchmark: {cause}; {hint}"))
 }
 
 /// The bytes that every write takes.
