@@ -109,7 +109,7 @@ fn key(number: u64) -> [u8; 16] {
     u128::from(number).wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835).to_be_bytes()
 }
 
-/// Runs the function with a table of 10,000 entries, all of them cached.
+/// Runs the function with a table of 10,000 entries, all of them in cached leaves and none in the write buffer.
 fn with_table(run: impl FnOnce(&ReadTable<&'static [u8], &'static [u8]>)) {
     let (volume, _background) = Alone::new(options()).open();
     let store = Store::over(volume).unwrap();
@@ -118,6 +118,8 @@ fn with_table(run: impl FnOnce(&ReadTable<&'static [u8], &'static [u8]>)) {
         (0..10_000).try_for_each(|number| table.insert(&key(number)[..], &[1; 100][..]))
     };
     store.update(insert).unwrap().1.wait().unwrap();
+    store.wait_freed().unwrap();
+    store.volume().sync().wait().unwrap();
     let table = store.read().unwrap().table(TABLE).unwrap();
     assert_eq!(table.iter().count(), 10_000);
     run(&table);
