@@ -2,7 +2,7 @@
 """Measures the tables of src/manual/performance.md, and writes them, their charts and the README's figures.
 
 The results of each table are stored in benches/results as soon as it is done. A table that fails keeps its old results, and the
-others go on. All tables take about 20 minutes after the builds, on a machine that does nothing else.
+others go on. All tables take about 35 minutes after the builds, on a machine that does nothing else.
 """
 
 import argparse
@@ -25,7 +25,7 @@ SUBJECTS = {
     for subject in [
         *[engines.ENGINES, databases.POSTGRES, engines.LARGE_TABLES, databases.SQLITE, failures.MEMBERS, failures.REPAIR],
         *[failures.BACKUP, failures.SLOTS, databases.MARIADB, volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
-        *[volume.SCALE, volume.CHURN],
+        *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN],
     ]
 }
 LOGS = build.TARGET / "measure"

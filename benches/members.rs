@@ -10,7 +10,7 @@
 
 mod flags;
 
-use quorate::{Lsn, Options, PageId, Placement, Volume, WriteError};
+use quorate::{Lsn, Options, PageId, Placement, Store, Table, Volume, WriteError};
 use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -20,6 +20,9 @@ use std::time::{Duration, Instant, SystemTime};
 const MOST: Duration = Duration::from_secs(60);
 const COMMITS: usize = 1000;
 const PAUSE: Duration = Duration::from_millis(300);
+const TABLE: Table<u128, &[u8]> = Table::new("entries");
+/// With values of 100 bytes they fill 97 % of a journal of the default size.
+const FULL_JOURNAL: u128 = 175_000;
 
 fn micros() -> f64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs_f64() * 1e6
@@ -76,7 +79,37 @@ impl Drop for Process {
     }
 }
 
+/// Becomes the writer of a store, and tells when it has made a commit and read it. Then it inserts `entries`, tells that
+/// too, and goes on slowly: an idle store would merge its journal.
+fn write_tables(at: Placement, entries: u128) {
+    let member = Store::join(at, &Options::default().heir(0)).unwrap();
+    println!("0");
+    let store = member.wait_writer(MOST).unwrap();
+    let insert = |n: u128| {
+        let key = n.wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835);
+        store.insert(TABLE, key, &key.to_le_bytes().repeat(7)[..100])
+    };
+    insert(0).unwrap().wait().unwrap();
+    assert!(store.get(TABLE, 0).unwrap().is_some());
+    println!("{}", micros());
+    for n in 1..entries {
+        let commit = insert(n).unwrap();
+        if n.is_multiple_of(64) {
+            commit.wait().unwrap();
+        }
+    }
+    println!("0");
+    while insert(0).is_ok_and(|commit| commit.wait().is_ok()) {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
 fn child(role: &str, at: Placement) {
+    match role {
+        "full journal" => return write_tables(at, FULL_JOURNAL),
+        "heir of tables" => return write_tables(at, 0),
+        _ => (),
+    }
     let writes = role.ends_with("writer");
     // It stands for a full cache: the kernel frees it before the sockets and the locks.
     let memory = vec![1u8; if role == "large writer" { 2 << 30 } else { 0 }];
@@ -136,7 +169,11 @@ fn fail_over(at: &Placement, role: &str, signal: rustix::process::Signal, frozen
         |how| frozen.map(|disk| assert!(Command::new("fsfreeze").arg(how).arg(disk).status().unwrap().success()));
     let mut writer = Process::start(role, at);
     writer.time();
-    let mut heir = Process::start("writer", at);
+    let has_tables = role == "full journal";
+    let mut heir = Process::start(if has_tables { "heir of tables" } else { "writer" }, at);
+    if has_tables {
+        writer.time();
+    }
     std::thread::sleep(PAUSE + Duration::from_micros(micros() as u64 % 100_000));
     freeze("-f");
     // By then the writer has writes that hang.
@@ -189,6 +226,7 @@ fn main() {
     after_a_pause(dir);
     row("hand-over", dir, &hand_over);
     row("killed with 2 GiB", dir, &|at| fail_over(at, "large writer", Signal::KILL, None));
+    row("killed with a full journal", dir, &|at| fail_over(at, "full journal", Signal::KILL, None));
     row("stopped", dir, &|at| fail_over(at, "writer", Signal::STOP, None));
     if let Some(disk) = paths.get(1) {
         // The writer hangs in writes to that disk, so it cannot end, and keeps its sockets and locks.

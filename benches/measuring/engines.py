@@ -5,7 +5,8 @@ import re
 import statistics
 from typing import Any, NamedTuple
 
-from .build import ROCKSDB
+from .build import ROCKSDB, ROOT
+from .process import Failed
 from .subject import Job, Sizes, Subject, Table, number
 
 NAMES = {"rocksdb": "RocksDB", "lmdb": "LMDB", "sqlite": "SQLite"}
@@ -27,6 +28,10 @@ SHORT = {
     "read_cold p50": "cold read of a large value, p50",
     "read_cold p99": "cold read of a large value, p99",
     "reopen_after_kill": "open after a kill",
+    "open_journal full": "the same after 175,000 inserts, which fill a journal",
+    "open_journal merged": "the same after their merge",
+    "read_at full": "`read_at` of a state with that journal",
+    "read_at merged": "the same after its merge",
 }
 LOADS = {
     "load random": "load in random order",
@@ -34,10 +39,21 @@ LOADS = {
     "load random, on disk": "space after the random load",
     "load sorted, on disk": "space after the sorted load",
     "scan after a random load": "scan after the random load",
-    "get_hot 1 thread": "cached read",
+    "scan after a burst": "first scan after a burst of inserts",
+    "get_hot 1 thread": "cached read, 64 in a transaction",
+    "get_hot alone": "cached read, alone",
     "get_cold p50": "cold read, p50",
     "get_cold p99": "cold read, p99",
 }
+
+# The label of each sustained workload.
+SUSTAINED_WORKS = {
+    "sustained_16": "commits of 16 threads",
+    "sustained_64": "64 commits in flight",
+    "sustained_cached": "transactions that overwrite a cached table",
+    "sustained_large": "transactions of new keys, large table",
+}
+RAM_WORKS = {"sustained_cached": SUSTAINED_WORKS["sustained_cached"]}
 
 
 class Metric(NamedTuple):
@@ -64,13 +80,17 @@ def kept(report: Any) -> dict[str, Any]:
     return {"versions": report["about"]["versions"], "works": report["works"]}
 
 
-def measure(job: Job, metrics: dict[str, str], *more: str) -> Any:
+def measure(job: Job, metrics: dict[str, str], *more: str, prefix: str = "", is_in_ram: bool = False) -> Any:
+    """The program's flag for each size but the rounds begins with `prefix`."""
     report = job.at / "report.json"
     only = ",".join(dict.fromkeys(name.split()[0] for name in metrics))
-    sizes = [f"--{name}={value}" for name, value in job.sizes.items()]
-    command = [job.programs["quorate-peers"], "--at", job.at, "--json", report, "--only", only, *sizes, *more]
-    job.runner.run(*command, LD_LIBRARY_PATH=str(ROCKSDB))
+    sizes = [f"--{'' if name == 'rounds' else prefix}{name}={value}" for name, value in job.sizes.items()]
+    program = job.programs["quorate-peers"]
+    start: list[object] = [ROOT / "benches/peers/ram.sh", program] if is_in_ram else [program, "--at", job.at]
+    job.runner.run(*start, "--json", report, "--only", only, *sizes, *more, LD_LIBRARY_PATH=str(ROCKSDB))
     results = kept(json.loads(report.read_text()))
+    if missing := metrics.keys() - results["works"].keys():
+        raise Failed(f"the report has no figure for {', '.join(sorted(missing))}")
     # The version of the crate does not tell which library it is linked to.
     version = re.search(r"\.so\.(.+)", (ROCKSDB / "librocksdb.so").resolve().name)
     results["versions"]["rocksdb"] = f"RocksDB {version[1] if version else 'of an unknown version'}"
@@ -78,7 +98,8 @@ def measure(job: Job, metrics: dict[str, str], *more: str) -> Any:
 
 
 def table(results: Any, labels: dict[str, str], text: str) -> Table:
-    metrics = {label: metric(results, name) for name, label in labels.items()}
+    """Results that are older than a metric have no row for it."""
+    metrics = {label: metric(results, name) for name, label in labels.items() if name in results["works"]}
     engines = list(dict.fromkeys(engine for one in metrics.values() for engine in one.medians))
     rows = []
     for label, one in metrics.items():
@@ -99,12 +120,37 @@ def show_loads(results: Any, sizes: Sizes) -> Table:
     return table(results, LOADS, f"{text} Engines get {sizes['settle']} s for work in the background before space is measured.")
 
 
+def sustained_table(results: Any, labels: dict[str, str], text: str) -> Table:
+    def row(work: str) -> list[str]:
+        rate, p99, log = (metric(results, name).medians for name in [work, f"{work} p99", f"{work} log"])
+        rates = [rate["quorate"], rate["RocksDB"], rate["quorate"] / rate["RocksDB"]]
+        return [labels[work], *map(number, [*rates, p99["quorate"], p99["RocksDB"], log["quorate"]])]
+
+    head = ["", "quorate, /s", "RocksDB, /s", "ratio", "quorate, p99, ms", "RocksDB, p99, ms", "quorate, log bytes an insert"]
+    return Table(f"{text} Versions: {', '.join(results['versions'].values())}.", head, [row(work) for work in labels])
+
+
+def runs(sizes: Sizes) -> str:
+    count = "One run" if sizes["rounds"] == 1 else f"Medians of {sizes['rounds']} runs"
+    return f"{count} of {sizes['seconds']:g} s for each row, without the first quarter. A transaction writes 100 values."
+
+
+def show_sustained(results: Any, sizes: Sizes) -> Table:
+    text = f"**Sustained commits** include the merges that short rounds hide. {runs(sizes)}"
+    large = f"The large table begins with {sizes['entries']:,} entries, whose leaves take ten times the cache."
+    return sustained_table(results, SUSTAINED_WORKS, f"{text} {large}")
+
+
+def show_ram(results: Any, sizes: Sizes) -> Table:
+    return sustained_table(results, RAM_WORKS, f"**On three RAM disks** the bytes of six copies count less. {runs(sizes)}")
+
+
 ENGINES = Subject(
     "engines",
     lambda job: measure(job, SHORT),
     show_short,
     sizes={"rounds": (3, 1), "seconds": (0.5, 0.05), "data-mib": (32, 2)},
-    seconds=190,
+    seconds=260,
     needs=("rocksdb",),
     package="peers",
 )
@@ -113,7 +159,25 @@ LARGE_TABLES = Subject(
     lambda job: measure(job, LOADS, "--peers=quorate,floor,rocksdb,fjall,lmdb,redb,sqlite"),
     show_loads,
     sizes={"rounds": (3, 1), "seconds": (0.5, 0.05), "entries": (1_000_000, 20_000), "settle": (2, 0)},
-    seconds=200,
+    seconds=250,
     needs=("rocksdb",),
+    package="peers",
+)
+SUSTAINED = Subject(
+    "sustained",
+    lambda job: measure(job, SUSTAINED_WORKS, "--peers=quorate,rocksdb", prefix="sustained-"),
+    show_sustained,
+    sizes={"rounds": (1, 1), "seconds": (60.0, 0.4), "entries": (2_000_000, 20_000)},
+    seconds=540,
+    needs=("rocksdb",),
+    package="peers",
+)
+RAM_DISKS = Subject(
+    "ram",
+    lambda job: measure(job, RAM_WORKS, "--peers=quorate,rocksdb", prefix="sustained-", is_in_ram=True),
+    show_ram,
+    sizes={"rounds": (1, 1), "seconds": (60.0, 0.4)},
+    seconds=130,
+    needs=("rocksdb", "root", "loop", "mkfs.ext4"),
     package="peers",
 )

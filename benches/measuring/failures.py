@@ -5,7 +5,7 @@ from typing import Any
 
 from . import disks
 from .build import find
-from .process import free_port
+from .process import Failed, free_port
 from .subject import Job, Sizes, Subject, Table, median, number
 
 FILE_SYSTEMS = ("root", "loop", "losetup", "mkfs.ext4", "fsfreeze")
@@ -17,6 +17,7 @@ MEMBER_ROWS = {
     "acknowledged to read, 5 waiting": "the same in 5, µs",
     "a commit with 15 members": "a commit with 15 members that follow, ratio to none",
     "killed with 2 GiB": "fail-over from a killed writer with 2 GiB of memory, ms",
+    "killed with a full journal": "from a killed writer of tables with a full journal, ms",
     "killed while it hangs on a disk": "from a writer that is killed while it hangs on a disk, ms",
     "stopped": "from a stopped writer, ms",
     "stopped beside a frozen AZ": "from a stopped writer beside a frozen directory, ms",
@@ -26,14 +27,18 @@ MEMBER_ROWS = {
 
 def measure_members(job: Job) -> Any:
     with disks.file_system(job.runner, job.at / "frozen") as frozen:
-        return job.runner.named(job.programs["members"], job.at, frozen, *(f"--{name}={size}" for name, size in job.sizes.items()))
+        results = job.runner.named(job.programs["members"], job.at, frozen, *(f"--{name}={size}" for name, size in job.sizes.items()))
+    if missing := MEMBER_ROWS.keys() - results.keys():
+        raise Failed(f"the benchmark has no figure for {', '.join(sorted(missing))}")
+    return results
 
 
 def show_members(results: Any, sizes: Sizes) -> Table:
     def row(label: str, result: dict[str, float], unit: float = 1.0) -> list[str]:
         return [label, number(result["p50"] / unit), f"{number(result['p10'] / unit)} to {number(result['p90'] / unit)}"]
 
-    rows = [row(label, results[name]) for name, label in MEMBER_ROWS.items()]
+    # Results that are older than a row do not have it.
+    rows = [row(label, results[name]) for name, label in MEMBER_ROWS.items() if name in results]
     idle = f"first commit after {sizes['pause']} idle seconds, ratio to the others"
     rows.append(row(idle, results["the first after a pause"], results["a commit"]["p50"]))
     return Table(f"Each change of the writer is measured {sizes['rounds']} times.", ["", "p50", "p10 to p90"], rows)
@@ -125,7 +130,7 @@ MEMBERS = Subject(
     measure_members,
     show_members,
     sizes={"rounds": (5, 1), "pause": (10, 1)},
-    seconds=70,
+    seconds=95,
     needs=FILE_SYSTEMS,
 )
 REPAIR = Subject(

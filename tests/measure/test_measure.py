@@ -14,7 +14,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "benches"))
 
 import measure
 from measuring import build, engines, headline, pages, process, results
-from measuring.subject import Subject, Table, number
+from measuring.subject import Job, Subject, Table, number
 
 
 def subject(name, script, needs=()):
@@ -91,6 +91,15 @@ class Measure(unittest.TestCase):
     def test_numbers_have_three_digits_that_count(self):
         values = [0.164, 6.3, 65.27, 99.96, 785.4, -5, 1_234_567]
         self.assertEqual([number(value) for value in values], ["0.16", "6.30", "65.3", "100", "785", "-5.00", "1,230,000"])
+
+    def test_a_row_without_stored_results_is_absent(self):
+        stored = {"versions": {}, "works": {"old": {"unit": "/s", "more_is_better": True, "rounds": {"quorate": [2]}}}}
+        self.assertEqual(engines.table(stored, {"old": "a", "new": "b"}, "").rows, [["a, /s", "**2.00**"]])
+
+    def test_a_new_report_must_have_every_row(self):
+        (self.at / "report.json").write_text('{"about": {"versions": {}}, "works": {}}')
+        job = Job(mock.Mock(), self.at, {"quorate-peers": Path("peers")}, {})
+        self.assertRaisesRegex(process.Failed, "no figure for new", engines.measure, job, {"new": "b"})
 
     def test_the_readme_names_the_engines_that_are_faster(self):
         cases = {9: "all the other engines are", 5: "x and y are", 3: "x is", 1: "no other engine is"}

@@ -1,7 +1,8 @@
-//! Runs a writer in a child process: one that the bench kills (`reopen_after_kill`), or one that `strace` traces
-//! (`--strace`).
+//! Runs a writer in a child process: one that the bench kills (`reopen_after_kill`, `open_journal`), or one that
+//! `strace` traces (`--strace`).
 
-use crate::peer::{Kind, PAGE, SMALL, SMALL_BYTES, SMALL_KEYS, Setup};
+use crate::journal;
+use crate::peer::{BUFFERS, Kind, PAGE, SMALL, SMALL_BYTES, SMALL_KEYS, Setup};
 use crate::peers;
 use crate::pool::{Pool, Random};
 use crate::work::{KILL_BYTES, PUT};
@@ -27,6 +28,12 @@ pub struct Args {
     /// killed.
     #[arg(long)]
     commits: Option<u64>,
+    /// Fill the write buffer in place of the pages, and wait to be killed.
+    #[arg(long)]
+    journal: bool,
+    /// Merge the write buffer before the wait.
+    #[arg(long)]
+    merge: bool,
     /// Do not use io_uring, if the engine has a setting for it.
     #[arg(long)]
     no_uring: bool,
@@ -35,8 +42,9 @@ pub struct Args {
 /// Runs the child process.
 pub fn run(args: Args) -> Result<()> {
     let kind = peers::find(&args.peer)?;
-    let keep_log = args.commits.is_none();
-    let setup = Setup { dirs: args.dirs, cache: 64 << 20, keep_log, uring: !args.no_uring };
+    let keep_log = args.commits.is_none() && !args.journal;
+    let buffers = if args.journal { journal::DEFAULT_BUFFERS } else { BUFFERS };
+    let setup = Setup { dirs: args.dirs, cache: 64 << 20, buffers, keep_log, uring: !args.no_uring };
     let peer = (kind.open)(&setup)?;
     let pool = Pool::new();
     if let Some(commits) = args.commits {
@@ -49,8 +57,15 @@ pub fn run(args: Args) -> Result<()> {
         let _ = std::fs::File::open(MARK);
         return peer.close();
     }
-    for put in 0..KILL_BYTES / (PUT * PAGE as u64) {
-        peer.commit_batch(&pool.pages(put * PUT, PUT))?;
+    if args.journal {
+        journal::fill(&*peer, &pool)?;
+    } else {
+        for put in 0..KILL_BYTES / (PUT * PAGE as u64) {
+            peer.commit_batch(&pool.pages(put * PUT, PUT))?;
+        }
+    }
+    if args.merge {
+        peer.merge()?;
     }
     println!("enough");
     std::io::stdout().flush()?;
@@ -79,10 +94,10 @@ impl Drop for Killed {
     }
 }
 
-/// Starts a child process, waits until it has written [`KILL_BYTES`], and kills it with SIGKILL.
-pub fn write_and_kill(kind: &Kind, setup: &Setup) -> Result<()> {
+/// Starts a child process with further `flags`, waits until it has written everything, and kills it with SIGKILL.
+pub fn write_and_kill(kind: &Kind, setup: &Setup, flags: &[&str]) -> Result<()> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(arguments(kind, setup)).stdin(Stdio::null()).stdout(Stdio::piped());
+    command.args(arguments(kind, setup)).args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = Killed(command.spawn()?);
     let mut said = String::new();
     BufReader::new(child.0.stdout.take().context("the child process has no stdout pipe")?).read_line(&mut said)?;

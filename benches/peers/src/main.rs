@@ -4,11 +4,13 @@
 mod about;
 mod child;
 mod group;
+mod journal;
 mod peer;
 mod peers;
 mod place;
 mod pool;
 mod report;
+mod sustained;
 mod trace;
 mod work;
 
@@ -39,9 +41,16 @@ struct Cli {
     /// Seconds that engines with work in the background get before the disk space of a loaded table is measured.
     #[arg(long, default_value_t = 60)]
     settle: u64,
+    /// Duration of each sustained run in seconds. Its first quarter is left out.
+    #[arg(long, default_value_t = 60.0)]
+    sustained_seconds: f64,
+    /// Number of entries with which the table of `sustained_large` begins. The cache gets a tenth of their leaves' size.
+    #[arg(long, default_value_t = 2_000_000)]
+    sustained_entries: u64,
     /// Run only these workloads, separated by commas: commit_1, commit_16, commit_16_grouped, pipelined_64,
-    /// transactions, put_8_pages, batch_load, read_hot, read_cold, mixed_90_10, reopen_after_kill, load, scan, get_hot,
-    /// get_cold, scale.
+    /// transactions, put_8_pages, batch_load, read_hot, read_cold, mixed_90_10, reopen_after_kill, open_journal,
+    /// read_at, load, scan, get_hot, get_cold, scale. These run only if they are named: sustained_16, sustained_64,
+    /// sustained_cached, sustained_large.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Run only these engines, separated by commas.
@@ -108,6 +117,8 @@ fn measure(cli: &Cli, kinds: &[&'static peer::Kind], dirs: &[PathBuf]) -> Result
         data: cli.data_mib << 20,
         entries: cli.entries,
         settle: Duration::from_secs(cli.settle),
+        sustained_time: Duration::from_secs_f64(cli.sustained_seconds),
+        sustained_entries: cli.sustained_entries,
         dirs: dirs.to_vec(),
         only: cli.only.clone(),
     };
@@ -131,6 +142,8 @@ fn measure(cli: &Cli, kinds: &[&'static peer::Kind], dirs: &[PathBuf]) -> Result
         about["data_mib"] = json!(cli.data_mib);
         about["entries"] = json!(cli.entries);
         about["settle"] = json!(cli.settle);
+        about["sustained_seconds"] = json!(cli.sustained_seconds);
+        about["sustained_entries"] = json!(cli.sustained_entries);
         about["load_average_at_end"] = json!(about::load());
         save(cli, &report, &about)?;
     }

@@ -16,6 +16,9 @@ pub const PAGE: usize = 16 << 10;
 /// Number of small values in one commit of a load, for engines without a way of their own.
 const LOAD_BATCH: usize = 100_000;
 
+/// Memory for write buffers in bytes, unless a workload says otherwise. RocksDB has as much by default: two of 64 MiB.
+pub const BUFFERS: u64 = 128 << 20;
+
 /// The key with this number: 16 bytes in random order.
 pub fn key(number: u64) -> [u8; 16] {
     let mut random = Random::new(number);
@@ -29,6 +32,8 @@ pub struct Setup {
     pub dirs: Vec<PathBuf>,
     /// Size of the engine's cache in bytes. An engine without a cache of its own relies on the kernel's page cache.
     pub cache: u64,
+    /// Memory for all write buffers in bytes, beside the cache. quorate and RocksDB each divide it into two buffers.
+    pub buffers: u64,
     /// Puts off automatic checkpoints and flushes until the log has at least 512 MiB, if the engine has a setting for
     /// it.
     pub keep_log: bool,
@@ -68,6 +73,33 @@ pub trait Peer: Sync {
     /// an error.
     fn read(&self, keys: &[u64], see: &mut dyn FnMut(&[u8])) -> Result<()>;
 
+    /// Reads one value of the newest state, as a program does that holds no transaction.
+    fn get(&self, key: u64, see: &mut dyn FnMut(&[u8])) -> Result<()> {
+        self.read(&[key], see)
+    }
+
+    /// Empties the write buffers, and waits for the work in the background that follows from it.
+    fn merge(&self) -> Result<()> {
+        Ok(())
+    }
+
+    /// The bytes that one copy of the log has got so far, if the engine writes everything to its log.
+    fn log_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// Keeps the newest state under a name, also beyond a close. Returns false if the engine cannot do that.
+    fn keep(&self, name: &str) -> Result<bool> {
+        let _ = name;
+        Ok(false)
+    }
+
+    /// Reads one value of a state that was kept.
+    fn get_kept(&self, name: &str, key: u64, see: &mut dyn FnMut(&[u8])) -> Result<()> {
+        let _ = (name, key, see);
+        bail!("this engine keeps no states")
+    }
+
     /// Passes all keys and values to `see`, in the order of the keys.
     fn scan(&self, see: &mut dyn FnMut(&[u8], &[u8])) -> Result<()> {
         let _ = see;
@@ -103,6 +135,8 @@ pub struct Kind {
     pub loads: bool,
     /// Whether the engine goes on in the background after its commits, and makes its files smaller.
     pub settles: bool,
+    /// Whether the engine follows [`Setup::buffers`] and has [`Peer::merge`]. Only then are its merges measured.
+    pub merges: bool,
     /// Whether the engine finds its data again when it is reopened.
     pub reopens: bool,
 }

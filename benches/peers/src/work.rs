@@ -1,9 +1,9 @@
 //! The workloads. Every engine runs the same ones, and the time of every loop is limited.
 
 use crate::group::Group;
-use crate::peer::{Kind, PAGE, Peer, Reads, SMALL, SMALL_BYTES, SMALL_KEYS, Setup, Ticket, key};
+use crate::peer::{BUFFERS, Kind, PAGE, Peer, Reads, SMALL, SMALL_BYTES, SMALL_KEYS, Setup, Ticket, key};
 use crate::pool::{Pool, Random};
-use crate::{child, place};
+use crate::{child, journal, place, sustained};
 use anyhow::{Context, Result, ensure};
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -43,12 +43,18 @@ pub const METRICS: &[Metric] = &[
     less("read_cold", "p99", "µs"),
     more("mixed_90_10", "", "/s"),
     less("reopen_after_kill", "", "ms"),
+    less("open_journal", "full", "ms"),
+    less("open_journal", "merged", "ms"),
+    less("read_at", "full", "ms"),
+    less("read_at", "merged", "ms"),
     more("load", "random", "/s"),
     more("load", "sorted", "/s"),
     less("load", "random, on disk", "MB"),
     less("load", "sorted, on disk", "MB"),
     more("scan", "after a random load", "/s"),
     more("scan", "after a sorted load", "/s"),
+    more("scan", "after a burst", "/s"),
+    less("get_hot", "alone", "ns"),
     less("get_hot", "1 thread", "ns"),
     less("get_hot", "2 threads", "ns"),
     less("get_cold", "p50", "µs"),
@@ -59,14 +65,30 @@ pub const METRICS: &[Metric] = &[
     less("scale", "1.3 MB, on disk", "MB"),
     less("scale", "13 MB, on disk", "MB"),
     less("scale", "131 MB, on disk", "MB"),
+    more("sustained_16", "", "/s"),
+    less("sustained_16", "p99", "ms"),
+    less("sustained_16", "longest", "ms"),
+    less("sustained_16", "log", "bytes"),
+    more("sustained_64", "", "/s"),
+    less("sustained_64", "p99", "ms"),
+    less("sustained_64", "longest", "ms"),
+    less("sustained_64", "log", "bytes"),
+    more("sustained_cached", "", "/s"),
+    less("sustained_cached", "p99", "ms"),
+    less("sustained_cached", "longest", "ms"),
+    less("sustained_cached", "log", "bytes"),
+    more("sustained_large", "", "/s"),
+    less("sustained_large", "p99", "ms"),
+    less("sustained_large", "longest", "ms"),
+    less("sustained_large", "log", "bytes"),
 ];
 
-/// Size of each engine's cache in bytes, except in `read_cold` and for loaded tables.
+/// Size of each engine's cache in bytes, except in `read_cold`, `sustained_large` and for loaded tables.
 const CACHE: u64 = 64 << 20;
 /// Size of the cache for a table that is read hot: larger than any table.
 const CACHE_ALL: u64 = 4 << 30;
 /// Small values in one transaction of `transactions`.
-const CHANGES: usize = 100;
+pub const CHANGES: usize = 100;
 /// Bytes of an entry in a table: a key and a small value.
 const ENTRY: u64 = 16 + SMALL_BYTES as u64;
 /// Pages in one commit of `batch_load`: 1 MiB.
@@ -74,11 +96,15 @@ const BATCH: u64 = 64;
 /// Pages in one commit of `put_8_pages`, of `scale` and of the child process that is killed.
 pub const PUT: u64 = 8;
 /// Commits in flight in `pipelined_64`.
-const IN_FLIGHT: u64 = 64;
+pub const IN_FLIGHT: u64 = 64;
 /// Pages that `read_hot` reads. They fit into any cache.
 const HOT: u64 = 32;
 /// Hot reads in one transaction. They are timed together, because reading the clock takes longer than a single hot read.
 const HOT_BATCH: usize = 64;
+/// A burst inserts a tenth of the table's entries, and at most this many. They fit into a write buffer.
+const BURST_MAX: u64 = 100_000;
+/// Small values in one transaction that prepares a measurement. It is small enough for a write buffer.
+const PREPARED: usize = 10_000;
 /// Longest time for loading data. After it, `batch_load` stops early, and `scale` reports no result for that size.
 const LOAD_MAX: Duration = Duration::from_secs(20);
 /// Number of commits that `scale` multiplies by 10, 100 and 1,000.
@@ -96,8 +122,12 @@ pub struct Plan {
     pub entries: u64,
     /// Engines that work in the background get this long before the disk space of a table is measured.
     pub settle: Duration,
+    /// Duration of each sustained run.
+    pub sustained_time: Duration,
+    /// Entries with which the table of `sustained_large` begins.
+    pub sustained_entries: u64,
     pub dirs: Vec<PathBuf>,
-    /// The workloads to run. Empty means all.
+    /// The workloads to run. Empty means all but the sustained ones.
     pub only: Vec<String>,
 }
 
@@ -108,20 +138,24 @@ impl Plan {
 }
 
 /// The duration of each operation, and of the whole measurement.
-struct Took {
+pub struct Took {
     ns: Vec<u64>,
     all: Duration,
 }
 
 impl Took {
     /// Returns the quantile `part` of the operations' durations in microseconds: 0.5 is the median.
-    fn us(&mut self, part: f64) -> f64 {
+    pub fn us(&mut self, part: f64) -> f64 {
         self.ns.sort_unstable();
         let at = (self.ns.len() as f64 * part) as usize;
         self.ns.get(at.min(self.ns.len().saturating_sub(1))).map_or(f64::NAN, |ns| *ns as f64 / 1e3)
     }
 
-    fn rate(&self) -> f64 {
+    pub fn count(&self) -> usize {
+        self.ns.len()
+    }
+
+    pub fn rate(&self) -> f64 {
         self.ns.len() as f64 / self.all.as_secs_f64()
     }
 
@@ -131,7 +165,7 @@ impl Took {
 }
 
 /// Runs `one` again and again in `count` threads, until `time` is over.
-fn threads(count: u64, time: Duration, seed: u64, one: impl Fn(&mut Random) -> Result<()> + Sync) -> Result<Took> {
+pub fn threads(count: u64, time: Duration, seed: u64, one: impl Fn(&mut Random) -> Result<()> + Sync) -> Result<Took> {
     let begun = Instant::now();
     let until = begun + time;
     let thread = |i: u64| {
@@ -157,6 +191,14 @@ fn threads(count: u64, time: Duration, seed: u64, one: impl Fn(&mut Random) -> R
     Ok(Took { ns, all: begun.elapsed() })
 }
 
+/// Inserts the small values with these numbers, in transactions.
+pub fn insert_all(peer: &dyn Peer, pool: &Pool, numbers: &[u64]) -> Result<()> {
+    numbers.chunks(PREPARED).try_for_each(|numbers| {
+        let batch: Vec<_> = numbers.iter().map(|number| (*number, pool.value(*number, SMALL_BYTES))).collect();
+        peer.commit_batch(&batch)
+    })
+}
+
 /// One engine in one round.
 struct Bench<'a> {
     kind: &'a Kind,
@@ -172,7 +214,7 @@ struct Bench<'a> {
 pub fn round(kind: &Kind, plan: &Plan, pool: &Pool, seed: u64, tell: &mut dyn FnMut(&str, &str, f64)) -> Result<()> {
     let mut bench = Bench { kind, plan, pool, pages: 0, seed, tell };
     let place = place::Place::make(&plan.dirs, kind.name)?;
-    let setup = Setup { dirs: place.dirs.clone(), cache: CACHE, keep_log: false, uring: true };
+    let setup = Setup { dirs: place.dirs.clone(), cache: CACHE, buffers: BUFFERS, keep_log: false, uring: true };
     let commits =
         ["commit_1", "commit_16", "commit_16_grouped", "pipelined_64", "transactions", "put_8_pages", "mixed_90_10"];
     if plan.wants(&["batch_load", "read_hot", "read_cold"]) || plan.wants(&commits) {
@@ -193,10 +235,33 @@ pub fn round(kind: &Kind, plan: &Plan, pool: &Pool, seed: u64, tell: &mut dyn Fn
         place.empty()?;
         bench.reopen(&setup).context("reopen_after_kill")?;
     }
-    if kind.loads && plan.wants(&["load", "scan", "get_hot", "get_cold"]) {
-        for is_sorted in [false, true] {
+    if kind.merges && plan.wants(&["open_journal"]) {
+        for (what, is_merged) in [("full", false), ("merged", true)] {
             place.empty()?;
-            bench.tables(&place, &setup, is_sorted).context("load")?;
+            bench.tell("open_journal", what, journal::open(kind, &setup, pool, is_merged).context("open_journal")?);
+        }
+    }
+    if kind.merges && plan.wants(&["read_at"]) {
+        place.empty()?;
+        for (what, ms) in journal::read_at(kind, &setup, pool).context("read_at")? {
+            bench.tell("read_at", what, ms);
+        }
+    }
+    if kind.loads && plan.wants(&["load", "scan", "get_hot", "get_cold"]) {
+        place.empty()?;
+        bench.tables(&place, &setup, false).context("load")?;
+    }
+    if kind.loads && plan.wants(&["load", "scan"]) {
+        place.empty()?;
+        bench.tables(&place, &setup, true).context("load")?;
+    }
+    for (work, load) in sustained::LOADS {
+        if kind.merges && plan.only.iter().any(|only| only == work) {
+            place.empty()?;
+            let run = sustained::Run { kind, plan, pool, seed, load };
+            for (what, value) in run.measure(&setup).context(work)? {
+                bench.tell(work, what, value);
+            }
         }
     }
     if plan.wants(&["scale"]) {
@@ -218,11 +283,8 @@ impl Bench<'_> {
     /// Writes all small values, so that later commits overwrite existing ones. Then writes the pages, which is
     /// `batch_load`.
     fn load(&mut self, peer: &dyn Peer) -> Result<()> {
-        let keys: Vec<u64> = (SMALL..SMALL + SMALL_KEYS).collect();
-        for keys in keys.chunks(1024) {
-            let batch: Vec<_> = keys.iter().map(|k| (*k, self.pool.value(*k, SMALL_BYTES))).collect();
-            peer.commit_batch(&batch)?;
-        }
+        insert_all(peer, self.pool, &Vec::from_iter(SMALL..SMALL + SMALL_KEYS))?;
+        peer.merge()?;
         let begun = Instant::now();
         while self.pages * (PAGE as u64) < self.plan.data && begun.elapsed() < LOAD_MAX {
             peer.commit_batch(&self.pool.pages(self.pages, BATCH))?;
@@ -230,6 +292,7 @@ impl Bench<'_> {
         }
         let mb = (self.pages * PAGE as u64) as f64 / 1e6;
         self.tell("batch_load", "", mb / begun.elapsed().as_secs_f64());
+        peer.merge()?;
         if self.kind.reads == Reads::All {
             for key in [0, self.pages / 2, self.pages - 1, SMALL, SMALL + SMALL_KEYS - 1] {
                 let want = self.pool.value(key, if key < SMALL { PAGE } else { SMALL_BYTES });
@@ -260,6 +323,17 @@ impl Bench<'_> {
         Ok(())
     }
 
+    /// Reads random ones of `keys`, which are in the cache, each without a transaction around it.
+    fn hot_alone(&mut self, peer: &dyn Peer, keys: &[u64]) -> Result<()> {
+        let took = threads(1, self.plan.time, self.seed + 1, |random| {
+            let keys = [(); HOT_BATCH].map(|()| keys[random.below(keys.len() as u64) as usize]);
+            keys.iter()
+                .try_for_each(|key| peer.get(*key, &mut |value| _ = std::hint::black_box(value[value.len() - 1])))
+        })?;
+        self.tell("get_hot", "alone", took.mean_ns() / HOT_BATCH as f64);
+        Ok(())
+    }
+
     fn read_cold(&mut self, place: &place::Place, setup: &Setup) -> Result<()> {
         let cache = self.pages * PAGE as u64 / 16;
         self.cold(place, Setup { cache, ..setup.clone() }, "read_cold", (0..self.pages).collect())
@@ -275,7 +349,7 @@ impl Bench<'_> {
         let mut took = Took { ns: Vec::new(), all: Duration::ZERO };
         for key in keys {
             let one = Instant::now();
-            peer.read(&[key], &mut |value| _ = std::hint::black_box(value[0] ^ value[value.len() - 1]))?;
+            peer.get(key, &mut |value| _ = std::hint::black_box(value[0] ^ value[value.len() - 1]))?;
             took.ns.push(one.elapsed().as_nanos() as u64);
             if begun.elapsed() > self.plan.time {
                 break;
@@ -299,42 +373,48 @@ impl Bench<'_> {
         peer.load(&numbers, self.pool)?;
         self.tell("load", order, numbers.len() as f64 / begun.elapsed().as_secs_f64());
         if self.kind.reads == Reads::All {
-            self.scan(&*peer, order)?;
-            if !is_sorted {
+            peer.merge()?;
+            // The first scan fills the caches.
+            scan(&*peer, self.plan.entries)?;
+            self.tell("scan", &format!("after a {order} load"), scan(&*peer, self.plan.entries)?);
+            if !is_sorted && self.plan.wants(&["get_hot"]) {
                 self.hot(&*peer, "get_hot", &numbers)?;
+                self.hot_alone(&*peer, &numbers)?;
             }
             if self.kind.settles && self.plan.wants(&["load"]) {
                 std::thread::sleep(self.plan.settle);
             }
         }
         peer.close()?;
-        self.tell("load", &format!("{order}, on disk"), place.bytes()? as f64 / 1e6);
-        if is_sorted {
-            return Ok(());
+        if self.kind.reopens {
+            self.tell("load", &format!("{order}, on disk"), place.bytes()? as f64 / 1e6);
         }
-        self.cold(place, Setup { cache: self.plan.entries * ENTRY / 16, ..setup }, "get_cold", numbers)
-    }
-
-    /// Reads the whole table, once to fill the caches and once by the clock.
-    fn scan(&mut self, peer: &dyn Peer, order: &str) -> Result<()> {
-        for is_timed in [false, true] {
-            let (begun, mut count, mut last) = (Instant::now(), 0, [0; 16]);
-            let mut in_order = true;
-            peer.scan(&mut |key, value| {
-                in_order &= last[..] < *key && value.len() == SMALL_BYTES;
-                last.copy_from_slice(key);
-                count += 1;
-            })?;
-            ensure!(in_order && count == self.plan.entries, "a scan does not return the entries that were loaded");
-            if is_timed {
-                self.tell("scan", &format!("after a {order} load"), count as f64 / begun.elapsed().as_secs_f64());
-            }
+        if !is_sorted && self.plan.wants(&["get_cold"]) {
+            self.cold(place, Setup { cache: self.plan.entries * ENTRY / 16, ..setup.clone() }, "get_cold", numbers)?;
+        }
+        if !is_sorted && self.kind.reads == Reads::All && self.plan.wants(&["scan"]) {
+            self.scan_after_burst(&setup).context("scan after a burst")?;
         }
         Ok(())
     }
 
+    /// Inserts new keys into the loaded table, which is cached, and times the first scan after that.
+    fn scan_after_burst(&mut self, setup: &Setup) -> Result<()> {
+        let loaded = self.plan.entries;
+        let all = loaded + BURST_MAX.min(loaded / 10);
+        let peer = (self.kind.open)(setup)?;
+        scan(&*peer, loaded)?;
+        insert_all(&*peer, self.pool, &Vec::from_iter(SMALL + loaded..SMALL + all))?;
+        self.tell("scan", "after a burst", scan(&*peer, all)?);
+        peer.close()
+    }
+
     fn commits(&mut self, peer: &dyn Peer) -> Result<()> {
         let (pool, time, seed, pages) = (self.pool, self.plan.time, self.seed, self.pages);
+        if self.kind.reads == Reads::All {
+            // The caches get the small values, whichever workloads have run before.
+            peer.read(&Vec::from_iter(SMALL..SMALL + SMALL_KEYS), &mut |_| ())?;
+        }
         // Nearly every key is a new one.
         let small = |random: &mut Random| {
             let key = SMALL + random.below(1 << 40);
@@ -394,7 +474,7 @@ impl Bench<'_> {
                 if random.below(10) == 0 {
                     return commit(random);
                 }
-                peer.read(&[SMALL + random.below(SMALL_KEYS)], &mut |value| _ = std::hint::black_box(value[0]))
+                peer.get(SMALL + random.below(SMALL_KEYS), &mut |value| _ = std::hint::black_box(value[0]))
             });
             self.tell("mixed_90_10", "", took.context("mixed_90_10")?.rate());
         }
@@ -404,7 +484,7 @@ impl Bench<'_> {
     /// Kills a writer after [`KILL_BYTES`], then measures the time from opening the engine to the end of the first
     /// read. Data that was written through the kernel's page cache is still there, because only the process died.
     fn reopen(&mut self, setup: &Setup) -> Result<()> {
-        child::write_and_kill(self.kind, setup)?;
+        child::write_and_kill(self.kind, setup, &[])?;
         let begun = Instant::now();
         let peer = (self.kind.open)(setup)?;
         let last = KILL_BYTES / PAGE as u64 - 1;
@@ -431,17 +511,31 @@ impl Bench<'_> {
         peer.close()?;
         let took = begun.elapsed().as_secs_f64() * 1e3;
         if whole {
-            let on_disk = place.bytes()? as f64 / 1e6;
             self.tell("scale", &format!("{what}, time"), took);
-            self.tell("scale", &format!("{what}, on disk"), on_disk);
+        }
+        if whole && self.kind.reopens {
+            self.tell("scale", &format!("{what}, on disk"), place.bytes()? as f64 / 1e6);
         }
         Ok(())
     }
 }
 
+/// Reads a whole table, which must have `entries` small values. Returns the entries a second.
+pub fn scan(peer: &dyn Peer, entries: u64) -> Result<f64> {
+    let (begun, mut count, mut last) = (Instant::now(), 0, [0; 16]);
+    let mut in_order = true;
+    peer.scan(&mut |key, value| {
+        in_order &= last[..] < *key && value.len() == SMALL_BYTES;
+        last.copy_from_slice(key);
+        count += 1;
+    })?;
+    ensure!(in_order && count == entries, "a scan does not return the entries that were written");
+    Ok(count as f64 / begun.elapsed().as_secs_f64())
+}
+
 /// Commits in one thread with 64 tickets in flight, and waits for them in order. Returns `None` if the engine has no
 /// tickets.
-fn pipelined<'a>(
+pub fn pipelined<'a>(
     peer: &'a dyn Peer,
     time: Duration,
     seed: u64,
@@ -454,8 +548,10 @@ fn pipelined<'a>(
     while !ended || !tickets.is_empty() {
         if !ended {
             let (key, value) = small(&mut random);
+            // The call itself can wait, for example for a merge.
+            let since = Instant::now();
             let Some(ticket) = peer.submit(key, value)? else { return Ok(None) };
-            tickets.push_back((Instant::now(), ticket));
+            tickets.push_back((since, ticket));
         }
         ended |= begun.elapsed() > time;
         if (ended || tickets.len() as u64 == IN_FLIGHT)

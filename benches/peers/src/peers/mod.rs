@@ -24,6 +24,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::All,
         loads: true,
         settles: true,
+        merges: true,
         reopens: true,
     },
     Kind {
@@ -33,6 +34,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::All,
         loads: false,
         settles: false,
+        merges: false,
         reopens: true,
     },
     Kind {
@@ -42,6 +44,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::Cold,
         loads: true,
         settles: false,
+        merges: false,
         reopens: false,
     },
     #[cfg(feature = "rocksdb")]
@@ -52,6 +55,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::All,
         loads: true,
         settles: true,
+        merges: true,
         reopens: true,
     },
     Kind {
@@ -61,6 +65,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::All,
         loads: true,
         settles: true,
+        merges: false,
         reopens: true,
     },
     Kind {
@@ -70,6 +75,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::All,
         loads: true,
         settles: false,
+        merges: false,
         reopens: true,
     },
     Kind {
@@ -79,6 +85,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::All,
         loads: true,
         settles: false,
+        merges: false,
         reopens: true,
     },
     Kind {
@@ -88,6 +95,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::All,
         loads: true,
         settles: false,
+        merges: false,
         reopens: true,
     },
     #[cfg(feature = "raft-engine")]
@@ -98,6 +106,7 @@ pub const ALL: &[Kind] = &[
         reads: Reads::None,
         loads: false,
         settles: false,
+        merges: false,
         reopens: true,
     },
 ];

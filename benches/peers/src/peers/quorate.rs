@@ -12,6 +12,7 @@ struct Quorate(Store);
 /// The options of a volume.
 pub fn options(setup: &Setup) -> Options {
     let options = Options::default().page_size(PAGE as u32).cache_bytes(setup.cache).io_uring(setup.uring);
+    let options = options.write_buffer_bytes(setup.buffers);
     match setup.keep_log {
         true => options.checkpoint_bytes(512 << 20).overlay_bytes(512 << 20),
         false => options,
@@ -57,6 +58,30 @@ impl Peer for Quorate {
         for number in keys {
             see(kv.get(key(*number))?.context("no such key")?.value());
         }
+        Ok(())
+    }
+
+    fn get(&self, number: u64, see: &mut dyn FnMut(&[u8])) -> Result<()> {
+        see(self.0.get(KV, key(number))?.context("no such key")?.value());
+        Ok(())
+    }
+
+    fn merge(&self) -> Result<()> {
+        self.0.wait_freed()?;
+        Ok(self.0.volume().sync().wait()?)
+    }
+
+    fn log_bytes(&self) -> Option<u64> {
+        Some(self.0.volume().sync().lsn().0)
+    }
+
+    fn keep(&self, name: &str) -> Result<bool> {
+        self.0.volume().snapshot(name)?;
+        Ok(true)
+    }
+
+    fn get_kept(&self, name: &str, number: u64, see: &mut dyn FnMut(&[u8])) -> Result<()> {
+        see(self.0.read_at(name)?.table(KV)?.get(key(number))?.context("no such key")?.value());
         Ok(())
     }
 

@@ -3,7 +3,9 @@
 
 use crate::peer::{self, Peer, Setup};
 use anyhow::{Context, Result};
-use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, WriteBatch, WriteOptions};
+use rocksdb::{
+    BlockBasedOptions, Cache, DB, DBCompressionType, Options, WaitForCompactOptions, WriteBatch, WriteOptions,
+};
 
 struct Rocks {
     db: DB,
@@ -18,9 +20,8 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
     // An installed library would compress by default, and gain nothing from random values.
     options.set_compression_type(DBCompressionType::None);
     options.set_block_based_table_factory(&blocks);
-    if setup.keep_log {
-        options.set_write_buffer_size(512 << 20);
-    }
+    options.set_max_write_buffer_number(2);
+    options.set_write_buffer_size(if setup.keep_log { 512 << 20 } else { usize::try_from(setup.buffers / 2)? });
     let mut sync = WriteOptions::default();
     sync.set_sync(true);
     Ok(Box::new(Rocks { db: DB::open(&options, setup.dirs[0].join("kv.rocksdb"))?, sync }))
@@ -44,6 +45,11 @@ impl Peer for Rocks {
             see(&self.db.get_pinned(peer::key(*key))?.context("no such key")?);
         }
         Ok(())
+    }
+
+    fn merge(&self) -> Result<()> {
+        self.db.flush()?;
+        Ok(self.db.wait_for_compact(&WaitForCompactOptions::default())?)
     }
 
     fn scan(&self, see: &mut dyn FnMut(&[u8], &[u8])) -> Result<()> {
