@@ -171,7 +171,7 @@ pub struct Health {
     pub io: &'static str,
     /// How log writes are made durable: `dsync`, each write by itself.
     pub durability: &'static str,
-    /// Bytes of memory that the log ring, the page cache and the overlay take now.
+    /// Bytes of memory that the log ring, the page cache, the overlay and the write buffers take now.
     pub memory_bytes: u64,
     /// The most that they may take; 0 for a reader.
     pub memory_bytes_max: u64,

@@ -32,6 +32,8 @@ pub struct MemberHealth {
     pub bytes_behind: u64,
     /// The distance from the oldest page table that its views read to the newest one.
     pub bytes_held: u64,
+    /// The memory of its cache and its write buffers. While it is the writer, [`Health::memory_bytes`](crate::Health::memory_bytes).
+    pub memory_bytes: u64,
     /// The reason why it follows the files, lags, or could not become the writer.
     pub trouble: Option<String>,
     /// Set while it cannot follow the log. Its reads fail then.

@@ -148,16 +148,20 @@ fn a_store_in_a_forked_child_fails_at_once() {
         for _ in 0..8 {
             let txn = store.write().unwrap();
             txn.table(TABLE).unwrap().insert(2, 2).unwrap();
+            store.insert(TABLE, 4, 4).unwrap().wait().unwrap();
+            let table = store.read().unwrap().table(TABLE).unwrap();
+            assert!(table.contains(4).unwrap());
             let (_, said) = in_child(|out| {
                 let (read, write) = (store.read().map(drop), store.write().map(drop));
-                for result in
-                    [txn.commit().map(drop), store.insert(TABLE, 3, 3).map(drop), store.wait_freed(), read, write]
-                {
+                let buffered = [table.get(4).map(drop), table.last().map(drop), table.len().map(drop)];
+                let calls =
+                    [txn.commit().map(drop), store.insert(TABLE, 3, 3).map(drop), store.wait_freed(), read, write];
+                for result in calls.into_iter().chain(buffered) {
                     writeln!(out, "{}", result.unwrap_err()).unwrap();
                 }
             });
             let said = said.expect("a call in the child succeeds, or does not return");
-            assert_eq!(said.matches("open the volume after the fork").count(), 5, "{said}");
+            assert_eq!(said.matches("open the volume after the fork").count(), 8, "{said}");
         }
     });
 }

@@ -61,3 +61,4 @@ mod tidy;
 mod views;
 mod volume;
 mod watches;
+mod write_buffer;

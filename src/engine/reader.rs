@@ -540,7 +540,7 @@ impl ReadOnlyVolume {
             pg_size: geometry.pg_size,
             io: if real.is_some() { "threads" } else { "simulated" },
             durability: DURABILITY,
-            memory_bytes: self.reads.pages.cached_bytes(),
+            memory_bytes: self.reads.memory(),
             memory_bytes_max: 0,
             space: self.space(),
             device_bytes: real.map_or(0, |(_, azs)| Slot::ALL.iter().map(|s| device_bytes(&azs.slot(*s))).sum()),

@@ -49,6 +49,7 @@ impl StoreMember {
         let watches = WatchHub::new(member.feed());
         let joined = StoreMember(Arc::new(JoinedStore { member, store: Mutex::default(), watches, pool: run::pool() }));
         joined.read()?;
+        joined.member().follow_structure();
         Ok(joined)
     }
 

@@ -506,7 +506,7 @@ impl Store {
     }
 
     /// Closes the volume: see [`Volume::close`]. First it does what [`wait_freed`](Store::wait_freed) does, for half of
-    /// [`Options::stall_max`] at most. The next open does the rest.
+    /// [`Options::stall_max`] at most. The next open does the rest, and an [heir](Options::heir) that waits does all of it.
     ///
     /// # Errors
     /// Those of [`Volume::close`].

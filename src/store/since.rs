@@ -96,9 +96,9 @@ impl Comparison {
                 StateEntries::new(after, &self.new, keys)?,
             ])),
         };
-        let old = TableState { pages: self.old.clone(), table: old };
-        let new = TableState { pages: self.new.clone(), table: new };
-        Ok(ChangedEntries { buffered: buffered_keys(&old, &new, keys)?, old, new, how, of_trees: None })
+        let old = TableState::new(&self.old, old)?;
+        let new = TableState::new(&self.new, new)?;
+        Ok(ChangedEntries { buffered: buffered_keys(&old, &new, keys), old, new, how, of_trees: None })
     }
 
     fn pages(&mut self) -> Result<Arc<BTreeSet<PageId>>, StoreError> {
@@ -113,9 +113,15 @@ impl Comparison {
 struct TableState {
     pages: TxnSnapshot,
     table: Option<StoredTable>,
+    /// They stay in memory until the comparison ends.
+    layers: Arc<BufferLayers>,
 }
 
 impl TableState {
+    fn new(pages: &TxnSnapshot, table: Option<StoredTable>) -> Result<TableState, StoreError> {
+        Ok(TableState { pages: pages.clone(), table, layers: pages.layers()?.unwrap_or_default() })
+    }
+
     /// A key's value. `in_tree` is the one in the tree, if that is known.
     fn value(&self, key: &[u8], in_tree: Option<Option<Stored>>) -> Result<Option<Stored>, StoreError> {
         let Some(table) = self.table else { return Ok(None) };
@@ -124,9 +130,8 @@ impl TableState {
 }
 
 /// The keys that may differ although the trees agree on them, the highest one first.
-fn buffered_keys(old: &TableState, new: &TableState, keys: &KeySpan) -> Result<Vec<Vec<u8>>, StoreError> {
-    let none = Arc::new(BufferLayers::default());
-    let sides = [(old.table, old.pages.layers()?.unwrap_or(&none)), (new.table, new.pages.layers()?.unwrap_or(&none))];
+fn buffered_keys(old: &TableState, new: &TableState, keys: &KeySpan) -> Vec<Vec<u8>> {
+    let sides = [(old.table, &old.layers), (new.table, &new.layers)];
     let pairs = [(sides[0], sides[1].1), (sides[1], sides[0].1)];
     let hides = |((table, own), other): &((Option<StoredTable>, &Arc<BufferLayers>), &Arc<BufferLayers>)| {
         table.is_some_and(|table| own.hides_more_than(other, table.number))
@@ -141,7 +146,7 @@ fn buffered_keys(old: &TableState, new: &TableState, keys: &KeySpan) -> Result<V
     }
     found.sort_unstable();
     found.dedup();
-    Ok(found.into_iter().rev().map(<[u8]>::to_vec).collect())
+    found.into_iter().rev().map(<[u8]>::to_vec).collect()
 }
 
 /// [`Changes`] as bytes.

@@ -2,8 +2,9 @@
 
 use crate::lsn::{Lsn, PageId};
 use crate::store::blocks::Blocks;
+use crate::store::buffer::holders::BufferHolder;
 use crate::store::buffer::layers::BufferLayers;
-use crate::store::buffer::registry::{BufferRegistry, KeptBuffers};
+use crate::store::buffer::registry::BufferRegistry;
 use crate::store::catalogue::{Catalogue, TableEntry};
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// The most pages that are noted. They take about 200 MB.
 const SEEN_MAX: usize = 4 << 20;
@@ -38,9 +39,9 @@ pub(crate) struct ViewState {
     pub view: View,
     catalogue: OnceLock<Option<Catalogue>>,
     tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
-    layers: OnceLock<Option<Arc<BufferLayers>>>,
-    /// The buffers that it probably has. After their merge it would have to read their journals again.
-    kept: OnceLock<KeptBuffers>,
+    /// Those that were found first. They last until they are taken from the holder.
+    layers: OnceLock<Option<Weak<BufferLayers>>>,
+    holder: OnceLock<Arc<BufferHolder>>,
     /// Each branch lies in the one place that its number gives.
     branches: OnceLock<Box<[KeptBranch]>>,
 }
@@ -67,7 +68,7 @@ impl TxnSnapshot {
             catalogue: OnceLock::new(),
             tables: Default::default(),
             layers: OnceLock::new(),
-            kept: OnceLock::new(),
+            holder: OnceLock::new(),
             branches: OnceLock::new(),
         };
         TxnSnapshot { state: Arc::new(state), seen: None }
@@ -77,7 +78,7 @@ impl TxnSnapshot {
     pub fn of_tables(view: View) -> Result<TxnSnapshot, StoreError> {
         let pages = TxnSnapshot::new(view);
         pages.catalogue()?;
-        pages.kept.get_or_init(|| BufferRegistry::of(&pages.view).newest());
+        BufferRegistry::of(&pages.view).hold_newest(&pages.holder);
         Ok(pages)
     }
 
@@ -104,15 +105,26 @@ impl TxnSnapshot {
         Ok(Some(Cow::Owned(entry)))
     }
 
-    /// The entries of its journals. None if it has no journal. The first call may read them.
+    /// The entries of its journals. None if it has no journal. A call may have to read them.
     #[inline]
-    pub fn layers(&self) -> Result<Option<&Arc<BufferLayers>>, StoreError> {
-        let read = || {
-            let journals = self.catalogue()?.map_or(Ok(Vec::new()), |catalogue| catalogue.journals(self))?;
-            let layers = BufferRegistry::of(&self.view).layers(self, journals)?;
-            Ok((!layers.0.is_empty()).then(|| Arc::new(layers)))
-        };
-        once(&self.layers, read).map(Option::as_ref)
+    pub fn layers(&self) -> Result<Option<Arc<BufferLayers>>, StoreError> {
+        match self.layers.get().map(|layers| layers.as_ref().map(Weak::upgrade)) {
+            Some(None) => Ok(None),
+            Some(Some(Some(layers))) => Ok(Some(layers)),
+            _ => self.find_layers(),
+        }
+    }
+
+    fn find_layers(&self) -> Result<Option<Arc<BufferLayers>>, StoreError> {
+        // In a forked child the holder's lock may be held for ever.
+        self.view.state().reads().check_here()?;
+        if let Some(layers) = self.holder.get().and_then(|holder| holder.layers()) {
+            return Ok(Some(layers));
+        }
+        let journals = self.catalogue()?.map_or(Ok(Vec::new()), |catalogue| catalogue.journals(self))?;
+        let layers = BufferRegistry::of(&self.view).layers(self, journals, &self.holder)?;
+        self.layers.get_or_init(|| layers.as_ref().map(Arc::downgrade));
+        Ok(layers)
     }
 }
 

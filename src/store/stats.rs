@@ -64,7 +64,8 @@ impl<K: Key, V: Value> ReadTable<K, V> {
             Some(growth) => stats.entries = stats.entries.saturating_add_signed(growth),
             None => {
                 // Each buffered entry may remove one.
-                let layers = table.layers(&self.pages)?.into_iter().flat_map(|layers| &layers.0);
+                let layers = table.layers(&self.pages)?.unwrap_or_default();
+                let layers = layers.0.iter();
                 stats.entries = stats.entries.saturating_sub(layers.map(|layer| u64::from(layer.count)).sum());
                 stats.is_complete = false;
             }

@@ -38,14 +38,15 @@ impl StoredTable {
     }
 
     #[inline]
-    pub fn layers<'p>(&self, pages: &'p TxnSnapshot) -> Result<Option<&'p Arc<BufferLayers>>, StoreError> {
+    pub fn layers(&self, pages: &TxnSnapshot) -> Result<Option<Arc<BufferLayers>>, StoreError> {
         if self.is_buffered { pages.layers() } else { Ok(None) }
     }
 
     /// A key's value, if the write buffer tells it.
     #[inline]
     pub fn buffered(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Option<Stored>>, StoreError> {
-        let Some(entry) = self.layers(pages)?.and_then(|layers| layers.find(self.number, key)) else { return Ok(None) };
+        let Some(layers) = self.layers(pages)? else { return Ok(None) };
+        let Some(entry) = layers.find(self.number, key) else { return Ok(None) };
         pages.view.state().check()?;
         Ok(Some(value_of(entry)))
     }
@@ -56,7 +57,10 @@ impl StoredTable {
 
     /// The buffered entries within a range, if there may be any.
     pub fn buffer_cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<Option<BufferCursor>, StoreError> {
-        Ok(self.layers(pages)?.and_then(|layers| BufferCursor::new(layers, self.number, keys)))
+        let Some(layers) = self.layers(pages)? else { return Ok(None) };
+        // In a forked child the lock of the sorted keys may be held for ever.
+        pages.view.state().reads().check_here()?;
+        Ok(BufferCursor::new(&layers, self.number, keys))
     }
 
     /// Whether the tree alone has all entries.

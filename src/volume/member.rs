@@ -172,6 +172,13 @@ impl Member {
         News::new(self.0.0.clone(), after)
     }
 
+    /// Has an heir read what its first commit would need, unless it writes already. Its thread goes on with that.
+    pub(crate) fn follow_structure(&self) {
+        if self.inner().own_writer().is_none() {
+            self.inner().follow_structure();
+        }
+    }
+
     pub(crate) fn feed(&self) -> Feed {
         Feed::Member(self.0.0.clone())
     }

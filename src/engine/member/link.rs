@@ -28,6 +28,31 @@ const BATCH: Duration = Duration::from_millis(50);
 const REPORT: Duration = Duration::from_millis(100);
 /// The time between two reports of a member that is stuck.
 const STUCK_REPORT: Duration = Duration::from_millis(500);
+/// The pause of an heir that could not read the structure in the pages.
+const STRUCTURE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The state up to which an heir has read the structure in the pages, and the earliest time for the next one.
+#[derive(Default)]
+struct FollowedStructure {
+    seen: Lsn,
+    next_at: Duration,
+}
+
+impl FollowedStructure {
+    /// Reads on if that is due. Returns the time until it is.
+    fn step(&mut self, m: &Membership, seen: Lsn) -> Duration {
+        if self.seen == seen || m.is_failing() || m.structure_to_follow().is_none() {
+            return NEVER;
+        }
+        let left = self.next_at.saturating_sub(m.now());
+        if !left.is_zero() {
+            return left;
+        }
+        let pause = if m.follow_structure() { BATCH } else { STRUCTURE_PAUSE };
+        *self = FollowedStructure { seen, next_at: m.now() + pause };
+        NEVER
+    }
+}
 
 pub(super) struct Link {
     pub epoch: u64,
@@ -136,6 +161,7 @@ impl Link {
     /// Keeps up with the log, and tells the writer what this member holds.
     fn follow(&self, m: &Membership) {
         let (mut said, mut said_at, mut last_bell) = (None, Instant::now(), self.bell());
+        let mut structure = FollowedStructure::default();
         while !self.has_ended.load(SeqCst) {
             let bell = self.bell();
             m.catch_up();
@@ -156,10 +182,11 @@ impl Link {
                 (said, said_at) = (Some((redo, seen)), Instant::now());
             }
             let turn = m.progress.turn();
+            let structure_due = structure.step(m, seen);
             if std::mem::replace(&mut last_bell, bell) != bell && m.tasks.lock().is_empty() {
                 m.progress.wait(turn, BATCH);
             } else {
-                self.sleep(bell, pause(said).saturating_sub(said_at.elapsed()));
+                self.sleep(bell, pause(said).saturating_sub(said_at.elapsed()).min(structure_due));
             }
         }
     }

@@ -18,7 +18,7 @@ use crate::engine::follower::Follower;
 use crate::engine::member::failure::{FollowFailure, PASSING};
 use crate::engine::member::link::Link;
 use crate::engine::member::supervisor::Supervisor;
-use crate::engine::page::views::ReadPoint;
+use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::open::{fence_check, recover};
 use crate::engine::slot::placement::Azs;
@@ -266,6 +266,16 @@ impl Membership {
         }
     }
 
+    /// The structure in the pages, if this member is an heir and has read one.
+    fn structure_to_follow(&self) -> Option<Arc<dyn SharedStructure>> {
+        self.options.tier.and_then(|_| self.follower.reads.structure.lock().clone())
+    }
+
+    /// Has an heir read what its first commit would need. Returns false if that has failed: the next read tells why.
+    pub fn follow_structure(&self) -> bool {
+        self.structure_to_follow().is_none_or(|structure| structure.follow(self.follower.view(self.now())))
+    }
+
     /// Brings the follower to the state of the volume that this member has written.
     fn follow_own(&self, volume: &OpenVolume) -> Result<(), FollowError> {
         let (w, follower) = (&volume.writer, &self.follower);
@@ -493,6 +503,7 @@ impl Membership {
             seen: Lsn::NONE,
             bytes_behind: 0,
             bytes_held: 0,
+            memory_bytes: 0,
             trouble: None,
             stuck: None,
             conditions: Vec::new(),
@@ -516,6 +527,7 @@ impl Membership {
                     via: Via::Itself,
                     epoch: v.writer.number,
                     seen: v.writer.tickets.vdl(),
+                    memory_bytes: v.writer.memory().0,
                     ..health
                 };
             }
@@ -524,6 +536,7 @@ impl Membership {
         };
         let (shown, (oldest, newest)) = (self.follower.shown(), self.follower.hold());
         let bytes_behind = self.follower.board_vdl().map_or(0, |vdl| vdl.0.saturating_sub(shown.lsn.0));
+        health.memory_bytes = self.follower.reads.memory();
         MemberHealth { via, epoch: shown.epoch, seen: shown.lsn, bytes_behind, bytes_held: newest - oldest, ..health }
     }
 

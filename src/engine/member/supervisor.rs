@@ -160,6 +160,7 @@ impl Supervisor {
             return self.look.at;
         }
         volume.retire();
+        m.follower.reads.inherit_structure(&w.reads);
         if m.note(m.follow_own(volume)) {
             m.end_failure();
         } else if m.stuck().is_some() {
@@ -404,7 +405,8 @@ impl Supervisor {
         }
         seeded_bug!(LockAwaited: overrules = 0);
         let mode = OpenMode { overrules, claim_by, heir: Some((&m.follower, &m.azs)), ..OpenMode::default() };
-        let open = || OpenVolume::open_as(&m.at, &m.options, mode).map(m.publish);
+        let inherit = |opened: &OpenVolume| opened.writer.reads.inherit_structure(&m.follower.reads);
+        let open = || OpenVolume::open_as(&m.at, &m.options, mode).inspect(inherit).map(m.publish);
         seeded_bug!(HasteOnce: return hurry(open));
         let opened = match m.follower.board_vdl().map(|_| hurry(open)) {
             Some(result @ (Ok(_) | Err(OpenError::Locked { .. } | OpenError::Outbid { .. }))) => result,

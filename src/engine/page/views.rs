@@ -37,6 +37,9 @@ pub(crate) struct Pinned {
 pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
     /// About its bytes.
     fn memory(&self) -> u64;
+
+    /// Reads what it lacks of a state, so that a later use need not. Returns false if that has failed.
+    fn follow(&self, state: ReadPoint) -> bool;
 }
 
 /// The reading side of an open volume, with or without a writer.
@@ -70,6 +73,19 @@ impl Reads {
             opener: Opener::new(),
             ahead: Arc::default(),
         }
+    }
+
+    /// The bytes of memory that the cache and the structure take.
+    pub fn memory(&self) -> u64 {
+        let structure = self.structure.lock().clone();
+        self.pages.cached_bytes() + structure.map_or(0, |structure| structure.memory())
+    }
+
+    /// Shares the structure of another reading side of the same volume, unless this one has its own.
+    pub fn inherit_structure(&self, other: &Reads) {
+        let inherited = other.structure.lock().clone();
+        let mut own = self.structure.lock();
+        *own = own.take().or(inherited);
     }
 
     /// Fails once the volume is closed, and in a forked child of the process that opened it.

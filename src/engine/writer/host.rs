@@ -127,6 +127,11 @@ impl Host {
         self.0.lock().seats.clone()
     }
 
+    /// Whether a member would take over now.
+    pub fn has_heir(&self) -> bool {
+        self.seats().iter().any(|seat| seat.info.tier.is_some() && seat.heard.lock().stuck.is_none())
+    }
+
     pub fn members(&self, vdl: Lsn) -> Vec<MemberInfo> {
         let info = |seat: &Arc<Seat>| {
             let heard = seat.heard.lock();

@@ -290,12 +290,14 @@ impl Writer {
         let map = self.reads.pages.map();
         let layers = map.current.bytes() + map.frozen.as_ref().map_or(0, |l| l.bytes());
         let layers = layers + map.root.pending.bytes();
-        let structure = self.reads.structure.lock().clone().map_or(0, |structure| structure.memory());
-        let used = self.front.ring.bytes() + self.reads.pages.cached_bytes() + layers + structure;
+        let used = self.front.ring.bytes() + self.reads.memory() + layers;
         let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
         let cache = self.options.cache_bytes.max(64 * u64::from(self.geometry.page_size));
         // Two layers, versions for views, and pending changes of the page table.
-        (used, ring + cache + self.options.write_buffer() + 4 * self.options.overlay_bytes)
+        let overlay = 4 * self.options.overlay_bytes;
+        // Those of the newest state, of the past state that was read last, and of all other states.
+        let write_buffers = 3 * self.options.write_buffer();
+        (used, ring + cache + write_buffers + overlay)
     }
 }
 

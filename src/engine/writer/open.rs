@@ -445,6 +445,10 @@ impl OpenVolume {
             return if is_handed_over { Ok(()) } else { Err(CloseError::Closed) };
         }
         self.close_door();
+        // Nobody can commit until the close has ended, and an heir merges and frees beside its commits.
+        if self.host.has_heir() {
+            self.writer.cleaner.free_step.lock().take();
+        }
         let was_open = !self.writer.tickets.is_over();
         let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
         let result = if is_gone { self.writer.close_for_good(most) } else { self.writer.close(most) };
@@ -470,6 +474,7 @@ impl OpenVolume {
         self.writer.background.stop();
         self.writer.tickets.end(EndReason::Closed);
         let writes = self.writer.replicator().close_disk();
+        self.writer.view_limits.drop_shared();
         // Views of a writer that was replaced can be read until they are dropped.
         if self.writer.reads.check_open().is_err() || self.writer.reads.views.lock().count() == 0 {
             real.workers.close(deadline);
@@ -538,6 +543,8 @@ impl OpenVolume {
         if !writer.reads.is_here() {
             return Health::in_forked_child(writer.geometry.volume, writer.number);
         }
+        // It is no open view once its readers have ended.
+        writer.view_limits.drop_shared();
         let tail = writer.front.tail();
         let (log_bytes, log_bytes_max) = writer.replication.log_bytes(writer, tail);
         // If it is locked, a thread is driving a checkpoint.

@@ -110,7 +110,15 @@ impl WriteBuffer {
 
     /// About the bytes of memory that it takes.
     pub fn memory(&self) -> u64 {
-        (self.arena.bytes().len() + self.len() as usize * (OVERHEAD - size_of::<VersionLinks>())) as u64
+        let len = self.len() as usize;
+        // At first each key touches another page of the cells.
+        let cells = size_of_val(&*self.cells).min(len.saturating_mul(4096));
+        (self.arena.bytes().len() + cells + len * (OVERHEAD - size_of::<VersionLinks>() - 2 * 4)) as u64
+    }
+
+    /// The same when it is full.
+    pub(super) fn memory_max(&self) -> u64 {
+        u64::from(self.journal.limits.bytes) + u64::from(self.journal.limits.entries) * OVERHEAD as u64
     }
 
     /// The place behind the first `count` entries, which it has.

@@ -11,6 +11,7 @@
 //! - A commit that changes a tree directly *hides* the older buffered entries of its keys, in the same MTR.
 
 pub(crate) mod cursor;
+pub(crate) mod holders;
 pub(crate) mod index;
 pub(crate) mod journal;
 pub(crate) mod layers;

@@ -1,8 +1,9 @@
 //! Finds the buffered entries of any view. All views of an open volume share the buffers, and each journal page is read once.
 
 use crate::bugs::seeded_bug;
-use crate::engine::page::views::SharedStructure;
+use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::lsn::{Lsn, PageId};
+use crate::store::buffer::holders::{BufferHolder, BufferHolders, HeldBuffers};
 use crate::store::buffer::index::{BufferFiller, WriteBuffer};
 use crate::store::buffer::journal::{Journal, JournalPage, JournalPages};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
@@ -12,7 +13,7 @@ use crate::store::pages::ReadPages;
 use crate::store::snapshot::TxnSnapshot;
 use crate::volume::view::View;
 use parking_lot::Mutex;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Buffers that stay in memory as long as this does.
 pub(crate) type KeptBuffers = Arc<Vec<Arc<WriteBuffer>>>;
@@ -28,11 +29,28 @@ struct RegisteredBuffers {
     newest_at: Lsn,
     /// Those of the older state that was read last.
     past: KeptBuffers,
+    holders: BufferHolders,
+}
+
+impl RegisteredBuffers {
+    /// Returns the buffers that these replace.
+    fn keep(&mut self, at: Lsn, buffers: KeptBuffers) -> KeptBuffers {
+        self.newest_at = self.newest_at.max(at);
+        std::mem::replace(if at == self.newest_at { &mut self.newest } else { &mut self.past }, buffers)
+    }
+}
+
+fn buffers_of(layers: &BufferLayers) -> KeptBuffers {
+    Arc::new(layers.0.iter().map(|layer| layer.buffer.clone()).collect())
 }
 
 impl SharedStructure for BufferRegistry {
     fn memory(&self) -> u64 {
         self.0.lock().all.iter().filter_map(Weak::upgrade).map(|buffer| buffer.memory()).sum()
+    }
+
+    fn follow(&self, state: ReadPoint) -> bool {
+        TxnSnapshot::new(View::new(state)).layers().is_ok()
     }
 }
 
@@ -41,28 +59,36 @@ impl BufferRegistry {
         view.structure()
     }
 
-    /// The buffer of a journal. A new one is empty.
+    /// The buffer of a journal. A new one is empty. Before it fills, older states keep no more than two full ones take.
     pub fn buffer(&self, journal: Journal) -> Result<Arc<WriteBuffer>, StoreError> {
-        let all = &mut self.0.lock().all;
+        let mut known = self.0.lock();
+        let RegisteredBuffers { all, newest, holders, .. } = &mut *known;
         all.retain(|buffer| buffer.strong_count() > 0);
         if let Some(known) = all.iter().filter_map(Weak::upgrade).find(|buffer| buffer.journal == journal) {
             return Ok(known);
         }
         let new = Arc::new(WriteBuffer::new(journal)?);
         all.push(Arc::downgrade(&new));
+        let taken = holders.take_beyond(newest, 2 * new.memory_max());
+        // Readers do not wait while the memory is given back.
+        drop(known);
+        drop(taken);
         Ok(new)
     }
 
-    pub fn newest(&self) -> KeptBuffers {
-        self.0.lock().newest.clone()
+    /// Gives a new state the buffers that it probably has. After their merge it would have to read their journals again.
+    pub fn hold_newest(&self, holder: &OnceLock<Arc<BufferHolder>>) {
+        let known = &mut *self.0.lock();
+        if !known.newest.is_empty() {
+            let held = HeldBuffers { buffers: known.newest.clone(), layers: None };
+            known.holders.give(holder.get_or_init(Arc::default), held);
+        }
     }
 
     /// Keeps the buffers of a state for later readers.
     pub fn keep(&self, at: Lsn, layers: &BufferLayers) {
-        let mut buffers = Arc::new(layers.0.iter().map(|layer| layer.buffer.clone()).collect());
-        let known = &mut *self.0.lock();
-        std::mem::swap(if at >= known.newest_at { &mut known.newest } else { &mut known.past }, &mut buffers);
-        known.newest_at = known.newest_at.max(at);
+        let before = self.0.lock().keep(at, buffers_of(layers));
+        drop(before);
     }
 
     pub fn forget_past(&self) {
@@ -70,11 +96,28 @@ impl BufferRegistry {
         drop(past);
     }
 
-    /// The entries of these journals, which a state has.
-    pub fn layers(&self, pages: &TxnSnapshot, journals: Vec<Journal>) -> Result<BufferLayers, StoreError> {
+    /// The entries of these journals, which a state has. None if it has no journal.
+    pub fn layers(
+        &self,
+        pages: &TxnSnapshot,
+        journals: Vec<Journal>,
+        holder: &OnceLock<Arc<BufferHolder>>,
+    ) -> Result<Option<Arc<BufferLayers>>, StoreError> {
         let layer = |journal| read_layer(pages, self.buffer(journal)?);
         let layers = BufferLayers(journals.into_iter().map(layer).collect::<Result<_, _>>()?);
-        self.keep(pages.view.lsn(), &layers);
+        let buffers = buffers_of(&layers);
+        let layers = (!layers.0.is_empty()).then(|| Arc::new(layers));
+        let holder = if layers.is_some() { Some(holder.get_or_init(Arc::default)) } else { holder.get() };
+        let mut known = self.0.lock();
+        // Another thread may have been first.
+        if let Some(first) = holder.and_then(|holder| holder.layers()) {
+            return Ok(Some(first));
+        }
+        let kept_before = known.keep(pages.view.lsn(), buffers.clone());
+        let held_before =
+            holder.map(|holder| known.holders.give(holder, HeldBuffers { buffers, layers: layers.clone() }));
+        drop(known);
+        drop((kept_before, held_before));
         Ok(layers)
     }
 }
