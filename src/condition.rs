@@ -133,6 +133,8 @@ table! {
         "keep the bucket, and wait while a process writes the volume, or run `quorate repair`";
     RestoreFailing, "restore_failing", Critical, "a part of the log cannot be fetched from its bucket",
         "bring the bucket back and run `quorate repair`, with `--upstream URL` if it has moved";
+    MergeStuck, "merge_stuck", Warning, "entries of the write buffer cannot be merged into their tables",
+        "make room, or bring a missing disk back; after a loss go back to an earlier state, or restore the backup";
 }
 
 impl ConditionKind {

@@ -208,7 +208,7 @@ impl StoreError {
             Self::Other(e) => ErrorKind::of(&**e),
             Self::Conflict => Conflict,
             Self::TooManyTables => Full,
-            Self::Damaged { .. } | Self::Unreached(_) => Damaged,
+            Self::Damaged { .. } | Self::Unreached(_) | Self::JournalLost(_) => Damaged,
             Self::NoSuchTable(_) | Self::NoSuchFile(_) | Self::FileIsGone | Self::ChangesGone { .. } => NotFound,
             Self::NoThread(_) => Unavailable,
             Self::Busy { .. } => Retry,

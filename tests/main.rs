@@ -58,6 +58,7 @@ mod takeover;
 mod tasks;
 mod temporary;
 mod tidy;
+mod unmerged;
 mod views;
 mod volume;
 mod watches;

@@ -161,6 +161,11 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "An heir has died, and none has joined in its place. Start it again."}
+      - alert: QuorateMergeStuck
+        expr: quorate_condition{name="merge_stuck"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Entries of the write buffer cannot be merged into their tables. Make room, or bring a missing disk back."}
       - alert: QuorateMountFull
         expr: quorate_condition{name="mount_full"} == 1
         for: 0m

@@ -59,7 +59,7 @@ pub(crate) fn apply(
     }
     let series = entry.series;
     entry = entry.grown(change(catalogue, pages, tree, changes, |root| Part::Range { series, root })?);
-    if entry.entries.is_none() || !changes.removed().is_empty() {
+    if entry.entries().is_none() || !changes.removed().is_empty() {
         let bytes = pages.read(tree.root)?;
         let root = Node::open(&bytes).map_err(|damage| damage.at(tree.root))?;
         if root.is_leaf() {

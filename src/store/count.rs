@@ -56,16 +56,35 @@ pub(crate) fn check_count(
     let Some(entry) = catalogue.tree_entry(pages, table)? else { return Ok(()) };
     let mut walk = unfreed(pages, catalogue, table, entry.series)?;
     while walk.step(pages)?.is_none() {}
-    match entry.tree == tree && entry.entries.is_none_or(|count| count == entries + walk.entries) {
+    match entry.tree == tree && entry.entries().is_none_or(|count| count == entries + walk.entries) {
         true => Ok(()),
         false => Err(StoreError::Damaged { page: tree.root, what: "the catalogue has another count of its table" }),
     }
 }
 
+/// The count that a table's entry should have. None if `is_over` has become true before all leaves were read.
+pub(crate) fn true_count(
+    pages: &impl ReadPages,
+    catalogue: Catalogue,
+    table: u32,
+    entry: TreeEntry,
+    is_over: impl Fn() -> bool,
+) -> Result<Option<u64>, StoreError> {
+    let mut walk = unfreed(pages, catalogue, table, entry.series)?;
+    walk.left.push(entry.tree.root);
+    while !is_over() {
+        if let Some(entries) = walk.step(pages)? {
+            return Ok(Some(entries));
+        }
+    }
+    Ok(None)
+}
+
 /// The entries of a table's tree. While a removed range is being freed it reads that or the tree, whichever is smaller.
 fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
     let Some(catalogue) = pages.catalogue()? else { return Ok(0) };
-    let Some(TreeEntry { entries: Some(entries), series, .. }) = catalogue.tree_entry(pages, table.number)? else {
+    let entry = catalogue.tree_entry(pages, table.number)?;
+    let Some((entries, series)) = entry.and_then(|entry| Some((entry.entries()?, entry.series))) else {
         return of_leaves(pages, table.tree, &ALL_KEYS);
     };
     let mut removed = unfreed(pages, catalogue, table.number, series)?;

@@ -111,10 +111,14 @@ impl Draft {
         }
     }
 
-    /// Writes bytes behind the others. They are at most [`PART`].
+    /// Writes bytes behind the others. They are at most [`PART`]. The caller has no lock.
     pub fn append(&mut self, contents: &mut Blocks, part: &[u8]) -> Result<(), StoreError> {
-        let at = contents.len;
-        self.make(|edit| contents.write_at(edit, at, part))
+        let before = (*contents, self.last, self.used);
+        self.inner.clone().again_with_room(|| {
+            (*contents, self.last, self.used) = before;
+            let at = contents.len;
+            self.make(|edit| contents.write_at(edit, at, part))
+        })
     }
 
     /// Names a page in the list.

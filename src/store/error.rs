@@ -175,6 +175,13 @@ pub enum StoreError {
         /// The amount that was added.
         amount: i128,
     },
+    /// A page of the write buffer's journal cannot be read, for this reason. Nothing tells which keys it had, so no table can be
+    /// read or written. Files can. See [A lost journal](crate::manual::troubleshooting#a-lost-journal).
+    #[error(
+        "recent commits to tables cannot be read, because a page of their journal is lost ({0}): restore the backup, go \
+         back to an earlier state, or save what is left with `quorate --rescue dump` and then drop all tables"
+    )]
+    JournalLost(Box<StoreError>),
     /// This member is not the writer.
     #[error(transparent)]
     NotHere(#[from] crate::members::NotHere),

@@ -1,9 +1,11 @@
 //! Frees the parts of trees and block maps that nothing leads to any more, step by step in the background.
 
 use crate::bugs::seeded_bug;
+use crate::condition::ConditionKind;
 use crate::engine::disk::limits::start_thread;
 use crate::lsn::{Lsn, PageId};
 use crate::store::Inner;
+use crate::store::buffer::merge::is_damage;
 use crate::store::catalogue::{Catalogue, Part};
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
@@ -38,9 +40,12 @@ struct FreeStep {
 }
 
 impl FreeStep {
-    /// Takes parts apart until there are enough pages. Many parts are single pages.
+    /// Takes parts apart until there are enough pages. Many parts are single pages. One that is lost stays, and is the
+    /// error when no other is left.
     fn of(pages: &impl ReadPages, parts: Vec<(Vec<u8>, Part)>) -> Result<FreeStep, StoreError> {
         let mut step = FreeStep::default();
+        let mut lost = Vec::new();
+        let mut damage = None;
         for (entry, part) in parts {
             if step.freed.len() >= STEP {
                 break;
@@ -50,7 +55,14 @@ impl FreeStep {
             while step.freed.len() < STEP
                 && let Some(part) = step.left.pop()
             {
-                let (named, below) = part.take_apart(pages)?;
+                let (named, below) = match part.take_apart(pages) {
+                    Err(e) if is_damage(&e) => {
+                        lost.push(part);
+                        damage = Some(e);
+                        continue;
+                    }
+                    apart => apart?,
+                };
                 if let Part::Range { series, root } = part {
                     let page = check::below(root, &pages.read(root)?)?;
                     *step.counted.entry((page.table, series)).or_default() += page.entries;
@@ -59,7 +71,8 @@ impl FreeStep {
                 step.left.extend(below);
             }
         }
-        Ok(step)
+        step.left.splice(..0, lost);
+        damage.filter(|_| step.freed.is_empty()).map_or(Ok(step), Err)
     }
 
     /// Frees the pages. The catalogue's entries for the parts are replaced by those of what is left.
@@ -308,8 +321,12 @@ impl Drop for Handles {
         let deadline = Instant::now() + END_MAX;
         let merger = inner.merger.end();
         let _ = merger.map(|ended| ended.recv_deadline(deadline));
-        let ended = inner.freeing.ended.lock().take();
-        let _ = ended.map(|ended| ended.recv_deadline(deadline));
+        for thread in [&inner.freeing.ended, &inner.recounting.ended] {
+            let ended = thread.lock().take();
+            let _ = ended.map(|ended| ended.recv_deadline(deadline));
+        }
+        // Nothing would end it while the volume stays open.
+        inner.volume.report(ConditionKind::MergeStuck, None);
     }
 }
 

@@ -29,6 +29,7 @@ pub(crate) mod pages;
 pub(crate) mod range;
 pub(crate) mod ranges;
 pub(crate) mod read;
+mod recount;
 #[cfg(feature = "redb")]
 mod redb;
 pub(crate) mod rescue;
@@ -63,6 +64,7 @@ use crate::store::error::StoreError;
 use crate::store::free::{Freeing, Handles};
 use crate::store::range::Range;
 use crate::store::read::{Held, ReadTxn, check_name};
+use crate::store::recount::Recounting;
 use crate::store::snapshot::TxnSnapshot;
 use crate::store::types::{AsValue, Key, KeyRange, Table, Value, encode_key, encode_value};
 use crate::store::watch::hub::WatchHub;
@@ -134,6 +136,7 @@ pub(crate) struct Inner {
     /// Numbers that were given to files and directories.
     pub numbers: AtomicU64,
     pub freeing: Freeing,
+    recounting: Recounting,
     watches: Arc<WatchHub>,
     /// For [`Store::run`].
     pool: Arc<Pool>,
@@ -150,6 +153,7 @@ impl Inner {
             drafts: Mutex::default(),
             numbers: AtomicU64::new(0),
             freeing: Freeing::default(),
+            recounting: Recounting::default(),
         }
     }
 

@@ -4,6 +4,7 @@ use crate::lsn::{Lsn, PageId};
 use crate::store::blocks::Blocks;
 use crate::store::buffer::holders::BufferHolder;
 use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::lost::of_journal;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::catalogue::{Catalogue, TableEntry};
 use crate::store::error::StoreError;
@@ -42,6 +43,8 @@ pub(crate) struct ViewState {
     /// Those that were found first. They last until they are taken from the holder.
     layers: OnceLock<Option<Weak<BufferLayers>>>,
     holder: OnceLock<Arc<BufferHolder>>,
+    /// In a rescue: its entries, which the registry does not know.
+    rescued: OnceLock<Arc<BufferLayers>>,
     /// Each branch lies in the one place that its number gives.
     branches: OnceLock<Box<[KeptBranch]>>,
 }
@@ -69,6 +72,7 @@ impl TxnSnapshot {
             tables: Default::default(),
             layers: OnceLock::new(),
             holder: OnceLock::new(),
+            rescued: OnceLock::new(),
             branches: OnceLock::new(),
         };
         TxnSnapshot { state: Arc::new(state), seen: None }
@@ -80,6 +84,13 @@ impl TxnSnapshot {
         pages.catalogue()?;
         BufferRegistry::of(&pages.view).hold_newest(&pages.holder);
         Ok(pages)
+    }
+
+    /// A state that has these buffered entries, whatever its journals have.
+    pub fn with_layers(view: View, layers: BufferLayers) -> TxnSnapshot {
+        let pages = TxnSnapshot::new(view);
+        pages.layers.get_or_init(|| Some(Arc::downgrade(pages.rescued.get_or_init(|| Arc::new(layers)))));
+        pages
     }
 
     /// The same state, of which each page that is read is noted.
@@ -122,7 +133,7 @@ impl TxnSnapshot {
             return Ok(Some(layers));
         }
         let journals = self.catalogue()?.map_or(Ok(Vec::new()), |catalogue| catalogue.journals(self))?;
-        let layers = BufferRegistry::of(&self.view).layers(self, journals, &self.holder)?;
+        let layers = BufferRegistry::of(&self.view).layers(self, journals, &self.holder).map_err(of_journal)?;
         self.layers.get_or_init(|| layers.as_ref().map(Arc::downgrade));
         Ok(layers)
     }

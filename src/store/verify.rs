@@ -1,6 +1,7 @@
 //! Walks all tables and files of a store, and checks that keys are in order and that each page is used exactly once.
 
 use crate::lsn::PageId;
+use crate::store::buffer::lost::of_journal;
 use crate::store::buffer::registry::check_journal;
 use crate::store::catalogue::{Catalogue, Part};
 use crate::store::count::check_count;
@@ -84,7 +85,7 @@ impl ReadTxn {
                 check_count(pages, catalogue, entry.number, entry.tree(), entries)?;
             }
             for journal in catalogue.journals(pages)? {
-                check_journal(pages, &journal)?;
+                check_journal(pages, &journal).map_err(of_journal)?;
                 reached.mark_part(pages, Part::Draft(journal.list))?;
             }
             catalogue.unused(pages)?.into_iter().try_for_each(|part| reached.mark_part(pages, part))?;

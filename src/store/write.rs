@@ -337,9 +337,12 @@ impl WriteTxn {
 
     /// Begins to write pages ahead of the commit. They are freed again unless the transaction keeps them.
     pub(super) fn begin_draft(&self) -> Result<Draft, StoreError> {
-        self.store.inner.free_before_growing();
-        let _trees = self.store.inner.lock_trees()?;
-        Draft::begin(&self.store.inner, self.catalogue, self.mtr.again())
+        let inner = &self.store.inner;
+        inner.free_before_growing();
+        inner.again_with_room(|| {
+            let _trees = inner.lock_trees()?;
+            Draft::begin(inner, self.catalogue, self.mtr.again())
+        })
     }
 
     /// Writes a value of any length ahead of the commit. A change that is dropped gives its pages back.

@@ -1,10 +1,11 @@
 //! Mini-transactions: changes to pages that are applied all or none.
 
 use crate::engine::format::patch::{Patch, WrongRanges};
+use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
 use crate::engine::writer::content::{ChangeKind, KnownPage, MtrChange, MtrContent};
 use crate::error::{ReadError, WriteError};
-use crate::lsn::{Lsn, PageId};
+use crate::lsn::{Lsn, PageId, SLOTS, Slot};
 use crate::page::Page;
 use crate::spans;
 use crate::spans::At;
@@ -46,11 +47,21 @@ impl super::Volume {
         *self.handle.writer.cleaner.free_step.lock() = Some(Arc::new(step));
     }
 
-    /// Whether the log can probably grow by so many bytes.
+    /// Whether the log can probably grow by so many bytes: within its limit, and on four slots. It waits for no disk.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
-        let (held, most) = w.replication.log_bytes(w, w.front.tail());
-        held + bytes <= most && !w.replicator().has_full_disk()
+        let tail = w.front.tail();
+        let (held, most) = w.replication.log_bytes(w, tail);
+        // All slots may share one disk.
+        let shares = Slot::ALL.map(|slot| self.handle.disk_free(slot).map_or(u64::MAX, |free| free / SLOTS as u64));
+        let engine = w.replicator();
+        let live = engine.quorum().live();
+        let has_room = |slot: &Slot| {
+            let ahead = engine.quorum().allocated_to(*slot).0.saturating_sub(tail.0);
+            ahead.saturating_add(shares[slot.index()]) >= bytes
+        };
+        let with_room = live.minus(engine.full()).iter().filter(has_room).count();
+        held + bytes <= most && with_room >= WRITE_QUORUM.min(live.len())
     }
 
     /// Frees unused pages while the log is in the last extent that its limit allows, for `stall_max` at most.

@@ -112,7 +112,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     if cli.global.rescue {
         if !cli.command.only_reads() {
             return Err(CliError::usage(
-                "--rescue writes nothing: use it with ls, export, info, verify, clone or restore",
+                "--rescue writes nothing: use it with ls, export, dump, info, verify, clone or restore",
             ));
         }
         ctx.rescue();

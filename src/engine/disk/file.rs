@@ -75,6 +75,8 @@ pub struct IoMeter {
     pub bytes_read: AtomicU64,
     /// Holes that the file system refused to punch.
     pub punches_refused: AtomicU64,
+    /// The free bytes of the file system after the last allocation, and at least 1. 0 before the first one.
+    pub disk_free: AtomicU64,
 }
 
 impl IoMeter {
@@ -626,7 +628,9 @@ impl SlotDir for FileDir {
         // same disk would get none. So large steps are refused long before the disk is full, and no slot gets far ahead
         // of the other.
         let disk = rustix::fs::fstatvfs(&fd)?;
-        if len > SPACE_LEAST && len > disk.f_bavail.saturating_mul(disk.f_frsize) / 8 {
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        self.meter.disk_free.store(free.saturating_sub(len).max(1), Ordering::Relaxed);
+        if len > SPACE_LEAST && len > free / 8 {
             // A range that is allocated already needs no space, so that repair works on a full disk, too. Moving the
             // descriptor's own position does no harm, because no call uses it.
             let hole = rustix::fs::seek(&fd, SeekFrom::Hole(offset)).unwrap_or(offset);

@@ -238,6 +238,12 @@ impl OpenVolume {
         self.real.as_ref().map(|real| &real.azs)
     }
 
+    /// The free bytes that a slot has last seen on its disk. The disk is not asked.
+    pub fn disk_free(&self, slot: Slot) -> Option<u64> {
+        let free = self.real.as_ref()?.workers.dir(slot).meter.disk_free.load(Ordering::Relaxed);
+        (free > 0).then_some(free)
+    }
+
     /// A slot's directory.
     pub fn slot_path(&self, slot: Slot) -> std::path::PathBuf {
         match &self.real {

@@ -28,6 +28,10 @@ const STEP_LEAVES: usize = 64;
 const STEP_KEYS: usize = 2048;
 /// The most bytes of entries that move on to a newer journal, because their leaves cannot be read.
 const LEFT_MAX: usize = 256 << 10;
+/// The most that move on because the volume is full. Their journal must be longer than they are by this much, too.
+const LEFT_IF_FULL: usize = 64 << 10;
+/// With less room than this the freeing goes first. A step that waits for room would hold it up.
+const ROOM_FOR_STEP: u64 = 1 << 20;
 
 /// A merge under way.
 pub(crate) struct JournalMerge {
@@ -38,10 +42,12 @@ pub(crate) struct JournalMerge {
     keys: KeyRun,
     /// The number of keys that are done.
     done: usize,
-    /// Those of them whose leaves cannot be read, their bytes, and the last reason.
+    /// Those of them that move on to a newer journal, their bytes, and the last reason.
     left: Vec<SortedKey>,
     left_bytes: usize,
     damage: Option<String>,
+    /// The entries that replace no long value any more, as far as a full volume has made it look.
+    checked: BufferLayers,
     /// The last step. The next one is made while it is written.
     in_flight: Option<Commit>,
 }
@@ -56,7 +62,7 @@ pub(crate) enum MergeStep {
 }
 
 /// Whether the error is one of a few pages, so that other leaves can be merged.
-fn is_damage(e: &StoreError) -> bool {
+pub(crate) fn is_damage(e: &StoreError) -> bool {
     e.kind() == ErrorKind::Damaged || matches!(e, StoreError::Read(ReadError::Lost { .. }))
 }
 
@@ -138,6 +144,33 @@ impl JournalMerge {
         self.done += count;
         Ok(())
     }
+
+    /// Leaves all other keys to a later merge, so that a full volume can free the journal. Fails if that makes no room.
+    fn leave_rest(&mut self, pages: &TxnSnapshot, layers: &BufferLayers, reason: StoreError) -> Result<(), StoreError> {
+        let mut bytes = self.left_bytes;
+        let mut rest = Vec::new();
+        let mut kept = Vec::new();
+        for keys in self.keys[self.done..].chunk_by(|a, b| a.table() == b.table()) {
+            // A table without an entry was removed.
+            kept.extend(self.catalogue.tree_entry(pages, keys[0].table())?.map(|_| keys));
+        }
+        for key in kept.into_iter().flatten() {
+            let Some(entry) = self.entry(layers, key) else { continue };
+            bytes += entry.len();
+            if bytes > LEFT_IF_FULL || bytes + LEFT_IF_FULL > self.layer.size().bytes as usize {
+                return Err(reason);
+            }
+            rest.push(*key);
+        }
+        if rest.is_empty() {
+            return Err(reason);
+        }
+        self.left.extend(rest);
+        self.left_bytes = bytes;
+        self.damage = Some(reason.to_string());
+        self.done = self.keys.len();
+        Ok(())
+    }
 }
 
 impl Inner {
@@ -155,6 +188,10 @@ impl Inner {
                 None => return Ok(MergeStep::Idle),
             },
         };
+        // The freeing tells of its own errors.
+        if !self.volume.has_room_for(ROOM_FOR_STEP) && matches!(self.free_some(), Ok(true)) {
+            return Ok(MergeStep::Moved);
+        }
         let steps = self.freeing.steps();
         let is_merged = merge.done >= merge.keys.len();
         seeded_bug!(JournalFreedEarly: is_merged = is_merged || merge.done > 0);
@@ -170,15 +207,36 @@ impl Inner {
             Ok(None) => Ok(MergeStep::Moved),
             // The next step begins anew.
             Err(_) if merge.mtr.check_timeline().is_err() => Ok(MergeStep::Moved),
-            Err(e) if is_full(&e) && self.has_made_room(steps) => Ok(MergeStep::Moved),
+            Err(e) if is_full(&e) => self.make_room_for(merge, steps, e).map(|()| MergeStep::Moved),
             Err(e) => Err(e),
         }
     }
 
-    fn begin_merge(&self, before: Lsn) -> Result<Option<JournalMerge>, StoreError> {
+    /// Does what makes room, after a step has found the volume full. Fails with that error if there is nothing to do.
+    fn make_room_for(
+        self: &Arc<Inner>,
+        merge: &mut JournalMerge,
+        steps: u64,
+        full: StoreError,
+    ) -> Result<(), StoreError> {
+        let detached = self.detach_replaced_values((merge.catalogue, &merge.mtr), &mut merge.checked);
+        if self.has_made_room(steps) {
+            return Ok(());
+        }
+        detached?;
+        let layers = self.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
+        let pages = TxnSnapshot::new(self.volume.newest());
+        merge.leave_rest(&pages, &layers, full)
+    }
+
+    fn begin_merge(self: &Arc<Inner>, before: Lsn) -> Result<Option<JournalMerge>, StoreError> {
         if self.lock_newest().journals.is_none() {
             // Journals of an earlier writer are read without the lock, which commits to files need, too.
-            TxnSnapshot::new(self.volume.newest()).layers()?;
+            let read = TxnSnapshot::new(self.volume.newest()).layers().map(drop);
+            match read {
+                Err(e @ StoreError::JournalLost(_)) => self.remove_lost_journals(e)?,
+                read => read?,
+            }
         }
         let mut state = self.lock_newest();
         let mtr = self.volume.begin();
@@ -201,6 +259,7 @@ impl Inner {
             left: Vec::new(),
             left_bytes: 0,
             damage: None,
+            checked: BufferLayers::default(),
             in_flight: None,
         }))
     }
@@ -240,6 +299,10 @@ impl Inner {
         let layers = self.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::of_merge(&self.volume, merge.mtr.again());
         let done = merge.apply(&mut edit, &layers, count)?;
+        let table = merge.keys[merge.done].table();
+        if merge.catalogue.tree_entry(&edit, table)?.is_some_and(|entry| entry.entries().is_none()) {
+            self.count_soon(merge.catalogue, table);
+        }
         let must_free = edit.must_free;
         let mut mtr = edit.finish();
         if must_free {
@@ -254,14 +317,16 @@ impl Inner {
     }
 
     /// Removes the journal. Entries that could not be merged move on to the open one.
-    fn end_merge(self: &Arc<Inner>, merge: &JournalMerge) -> Result<Option<Commit>, StoreError> {
+    fn end_merge(self: &Arc<Inner>, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
         let _trees = self.lock_trees()?;
         let mut state = self.lock_commits(&merge.mtr)?;
         let journals = state.journals(&self.volume)?;
         let layers = journals.layers();
         let mut left = JournalBatch::default();
         merge.left.iter().filter_map(|key| merge.entry(&layers, key)).for_each(|entry| left.push(entry));
-        if !left.is_empty() {
+        if left.is_empty() {
+            merge.damage = None;
+        } else {
             journals.make_room(&self.volume, (merge.catalogue, &merge.mtr), left.size(), true)?;
         }
         let mut edit = Edit::new(&self.volume, merge.mtr.again());

@@ -1,11 +1,14 @@
 //! When journals are merged, and by which thread. A store has a thread for that as long as it has a journal.
 
+use crate::condition::ConditionKind;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::writer::tickets::Parked;
 use crate::lsn::Lsn;
 use crate::store::Inner;
 use crate::store::buffer::merge::{JournalMerge, MergeStep};
 use crate::store::buffer::pace::{AGE_MAX, IDLE};
+use crate::store::buffer::trouble::{JournalsLeft, MergeTrouble};
+use crate::store::commit::is_full;
 use crate::store::commit::state::CommitState;
 use crate::store::error::StoreError;
 use crossbeam_channel::Receiver;
@@ -14,8 +17,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// The pause after a step that has failed. It doubles with each further one, up to the second time.
+/// The pause after a step that has failed, or has left entries. It doubles with each further one, up to the second time.
 const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// The longest pause on a full volume, where a step fails at little cost.
+const AFTER_FULL_MAX: Duration = Duration::from_secs(4);
 /// A commit that waits for the merge looks again after this time, also without news.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
@@ -25,8 +30,10 @@ pub(crate) struct Merger {
     sleeper: Arc<Parked>,
     /// Disconnected when the thread has ended.
     ended: Mutex<Option<Receiver<()>>>,
-    /// The reason why entries were left unmerged, or why the last step has failed.
-    trouble: Mutex<Option<String>>,
+    /// It is taken after the lock of commits.
+    trouble: Mutex<MergeTrouble>,
+    /// The number of commits that have removed tables or many buffered entries.
+    removals: AtomicU64,
     /// In a simulated volume: the number of commits.
     commits: AtomicU64,
 }
@@ -38,6 +45,7 @@ impl Merger {
             sleeper: Arc::new(Parked::new()),
             ended: Mutex::default(),
             trouble: Mutex::default(),
+            removals: AtomicU64::new(0),
             commits: AtomicU64::new(0),
         }
     }
@@ -46,6 +54,16 @@ impl Merger {
     #[cfg(test)]
     pub fn hold(&self) -> impl Sized {
         self.work.lock()
+    }
+
+    /// A commit may have removed the entries that cannot be merged, so they are tried again at once.
+    pub fn note_removal(&self) {
+        self.removals.fetch_add(1, Ordering::SeqCst);
+        self.sleeper.unpark();
+    }
+
+    fn removals(&self) -> u64 {
+        self.removals.load(Ordering::SeqCst)
     }
 
     /// Wakes the thread, which ends because the store has no handle left. Returns what tells of its end.
@@ -63,24 +81,38 @@ struct MergerThread {
     /// The pause after the next failure, and the end of that after the last one.
     pause: Duration,
     paused_until: Instant,
+    /// Its last step has failed. After entries were left only the journal that has them waits.
+    has_failed: bool,
     /// It has told the store of its end.
     has_ended: bool,
 }
 
 impl MergerThread {
+    fn pause_for(&mut self, most: Duration) {
+        self.paused_until = Instant::now() + self.pause.min(most);
+        self.pause = most.min(2 * self.pause);
+    }
+
     /// Does what is due. Returns the time until the next turn, or none at the end.
     fn turn(&mut self) -> Option<Duration> {
         let inner = self.store.upgrade()?;
         let now = Instant::now();
         let mut state = inner.lock_newest();
+        let trouble = inner.report_merge(&state, |_| ());
+        let waits = now < self.paused_until && trouble.is_unchanged(inner.merger.removals());
+        if !trouble.holds() {
+            self.pause = AFTER_FAILURE.0;
+        }
+        drop(trouble);
         let is_over = inner.freeing.is_over() || !inner.volume.takes_writes();
         if is_over || state.journals.as_ref().is_some_and(|journals| journals.is_empty()) {
             state.has_merger = false;
             self.has_ended = true;
             return None;
         }
-        if now < self.paused_until {
-            return Some(self.paused_until - now);
+        if waits && (self.has_failed || state.journals.as_ref().is_some_and(|journals| journals.closed.is_empty())) {
+            // Nothing tells of a rewind.
+            return Some(IDLE.min(self.paused_until - now));
         }
         if let Some(journals) = state.journals.as_mut().filter(|journals| journals.closed.is_empty())
             && let Some(open) = &journals.open
@@ -88,23 +120,21 @@ impl MergerThread {
             if (self.seen.0, self.seen.1) != (open.buffer.journal.id, open.buffer.len()) {
                 self.seen = (open.buffer.journal.id, open.buffer.len(), now);
             }
-            // Entries that could not be merged are tried again only as often as any journal is merged.
-            let is_idle = now - self.seen.2 >= IDLE && inner.merger.trouble.lock().is_none();
-            if !is_idle && now.saturating_duration_since(open.opened_at) < AGE_MAX {
+            if now - self.seen.2 < IDLE && now.saturating_duration_since(open.opened_at) < AGE_MAX {
                 return Some(IDLE / 4);
             }
             journals.close();
         }
         let may_be_empty = state.journals.is_none();
         drop(state);
-        match inner.merge_some(Lsn::NONE) {
+        let step = inner.step_and_report(Lsn::NONE);
+        self.has_failed = step.is_err();
+        match step {
             // A state without a catalogue has no journal.
-            Ok(false) if may_be_empty => drop(inner.lock_newest().journals(&inner.volume)),
-            Ok(_) => self.pause = AFTER_FAILURE.0,
-            Err(_) => {
-                self.paused_until = Instant::now() + self.pause;
-                self.pause = AFTER_FAILURE.1.min(2 * self.pause);
-            }
+            Ok(MergeStep::Idle) if may_be_empty => drop(inner.lock_newest().journals(&inner.volume)),
+            Err(e) if is_full(&e) => self.pause_for(AFTER_FULL_MAX),
+            Ok(MergeStep::Ended(Some(_))) | Err(_) => self.pause_for(AFTER_FAILURE.1),
+            Ok(_) => (),
         }
         Some(Duration::ZERO)
     }
@@ -123,26 +153,65 @@ impl Inner {
     /// Makes one step of the merge of the journals that are older than `before`, or with `Lsn::NONE` of all that are closed.
     /// Returns whether there was any. The caller has no lock.
     pub fn merge_some(self: &Arc<Inner>, before: Lsn) -> Result<bool, StoreError> {
-        self.check_here()?;
-        let mut work = self.merger.work.lock();
-        let is_newer = work.as_ref().is_some_and(|merge| !before.is_none() && merge.journal() >= before);
-        let step = if is_newer { Ok(MergeStep::Idle) } else { self.merge_step(&mut work, before) };
-        if !matches!(step, Ok(MergeStep::Idle)) {
-            self.lock_newest().journals.iter_mut().for_each(|journals| journals.is_stuck = step.is_err());
-            self.committer.merge_moved.notify_all();
-        }
-        match &step {
-            Ok(MergeStep::Ended(damage)) => self.report_merge(damage.clone()),
-            Err(e) if self.volume.takes_writes() => self.report_merge(Some(e.to_string())),
-            _ => (),
-        }
-        // The thread and a caller that waits for the merge take turns.
-        MutexGuard::unlock_fair(work);
-        step.map(|step| !matches!(step, MergeStep::Idle))
+        self.step_and_report(before).map(|step| !matches!(step, MergeStep::Idle))
     }
 
-    fn report_merge(&self, trouble: Option<String>) {
-        *self.merger.trouble.lock() = trouble;
+    fn step_and_report(self: &Arc<Inner>, before: Lsn) -> Result<MergeStep, StoreError> {
+        self.check_here()?;
+        let mut work = self.merger.work.lock();
+        let removals = self.merger.removals();
+        let is_newer = work.as_ref().is_some_and(|merge| !before.is_none() && merge.journal() >= before);
+        let step = if is_newer { Ok(MergeStep::Idle) } else { self.merge_step(&mut work, before) };
+        let mut state = self.lock_newest();
+        if !matches!(step, Ok(MergeStep::Idle)) {
+            state.journals.iter_mut().for_each(|journals| journals.is_stuck = step.is_err());
+            self.committer.merge_moved.notify_all();
+        }
+        drop(self.report_merge(&state, |trouble| match &step {
+            Ok(MergeStep::Idle) => (),
+            Ok(MergeStep::Ended(Some(reason))) => {
+                trouble.has_moved();
+                trouble.has_left(reason.clone(), self.volume.appended(), removals);
+            }
+            Ok(_) => trouble.has_moved(),
+            Err(e) => trouble.has_failed(e.to_string(), removals),
+        }));
+        drop(state);
+        // The thread and a caller that waits for the merge take turns.
+        MutexGuard::unlock_fair(work);
+        step
+    }
+
+    /// Brings the trouble up to the newest state, changes it, and makes it the condition.
+    fn report_merge(
+        &self,
+        state: &CommitState,
+        change: impl FnOnce(&mut MergeTrouble),
+    ) -> MutexGuard<'_, MergeTrouble> {
+        let mut trouble = self.merger.trouble.lock();
+        let has_held = trouble.holds();
+        let journals = state.journals.as_ref().filter(|_| has_held).map(|journals| JournalsLeft {
+            oldest: journals.layers().0.first().map(|layer| Lsn(layer.buffer.journal.id)),
+            has_closed: !journals.closed.is_empty(),
+        });
+        trouble.follow(self.volume.begin().timeline(), journals);
+        change(&mut trouble);
+        if has_held || trouble.holds() {
+            // A writer that has ended has a condition of its own.
+            let is_watched = self.volume.takes_writes() && !self.freeing.is_over();
+            self.volume.report(ConditionKind::MergeStuck, trouble.cause().filter(|_| is_watched));
+        }
+        trouble
+    }
+
+    /// Makes room for a commit that has found the volume full: by freeing, or else by a merge that is not stuck.
+    pub fn has_made_room_or_merged(self: &Arc<Inner>, steps: u64) -> bool {
+        self.has_made_room(steps) || {
+            let is_stuck = self.merger.trouble.lock().is_unchanged(self.merger.removals());
+            // Its error becomes the condition.
+            drop((!is_stuck).then(|| self.merge_all()));
+            self.has_made_room(steps)
+        }
     }
 
     /// Merges all that was committed before the call.
@@ -167,8 +236,14 @@ impl Inner {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
             let now = Instant::now();
-            let mut thread =
-                MergerThread { store, seen: (0, 0, now), pause: AFTER_FAILURE.0, paused_until: now, has_ended: false };
+            let mut thread = MergerThread {
+                store,
+                seen: (0, 0, now),
+                pause: AFTER_FAILURE.0,
+                paused_until: now,
+                has_failed: false,
+                has_ended: false,
+            };
             while let Some(pause) = thread.turn() {
                 if !pause.is_zero() {
                     sleeper.park(pause);

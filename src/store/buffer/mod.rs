@@ -15,11 +15,14 @@ pub(crate) mod holders;
 pub(crate) mod index;
 pub(crate) mod journal;
 pub(crate) mod layers;
+pub(crate) mod lost;
 mod memory;
 pub(crate) mod merge;
 pub(crate) mod merger;
 pub(crate) mod pace;
 pub(crate) mod registry;
+pub(crate) mod room;
 mod sorted;
 #[cfg(test)]
 mod tests;
+mod trouble;

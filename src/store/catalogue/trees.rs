@@ -8,29 +8,43 @@ use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::tree::Tree;
 use crate::store::types::{decode_value, own_key, own_value};
 
+/// The count of a tree that was made in format 2 begins here. From half of this on a count tells only how the tree has grown.
+const UNCOUNTED: u64 = 1 << 63;
+
 /// A table has none until a commit of format 3 changes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TreeEntry {
     pub tree: Tree,
     /// The entries in the tree, and in the parts of removed ranges that have this `series` and are not freed yet. Removing a
-    /// range does not read its leaves, and freeing does. None if the tree was made in format 2 and not counted since.
-    pub entries: Option<u64>,
+    /// range does not read its leaves, and freeing does.
+    count: u64,
     /// It grows whenever the count begins anew.
     pub series: u32,
 }
 
 impl TreeEntry {
     pub fn uncounted(tree: Tree) -> TreeEntry {
-        TreeEntry { tree, entries: None, series: 0 }
+        TreeEntry { tree, count: UNCOUNTED, series: 0 }
     }
 
     /// The table has this tree, with exactly so many entries.
     pub fn recounted(self, tree: Tree, entries: u64) -> TreeEntry {
-        TreeEntry { tree, entries: Some(entries), series: self.series.wrapping_add(1) }
+        TreeEntry { tree, count: entries, series: self.series.wrapping_add(1) }
     }
 
     pub fn grown(self, by: i64) -> TreeEntry {
-        TreeEntry { entries: self.entries.and_then(|entries| entries.checked_add_signed(by)), ..self }
+        TreeEntry { count: self.count.checked_add_signed(by).unwrap_or(UNCOUNTED), ..self }
+    }
+
+    /// Its count. None if the tree was made in format 2, and was not counted since.
+    pub fn entries(&self) -> Option<u64> {
+        (self.count < UNCOUNTED / 2).then_some(self.count)
+    }
+
+    /// The entry with its count, if the earlier entry `then` should have had `count`. None if it has one by now.
+    pub fn corrected(self, then: TreeEntry, count: u64) -> Option<TreeEntry> {
+        let is_same = self.entries().is_none() && self.series == then.series;
+        is_same.then(|| TreeEntry { count: self.count.wrapping_sub(then.count).wrapping_add(count), ..self })
     }
 }
 
@@ -41,20 +55,21 @@ fn key(table: u32) -> Vec<u8> {
 impl Catalogue {
     pub fn tree_entry(&self, pages: &impl ReadPages, table: u32) -> Result<Option<TreeEntry>, StoreError> {
         let Some(bytes) = self.get(pages, &key(table))? else { return Ok(None) };
-        let (root, series, entries) = decode_value::<(u64, u32, u64)>(&bytes)?;
-        Ok(Some(TreeEntry {
-            tree: Tree { root: PageId(root) },
-            entries: (entries != u64::MAX).then_some(entries),
-            series,
-        }))
+        let (root, series, count) = decode_value::<(u64, u32, u64)>(&bytes)?;
+        Ok(Some(TreeEntry { tree: Tree { root: PageId(root) }, count, series }))
+    }
+
+    /// Whether a table has had such an entry.
+    pub fn has_counts(pages: &impl ReadPages) -> Result<bool, StoreError> {
+        Ok(pages.read(PageId::ROOT)?.starts_with(BUFFERED_MARK))
     }
 
     /// From the first one on earlier releases refuse the store. They would miss the journals, and leave the counts wrong.
     pub fn set_tree_entry(&self, pages: &mut impl PagesMut, table: u32, entry: TreeEntry) -> Result<(), StoreError> {
-        if !pages.read(PageId::ROOT)?.starts_with(BUFFERED_MARK) {
+        if !Catalogue::has_counts(pages)? {
             pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
         }
-        let fields = (entry.tree.root.0, entry.series, entry.entries.unwrap_or(u64::MAX));
+        let fields = (entry.tree.root.0, entry.series, entry.count);
         self.put(pages, &key(table), &own_value::<(u64, u32, u64)>(&fields))
     }
 

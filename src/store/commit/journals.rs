@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// With so many journals that wait for the merge, commits open no other. There are more than one only after kills.
+/// With so many journals that wait for the merge, commits go to no other. There are more than one only after kills.
 const CLOSED_MAX: usize = 4;
 /// The room for a merge is checked again after so many bytes of log.
 const ROOM_CHECKED_FOR: u64 = 256 << 10;
@@ -134,13 +134,17 @@ impl Journals {
     /// Decides about a commit of this size, and closes the open journal if its time has come.
     pub fn admit(&mut self, volume: &Volume, size: JournalSize, limits: JournalSize) -> Admission {
         if !self.has_room_for_merge(volume, size) {
-            self.close();
+            // Otherwise each commit that hides a key would open a journal, with the space that is kept for removals.
+            if self.closed.is_empty() {
+                self.close();
+            }
             return Admission::Direct;
         }
         let held_up = if self.is_stuck { Admission::Direct } else { Admission::Wait };
-        let Some(open) = &self.open else {
-            return if self.closed.len() < CLOSED_MAX { Admission::Open } else { held_up };
-        };
+        if self.closed.len() >= CLOSED_MAX {
+            return held_up;
+        }
+        let Some(open) = &self.open else { return Admission::Open };
         let Journal { id, limits: own, .. } = open.buffer.journal;
         let used = open.end.size;
         let is_full = !used.plus(size).fits(own);

@@ -19,7 +19,7 @@ use crate::error::WriteError;
 use crate::lsn::{Lsn, PageId};
 use crate::store::Inner;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry};
-use crate::store::buffer::pace;
+use crate::store::buffer::{pace, room};
 use crate::store::catalogue::Catalogue;
 use crate::store::commit::conflicts::{Conflicts, OpenTxn, WrittenKeys};
 use crate::store::commit::direct::ChangedTrees;
@@ -177,7 +177,7 @@ impl Inner {
                     merges += 1;
                     self.merge_all()?;
                 }
-                Err(e) if is_full(&e) && self.has_made_room(steps) => (),
+                Err(e) if is_full(&e) && self.has_made_room_or_merged(steps) => (),
                 Err(e) => return Err(e),
             }
         }
@@ -210,7 +210,7 @@ impl Inner {
                 }
                 Err(e) => {
                     drop(locks);
-                    if !is_full(&e) || !self.has_made_room(steps) {
+                    if !is_full(&e) || !self.has_made_room_or_merged(steps) {
                         return Err(e);
                     }
                 }
@@ -354,9 +354,9 @@ impl Inner {
         let mut hiding = JournalBatch::default();
         if set.changed_tables().next().is_some() {
             let journals = state.journals(&self.volume)?;
-            let Some(batch) = set.hiding(&Arc::new(journals.layers()), HIDING_MAX) else {
-                return Ok(CommitStep::NeedsMerge);
-            };
+            let layers = Arc::new(journals.layers());
+            let Some(batch) = set.hiding(&layers, HIDING_MAX) else { return Ok(CommitStep::NeedsMerge) };
+            set.makes_room |= room::spares_the_merge(set, &layers, self.volume.page_size());
             hiding = batch;
             if !hiding.is_empty() {
                 journals.make_room(&self.volume, base, hiding.size(), true)?;
@@ -369,6 +369,9 @@ impl Inner {
             None => mtr.append(),
         };
         let (commit, mut written) = self.commit_direct(base, &set.seen, |edit| set.apply(edit, &mut made), append)?;
+        if set.makes_room && !hiding.is_empty() || set.tables.values().any(|table| table.changes_its_entry()) {
+            self.merger.note_removal();
+        }
         for (name, table) in &set.tables {
             if table.changes_its_entry() || is_users(name) && !state.can_be_buffered(name) {
                 state.forget_table(name);

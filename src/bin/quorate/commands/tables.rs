@@ -5,7 +5,7 @@ pub mod stored;
 pub mod text;
 
 use crate::cli_error::{CliError, not_printed};
-use crate::context::Context;
+use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::misnamed::quoted;
 use crate::input::parse;
@@ -104,6 +104,35 @@ fn with_reader(
     read(&ReadTxn::of(view)?)
 }
 
+/// The same for a command that reads entries. A rescue leaves out the lost pages of the journal, and then fails at the end.
+fn with_entries(
+    ctx: &Context,
+    path: &VolumePath,
+    at: Option<&str>,
+    read: impl FnOnce(&ReadTxn) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    if !ctx.rescue {
+        return with_reader(ctx, path, at, read);
+    }
+    with_reader(ctx, path, at, |txn| {
+        let mut lost = 0;
+        let left = txn.tables_left(|e| {
+            lost += 1;
+            warn(format!("rescue: the commits in a part of the journal are left out: {e}"));
+        })?;
+        let result = read(&left);
+        if lost == 0 {
+            return result;
+        }
+        result.unwrap_or_else(|e| warn(e.message));
+        Err(CliError::new(format!(
+            "the table was read without {} of the journal: any key may be missing, have an older value, or be there \
+             although it was removed",
+            crate::output::render::count(lost, "lost part")
+        )))
+    })
+}
+
 /// List the tables, with the types of their keys and values
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate tables db"]))]
@@ -145,7 +174,7 @@ pub struct GetArguments {
 /// `quorate get`: prints a value. A pipe gets it as it is, and JSON as a line.
 pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
     let GetArguments { volume: path, table, key, at } = arguments;
-    with_reader(ctx, path, at.as_deref(), |txn| {
+    with_entries(ctx, path, at.as_deref(), |txn| {
         let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
         let stored = any.key(key)?;
         let entries = txn.table(any.table())?;
@@ -287,7 +316,7 @@ pub struct ScanArguments {
 /// `quorate scan`: a line for each entry.
 pub fn scan(ctx: &Context, arguments: &ScanArguments) -> Result<(), CliError> {
     let ScanArguments { volume: path, table, from, to, limit, at } = arguments;
-    with_reader(ctx, path, at.as_deref(), |txn| {
+    with_entries(ctx, path, at.as_deref(), |txn| {
         let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
         print_entries(txn, &any, [from.as_deref(), to.as_deref()], *limit, |key, value| match ctx.json {
             true => any.line(key, value),
@@ -313,7 +342,7 @@ pub struct DumpArguments {
 /// `quorate dump`: the lines from which `load` makes the same table.
 pub fn dump(ctx: &Context, arguments: &DumpArguments) -> Result<(), CliError> {
     let DumpArguments { volume: path, table, at } = arguments;
-    with_reader(ctx, path, at.as_deref(), |txn| {
+    with_entries(ctx, path, at.as_deref(), |txn| {
         let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
         if any.types != [TEXT, TEXT] {
             ctx.print_data(types_line([&any.types[0], &any.types[1]]))?;

@@ -39,7 +39,8 @@ pub fn run(ctx: &Context, arguments: &CompactArguments) -> Result<(), CliError> 
                 #[cfg(feature = "mount")]
                 store.remove_unlinked_files()?;
                 compact(ctx, volume, timeout)?;
-                store::free_unused(&store)
+                store::free_unused(&store)?;
+                Ok(store.count_tables()?)
             }
             None => compact(ctx, volume, timeout),
         });

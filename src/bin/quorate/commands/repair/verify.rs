@@ -43,6 +43,7 @@ pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
     }
     let error = (!verification.is_clean())
         .then(|| unfetched(&verification, &health).unwrap_or_else(|| error(&verification, &health)));
+    let error = error.map(|e| with_lost_journal(e, &verification, &reader));
     let error = error.or_else(|| damage.as_ref().map(CliError::new));
     if ctx.json {
         let mut facts = facts(&verification);
@@ -59,6 +60,19 @@ pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
         print_as_text(ctx, path, &verification, &health)?;
     }
     error.map_or(Ok(()), Err)
+}
+
+/// Adds to the error that a page which cannot be read stops all tables.
+fn with_lost_journal(mut error: CliError, verification: &Verification, reader: &Reader) -> CliError {
+    let mut is_lost = false;
+    if !verification.unreadable.is_empty() {
+        // Other errors are those of the pages that are listed.
+        drop(ReadTxn::of(reader.view()).and_then(|txn| txn.tables_left(|_| is_lost = true)));
+    }
+    if is_lost {
+        error.message += "; no table can be read, because a page of their journal is lost: `quorate --rescue dump` saves what is left";
+    }
+    error
 }
 
 /// Makes a finding a condition, or ends that if there is no `cause`. A volume that is well is not written to.

@@ -1,0 +1,97 @@
+//! The reason why a merge does not end, from step to step. Pure.
+
+use crate::lsn::Lsn;
+
+/// The journals of the newest state, if they can be read.
+#[derive(Clone, Copy)]
+pub(super) struct JournalsLeft {
+    /// The address at which the oldest one was made.
+    pub oldest: Option<Lsn>,
+    pub has_closed: bool,
+}
+
+#[derive(Default)]
+pub(super) struct MergeTrouble {
+    /// The number of rewinds before it was met.
+    timeline: u64,
+    /// The error of the last step.
+    failed: Option<String>,
+    /// The reason why entries have moved on to a newer journal. That one was made below this address.
+    left: Option<(String, Lsn)>,
+    /// The number of removals before the step that has met it.
+    removals: u64,
+}
+
+impl MergeTrouble {
+    pub fn has_failed(&mut self, reason: String, removals: u64) {
+        self.failed = Some(reason);
+        self.removals = removals;
+    }
+
+    pub fn has_moved(&mut self) {
+        self.failed = None;
+    }
+
+    pub fn has_left(&mut self, reason: String, now: Lsn, removals: u64) {
+        self.left = Some((reason, now));
+        self.removals = removals;
+    }
+
+    /// Forgets the trouble of journals that are gone.
+    pub fn follow(&mut self, timeline: u64, journals: Option<JournalsLeft>) {
+        if self.timeline != timeline {
+            *self = MergeTrouble { timeline, ..MergeTrouble::default() };
+        }
+        let Some(JournalsLeft { oldest, has_closed }) = journals else { return };
+        self.failed.take_if(|_| !has_closed);
+        self.left.take_if(|(_, below)| oldest.is_none_or(|oldest| oldest >= *below));
+    }
+
+    pub fn holds(&self) -> bool {
+        self.failed.is_some() || self.left.is_some()
+    }
+
+    /// Whether it holds, and nothing was removed since it was met.
+    pub fn is_unchanged(&self, removals: u64) -> bool {
+        self.holds() && self.removals == removals
+    }
+
+    /// The cause of the condition.
+    pub fn cause(&self) -> Option<String> {
+        let failed = self.failed.as_ref().map(|reason| format!("the write buffer cannot be merged: {reason}"));
+        failed.or_else(|| {
+            self.left.as_ref().map(|(reason, _)| format!("some entries stay in the write buffer: {reason}"))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn journals(oldest: u64, has_closed: bool) -> Option<JournalsLeft> {
+        Some(JournalsLeft { oldest: (oldest > 0).then_some(Lsn(oldest)), has_closed })
+    }
+
+    #[test]
+    fn trouble_ends_with_its_journal_or_a_rewind() {
+        // The rewinds and the journals, and whether a failure and entries that were left below 50 still count.
+        let rows = [
+            (0, None, true, true),
+            (0, journals(49, true), true, true),
+            (0, journals(49, false), false, true),
+            (0, journals(50, true), true, false),
+            (0, journals(0, false), false, false),
+            (1, None, false, false),
+        ];
+        for (row, (timeline, journals, failed, left)) in rows.into_iter().enumerate() {
+            let mut trouble = MergeTrouble::default();
+            trouble.has_left("lost".into(), Lsn(50), 0);
+            trouble.has_failed("full".into(), 3);
+            trouble.follow(timeline, journals);
+            assert_eq!((trouble.failed.is_some(), trouble.is_unchanged(4)), (failed, false), "{row}");
+            trouble.has_moved();
+            assert_eq!(trouble.cause().is_some(), left, "{row}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The step from format 2, and a stored volume of format 3 with a journal. This writes `tests/vectors/journal.tar.gz`:
+//!
+//! ```text
+//! cargo test --all-features --test integration unmerged::formats::generator -- --ignored
+//! ```
+
+use super::{BLOBS, NOTES, Notes, notes, on_disk, open, options, read, until, write};
+use crate::common;
+use quorate::{PageId, ReadTxn, Store, Table, Volume};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// A table of the stored volumes of format 2. It has the keys below 3,000, without those from 1,000 to 1,999.
+const NUMBERS: Table<u64, &str> = Table::new("numbers");
+
+fn vector(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors").join(name)
+}
+
+fn extract(name: &str) -> tempfile::TempDir {
+    let dir = common::dir();
+    assert!(common::run("tar", &["-xzf", vector(name).to_str().unwrap(), "-C", dir.path().to_str().unwrap()]));
+    dir
+}
+
+/// Release 0.2.0 takes a volume whose page 0 has another mark than its own for that of another program, and leaves it alone.
+fn mark(store: &Store) -> String {
+    String::from_utf8(store.volume().read(PageId::ROOT).unwrap()[..8].to_vec()).unwrap()
+}
+
+/// The length of the numbers for a new reader, and the number of pages that it has read for that.
+fn len_and_reads(at: &Path) -> (u64, u64) {
+    let reader = Volume::open_read_only(common::placement(at), &options()).unwrap();
+    let table = ReadTxn::of(reader.view_visible()).unwrap().table(NUMBERS).unwrap();
+    let before = reader.health().memory_bytes;
+    (table.len().unwrap(), (reader.health().memory_bytes - before) / 4096)
+}
+
+#[test]
+fn the_first_commit_to_a_table_changes_the_mark_and_the_table_gets_its_count() {
+    let dir = extract("volumes/0.2.0/tables.tar.gz");
+    assert!(len_and_reads(dir.path()).1 > 20);
+    let store = open(dir.path());
+    store.update(|txn| txn.file("new")?.write_at(0, b"a file")).unwrap().1.wait().unwrap();
+    store.wait_freed().unwrap();
+    store.count_tables().unwrap();
+    assert_eq!(mark(&store), "QSTORE01");
+    store.insert(NUMBERS, 3000, "direct").unwrap().wait().unwrap();
+    assert_eq!(mark(&store), "QSTORE02");
+    store.wait_freed().unwrap();
+    store.insert(NUMBERS, 3001, "journaled").unwrap().wait().unwrap();
+    // Ranges are removed and freed, and entries are merged, while the table is counted.
+    for round in 0..5 {
+        store.insert(NUMBERS, 3002 + round, "journaled").unwrap().wait().unwrap();
+        store.update(|txn| txn.table(NUMBERS)?.remove_range(round * 200..round * 200 + 190)).unwrap().1.wait().unwrap();
+        store.wait_freed().unwrap();
+    }
+    until("the table gets no count", || len_and_reads(dir.path()).1 < 12);
+    store.close().unwrap();
+    assert_eq!(len_and_reads(dir.path()).0, 2007 - 5 * 190);
+    on_disk(dir.path()).verify().unwrap();
+}
+
+#[cfg(feature = "cli")]
+#[test]
+fn compact_counts_tables_that_were_never_written_again() {
+    use crate::command::{ok, text};
+    let dir = extract("volumes/0.2.0/tables.tar.gz");
+    let volume = common::azs(dir.path()).map(|az| text(&az).to_string()).join(",");
+    ok(&["put", &volume, "other", "key", "value"]);
+    assert!(len_and_reads(dir.path()).1 > 20);
+    ok(&["compact", &volume]);
+    assert!(matches!(len_and_reads(dir.path()), (2000, 0..12)));
+    on_disk(dir.path()).verify().unwrap();
+}
+
+/// The notes of the stored volume.
+fn stored() -> Notes {
+    let mut all = notes(0..2000, "old", 20);
+    all.extend(notes(900..1100, "new", 20));
+    all.extend(notes(900..901, "long", 5000));
+    all.retain(|key, _| *key != 7 && !(1000..1800).contains(key));
+    all
+}
+
+#[test]
+fn a_stored_journal_is_read_and_merged() {
+    let dir = extract("journal.tar.gz");
+    let check = |txn: ReadTxn| {
+        txn.verify().unwrap();
+        assert!(read(&txn) == stored());
+        assert_eq!(txn.table(BLOBS).unwrap().len().unwrap(), 0);
+        txn.has_unfreed_pages().unwrap()
+    };
+    assert!(check(on_disk(dir.path())));
+    let store = open(dir.path());
+    assert_eq!(mark(&store), "QSTORE02");
+    check(store.read().unwrap());
+    store.close().unwrap();
+    assert!(!check(on_disk(dir.path())));
+}
+
+/// The journal has all four kinds of entries. A removed range is not freed yet, so the table's count includes it.
+#[test]
+#[ignore = "writes a stored volume: see the module's first lines"]
+fn generator() {
+    let dir = common::dir();
+    common::make_azs(dir.path());
+    let options = options().window(Duration::from_secs(3600), 1 << 30);
+    let volume = Volume::create(common::placement(dir.path()), &options).unwrap();
+    let store = Store::over(volume.clone()).unwrap();
+    store.load(NOTES, notes(0..2000, "old", 20).iter().map(|(key, note)| (key, &note[..]))).unwrap().wait().unwrap();
+    store.insert(BLOBS, 1, &[1; 20_000][..]).unwrap().wait().unwrap();
+    store.wait_freed().unwrap();
+    let begun = std::time::Instant::now();
+    write(&store, &notes(900..1100, "new", 20));
+    drop((store.remove(NOTES, 7).unwrap(), store.remove(BLOBS, 1).unwrap()));
+    write(&store, &notes(900..901, "long", 5000));
+    let last = store.update(|txn| txn.table(NOTES)?.remove_range(1000..1800)).unwrap().1;
+    assert!(begun.elapsed() < Duration::from_secs(1), "the journal may be merged: run this again");
+    let lsn = last.lsn();
+    last.wait().unwrap();
+    drop(store);
+    volume.backtrack(lsn).unwrap();
+    volume.close().unwrap();
+    let archive = vector("journal.tar.gz");
+    let paths = [archive.to_str().unwrap(), "-C", dir.path().to_str().unwrap(), "a", "b", "c"];
+    assert!(common::run("tar", &[&["--sparse", "--owner=0", "--group=0", "-czf"], &paths[..]].concat()));
+}

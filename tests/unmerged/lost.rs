@@ -1,0 +1,178 @@
+//! Leaves and journal pages of which no copy is good.
+
+use super::{BLOBS, NOTES, Notes, create, notes, on_disk, open, options, read, stuck, unmerged, until, write};
+use crate::common;
+use quorate::{ErrorKind, Store, StoreError};
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// Turns one byte of this text into another, in all copies of the log.
+fn replace(at: &Path, text: &str, by: &str) {
+    for slot in 0..6 {
+        let path = common::slot(at, slot).join("seg-00000000");
+        let file = fs::File::options().write(true).open(&path).unwrap();
+        let mut count = 0;
+        for (begin, bytes) in common::data(&path).1 {
+            for (place, _) in String::from_utf8(bytes.iter().map(|b| b & 0x7F).collect()).unwrap().match_indices(text) {
+                file.write_all_at(by.as_bytes(), begin + place as u64).unwrap();
+                count += 1;
+            }
+        }
+        assert!(count > 0, "slot {slot} lacks {text}");
+    }
+}
+
+/// A store of which the leaf of note 500 is lost. That note, two others, and the removal of a long value were merged since.
+fn with_lost_leaf(at: &Path) -> Store {
+    let store = create(at);
+    store.load(NOTES, notes(0..1000, "old", 50).iter().map(|(key, note)| (key, &note[..]))).unwrap().wait().unwrap();
+    store.insert(BLOBS, 1, &[1; 200_000][..]).unwrap().wait().unwrap();
+    store.close().unwrap();
+    replace(at, "<old 500>", "<bad 500>");
+    let store = open(at);
+    assert_eq!(store.get(NOTES, 500).unwrap_err().kind(), ErrorKind::Damaged);
+    [0, 500, 999].into_iter().for_each(|key| store.insert(NOTES, key, "new").unwrap().wait().unwrap());
+    store.remove(BLOBS, 1).unwrap().wait().unwrap();
+    store.wait_freed().unwrap();
+    assert!(store.bytes_freed() >= 200_000, "the table behind the lost leaf was not merged");
+    let cause = stuck(&store).unwrap();
+    assert!(cause.contains("stay in the write buffer") && cause.contains("no good copy"), "{cause}");
+    [0, 500, 999].into_iter().for_each(|key| assert_eq!(store.get(NOTES, key).unwrap().unwrap().value(), "new"));
+    store
+}
+
+#[test]
+fn a_lost_leaf_stops_no_other_merge_and_no_freeing_and_goes_with_its_table() {
+    let dir = common::dir();
+    let store = with_lost_leaf(dir.path());
+    store.update(|txn| txn.remove_table("notes")).unwrap().1.wait().unwrap();
+    until("the condition stays", || stuck(&store).is_none());
+    assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
+    let before = store.bytes_freed();
+    store.insert(BLOBS, 2, &[2; 100_000][..]).unwrap().wait().unwrap();
+    store.remove(BLOBS, 2).unwrap().wait().unwrap();
+    assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
+    assert!(store.bytes_freed() >= before + 100_000);
+    assert_eq!(stuck(&store), None);
+}
+
+#[test]
+fn entries_of_a_lost_leaf_are_merged_when_it_is_back() {
+    let dir = common::dir();
+    drop(with_lost_leaf(dir.path()));
+    let store = open(dir.path());
+    until("the next writer has no condition", || stuck(&store).is_some());
+    replace(dir.path(), "<bad 500>", "<old 500>");
+    until("the merge does not end", || stuck(&store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());
+    let mut all = notes(0..1000, "old", 50);
+    all.extend([0, 500, 999].map(|key| (key, "new".into())));
+    assert!(read(&store.read().unwrap()) == all);
+    store.read().unwrap().verify().unwrap();
+}
+
+#[test]
+fn commits_go_on_beside_a_merge_that_fails() {
+    let dir = common::dir();
+    let store = create(dir.path());
+    write(&store, &notes(0..1000, "old", 50));
+    store.close().unwrap();
+    replace(dir.path(), "<old 999>", "<bad 999>");
+    let store = Store::open(common::placement(dir.path()), &options().write_buffer_bytes(8 << 20)).unwrap();
+    // The lost leaf gets more entries than can move on to a newer journal.
+    write(&store, &notes(1000..1400, "new", 900));
+    for round in 0..30 {
+        store.insert(NOTES, 1, "short").unwrap().wait().unwrap();
+        assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
+        write(&store, &notes(1..2, &round.to_string(), 5000));
+    }
+    assert!(stuck(&store).unwrap().contains("cannot be merged"));
+    assert!(store.get(NOTES, 1).unwrap().unwrap().value().starts_with("<29 1>"));
+    assert!(store.get(NOTES, 1399).unwrap().unwrap().value().starts_with("<new 1399>"));
+    store.update(|txn| txn.remove_table("notes")).unwrap().1.wait().unwrap();
+    until("the condition stays", || stuck(&store).is_none());
+}
+
+/// A store with a file, and a snapshot of the old notes. The journal page with the new note 150 is lost.
+fn lose_journal_page(at: &Path) {
+    unmerged(at, |store| {
+        write(store, &notes(0..200, "old", 50));
+        store.insert(BLOBS, 1, &[1][..]).unwrap().wait().unwrap();
+        store.update(|txn| txn.file("file")?.write_at(0, b"kept")).unwrap().1.wait().unwrap();
+        store.volume().snapshot("old").unwrap();
+        write(store, &notes(0..300, "new", 50))
+    });
+    replace(at, "<new 150>", "<bad 150>");
+}
+
+fn is_lost<T>(result: Result<T, StoreError>) -> bool {
+    result.is_err_and(|e| matches!(e, StoreError::JournalLost(_)) && e.kind() == ErrorKind::Damaged)
+}
+
+#[test]
+fn a_lost_journal_page_stops_tables_and_no_files_until_a_rewind() {
+    let dir = common::dir();
+    lose_journal_page(dir.path());
+    let store = open(dir.path());
+    assert!(is_lost(store.get(NOTES, 0)) && is_lost(store.get(BLOBS, 1)) && is_lost(store.insert(NOTES, 0, "x")));
+    assert!(is_lost(store.read().unwrap().verify()) && is_lost(store.wait_freed()));
+    assert!(stuck(&store).unwrap().contains("journal is lost"));
+    store.update(|txn| txn.file("file")?.write_at(4, b"!")).unwrap().1.wait().unwrap();
+    assert_eq!(store.read().unwrap().files().unwrap()[0].len, 5);
+    store.volume().backtrack("old").unwrap();
+    until("the condition stays", || stuck(&store).is_none());
+    assert!(read(&store.read().unwrap()) == notes(0..200, "old", 50));
+    write(&store, &notes(0..300, "newer", 50));
+    store.wait_freed().unwrap();
+    store.read().unwrap().verify().unwrap();
+}
+
+#[test]
+fn the_rest_of_a_lost_journal_is_saved_and_the_journal_goes_with_the_last_table() {
+    let dir = common::dir();
+    lose_journal_page(dir.path());
+    let txn = on_disk(dir.path());
+    let mut losses = 0;
+    let left = read(&txn.tables_left(|_| losses += 1).unwrap());
+    assert_eq!(losses, 1);
+    let old: Notes = left.clone().into_iter().filter(|(_, note)| note.starts_with("<old")).collect();
+    assert!(left.len() == 300 && old.contains_key(&150) && old.len() < 70, "{old:?}");
+    assert!(is_lost(txn.table(NOTES).unwrap().get(0)), "the state itself stays unreadable");
+    drop(txn);
+
+    let store = open(dir.path());
+    store.update(|txn| txn.remove_table("notes")).unwrap().1.wait().unwrap();
+    assert!(is_lost(store.wait_freed()), "the other table may have had keys in the page");
+    store.update(|txn| txn.remove_table("blobs")).unwrap().1.wait().unwrap();
+    store.wait_freed().unwrap();
+    assert_eq!(stuck(&store), None);
+    write(&store, &left);
+    let txn = store.read().unwrap();
+    txn.verify().unwrap();
+    assert!(read(&txn.tables_left(|e| panic!("{e}")).unwrap()) == left);
+}
+
+#[cfg(feature = "cli")]
+#[test]
+fn the_command_tells_of_a_lost_journal_page_and_saves_the_rest() {
+    use crate::command::{ok, run, text};
+    let dir = common::dir();
+    lose_journal_page(dir.path());
+    let volume = common::azs(dir.path()).map(|az| text(&az).to_string()).join(",");
+    for args in [&["verify", &volume][..], &["get", &volume, "notes", "0"], &["put", &volume, "notes", "0", "x"]] {
+        let ran = run(args);
+        let said = ran.out + &ran.err;
+        assert!(
+            ran.code == 1 && said.contains("journal is lost") && said.contains("--rescue dump"),
+            "{args:?}: {said}"
+        );
+    }
+    let dump = run(&["--rescue", "dump", &volume, "notes"]);
+    assert_eq!((dump.code, dump.out.lines().count()), (1, 301), "{}", dump.err);
+    assert!(dump.err.contains("without 1 lost part of the journal: any key may be missing"), "{}", dump.err);
+    let saved = dir.path().join("saved");
+    fs::write(&saved, &dump.out).unwrap();
+    ["notes", "blobs"].into_iter().for_each(|table| drop(ok(&["drop", &volume, table])));
+    ok(&["load", &volume, "notes", text(&saved)]);
+    assert_eq!(ok(&["--rescue", "dump", &volume, "notes"]), dump.out);
+}
