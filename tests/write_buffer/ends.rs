@@ -40,16 +40,26 @@ fn kills_lose_nothing_and_a_watch_goes_on_from_its_address() {
 #[test]
 fn the_volume_is_free_at_once_after_a_drop_during_a_merge() {
     let dir = common::dir();
-    let mut last = 0;
-    for _ in 0..4 {
-        let volume = Volume::open_or_create(dir.path(), &options(LARGE)).unwrap();
-        assert_eq!(checked(&ReadTxn::of(volume.view()).unwrap()), last);
-        last = leave_journal(&volume);
+    let store = Store::create(dir.path(), &options(LARGE)).unwrap();
+    commit_all(&store, 1..=10);
+    // Their merge has many steps.
+    for first in (0..4000).step_by(100) {
+        let write = |txn: &quorate::WriteTxn| {
+            let mut table = txn.table(WIDE)?;
+            (first..first + 100).try_for_each(|key| table.insert(key, &[7; 900][..]))
+        };
+        store.update(write).unwrap().1.wait().unwrap();
+    }
+    drop(store);
+    for _ in 0..3 {
+        let volume = Volume::open(dir.path(), &options(LARGE)).unwrap();
+        let opened = volume.view().lsn();
         // This begins the merge.
         let store = Store::over(volume).unwrap();
-        assert_eq!(last_of(&store.read().unwrap()), last);
+        until(|| store.volume().view().lsn().0 > opened.0 + (64 << 10) || !has_journal(store.volume().view()));
     }
     let store = Store::open(dir.path(), &options(LARGE)).unwrap();
     until(|| !has_journal(store.volume().view()));
-    assert_eq!(verified(&store.read().unwrap()), last);
+    assert_eq!(verified(&store.read().unwrap()), 10);
+    assert_eq!(store.read().unwrap().table(WIDE).unwrap().len().unwrap(), 4000);
 }

@@ -21,6 +21,7 @@ use std::path::Path;
 use std::time::Duration;
 
 const NOTES: Table<u64, &str> = Table::new("notes");
+const WIDE: Table<u64, &[u8]> = Table::new("wide");
 const KEYS: u64 = 500;
 /// The key whose value is the number of the last commit.
 const LAST: u64 = 1000;

@@ -73,7 +73,6 @@ fn snapshots_and_clones_have_the_buffered_entries() {
 
 #[test]
 fn old_states_give_up_their_buffers_and_stay_readable() {
-    const WIDE: Table<u64, &[u8]> = Table::new("wide");
     let dir = common::dir();
     let store = Store::create(dir.path(), &options(1 << 20)).unwrap();
     let member = Store::join(dir.path(), &options(1 << 20)).unwrap();
