@@ -1,22 +1,39 @@
 //! Transactions of several clients on simulated volumes: disks fail, processes are killed, and the power is cut at any
 //! moment. All that the clients read, and all that stays, must be as if the transactions had run one after the other.
 
+mod footprint;
+
 use crate::error::{HistoryError, ReadError, WriteError};
 use crate::lsn::Lsn;
+use crate::sim::run::Sim;
 use crate::sim::{Others, Stage};
+use crate::store::commit::journals::Admission;
+use crate::store::snapshot::TxnSnapshot;
 use crate::{Commit, CommitId, Options, ReadTxn, Store, StoreError, Table, Volume, WriteTxn};
+use footprint::{ALL, TxnFootprint};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Arc;
+use std::time::Duration;
 
 const TABLES: [Table<'static, u32, &[u8]>; 2] = [Table::new("a"), Table::new("b")];
+const COUNTERS: Table<'static, u32, i64> = Table::new("counters");
+/// The place of the counters among the tables of the model.
+const OF_COUNTERS: usize = 2;
 const FILES: [&str; 3] = ["a", "b/c", "b/d"];
 const CLIENTS: usize = 4;
+/// The keys below this one are read and written most.
+const HOT_KEYS: u32 = 8;
+/// The memory of the write buffers, by the seed. The small ones fill within a few commits. The large one has room for so many
+/// keys of a range that one entry hides them.
+const BUFFER_BYTES: [u64; 4] = [16 << 10, 256 << 10, 32 << 10, 256 << 10];
 
 /// All entries and all files.
 #[derive(Clone, Default, PartialEq)]
 struct StoreModel {
+    exists: [bool; 3],
     tables: [BTreeMap<u32, ModelValue>; 2],
+    counters: BTreeMap<u32, i64>,
     files: BTreeMap<String, Arc<Vec<u8>>>,
 }
 
@@ -48,8 +65,13 @@ impl Draws {
 
     /// A value that no other write has.
     fn value(&mut self) -> ModelValue {
+        self.value_of(&[10, 100, 900, 9000])
+    }
+
+    /// The same with one of these lengths.
+    fn value_of(&mut self, lengths: &[usize]) -> ModelValue {
         self.writes += 1;
-        (self.writes, [10, 100, 900, 9000][self.below(4) as usize])
+        (self.writes, lengths[self.below(lengths.len() as u64) as usize])
     }
 }
 
@@ -71,14 +93,59 @@ fn changes(step: impl Fn(&mut StoreModel) + Send + 'static) -> StepResult {
     Ok((true, Box::new(step)))
 }
 
+/// A step that opens a table, and so makes it if it is missing.
+fn opening(at: usize, step: StepResult) -> StepResult {
+    let (changes, step) = step?;
+    let step = move |state: &mut StoreModel| {
+        state.exists[at] = true;
+        step(state)
+    };
+    Ok((changes, Box::new(step)))
+}
+
 /// Reads or changes a table.
-fn use_table(txn: &WriteTxn, random: &mut Draws) -> StepResult {
-    let at = random.below(2) as usize;
+fn use_table(txn: &WriteTxn, random: &mut Draws, used: &mut TxnFootprint) -> StepResult {
+    let at = [0, 0, 0, 1, 1, OF_COUNTERS, OF_COUNTERS][random.below(7) as usize];
+    used.opens(at);
+    opening(at, if at == OF_COUNTERS { use_counters(txn, random, used) } else { use_entries(txn, at, random, used) })
+}
+
+fn use_counters(txn: &WriteTxn, random: &mut Draws, used: &mut TxnFootprint) -> StepResult {
+    let key = random.below(3) as u32;
+    let amount = random.below(1000) as i64 - 300;
+    let mut table = txn.table(COUNTERS)?;
+    let kind = random.below(10);
+    if kind < 2 {
+        used.reads(OF_COUNTERS, key..=key);
+        let found = table.get(key)?.map(|value| value.value());
+        return reads(move |state| state.counters.get(&key).copied() == found);
+    }
+    used.writes(OF_COUNTERS, key..=key);
+    match kind {
+        2 => {
+            table.insert(key, amount)?;
+            changes(move |state| _ = state.counters.insert(key, amount))
+        }
+        3 => {
+            table.remove_range(key..=key)?;
+            changes(move |state| _ = state.counters.remove(&key))
+        }
+        _ => {
+            table.add(key, amount)?;
+            changes(move |state| *state.counters.entry(key).or_default() += amount)
+        }
+    }
+}
+
+fn use_entries(txn: &WriteTxn, at: usize, random: &mut Draws, used: &mut TxnFootprint) -> StepResult {
     let key = random.below(400) as u32;
     let to = key + random.below(100) as u32;
     let mut table = txn.table(TABLES[at])?;
-    match random.below(20) {
+    match random.below(28) {
         0..3 => {
+            // The keys that others write most.
+            let key = if random.below(2) == 0 { key % HOT_KEYS } else { key };
+            used.reads_unless_written(at, key);
             let found = table.get(key)?.map(|value| written(value.value()));
             reads(move |state| state.tables[at].get(&key).copied() == found)
         }
@@ -91,6 +158,11 @@ fn use_table(txn: &WriteTxn, random: &mut Draws) -> StepResult {
                 let (key, value) = entry?;
                 found.push((key.value(), written(value.value())));
             }
+            match found.last() {
+                _ if found.len() < most => used.reads(at, key..=to),
+                Some((last, _)) => used.reads(at, if is_backward { *last..=to } else { key..=*last }),
+                None => (),
+            }
             reads(move |state| {
                 let mut range = state.tables[at].range(key..=to).map(|(key, value)| (*key, *value));
                 let mut next = || if is_backward { range.next_back() } else { range.next() };
@@ -100,20 +172,25 @@ fn use_table(txn: &WriteTxn, random: &mut Draws) -> StepResult {
         7 => {
             // So many that some leaves are not read.
             let to = to + 150;
+            used.writes(at, key..=to);
             table.remove_range(key..=to)?;
             changes(move |state| state.tables[at].retain(|k, _| !(key..=to).contains(k)))
         }
         8..10 => {
+            used.writes(at, key..=key);
             table.remove(key)?;
             changes(move |state| _ = state.tables[at].remove(&key))
         }
         10 => {
+            used.reads_unless_written(at, key);
             let old = table.take(key)?.map(|value| written(value.value()));
+            old.inspect(|_| used.writes(at, key..=key));
             Ok((old.is_some(), Box::new(move |state| state.tables[at].remove(&key) == old)))
         }
         11 if random.below(4) == 0 => {
             let value = random.value();
             let keys = (0..200u32).map(|n| n * 2);
+            used.loads(at);
             table.load(
                 keys.clone().map(|key| (key, bytes(value))).collect::<Vec<_>>().iter().map(|(k, v)| (k, &v[..])),
             )?;
@@ -122,9 +199,14 @@ fn use_table(txn: &WriteTxn, random: &mut Draws) -> StepResult {
         12 if random.below(4) == 0 => {
             drop(table);
             txn.remove_table(TABLES[at].name())?;
+            used.removes(at);
+            used.opens(1 - at);
+            used.writes(1 - at, key..=key);
             let value = random.value();
             txn.table(TABLES[1 - at])?.insert(key, &bytes(value)[..])?;
             changes(move |state| {
+                state.exists[at] = false;
+                state.exists[1 - at] = true;
                 state.tables[at].clear();
                 state.tables[1 - at].insert(key, value);
             })
@@ -132,17 +214,51 @@ fn use_table(txn: &WriteTxn, random: &mut Draws) -> StepResult {
         13 if super::is_long() && random.below(20) == 0 => {
             // More than an MTR holds.
             let value = (random.value().0, 25_000);
+            used.writes(at, 0..=399);
             (0..400).try_for_each(|key| table.insert(key, &bytes(value)[..]))?;
             changes(move |state| state.tables[at].extend((0..400).map(|key| (key, value))))
         }
         14 if super::is_long() && random.below(20) == 0 => {
             // It is written ahead of the commit.
             let value = (random.value().0, 2_500_000);
+            used.writes(at, key..=key);
             table.insert(key, &bytes(value)[..])?;
             changes(move |state| _ = state.tables[at].insert(key, value))
         }
-        _ => {
-            let new: Vec<_> = (key..to).step_by(7).chain([to]).map(|key| (key, random.value())).collect();
+        15 => {
+            used.reads(at, ALL);
+            let len = table.len()?;
+            reads(move |state| state.tables[at].len() as u64 == len)
+        }
+        kind @ 16..19 => {
+            let (is_last, pops) = (random.below(2) == 0, kind > 16);
+            let found = match (is_last, pops) {
+                (false, false) => table.first(),
+                (true, false) => table.last(),
+                (false, true) => table.pop_first(),
+                (true, true) => table.pop_last(),
+            };
+            let found = found?.map(|(key, value)| (key.value(), written(value.value())));
+            used.reads(at, found.map_or(ALL, |(key, _)| if is_last { key..=u32::MAX } else { 0..=key }));
+            let popped = found.filter(|_| pops).map(|(key, _)| key).inspect(|key| used.writes(at, *key..=*key));
+            let step = move |state: &mut StoreModel| {
+                let table = &mut state.tables[at];
+                let end = if is_last { table.last_key_value() } else { table.first_key_value() };
+                let is_same = end.map(|(key, value)| (*key, *value)) == found;
+                popped.inspect(|key| _ = table.remove(key));
+                is_same
+            };
+            Ok((popped.is_some(), Box::new(step)))
+        }
+        kind => {
+            // Most of them fit a journal.
+            let (keys, lengths): (Vec<u32>, &[usize]) = match kind {
+                19..21 => ((key..to).step_by(7).chain([to]).collect(), &[10, 100, 900, 9000]),
+                21 => ((key..key + 90).collect(), &[10]),
+                _ => ((key..to).step_by(25).chain([to % HOT_KEYS]).collect(), &[10, 100, 300]),
+            };
+            keys.iter().for_each(|key| used.writes(at, *key..=*key));
+            let new: Vec<_> = keys.into_iter().map(|key| (key, random.value_of(lengths))).collect();
             new.iter().try_for_each(|(key, value)| table.insert(key, &bytes(*value)[..]))?;
             changes(move |state| state.tables[at].extend(new.iter().copied()))
         }
@@ -203,6 +319,10 @@ fn use_file(txn: &WriteTxn, state: &StoreModel, random: &mut Draws) -> StepResul
     }
 }
 
+fn inserted(key: u32, new: ModelValue) -> StepResult {
+    opening(0, changes(move |state| _ = state.tables[0].insert(key, new)))
+}
+
 fn write(state: &mut StoreModel, path: &str, at: usize, new: ModelValue) {
     let file = Arc::make_mut(state.files.entry(path.into()).or_default());
     file.resize(file.len().max(at + new.1), 0);
@@ -212,6 +332,13 @@ fn write(state: &mut StoreModel, path: &str, at: usize, new: ModelValue) {
 /// Reads all entries and files.
 fn read(txn: &ReadTxn) -> Result<StoreModel, StoreError> {
     let mut state = StoreModel::default();
+    let names: Vec<String> = txn.tables()?.into_iter().map(|table| table.name).collect();
+    state.exists =
+        [TABLES[0].name(), TABLES[1].name(), COUNTERS.name()].map(|name| names.iter().any(|own| own == name));
+    for entry in txn.table_or_empty(COUNTERS)?.iter() {
+        let (key, value) = entry?;
+        state.counters.insert(key.value(), value.value());
+    }
     for (table, entries) in TABLES.iter().zip(&mut state.tables) {
         let table = match txn.table(*table) {
             Err(StoreError::NoSuchTable(_)) => continue,
@@ -221,6 +348,7 @@ fn read(txn: &ReadTxn) -> Result<StoreModel, StoreError> {
             let (key, value) = entry?;
             entries.insert(key.value(), written(value.value()));
         }
+        assert_eq!(table.len()?, entries.len() as u64, "a table has another length than its entries");
     }
     for file in txn.files()? {
         let mut bytes = vec![0; file.len as usize];
@@ -230,22 +358,39 @@ fn read(txn: &ReadTxn) -> Result<StoreModel, StoreError> {
     Ok(state)
 }
 
+/// Whether the durable state has a journal.
+fn has_journal(store: &Store) -> Result<bool, StoreError> {
+    Ok(TxnSnapshot::new(store.volume().view()).layers()?.is_some())
+}
+
 /// The steps of a transaction so far.
 struct Script {
     /// The store as the transaction sees it.
     state: StoreModel,
     steps: Vec<Replayed>,
     has_changed: bool,
+    used: TxnFootprint,
     /// The numbers of commits and of rewinds when it began.
-    began: (u64, u64),
+    began: (usize, u64),
 }
 
 impl Script {
     fn step(&mut self, txn: &WriteTxn, random: &mut Draws) -> Result<(), StoreError> {
-        let done = if random.below(5) > 0 { use_table(txn, random) } else { use_file(txn, &self.state, random) };
+        let done = if random.below(10) > 0 {
+            use_table(txn, random, &mut self.used)
+        } else {
+            self.used.uses_files();
+            use_file(txn, &self.state, random)
+        };
+        self.add(done)
+    }
+
+    fn add(&mut self, done: StepResult) -> Result<(), StoreError> {
         let (changes, step) = done?;
+        let existed = self.state.exists;
         assert!(step(&mut self.state), "a transaction reads another state than the newest one when it began");
-        self.has_changed |= changes;
+        (0..existed.len()).filter(|at| !existed[*at] && self.state.exists[*at]).for_each(|at| self.used.makes(at));
+        self.has_changed |= changes || existed != self.state.exists;
         self.steps.push(step);
         Ok(())
     }
@@ -263,11 +408,13 @@ struct History {
     durable: usize,
     /// The state of a rewind that did not end.
     rewinding: Option<StoreModel>,
-    commits: u64,
-    conflicts: u64,
-    /// Past states that were read.
-    looks_back: u64,
+    /// Of all commits, also those that were lost or rewound.
+    footprints: Vec<TxnFootprint>,
     rewinds: u64,
+    /// How often each thing has happened that runs are meant to try.
+    counts: BTreeMap<&'static str, u64>,
+    /// A closure of `update` takes at least this long.
+    closure_time: Duration,
 }
 
 impl History {
@@ -275,7 +422,20 @@ impl History {
         let first = CommitId { lsn: Lsn::NONE, epoch: 0 };
         let states = vec![(first, StoreModel::default())];
         let random = Draws { state: seed, writes: 0 };
-        History { random, states, durable: 0, rewinding: None, commits: 0, conflicts: 0, looks_back: 0, rewinds: 0 }
+        History {
+            random,
+            states,
+            durable: 0,
+            rewinding: None,
+            footprints: Vec::new(),
+            rewinds: 0,
+            counts: BTreeMap::new(),
+            closure_time: Duration::ZERO,
+        }
+    }
+
+    fn count(&mut self, what: &'static str, times: impl Into<u64>) {
+        *self.counts.entry(what).or_default() += times.into();
     }
 
     fn newest(&self) -> &StoreModel {
@@ -311,13 +471,16 @@ impl History {
             state: self.newest().clone(),
             steps: Vec::new(),
             has_changed: false,
-            began: (self.commits, self.rewinds),
+            used: TxnFootprint::default(),
+            began: (self.footprints.len(), self.rewinds),
         })
     }
 
     /// A transaction has been committed: it must read the same in the state that the commits before it have made.
-    fn committed(&mut self, script: Script, commit: Commit) -> Result<(), StoreError> {
-        self.commits += 1;
+    fn enter(&mut self, script: Script, commit: &Commit) {
+        self.count("commits", true);
+        self.count("commits after others", script.has_changed && script.began.0 < self.footprints.len());
+        self.footprints.push(script.used);
         // One that changes nothing comes where it began.
         if script.has_changed {
             assert_eq!(script.began.1, self.rewinds, "a transaction is committed that began before a rewind");
@@ -326,6 +489,11 @@ impl History {
             assert!(reads_the_same, "a transaction is committed although another one has changed what it read");
             self.states.push((commit.id(), state));
         }
+    }
+
+    /// Enters a commit, and sometimes waits for it.
+    fn committed(&mut self, script: Script, commit: Commit) -> Result<(), StoreError> {
+        self.enter(script, &commit);
         if self.random.below(3) == 0 {
             commit.wait()?;
             self.durable = self.states.len() - 1;
@@ -340,12 +508,18 @@ impl History {
         }
     }
 
+    /// A transaction that has begun after so many commits has met a conflict.
+    fn conflicted(&mut self, began: usize, used: &TxnFootprint) {
+        let has_reason = self.footprints[began..].iter().any(|later| used.depends_on(later));
+        assert!(has_reason, "a transaction conflicts, and no other one has written what it read: {used:?}");
+        self.count("conflicts", true);
+    }
+
     /// A transaction cannot go on. Another one or a rewind must be the reason.
     fn failed(&mut self, script: Script, e: StoreError) -> Result<(), StoreError> {
         match e {
             StoreError::Conflict => {
-                assert!(self.commits > script.began.0, "a transaction conflicts with no other one");
-                self.conflicts += 1;
+                self.conflicted(script.began.0, &script.used);
                 Ok(())
             }
             StoreError::Write(WriteError::Rewound) if self.rewinds > script.began.1 => Ok(()),
@@ -371,7 +545,10 @@ impl History {
         }
         self.rewinds += 1;
         self.durable = self.states.len() - 1;
-        clients.drain(..).try_for_each(|client| self.commit(client))
+        self.count("rewinds", true);
+        clients.drain(..).try_for_each(|client| self.commit(client))?;
+        self.count("rewinds into a journal", has_journal(store)?);
+        self.check(&store.read()?)
     }
 
     /// The first state that a process finds.
@@ -379,6 +556,7 @@ impl History {
         store.volume().sync().wait()?;
         let found = store.read()?;
         found.verify()?;
+        self.count("journals found by a new writer", has_journal(store)?);
         if let Some(state) = &self.rewinding
             && read(&found)? == *state
         {
@@ -392,9 +570,13 @@ impl History {
     /// The store runs a transaction, while another one may be committed.
     fn update(&mut self, store: &Store, clients: &mut Vec<Client>) -> Result<(), StoreError> {
         let mut attempts = 0;
+        let mut last: Option<(usize, TxnFootprint)> = None;
         let (script, commit) = store.update(|txn| {
+            last.take().inspect(|(began, used)| self.conflicted(*began, used));
             let mut script = self.begin(store)?;
             (0..1 + self.random.below(4)).try_for_each(|_| script.step(txn, &mut self.random))?;
+            last = Some((script.began.0, script.used.clone()));
+            std::thread::sleep(self.closure_time);
             attempts += 1;
             // Later attempts keep other commits waiting.
             match clients.pop().filter(|_| attempts < 3) {
@@ -411,22 +593,80 @@ impl History {
         let (path, key) = (FILES[self.random.below(3) as usize], self.random.below(400) as u32);
         let (commit, done) = match self.random.below(3) {
             0 if self.newest().files.contains_key(path) => {
+                script.used.uses_files();
                 let commit = store.file(path)?.write_at(key.into(), &bytes(new))?;
                 (commit, changes(move |state| write(state, path, key as usize, new)))
             }
             1 => {
+                script.used.writes(0, key..=u32::MAX);
                 let ((), commit) = store.update(|txn| txn.table(TABLES[0])?.remove_range(key..))?;
-                (commit, changes(move |state| state.tables[0].retain(|k, _| *k < key)))
+                (commit, opening(0, changes(move |state| state.tables[0].retain(|k, _| *k < key))))
             }
             _ => {
-                let commit = store.insert(TABLES[0], key, &bytes(new)[..])?;
-                (commit, changes(move |state| _ = state.tables[0].insert(key, new)))
+                script.used.writes(0, key..=key);
+                (store.insert(TABLES[0], key, &bytes(new)[..])?, inserted(key, new))
             }
         };
-        let (has_changed, step) = done?;
-        script.has_changed = has_changed;
-        script.steps.push(step);
+        script.add(done)?;
         self.committed(script, commit)
+    }
+
+    /// Makes small commits, and waits for none. They may be faster than the merge.
+    fn write_many(&mut self, store: &Store) -> Result<(), StoreError> {
+        for _ in 0..self.random.below(16) {
+            let mut script = self.begin(store)?;
+            let key = self.random.below(400) as u32;
+            let (commit, done) = if self.random.below(6) == 0 {
+                let key = key % 3;
+                script.used.writes(OF_COUNTERS, key..=key);
+                let step = changes(move |state| *state.counters.entry(key).or_default() += 1);
+                (store.add(COUNTERS, key, 1)?, opening(OF_COUNTERS, step))
+            } else {
+                let new = self.random.value_of(&[10, 300, 900]);
+                script.used.writes(0, key..=key);
+                (store.insert(TABLES[0], key, &bytes(new)[..])?, inserted(key, new))
+            };
+            script.add(done)?;
+            self.enter(script, &commit);
+        }
+        Ok(())
+    }
+
+    /// A transaction that meets no conflict. Other commits would wait for it in real time, so only the merge goes on.
+    fn write_exclusive(&mut self, store: &Store) -> Result<(), StoreError> {
+        let txn = store.write_exclusive()?;
+        let mut script = self.begin(store)?;
+        for _ in 0..1 + self.random.below(4) {
+            script.step(&txn, &mut self.random)?;
+            store.inner.merge_some(Lsn::NONE)?;
+        }
+        self.count("exclusive transactions", true);
+        self.commit((txn, script))
+    }
+
+    /// The steps of one process.
+    fn live(&mut self, store: &Store, others: &Others) -> Result<(), StoreError> {
+        self.found(store)?;
+        let mut clients = Vec::new();
+        for _ in 0..80 {
+            self.step(store, &mut clients)?;
+            if self.rewinding.is_some() {
+                return Ok(());
+            }
+            if self.random.below(80) == 0 {
+                self.read_beside(others)?;
+            }
+        }
+        if self.random.below(3) == 0 { self.take_over(clients, others) } else { Ok(()) }
+    }
+
+    /// Counts what the write buffer of a process has done.
+    fn count_buffering(&mut self, store: &Store, has_failed: bool) {
+        let admitted = *store.inner.committer.admitted.lock();
+        self.count("commits to a journal", admitted[Admission::Append as usize]);
+        self.count("waits for the merge", admitted[Admission::Wait as usize]);
+        let is_merging = store.inner.lock_newest().journals.as_ref().is_some_and(|journals| journals.merged > 0.0);
+        self.count("failures during a merge", has_failed && is_merging);
     }
 
     /// Reads the state at an address at which it may still be kept.
@@ -436,7 +676,7 @@ impl History {
         match store.read_at(at) {
             Err(StoreError::History(HistoryError::NotKept { .. } | HistoryError::NotYet { .. })) => Ok(()),
             txn => {
-                self.looks_back += 1;
+                self.count("past states", true);
                 let (old, new) = (txn?, store.read()?);
                 self.check(&old)?;
                 let mut found = Vec::new();
@@ -465,7 +705,7 @@ impl History {
                 Err(StoreError::Read(ReadError::ReadPointGone(_))) => (),
                 found => {
                     let (found, txn) = found?;
-                    self.looks_back += 1;
+                    self.count("past states", true);
                     // If this process was overtaken, commits that were not acknowledged may be dropped.
                     let may_be = self.states[self.durable..].iter().any(|(_, state)| *state == found);
                     assert!(may_be || found == *self.at(&txn), "a reader sees another state at {}", txn.lsn());
@@ -499,13 +739,15 @@ impl History {
 
     /// One step of one client.
     fn step(&mut self, store: &Store, clients: &mut Vec<Client>) -> Result<(), StoreError> {
+        let journals = store.inner.lock_newest().journals.as_ref().map_or(0, |journals| journals.layers().0.len());
+        self.count("steps with two journals", journals > 1);
         let which = self.random.below(CLIENTS as u64) as usize;
         if which >= clients.len() {
             let txn = store.write()?;
             clients.push((txn, self.begin(store)?));
             return Ok(());
         }
-        match self.random.below(25) {
+        match self.random.below(28) {
             0..5 => self.commit(clients.swap_remove(which)),
             5 => {
                 clients.swap_remove(which);
@@ -516,6 +758,8 @@ impl History {
             8 => self.check(&store.read()?),
             9 => self.look_back(store),
             10 if self.random.below(3) == 0 => self.rewind(store, clients),
+            11 => self.write_exclusive(store),
+            12..14 => self.write_many(store),
             _ => {
                 let (txn, script) = &mut clients[which];
                 match script.step(txn, &mut self.random) {
@@ -527,29 +771,19 @@ impl History {
     }
 }
 
-fn play(seed: u64, steps: u64) -> History {
-    let mut history = History::new(seed);
-    let played = Stage::new(seed).steps(steps).play_beside(|volume, others| -> Result<(), Box<dyn Error>> {
+/// Plays a run. Returns the hash of its events, too.
+fn play(seed: u64, steps: u64, closure_time: Duration) -> (History, u64) {
+    let mut history = History { closure_time, ..History::new(seed) };
+    let options = Sim::options(true, true).write_buffer_bytes(BUFFER_BYTES[seed as usize % BUFFER_BYTES.len()]);
+    let stage = Stage::new(seed).steps(steps).options(options);
+    let played = stage.play_beside(|volume, others| -> Result<(), Box<dyn Error>> {
         history.recover(&volume)?;
         let store = Store::over(volume)?;
-        history.found(&store)?;
-        let mut clients = Vec::new();
-        for _ in 0..80 {
-            history.step(&store, &mut clients)?;
-            if history.rewinding.is_some() {
-                return Ok(());
-            }
-            if history.random.below(80) == 0 {
-                history.read_beside(others)?;
-            }
-        }
-        if history.random.below(3) == 0 {
-            history.take_over(clients, others)?;
-        }
-        Ok(())
+        let lived = history.live(&store, others);
+        history.count_buffering(&store, lived.is_err());
+        Ok(lived?)
     });
-    played.unwrap_or_else(|e| panic!("{e}"));
-    history
+    (history, played.unwrap_or_else(|e| panic!("{e}")).hash)
 }
 
 #[test]
@@ -557,23 +791,50 @@ fn transactions_are_serializable_and_outlive_faults() {
     let (seeds, steps) = if super::is_long() { (60, 1500) } else { (20, 400) };
     let variable = |name: &str, or| std::env::var(name).ok().and_then(|s| s.parse().ok()).unwrap_or(or);
     let (from, to, steps) = (variable("SIM_FROM", 0), variable("SIM_TO", seeds), variable("SIM_STEPS", steps));
-    let (mut commits, mut conflicts, mut looks_back, mut rewinds) = (0, 0, 0, 0);
-    for history in (from..to).map(|seed| play(seed, steps)) {
-        commits += history.commits;
-        conflicts += history.conflicts;
-        looks_back += history.looks_back;
-        rewinds += history.rewinds;
+    let mut counts = BTreeMap::<&str, u64>::new();
+    for (what, times) in (from..to).flat_map(|seed| play(seed, steps, Duration::ZERO).0.counts) {
+        *counts.entry(what).or_default() += times;
     }
-    println!("{commits} commits, {conflicts} conflicts, {looks_back} past states, {rewinds} rewinds");
-    let seeds = to - from;
-    assert!(commits > 20 * seeds && conflicts > 3 * seeds && looks_back + rewinds > seeds / 2);
+    println!("{counts:#?}");
+    // In 20 runs. Fewer runs may miss the rare things.
+    let least = [
+        ("commits", 1000),
+        ("commits after others", 60),
+        ("commits to a journal", 600),
+        ("conflicts", 40),
+        ("exclusive transactions", 20),
+        ("failures during a merge", 2),
+        ("journals found by a new writer", 10),
+        ("past states", 20),
+        ("rewinds into a journal", 3),
+        ("steps with two journals", 200),
+        ("waits for the merge", 20),
+    ];
+    for (what, times) in least {
+        assert!(counts.get(what).copied().unwrap_or(0) >= (to - from) / 20 * times, "too few {what}");
+    }
+}
+
+/// Each write buffer hashes its keys with another seed. A slow closure reserves its tables after its first conflict.
+#[test]
+fn a_run_depends_on_no_hash_and_no_real_time() {
+    let [fast, slow] = [0, 21].map(|millis| play(2, 400, Duration::from_millis(millis)));
+    assert_eq!((fast.0.counts, fast.1), (slow.0.counts, slow.1));
+}
+
+/// A step without a model. Files are written, and not read.
+fn use_anything(txn: &WriteTxn, random: &mut Draws) -> StepResult {
+    match random.below(6) {
+        0 => use_file(txn, &StoreModel::default(), random),
+        _ => use_table(txn, random, &mut TxnFootprint::default()),
+    }
 }
 
 /// On real disks, where pages are also freed meanwhile.
 #[test]
 fn transactions_of_threads_are_serializable() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let store = Store::create(dir.path(), &Options::default().page_size(4096)).unwrap();
+    let store = Store::create(dir.path(), &Options::default().page_size(4096).write_buffer_bytes(32 << 10)).unwrap();
     let file = store.file("z").unwrap();
     file.sync().unwrap();
     let transact = |random: &mut Draws| -> Result<(Lsn, Vec<Replayed>), StoreError> {
@@ -581,7 +842,7 @@ fn transactions_of_threads_are_serializable() {
         match random.below(10) {
             0 => {
                 let commit = store.insert(TABLES[0], at, &bytes(new)[..])?;
-                return Ok((commit.lsn(), vec![changes(move |state| _ = state.tables[0].insert(at, new))?.1]));
+                return Ok((commit.lsn(), vec![inserted(at, new)?.1]));
             }
             1 => {
                 let commit = file.write_at(at.into(), &bytes(new))?;
@@ -592,15 +853,12 @@ fn transactions_of_threads_are_serializable() {
         let txn = store.write()?;
         let mut steps = Vec::new();
         for _ in 0..1 + random.below(4) {
-            // Without a state files are written, and not read.
-            let is_file = random.below(6) == 0;
-            let done = if is_file { use_file(&txn, &StoreModel::default(), random) } else { use_table(&txn, random) };
-            steps.push(done?.1);
+            steps.push(use_anything(&txn, random)?.1);
         }
         // With a change each has an address of its own.
         let (key, value) = (1000 + random.state as u32 % 100, random.value());
         txn.table(TABLES[0])?.insert(key, &bytes(value)[..])?;
-        steps.push(changes(move |state| _ = state.tables[0].insert(key, value))?.1);
+        steps.push(inserted(key, value)?.1);
         Ok((txn.commit()?.lsn(), steps))
     };
     let run = |thread: u32| {
@@ -637,13 +895,12 @@ fn transactions_of_threads_are_serializable() {
 #[test]
 fn tables_are_whole_after_rewinds_beneath_threads() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let store = Store::create(dir.path(), &Options::default().page_size(4096)).unwrap();
+    let store = Store::create(dir.path(), &Options::default().page_size(4096).write_buffer_bytes(32 << 10)).unwrap();
     let is_over = std::sync::atomic::AtomicBool::new(false);
     let transact = |random: &mut Draws| -> Result<(), StoreError> {
         let txn = store.write()?;
         for _ in 0..1 + random.below(4) {
-            let is_file = random.below(6) == 0;
-            drop(if is_file { use_file(&txn, &StoreModel::default(), random) } else { use_table(&txn, random) }?);
+            drop(use_anything(&txn, random)?);
         }
         txn.commit().map(drop)
     };
@@ -663,7 +920,7 @@ fn tables_are_whole_after_rewinds_beneath_threads() {
         for round in 0..if super::is_long() { 100 } else { 5 } {
             let name = round.to_string();
             store.volume().snapshot(&name).unwrap();
-            std::thread::sleep(std::time::Duration::from_millis(50));
+            std::thread::sleep(Duration::from_millis(50));
             store.volume().backtrack(&name[..]).unwrap();
         }
         is_over.store(true, std::sync::atomic::Ordering::Relaxed);
@@ -676,13 +933,16 @@ fn tables_are_whole_after_rewinds_beneath_threads() {
     read(&found).unwrap();
 }
 
-/// All seeded bugs of tables, but for one that needs a full volume.
+/// All seeded bugs of tables, but for one that needs a full volume. `SIM_BUGS` may name some, with commas between them.
 #[cfg(quorate_bugs)]
 #[test]
 fn simulated_transactions_notice_seeded_bugs() {
     use crate::bugs::{Bug, with};
-    for bug in Bug::OF_TABLES.iter().filter(|bug| **bug != Bug::FreedTwice) {
-        let fails = |seed: &u64| with(*bug, || std::panic::catch_unwind(|| play(*seed, 400))).is_err();
+    let chosen = std::env::var("SIM_BUGS").ok();
+    let is_chosen =
+        |bug: &Bug| chosen.as_ref().is_none_or(|names| names.split(',').any(|name| name == format!("{bug:?}")));
+    for bug in Bug::OF_TABLES.iter().filter(|bug| **bug != Bug::FreedTwice && is_chosen(bug)) {
+        let fails = |seed: &u64| with(*bug, || std::panic::catch_unwind(|| play(*seed, 400, Duration::ZERO))).is_err();
         // As in `.ci/bugs`, the number of runs depends on all that a run does.
         let seed = (0..1000).find(fails);
         println!("{bug:?}: noticed by seed {seed:?}");
