@@ -12,27 +12,26 @@ use crate::store::pages::ReadPages;
 use crate::store::read::ReadTxn;
 use crate::store::tree::Tree;
 use crate::store::tree::check::below;
+use std::collections::HashMap;
 
-/// The pages that were reached, one bit each.
+/// The pages that were reached, one bit each. It is a map, because a damaged list may name any page.
 #[derive(Default)]
-struct Reached(Vec<u64>);
+struct Reached(HashMap<u64, u64, foldhash::fast::RandomState>);
 
 impl Reached {
     /// A page must be reached once.
     fn mark(&mut self, page: PageId) -> Result<(), StoreError> {
-        let (word, bit) = (page.0 as usize / 64, 1 << (page.0 % 64));
-        if self.0.len() <= word {
-            self.0.resize(word + 1, 0);
-        }
-        if self.0[word] & bit != 0 {
+        let word = self.0.entry(page.0 / 64).or_default();
+        let bit = 1 << (page.0 % 64);
+        if *word & bit != 0 {
             return Err(StoreError::Damaged { page, what: "two places of the store lead to it" });
         }
-        self.0[word] |= bit;
+        *word |= bit;
         Ok(())
     }
 
     fn has(&self, page: PageId) -> bool {
-        self.0.get(page.0 as usize / 64).is_some_and(|word| word & 1 << (page.0 % 64) != 0)
+        self.0.get(&(page.0 / 64)).is_some_and(|word| word & 1 << (page.0 % 64) != 0)
     }
 
     /// Marks all pages of a part.
@@ -102,6 +101,20 @@ impl ReadTxn {
         match lost {
             Some(page) => Err(StoreError::Unreached(page)),
             None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_with_any_id_is_reached_once() {
+        let mut reached = Reached::default();
+        for page in [1, 65, u64::MAX].map(PageId) {
+            assert!(!reached.has(page) && reached.mark(page).is_ok());
+            assert!(reached.has(page) && reached.mark(page).is_err());
         }
     }
 }
