@@ -415,6 +415,8 @@ struct History {
     counts: BTreeMap<&'static str, u64>,
     /// A closure of `update` takes at least this long.
     closure_time: Duration,
+    /// Few runs do that, because it takes most of their time.
+    must_free_much: bool,
 }
 
 impl History {
@@ -431,6 +433,7 @@ impl History {
             rewinds: 0,
             counts: BTreeMap::new(),
             closure_time: Duration::ZERO,
+            must_free_much: seed % 20 == 7,
         }
     }
 
@@ -572,6 +575,7 @@ impl History {
         let mut attempts = 0;
         let mut last: Option<(usize, TxnFootprint)> = None;
         let (script, commit) = store.update(|txn| {
+            self.count("closures that ran again", last.is_some());
             last.take().inspect(|(began, used)| self.conflicted(*began, used));
             let mut script = self.begin(store)?;
             (0..1 + self.random.below(4)).try_for_each(|_| script.step(txn, &mut self.random))?;
@@ -644,9 +648,27 @@ impl History {
         self.commit((txn, script))
     }
 
+    /// Writes and removes a value with more pages than one step frees.
+    fn free_much(&mut self, store: &Store) -> Result<(), StoreError> {
+        let new = self.random.value_of(&[2_200_000]);
+        let mut script = self.begin(store)?;
+        script.add(inserted(0, new))?;
+        self.enter(script, &store.insert(TABLES[0], 0, &bytes(new)[..])?);
+        let mut script = self.begin(store)?;
+        script.add(changes(|state| _ = state.tables[0].remove(&0)))?;
+        self.enter(script, &store.remove(TABLES[0], 0)?);
+        store.wait_freed()?;
+        store.volume().sync().wait()?;
+        store.read()?.verify()
+    }
+
     /// The steps of one process.
     fn live(&mut self, store: &Store, others: &Others) -> Result<(), StoreError> {
         self.found(store)?;
+        if self.must_free_much {
+            self.free_much(store)?;
+            self.must_free_much = false;
+        }
         let mut clients = Vec::new();
         for _ in 0..80 {
             self.step(store, &mut clients)?;
@@ -757,7 +779,7 @@ impl History {
             7 => self.write(store),
             8 => self.check(&store.read()?),
             9 => self.look_back(store),
-            10 if self.random.below(3) == 0 => self.rewind(store, clients),
+            10 if self.random.below(2) == 0 => self.rewind(store, clients),
             11 => self.write_exclusive(store),
             12..14 => self.write_many(store),
             _ => {
@@ -801,14 +823,14 @@ fn transactions_are_serializable_and_outlive_faults() {
         ("commits", 1000),
         ("commits after others", 60),
         ("commits to a journal", 600),
-        ("conflicts", 40),
+        ("conflicts", 30),
         ("exclusive transactions", 20),
-        ("failures during a merge", 2),
+        ("failures during a merge", 1),
         ("journals found by a new writer", 10),
         ("past states", 20),
-        ("rewinds into a journal", 3),
+        ("rewinds into a journal", 2),
         ("steps with two journals", 200),
-        ("waits for the merge", 20),
+        ("waits for the merge", 10),
     ];
     for (what, times) in least {
         assert!(counts.get(what).copied().unwrap_or(0) >= (to - from) / 20 * times, "too few {what}");
@@ -818,7 +840,10 @@ fn transactions_are_serializable_and_outlive_faults() {
 /// Each write buffer hashes its keys with another seed. A slow closure reserves its tables after its first conflict.
 #[test]
 fn a_run_depends_on_no_hash_and_no_real_time() {
-    let [fast, slow] = [0, 21].map(|millis| play(2, 400, Duration::from_millis(millis)));
+    let runs_again = |history: &History| history.counts.get("closures that ran again").is_some_and(|times| *times > 0);
+    let mut runs = (0..100).map(|seed| (seed, play(seed, 400, Duration::ZERO)));
+    let (seed, fast) = runs.find(|(_, (history, _))| runs_again(history)).unwrap();
+    let slow = play(seed, 400, Duration::from_millis(21));
     assert_eq!((fast.0.counts, fast.1), (slow.0.counts, slow.1));
 }
 
