@@ -193,6 +193,13 @@ fn tree() {
 }
 
 #[test]
+fn journal() {
+    if common::in_own_process(journal) {
+        run("journal", quorate::fuzzing::journal, 1);
+    }
+}
+
+#[test]
 fn bucket() {
     if common::in_own_process(bucket) {
         run("bucket", quorate::fuzzing::bucket, 1);

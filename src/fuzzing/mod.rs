@@ -10,6 +10,7 @@ mod api;
 pub mod bench;
 mod bucket;
 mod codec;
+mod journal;
 pub(crate) mod memory;
 mod tails;
 mod tree;
@@ -17,6 +18,7 @@ mod tree;
 pub use api::api;
 pub use bucket::bucket;
 pub use codec::{record, superblock};
+pub use journal::journal;
 pub use tails::tails;
 pub use tree::tree;
 

@@ -1,0 +1,168 @@
+//! The target `journal`: a store finds journals that the input has filled, reads them and merges them. It is compared with a
+//! map. Input behind the entries damages the journals' pages, and the catalogue's entries for journals and trees. Then any
+//! result is right but a panic, an endless loop and a huge allocation.
+
+use super::{PAGE, Scratch, options};
+use crate::lsn::PageId;
+use crate::store::buffer::journal::{Journal, JournalBatch, JournalEnd, JournalEntry, JournalKind, JournalSize};
+use crate::store::catalogue::Catalogue;
+use crate::store::draft;
+use crate::store::edit::Edit;
+use crate::store::node::CellValue;
+use crate::store::pages::{PagesMut, ReadPages};
+use crate::store::tree::Tree;
+use crate::{Store, StoreError, Table, WriteTxn};
+use arbitrary::Unstructured;
+use std::collections::BTreeMap;
+
+const TABLE: Table<&[u8], &[u8]> = Table::new("table");
+const LIMITS: JournalSize = JournalSize { entries: 256, bytes: 256 << 10 };
+const DAMAGES_MAX: usize = 8;
+/// More entries than any input makes.
+const ENTRIES_MAX: usize = 100_000;
+
+type JournalModel = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Writes journals, damages them, and uses the store.
+pub fn journal(data: &[u8]) {
+    let mut u = Unstructured::new(data);
+    let scratch = Scratch::new();
+    let store = Store::create(&scratch.0, &options()).unwrap();
+    let mut model: JournalModel = (0..=u8::MAX).step_by(3).map(|key| (vec![key], vec![key; 100])).collect();
+    let fill =
+        |txn: &WriteTxn| model.iter().try_for_each(|(key, value)| txn.table(TABLE)?.insert(&key[..], &value[..]));
+    store.update(fill).unwrap().1.wait().unwrap();
+    let catalogue = store.inner.catalogue().unwrap();
+    let edit = || Edit::new(store.volume(), store.volume().begin());
+    let table = catalogue.table(&edit(), TABLE.name()).unwrap().unwrap().number;
+    let mut buffered = BTreeMap::new();
+    let mut journals = Vec::new();
+    for _ in 0..u.int_in_range(1..=3).unwrap_or(1) {
+        let mut edit = edit();
+        let journal = Journal { id: store.volume().appended().0, list: edit.alloc().unwrap(), limits: LIMITS };
+        catalogue.add_journal(&mut edit, &journal).unwrap();
+        drop(edit.finish().commit().unwrap());
+        let mut mtr = store.volume().begin();
+        JournalEnd::new(journal.list).write(&mut mtr, PAGE, &entries(&mut u, table, &mut buffered)).unwrap();
+        drop(mtr.commit().unwrap());
+        journals.push(journal);
+    }
+    for (key, value) in buffered {
+        drop(if let Some(value) = value { model.insert(key, value) } else { model.remove(&key) });
+    }
+    let is_whole = u.is_empty();
+    for _ in 0..DAMAGES_MAX {
+        let mut edit = edit();
+        // Earlier damage may be in the way.
+        if !u.is_empty() && damage(&mut u, &mut edit, (catalogue, table), &journals).is_some() {
+            drop(edit.finish().commit().unwrap());
+        }
+    }
+    store.volume().sync().wait().unwrap();
+    // The store finds the journals as it would after a kill.
+    store.inner.lock_newest().journals = None;
+    let before = look(&store);
+    let direct = store.insert(TABLE, &[1][..], &[1; PAGE][..]).map(drop);
+    let small = store.insert(TABLE, &[2][..], &[2][..]).map(drop);
+    let merged = store.wait_freed();
+    let after = look(&store);
+    if is_whole {
+        assert!(before.unwrap() == model, "the journals have other entries");
+        direct.and(small).and(merged).unwrap();
+        model.extend([(vec![1], vec![1; PAGE]), (vec![2], vec![2])]);
+        assert!(after.unwrap() == model, "the merge has changed entries");
+    }
+}
+
+/// The entries of a journal. `buffered` has the keys whose values the journals tell.
+fn entries(u: &mut Unstructured<'_>, table: u32, buffered: &mut BTreeMap<Vec<u8>, Option<Vec<u8>>>) -> JournalBatch {
+    let mut batch = JournalBatch::default();
+    for _ in 0..u.int_in_range(0..=40).unwrap_or(0) {
+        let [kind, key, other]: [u8; 3] = u.arbitrary().unwrap_or_default();
+        let (kind, value) = match kind % 8 {
+            0 => (JournalKind::Remove, Vec::new()),
+            1 => (JournalKind::Hide, Vec::new()),
+            2 => (JournalKind::HideRange, vec![key.saturating_add(other)]),
+            _ => (JournalKind::Insert, vec![kind; 3 * usize::from(other)]),
+        };
+        let entry = JournalEntry { kind, table, key: &[key], value: &value };
+        batch.push(entry);
+        match kind {
+            JournalKind::Insert | JournalKind::Remove => {
+                drop(buffered.insert(vec![key], entry.written().map(<[u8]>::to_vec)));
+            }
+            JournalKind::Hide => drop(buffered.remove(entry.key)),
+            JournalKind::HideRange => buffered.retain(|key, _| !(entry.key..=entry.value).contains(&&key[..])),
+        }
+    }
+    batch
+}
+
+/// Mostly a small number, such as the id of a page that exists.
+fn number(u: &mut Unstructured<'_>) -> Option<u64> {
+    if u.arbitrary().ok()? { u.int_in_range(0..=31).ok() } else { u.arbitrary().ok() }
+}
+
+/// Makes one change. Returns none if it cannot.
+fn damage(
+    u: &mut Unstructured<'_>,
+    edit: &mut Edit,
+    (catalogue, table): (Catalogue, u32),
+    journals: &[Journal],
+) -> Option<()> {
+    let journal = *u.choose(journals).ok()?;
+    match u.int_in_range(0..=7).ok()? {
+        0 => {
+            let at = 8 * u.int_in_range(0..=7).ok()?;
+            edit.edit(journal.list).ok()?[at..at + 8].copy_from_slice(&number(u)?.to_le_bytes());
+        }
+        1 => {
+            let limits = JournalSize { entries: number(u)? as u32 >> 8, bytes: number(u)? as u32 >> 1 };
+            catalogue.add_journal(edit, &Journal { limits, ..journal }).ok()?;
+        }
+        2 => {
+            let id = if u.arbitrary().ok()? { journal.id } else { number(u)? };
+            catalogue.add_journal(edit, &Journal { id, list: PageId(number(u)?), ..journal }).ok()?;
+        }
+        3 => {
+            let old = catalogue.tree_entry(edit, table).ok()??;
+            let tree = if u.arbitrary().ok()? { old.tree } else { Tree { root: PageId(number(u)?) } };
+            catalogue.set_tree_entry(edit, table, old.recounted(tree, number(u)?)).ok()?;
+        }
+        4 => {
+            // Any bytes as an entry of one of the two kinds.
+            let [kind, key, value]: [u8; 3] = u.arbitrary().ok()?;
+            let key = [&[4 + kind % 2], u.bytes(usize::from(key % 10)).ok()?].concat();
+            catalogue.tree().insert(edit, &key, CellValue::Near(u.bytes(usize::from(value % 24)).ok()?)).ok()?;
+        }
+        _ => {
+            let (_, pages) = draft::listed(&edit.read(journal.list).ok()?);
+            let page = *u.choose(&pages).ok()?;
+            let at = u.int_in_range(0..=PAGE - 1).ok()? % if u.arbitrary().ok()? { 16 } else { PAGE };
+            edit.edit(page).ok()?[at] = u.arbitrary().ok()?;
+        }
+    }
+    Some(())
+}
+
+/// Reads the table in each way, whatever the other ways have met.
+fn look(store: &Store) -> Result<JournalModel, StoreError> {
+    store.volume().sync().wait()?;
+    let txn = store.read()?;
+    let verified = txn.verify();
+    let table = txn.table(TABLE)?;
+    let len = table.len();
+    let one = table.get(&[9][..]);
+    let from_behind = table.iter().rev().map_while(Result::ok).take(ENTRIES_MAX).count();
+    assert!(from_behind < ENTRIES_MAX, "a range ends");
+    let mut found = JournalModel::new();
+    for (count, entry) in table.iter().enumerate() {
+        assert!(count < ENTRIES_MAX, "a range ends");
+        let (key, value) = entry?;
+        found.insert(key.value().to_vec(), value.value().to_vec());
+    }
+    verified?;
+    let agrees = one?.map(|value| value.value().to_vec()).as_ref() == found.get(&[9][..])
+        && [len? as usize, from_behind] == [found.len(); 2];
+    if agrees { Ok(found) } else { Err(StoreError::Other("two ways to read a table disagree".into())) }
+}
