@@ -68,7 +68,7 @@ impl ListEnd {
 const DAMAGED: u64 = u64::MAX;
 
 /// The id, and bytes that follow from it.
-fn filled(id: u64, len: usize) -> Vec<u8> {
+pub fn filled(id: u64, len: usize) -> Vec<u8> {
     let mut bytes = id.to_le_bytes().to_vec();
     bytes.extend(Xorshift::new(id).bytes(len / 2));
     // The zeros give compression something to do.

@@ -5,6 +5,7 @@ mod sql;
 mod watcher;
 
 use super::lists::{self, ListEnd, ListSet};
+use super::stock;
 use super::wire::{CallKind, NodeAnswer, NodeCall};
 use crate::cli_error::CliError;
 use crate::context::{Context, note};
@@ -21,6 +22,9 @@ use std::time::Duration;
 const THREADS: usize = 4;
 /// The longest wait for a fresh state, and for the backup.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+/// The memory of the write buffers. The first is merged every few commits, so kills meet merges. Heirs of odd tiers have the
+/// second, whose journals last longer.
+const BUFFER_BYTES: [u64; 2] = [32 << 10, 512 << 10];
 
 /// A process of `torture`
 #[derive(clap::Args)]
@@ -68,6 +72,7 @@ struct TortureNode {
 pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
     let mut options = ctx.options.clone().checkpoint_bytes(1 << 20).cache_bytes(2 << 20);
     options = options.stall_max(WAIT_MAX).on_event(|event| note(event));
+    options = options.write_buffer_bytes(BUFFER_BYTES[usize::from(arguments.tier.unwrap_or(0) % 2)]);
     if let Some(tier) = arguments.tier {
         options = options.heir(tier);
     }
@@ -104,6 +109,7 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
 /// Makes the lists in a new store.
 pub fn create_lists(store: &Store) -> Result<(), CliError> {
     store.update(lists::create)?.1.wait()?;
+    store.update(stock::create)?.1.wait()?;
     #[cfg(feature = "sqlite")]
     sql::create(store)?;
     Ok(())
@@ -137,7 +143,14 @@ impl TortureNode {
         if call.reads == ListSet::SQL {
             return Ok(self.sql.answer(id, call));
         }
-        let read = |txn: ReadTxn| Ok(NodeAnswer::Done { seen: lists::read_ends(&txn, call.reads)?, lsn: txn.lsn().0 });
+        let read = |txn: ReadTxn| {
+            if id.is_multiple_of(4)
+                && let Err(why) = stock::check(&txn)?
+            {
+                return Ok(NodeAnswer::Damaged(why));
+            }
+            Ok(NodeAnswer::Done { seen: lists::read_ends(&txn, call.reads)?, lsn: txn.lsn().0 })
+        };
         match (call.kind, &self.store) {
             (CallKind::Commit | CallKind::Ship | CallKind::Ballast, NodeStore::Opened(store)) => {
                 commit(store, id, call)
@@ -163,7 +176,9 @@ impl TortureNode {
     }
 
     fn audit(&self) -> Result<NodeAnswer, StoreError> {
-        let answer = lists::read_all(&self.store.read()?)?.map_or_else(NodeAnswer::Damaged, NodeAnswer::Audited);
+        let txn = self.store.read()?;
+        let answer =
+            stock::check(&txn)?.and(lists::read_all(&txn)?).map_or_else(NodeAnswer::Damaged, NodeAnswer::Audited);
         #[cfg(feature = "sqlite")]
         let answer = self.sql.complete(answer);
         Ok(answer)
@@ -171,9 +186,14 @@ impl TortureNode {
 }
 
 fn commit(store: &Store, id: u64, call: NodeCall) -> Result<NodeAnswer, StoreError> {
+    let writes = call.kind == CallKind::Ballast || !call.appends.is_empty();
+    if writes && let Err(why) = stock::trade(store, id)? {
+        return Ok(NodeAnswer::Damaged(why));
+    }
     let (seen, commit): (Vec<(usize, ListEnd)>, _) = store.update(|txn| {
-        if call.kind == CallKind::Ballast || !call.appends.is_empty() {
+        if writes {
             lists::write_ballast(txn, id)?;
+            stock::count_appends(txn, call.appends)?;
         }
         let reads = if call.kind == CallKind::Ballast { ListSet::default() } else { call.reads };
         lists::append(txn, id, reads, call.appends)
