@@ -6,7 +6,7 @@ use crate::store::catalogue::{Catalogue, Part, TableEntry, TreeEntry};
 use crate::store::changes::TableChanges;
 use crate::store::error::StoreError;
 use crate::store::node::{self, CellValue, Node};
-use crate::store::pages::PagesMut;
+use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::ranges::ALL_KEYS;
 use crate::store::tree::{Stored, Tree};
 use std::ops::Bound;
@@ -56,17 +56,22 @@ pub(crate) fn apply(
     let mut entry = before.unwrap_or(TreeEntry::uncounted(tree));
     if let Some(entries) = changes.loaded {
         entry = entry.recounted(tree, entries);
+    } else if entry.entries().is_none() {
+        entry = counted_if_small(pages, entry)?;
     }
     let series = entry.series;
     entry = entry.grown(change(catalogue, pages, tree, changes, |root| Part::Range { series, root })?);
-    if entry.entries().is_none() || !changes.removed().is_empty() {
-        let bytes = pages.read(tree.root)?;
-        let root = Node::open(&bytes).map_err(|damage| damage.at(tree.root))?;
-        if root.is_leaf() {
-            entry = entry.recounted(tree, root.len() as u64);
-        }
+    if !changes.removed().is_empty() {
+        entry = counted_if_small(pages, entry)?;
     }
     if before == Some(entry) { Ok(()) } else { catalogue.set_tree_entry(pages, table.number, entry) }
+}
+
+/// A tree of one leaf tells its count.
+fn counted_if_small(pages: &impl ReadPages, entry: TreeEntry) -> Result<TreeEntry, StoreError> {
+    let bytes = pages.read(entry.tree.root)?;
+    let root = Node::open(&bytes).map_err(|damage| damage.at(entry.tree.root))?;
+    Ok(if root.is_leaf() { entry.recounted(entry.tree, root.len() as u64) } else { entry })
 }
 
 /// Returns the entries that the tree has gained. Those in the subtrees of removed ranges do not count, and `part` names these.

@@ -155,11 +155,34 @@ pub(crate) fn len(
     for (from, to) in changes.removed().iter() {
         len = len.saturating_sub(stored(&(from.clone(), to.clone()))?);
     }
-    for (key, value) in changes.written(&ALL_KEYS) {
-        let table = table.filter(|_| changes.removed().around(key).is_none());
-        let was_there = table.map_or(Ok(None), |table| table.get(pages, key))?.is_some();
-        len = (len + u64::from(value.is_some())).saturating_sub(was_there.into());
-    }
+    let len = len.saturating_add_signed(written_growth(pages, table, changes, &ALL_KEYS)?);
     changes.note_len(len);
     Ok(len)
+}
+
+/// The entries of a range that the keys which a transaction has written add to the stored ones that it has not removed.
+fn written_growth(
+    pages: &TxnSnapshot,
+    table: Option<StoredTable>,
+    changes: &TableChanges,
+    keys: &ByteRange,
+) -> Result<i64, StoreError> {
+    let growth = changes.written(keys).map(|(key, value)| {
+        let table = table.filter(|_| changes.removed().around(key).is_none());
+        let was_there = table.map_or(Ok(None), |table| table.get(pages, key))?.is_some();
+        Ok(i64::from(value.is_some()) - i64::from(was_there))
+    });
+    growth.sum()
+}
+
+/// The entries within a range, with the changes of a transaction. It reads the leaves that the transaction has not removed.
+pub(crate) fn within(
+    pages: &TxnSnapshot,
+    table: Option<StoredTable>,
+    changes: &TableChanges,
+    keys: &ByteRange,
+) -> Result<u64, StoreError> {
+    let parts = changes.removed().lacks_of(keys);
+    let stored = parts.iter().filter_map(|part| Some(of_stored(pages, table?, part, changes.loaded)));
+    Ok(stored.sum::<Result<u64, _>>()?.saturating_add_signed(written_growth(pages, table, changes, keys)?))
 }

@@ -127,6 +127,18 @@ impl RangeSet {
         (old, joined)
     }
 
+    /// The parts of a range that it does not have.
+    pub fn lacks_of(&self, range: &ByteRange) -> Vec<ByteRange> {
+        let mut from = Some(range.0.clone());
+        let mut parts = Vec::new();
+        for (begin, end) in self.joined(range).0.into_iter().rev() {
+            parts.extend(std::mem::replace(&mut from, end).map(|from| (from, Some(begin))));
+        }
+        parts.extend(from.map(|from| (from, range.1.clone())));
+        parts.retain(|part| !is_empty(part));
+        parts
+    }
+
     pub fn insert(&mut self, range: &ByteRange) {
         if !is_empty(range) {
             let (old, (from, to)) = self.joined(range);
@@ -167,6 +179,9 @@ mod tests {
                 let places = 2 * usize::from(a)..if b < 20 { 2 * usize::from(b) } else { 42 };
                 if !places.is_empty() {
                     prop_assert_eq!(set.overlaps(&range), model[places.clone()].contains(&true));
+                    let lacks = set.lacks_of(&range);
+                    let is_lacking = |key: u8| lacks.iter().any(|part| contains(part, &[key]));
+                    prop_assert!((0..20).all(|key| is_lacking(key) == (contains(&range, &[key]) && !model[2 * usize::from(key)])));
                     prop_assert_eq!(set.at_end_of(RangeEnd::Back, &range).is_some(), model[places.end - 1]);
                 }
                 if inserts {

@@ -278,12 +278,15 @@ fn the_length_of_a_table_is_known_without_its_leaves() {
     let options = Options::default().page_size(4096);
     let store = Store::create(dir.path(), &options).unwrap();
     drop(store.load(NUMBERS, (0..40_000).map(|n| (n, n))).unwrap());
+    let fill = |txn: &WriteTxn| txn.table(OTHER).and_then(|mut table| (0..8000).try_for_each(|n| table.insert(n, n)));
+    drop(store.update(fill).unwrap());
     drop(store.update(|txn| txn.table(NUMBERS)?.remove_range(1000..6000)).unwrap());
     store.close().unwrap();
     let store = Store::open(dir.path(), &options).unwrap();
     drop(store.insert(NUMBERS, 7, 7).unwrap());
     store.insert(NUMBERS, 2000, 7).unwrap().wait().unwrap();
     assert_eq!(store.read().unwrap().table(NUMBERS).unwrap().len().unwrap(), 35_001);
+    assert_eq!(store.read().unwrap().table(OTHER).unwrap().len().unwrap(), 8000);
     let view = store.volume().view();
     let pages = view.pages().unwrap();
     let cached = pages.iter().filter(|page| view.is_cached(**page)).count();

@@ -51,6 +51,8 @@ struct QueuedTurn {
     scope: TableScope,
     kind: TurnKind,
     thread: ThreadId,
+    /// It waits no longer.
+    has_begun: bool,
     /// The end of a reservation that has begun.
     until: Option<Instant>,
 }
@@ -98,7 +100,7 @@ impl Turns {
         let is_own = |turn: &QueuedTurn| own.is_some_and(|own| own.id == turn.id) && !turn.has_expired(now);
         let scope = writes();
         queue.iter().any(|turn| is_own(turn) || turn.is_running_here(now))
-            || !queue.iter().any(|turn| turn.holds_up(&scope, TurnKind::Commit, now))
+            || !queue.iter().any(|turn| turn.has_begun && turn.holds_up(&scope, TurnKind::Commit, now))
     }
 
     /// Waits for all earlier turns that hold this one up. Fails if none of them has ended or had an end for `most`.
@@ -108,7 +110,14 @@ impl Turns {
         let mut queue = self.queue.lock();
         queue.1 += 1;
         turn.id = queue.1;
-        queue.0.push(QueuedTurn { id: turn.id, scope, kind, thread: std::thread::current().id(), until: None });
+        queue.0.push(QueuedTurn {
+            id: turn.id,
+            scope,
+            kind,
+            thread: std::thread::current().id(),
+            has_begun: false,
+            until: None,
+        });
         self.is_used.store(true, Ordering::SeqCst);
         let mut progress = (Instant::now(), usize::MAX);
         loop {
@@ -119,6 +128,7 @@ impl Turns {
             };
             let is_nested = kind != TurnKind::Exclusive && earlier.iter().any(|other| other.is_running_here(now));
             if is_nested || !earlier.iter().any(|other| other.holds_up(&own.scope, kind, now)) {
+                own.has_begun = true;
                 if let TurnKind::Reserved(time) = kind {
                     own.until = Some(now + time);
                     // Those behind it learn its end.
@@ -175,6 +185,21 @@ mod tests {
         assert!(lets("a") && elsewhere(|| lets("c") && !lets("b")));
         drop(turn);
         assert!(elsewhere(|| lets("b")));
+    }
+
+    #[test]
+    fn a_turn_that_still_waits_holds_up_no_commit() {
+        let turns = Arc::new(Turns::default());
+        let long = turns.wait(TableScope::of(["a"]), TurnKind::Reserved(LONG), LONG).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| turns.wait(TableScope::All, TurnKind::Exclusive, LONG).map(drop).unwrap());
+            while turns.queue.lock().0.len() < 2 {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            let lets = elsewhere(|| turns.lets(None, || TableScope::of(["b"])));
+            drop(long);
+            assert!(lets);
+        });
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::WriteTxn;
 use crate::store::catalogue::{Part, TableEntry};
 use crate::store::changes::TableChanges;
 use crate::store::commit::write_set::Now;
+use crate::store::count;
 use crate::store::draft::PART;
 use crate::store::error::StoreError;
 use crate::store::file::ReadFile;
@@ -25,9 +26,6 @@ use std::borrow::Borrow;
 use std::error::Error;
 use std::ops::{Deref, RangeBounds};
 use std::sync::Arc;
-
-/// Once a transaction has asked for the length of a table, it counts so many entries of a range that it removes.
-const COUNTED_MAX: u64 = 4096;
 
 /// A table within a transaction, for reading and writing. It reads the transaction's own changes.
 pub struct WriteTable<'t, K: Key, V: Value> {
@@ -222,7 +220,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         Ok(last)
     }
 
-    /// Removes all entries whose keys lie in a range. The time that this takes does not depend on their number.
+    /// Removes all entries whose keys lie in a range. The time that this takes does not depend on their number. But a
+    /// transaction that also calls [`len`](ReadTable::len) reads the range's leaves once.
     ///
     /// # Errors
     /// [`StoreError::TooLarge`].
@@ -235,24 +234,17 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     }
 
     fn remove_keys(&mut self, range: &ByteRange) -> Result<(), StoreError> {
-        let len = self.known_len().and_then(|len| len.checked_sub(self.count_few(range)?));
+        let after = |len: u64| match *range == ALL_KEYS {
+            true => Some(0),
+            false => len.checked_sub(count::within(&self.pages, self.stored, self.changes.as_ref()?, range).ok()?),
+        };
+        let len = self.known_len().and_then(after);
         let txn = self.txn;
         let changes = self.changes_mut();
         txn.take_memory(changes.range_growth(range))?;
         changes.remove_range(range);
         len.inspect(|len| changes.note_len(*len));
         Ok(())
-    }
-
-    /// The number of entries in a range. None if they are many, or cannot be read.
-    fn count_few(&self, range: &ByteRange) -> Option<u64> {
-        let mut entries = self.cursor(range.clone()).ok()?;
-        for count in 0..COUNTED_MAX {
-            if entries.next(RangeEnd::Front, &self.pages, self.changes.as_deref()).ok()?.is_none() {
-                return Some(count);
-            }
-        }
-        None
     }
 
     /// Writes many entries, in any order, at the speed of the log. They may be more than memory holds, because they are
