@@ -26,7 +26,7 @@ fn is_full(store: &Store) {
     until("the merge is not stuck", || stuck(store).is_some());
     let note = "x".repeat(700);
     let more: Vec<u64> = (3000..4000).collect();
-    for _ in 0..20 {
+    for _ in 0..common::cases(2, 20) {
         let begun = Instant::now();
         let refused = store.update(|txn| more.iter().try_for_each(|key| txn.table(NOTES)?.insert(key, &note[..])));
         assert_eq!(refused.map(drop).map_err(|e| e.kind()), Err(ErrorKind::Full));
@@ -99,6 +99,8 @@ mod as_root {
             is_full(&store);
             store.close().unwrap();
             let store = open(&disk.path);
+            // The cleaner has taken all of the log for live by then.
+            is_full(&store);
             store.update(remove).unwrap().1.wait().unwrap();
             recovers(&store, left);
             store.close().unwrap();
@@ -156,10 +158,13 @@ mod as_root {
             let dir = common::dir();
             let disk = Mount::new(dir.path(), "disk", 160);
             let store = crate::unmerged::create(&disk.path);
-            let value = "x".repeat(700);
+            // It cannot be packed.
+            let mut random = common::Random(7);
+            let value: Vec<u8> = (0..70_000).map(|_| b'0' + random.below(64) as u8).collect();
+            let value = |key: u64| std::str::from_utf8(&value[key as usize % 100 * 700..][..700]).unwrap();
             let batch = |store: &Store, from: u64| {
                 let written = store
-                    .update(|txn| (from..from + 100).try_for_each(|key| txn.table(NOTES)?.insert(key, &value[..])));
+                    .update(|txn| (from..from + 100).try_for_each(|key| txn.table(NOTES)?.insert(key, value(key))));
                 Ok::<_, StoreError>(written?.1.wait()?)
             };
             let end = (0..100_000).step_by(100).find(|from| batch(&store, *from).is_err()).unwrap();

@@ -2,24 +2,27 @@
 
 use super::{BLOBS, NOTES, Notes, create, notes, on_disk, open, options, read, stuck, unmerged, until, write};
 use crate::common;
-use quorate::{ErrorKind, Store, StoreError};
+use quorate::{ErrorKind, Store, StoreError, Volume};
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Turns one byte of this text into another, in all copies of the log.
-fn replace(at: &Path, text: &str, by: &str) {
+/// Writes `by` over these bytes in all copies of the log.
+fn replace(at: &Path, bytes: impl AsRef<[u8]>, by: &str) {
+    // A search in text is fast without optimization, too.
+    let text = |bytes: &[u8]| String::from_utf8(bytes.iter().map(|byte| byte & 0x7F).collect()).unwrap();
+    let wanted = text(bytes.as_ref());
     for slot in 0..6 {
         let path = common::slot(at, slot).join("seg-00000000");
         let file = fs::File::options().write(true).open(&path).unwrap();
         let mut count = 0;
         for (begin, bytes) in common::data(&path).1 {
-            for (place, _) in String::from_utf8(bytes.iter().map(|b| b & 0x7F).collect()).unwrap().match_indices(text) {
+            for (place, _) in text(&bytes).match_indices(&wanted) {
                 file.write_all_at(by.as_bytes(), begin + place as u64).unwrap();
                 count += 1;
             }
         }
-        assert!(count > 0, "slot {slot} lacks {text}");
+        assert!(count > 0, "slot {slot} lacks {wanted:?}");
     }
 }
 
@@ -150,6 +153,29 @@ fn the_rest_of_a_lost_journal_is_saved_and_the_journal_goes_with_the_last_table(
     let txn = store.read().unwrap();
     txn.verify().unwrap();
     assert!(read(&txn.tables_left(|e| panic!("{e}")).unwrap()) == left);
+}
+
+#[test]
+fn a_journal_whose_list_is_lost_goes_with_the_last_table() {
+    let dir = common::dir();
+    unmerged(dir.path(), |store| {
+        write(store, &notes(0..200, "old", 50));
+        write(store, &notes(0..300, "new", 50))
+    });
+    let view = Volume::open_read_only(common::placement(dir.path()), &options()).unwrap().view();
+    let mut pages = view.pages().unwrap().into_iter().map(|page| view.read(page).unwrap());
+    let list = pages.find(|page| page[..8] == [0; 8] && page[8] != 0).unwrap();
+    replace(dir.path(), &list[8..48], "bad");
+    drop(view);
+    let mut losses = 0;
+    assert!(read(&on_disk(dir.path()).tables_left(|_| losses += 1).unwrap()) == notes(0..200, "old", 50));
+    assert_eq!(losses, 1);
+    let store = open(dir.path());
+    assert!(is_lost(store.get(NOTES, 0)));
+    store.update(|txn| txn.remove_table("notes")).unwrap().1.wait().unwrap();
+    store.wait_freed().unwrap();
+    write(&store, &notes(0..1, "newer", 50));
+    assert!(read(&store.read().unwrap()) == notes(0..1, "newer", 50));
 }
 
 #[cfg(feature = "cli")]

@@ -33,7 +33,7 @@ struct LivenessSample {
     died: u64,
     /// Those that are known to have died before.
     died_before: u64,
-    /// The mean length of its images, which may be packed.
+    /// The mean length of its images, which may be packed, with their deltas.
     image_len: Option<u64>,
 }
 

@@ -13,6 +13,7 @@ use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::prepare::ByPage;
 use crate::lsn::{Lsn, PageId};
 use parking_lot::Mutex;
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The most records of a frame that are looked up.
@@ -30,10 +31,12 @@ impl RecentlyDead {
     pub fn record(&self, content: &MtrContent, mut before: ByPage<Option<PageHead>>, image: impl Fn(PageId) -> bool) {
         let whole = |c: &&MtrChange| !c.fresh && (!matches!(c.what, ChangeKind::Patch { .. }) || image(c.page));
         let whole = content.changes.iter().filter(whole);
-        let heads = whole.filter_map(|c| before.remove(&c.page).flatten());
+        let heads = whole.filter_map(|c| Some((before.remove(&c.page).flatten()?, matches!(c.what, ChangeKind::Free))));
         let mut died = self.0.lock();
-        for head in heads.take(DIED_MAX - died.len()) {
-            died.extend(if head.depth == 0 { Some(head.lsn) } else { Some(head.base).filter(|base| !base.is_none()) });
+        for (head, is_freed) in heads.take(DIED_MAX - died.len()) {
+            let image = if head.depth == 0 { Some(head.lsn) } else { Some(head.base).filter(|base| !base.is_none()) };
+            // A page is freed without being read, so its image may not be known. That of a journal's page is near its deltas.
+            died.extend(image.or(is_freed.then_some(head.lsn)));
         }
     }
 
@@ -73,7 +76,8 @@ pub(super) fn in_parallel<T: Sync, R: Send>(readers: usize, items: &[T], f: impl
 }
 
 impl Cleaner {
-    /// Samples a frame of the extent. Returns its bytes, how many of them are live, and the mean length of its images.
+    /// Samples a frame of the extent. Returns its bytes, how many of them are live, and the mean length of its images
+    /// with their deltas.
     pub(super) fn sample(&self, w: &Writer, kept: &[EpochEntry], stock: ExtentUsage, draw: u64) -> Option<[u64; 3]> {
         let parts = ranges_to_read(kept, stock.run, w.geometry.block());
         let (from, to) = *parts.get((draw % parts.len().max(1) as u64) as usize)?;
@@ -93,8 +97,11 @@ impl Cleaner {
             live += if found.is_some_and(|f| holds(f.chain)) { r.len } else { 0 };
         }
         let pages = of_pages.iter().map(|r| r.len).sum::<u64>();
-        let images = || records.iter().filter(|r| r.fields.kind == RecordKind::Image).map(|r| r.len);
-        let image = images().sum::<u64>() / images().count().max(1) as u64;
+        // Deltas die with their image. A page of a journal has all of its bytes in them.
+        let images = || of_pages.iter().filter(|r| r.fields.kind == RecordKind::Image);
+        let with_image: HashSet<u64> = images().map(|r| r.fields.page).collect();
+        let chains = of_pages.iter().filter(|r| with_image.contains(&r.fields.page)).map(|r| r.len).sum::<u64>();
+        let image = chains / images().count().max(1) as u64;
         Some([all, (u128::from(pages) * u128::from(live) / u128::from(of.max(1))) as u64, image])
     }
 }
