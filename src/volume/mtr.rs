@@ -4,6 +4,7 @@ use crate::engine::format::patch::{Patch, WrongRanges};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
 use crate::engine::writer::content::{ChangeKind, KnownPage, MtrChange, MtrContent};
+use crate::engine::writer::prepare::reserved_room;
 use crate::error::{ReadError, WriteError};
 use crate::lsn::{Lsn, PageId, SLOTS, Slot};
 use crate::page::Page;
@@ -58,7 +59,7 @@ impl super::Volume {
         let live = engine.quorum().live();
         let has_room = |slot: &Slot| {
             let ahead = engine.quorum().allocated_to(*slot).0.saturating_sub(tail.0);
-            ahead.saturating_add(shares[slot.index()]) >= bytes
+            ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_room(tail)
         };
         let with_room = live.minus(engine.full()).iter().filter(has_room).count();
         held + bytes <= most && with_room >= WRITE_QUORUM.min(live.len())

@@ -133,14 +133,16 @@ impl Journals {
 
     /// Decides about a commit of this size, and closes the open journal if its time has come.
     pub fn admit(&mut self, volume: &Volume, size: JournalSize, limits: JournalSize) -> Admission {
+        let held_up = if self.is_stuck { Admission::Direct } else { Admission::Wait };
+        let had_room = !self.has_room_until.is_none();
         if !self.has_room_for_merge(volume, size) {
-            // Otherwise each commit that hides a key would open a journal, with the space that is kept for removals.
-            if self.closed.is_empty() {
+            // Only once: each commit that hides a key would open another journal, with the space that is kept for removals.
+            if had_room && self.closed.len() < CLOSED_MAX {
                 self.close();
             }
-            return Admission::Direct;
+            // The room that is left is the merge's.
+            return if self.closed.is_empty() { Admission::Direct } else { held_up };
         }
-        let held_up = if self.is_stuck { Admission::Direct } else { Admission::Wait };
         if self.closed.len() >= CLOSED_MAX {
             return held_up;
         }
