@@ -1,5 +1,6 @@
 //! Reads the buffered entries of a table in order of their keys, from both ends.
 
+use crate::store::buffer::index::WriteBuffer;
 use crate::store::buffer::journal::JournalEntry;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
@@ -8,17 +9,34 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// A scan brings so many entries of a run into the processor's cache at once.
+const PREFETCHED: usize = 32;
+
 /// The keys of a run that are left.
 struct RunPart {
     layer: usize,
     keys: KeyRun,
     left: Range<usize>,
+    /// The number of keys that were taken.
+    passed: usize,
 }
 
 impl RunPart {
     #[inline]
     fn key(&self, end: RangeEnd) -> Option<SortedKey> {
         end.next(&mut self.left.clone()).map(|at| self.keys[at])
+    }
+
+    /// Goes past the key at one end.
+    #[inline]
+    fn pass(&mut self, end: RangeEnd, buffer: &WriteBuffer) {
+        end.next(&mut self.left);
+        self.passed += 1;
+        // A range that has ended after a few keys has fetched no others.
+        if self.passed % PREFETCHED == 4 {
+            let mut left = self.keys[self.left.clone()].iter();
+            buffer.prefetch_cells((0..PREFETCHED).map_while(|_| end.next(&mut left)).map(|key| key.cell));
+        }
     }
 
     /// Leaves out the keys below this one, or those from this one on.
@@ -52,7 +70,7 @@ impl BufferCursor {
         for (number, layer) in layers.0.iter().enumerate().rev() {
             for keys in layer.buffer.runs(layer.end) {
                 let left = 0..keys.partition_point(|key| key.table() <= table);
-                let mut part = RunPart { layer: number, keys, left };
+                let mut part = RunPart { layer: number, keys, left, passed: 0 };
                 part.cut(layers, RangeEnd::Front, table, from);
                 to.iter().for_each(|to| part.cut(layers, RangeEnd::Back, table, to));
                 if !part.left.is_empty() {
@@ -117,8 +135,8 @@ impl BufferCursor {
             let mut newest = None;
             for part in &mut self.parts {
                 let Some(key) = part.key(end).filter(|key| order((part.layer, *key), next).is_eq()) else { continue };
-                end.next(&mut part.left);
                 let layer = &layers[part.layer];
+                part.pass(end, &layer.buffer);
                 if newest.is_none() && key.first < layer.end {
                     newest = layer.buffer.find_in_cell(key.cell, layer.end).map(|version| (part.layer, version));
                 }

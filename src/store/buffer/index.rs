@@ -150,13 +150,33 @@ impl WriteBuffer {
         std::iter::successors(at(from), move |version| at(version.end()))
     }
 
+    /// The cell at which the search for a key begins, and the bits of its hash that belong into its cell.
+    #[inline]
+    fn first_cell(&self, table: u32, key: &[u8]) -> (usize, u32) {
+        let hash = self.hasher.hash_one((table, key));
+        ((((hash >> 32) * self.cells.len() as u64) >> 32) as usize, hash as u32 & !self.place_mask)
+    }
+
+    /// Brings the newest versions in these cells into the processor's cache. In a short loop it waits for many at once, and in a
+    /// search for one after the other.
+    pub(super) fn prefetch_cells(&self, cells: impl Iterator<Item = u32>) {
+        let bytes = self.arena.bytes();
+        let places = cells.map(|cell| (self.cells[cell as usize].load(Ordering::Relaxed) & self.place_mask) as usize);
+        let lines = places.flat_map(|place| [place, place + 64]).filter_map(|at| bytes.get(at));
+        std::hint::black_box(lines.fold(0, |all, byte| all ^ byte));
+    }
+
+    /// The same for the keys of these entries.
+    pub fn prefetch<'e>(&self, entries: impl Iterator<Item = JournalEntry<'e>>) {
+        let cells: Vec<u32> = entries.map(|entry| self.first_cell(entry.table, entry.key).0 as u32).collect();
+        self.prefetch_cells(cells.into_iter());
+    }
+
     /// A key's cell, the bits of its hash that belong there, and its newest version.
     #[inline]
     fn cell_of(&self, table: u32, key: &[u8]) -> (usize, u32, Option<BufferedVersion<'_>>) {
         let cells = &*self.cells;
-        let hash = self.hasher.hash_one((table, key));
-        let tag = hash as u32 & !self.place_mask;
-        let mut cell = (((hash >> 32) * cells.len() as u64) >> 32) as usize;
+        let (mut cell, tag) = self.first_cell(table, key);
         loop {
             let word = cells[cell].load(Ordering::Acquire);
             if word == 0 {

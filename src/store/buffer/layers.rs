@@ -57,6 +57,15 @@ impl BufferLayers {
         self.counts(number, version).then_some(version.entry)
     }
 
+    /// [`entry_of_oldest`](Self::entry_of_oldest) will be asked for these keys.
+    pub(super) fn prefetch_oldest(&self, keys: &[SortedKey]) {
+        let Some((oldest, newer)) = self.0.split_first() else { return };
+        oldest.buffer.prefetch_cells(keys.iter().map(|key| key.cell));
+        newer
+            .iter()
+            .for_each(|layer| layer.buffer.prefetch(keys.iter().filter_map(|key| oldest.entry_in_cell(key.cell))));
+    }
+
     /// The entry of a key of the oldest layer, if it tells the key's value.
     pub(super) fn entry_of_oldest(&self, key: &SortedKey) -> Option<JournalEntry<'_>> {
         let (oldest, newer) = self.0.split_first()?;

@@ -1,11 +1,14 @@
 //! Memory that one thread fills while others read it without a lock. The system provides each page at its first use, and gets
 //! all of them back at the drop.
 
-use memmap2::{MmapMut, MmapRaw};
+use memmap2::{Advice, MmapMut, MmapRaw};
 use parking_lot::Mutex;
 use std::io;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+
+/// An arena has small pages up to here, so that a few entries take little memory.
+const HUGE_PAGE: usize = 2 << 20;
 
 fn zeros(len: usize) -> io::Result<MmapRaw> {
     Ok(MmapMut::map_anon(len.max(1))?.into())
@@ -20,7 +23,12 @@ pub(super) struct ByteArena {
 
 impl ByteArena {
     pub fn new(capacity: usize) -> io::Result<ByteArena> {
-        Ok(ByteArena { map: zeros(capacity)?, len: AtomicUsize::new(0), appending: Mutex::new(()) })
+        let map = zeros(capacity)?;
+        if let Some(rest) = capacity.checked_sub(HUGE_PAGE) {
+            // Entries are read at random, and each small page costs a look into the page table. Without huge pages all works, too.
+            let _ = map.advise_range(Advice::HugePage, HUGE_PAGE, rest);
+        }
+        Ok(ByteArena { map, len: AtomicUsize::new(0), appending: Mutex::new(()) })
     }
 
     /// All that was appended so far.

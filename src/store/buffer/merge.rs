@@ -8,7 +8,7 @@ use crate::store::Inner;
 use crate::store::apply;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
-use crate::store::buffer::sorted::{KeyRun, SortedKey};
+use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
 use crate::store::catalogue::Catalogue;
 use crate::store::commit::is_full;
 use crate::store::edit::{Edit, of_commit};
@@ -26,6 +26,8 @@ const STEP_BYTES: usize = 128 << 10;
 const STEP_LEAVES: usize = 64;
 /// The most keys of a step.
 const STEP_KEYS: usize = 2048;
+/// So many entries are brought into the processor's cache at once.
+const PREFETCHED: usize = 64;
 /// The most bytes of entries that move on to a newer journal, because their leaves cannot be read.
 const LEFT_MAX: usize = 256 << 10;
 /// The most that move on because the volume is full. Their journal must be longer than they are by this much, too.
@@ -84,7 +86,8 @@ impl JournalMerge {
         let mut leaves = Vec::new();
         while count < keys.len() && leaves.len() < most {
             let path = entry.tree.path_to(pages, keys[count].bytes(buffer))?;
-            count += keys[count..].iter().take_while(|key| path.covers(key.bytes(buffer))).count();
+            let is_below = |key: &SortedKey, end: &[u8]| key.order(buffer, head_of(table, end), || end).is_lt();
+            count += keys[count..].partition_point(|key| path.end.as_deref().is_none_or(|end| is_below(key, end)));
             leaves.push(path.leaf);
         }
         Ok((count, leaves))
@@ -112,6 +115,9 @@ impl JournalMerge {
             if bytes >= step_bytes {
                 end = place;
                 break;
+            }
+            if place % PREFETCHED == 0 {
+                layers.prefetch_oldest(&keys[place..count.min(place + PREFETCHED)]);
             }
             let Some(entry) = self.entry(layers, key) else { continue };
             bytes += entry.len();

@@ -201,6 +201,9 @@ impl Journals {
         // A reader whose view has the commit waits here until the buffer has it, too.
         let mut filler = open.buffer.filler();
         let commit = mtr.append()?;
+        if batch.size().entries > 1 {
+            open.buffer.prefetch(batch.iter().map(|(entry, _)| entry));
+        }
         assert!(batch.iter().all(|(entry, bytes)| filler.push(entry, bytes)), "the journal has room for the entries");
         open.end = end;
         Ok(commit)

@@ -34,12 +34,12 @@ pub(crate) struct LeafPath {
     steps: Vec<Descent>,
     pub leaf: PageId,
     /// The lowest key behind the leaf.
-    end: Option<Vec<u8>>,
+    pub end: Option<Vec<u8>>,
 }
 
 impl LeafPath {
     /// Whether the leaf covers a key that is not below the one that has led to it.
-    pub fn covers(&self, key: &[u8]) -> bool {
+    fn covers(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| key < end)
     }
 }
