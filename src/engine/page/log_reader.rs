@@ -271,18 +271,15 @@ impl LogReader {
         found
     }
 
-    /// The bytes of a frame on one slot, unchecked. It has none if they cannot be read.
-    pub fn frame(&self, at: Lsn) -> Vec<u8> {
-        let mut frame = Vec::new();
-        let Some((slot, dir)) = self.order().find_map(|s| Some((s, self.dirs[s.index()].as_ref()?))) else {
-            return frame;
-        };
+    /// Replaces `frame` by the bytes of a frame on one slot, unchecked. It gets none if they cannot be read.
+    pub fn read_frame(&self, at: Lsn, frame: &mut Vec<u8>) {
+        frame.clear();
+        let Some((slot, dir)) = self.order().find_map(|s| Some((s, self.dirs[s.index()].as_ref()?))) else { return };
         let (name, offset) = FileName::segment_of(at, self.geometry.pg_size);
-        let read = dir.read_with(name, offset, format::FRAME as usize, &mut |bytes| bytes.clone_into(&mut frame));
+        let read = dir.read_with(name, offset, format::FRAME as usize, &mut |bytes| bytes.clone_into(frame));
         if read.is_err_and(|e| e.kind() == io::ErrorKind::TimedOut) {
             self.is_hung(slot);
         }
-        frame
     }
 
     /// A read of the slot has timed out: it is asked last for a while.

@@ -23,8 +23,9 @@ impl LogWindow {
         let frame = Lsn(lsn.0 - lsn.0 % format::FRAME);
         let is_close = std::mem::replace(&mut self.last, lsn).0.abs_diff(lsn.0) <= CLOSE;
         if is_close && self.frames.iter().all(|(at, _)| *at != frame) {
-            self.frames.truncate(FRAMES_MAX - 1);
-            self.frames.push_front((frame, reader.frame(frame)));
+            let mut bytes = self.frames.remove(FRAMES_MAX - 1).map_or(Vec::new(), |(_, oldest)| oldest);
+            reader.read_frame(frame, &mut bytes);
+            self.frames.push_front((frame, bytes));
         }
         let (_, bytes) = self.frames.iter().find(|(at, _)| *at == frame)?;
         reader.check(bytes.get((lsn - frame) as usize..)?, lsn).ok()
