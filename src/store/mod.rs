@@ -51,7 +51,7 @@ pub(crate) mod write;
 
 use crate::engine::writer::pool::Pool;
 use crate::error::WriteError;
-use crate::lsn::PageId;
+use crate::lsn::{Lsn, PageId};
 use crate::options::Options;
 use crate::placement::Placement;
 use crate::store::buffer::merger::Merger;
@@ -221,7 +221,9 @@ impl Store {
         let catalogue = inner.catalogue()?;
         // An earlier process may have left something. If the catalogue cannot be read, the merge reports that.
         inner.free_soon();
-        if !catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).is_ok_and(|journals| journals.is_empty()) {
+        let oldest = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).map(|all| all.first().copied());
+        if !matches!(oldest, Ok(None)) {
+            inner.volume.expect_frees_from(oldest.ok().flatten().map(|journal| Lsn(journal.id)));
             inner.merge_soon(&mut inner.lock_newest());
         }
         Ok(store)

@@ -209,6 +209,12 @@ impl Volume {
         self.handle.writer.appended()
     }
 
+    /// The pages of journals lie above this address, and will be freed soon. None if there are none.
+    pub(crate) fn expect_frees_from(&self, from: Option<Lsn>) {
+        let writer = &self.handle.writer;
+        writer.cleaner.spare_from(from, writer.clock.now());
+    }
+
     /// False once the volume is closed, read-only or taken over.
     pub(crate) fn takes_writes(&self) -> bool {
         self.handle.writer.check_open().is_ok()

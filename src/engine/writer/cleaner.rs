@@ -43,6 +43,8 @@ const REST: u32 = 3;
 const BESIDE: u64 = 128 << 10;
 /// Cleaning that was put off begins this long after the last commit.
 const PATIENCE: Duration = Duration::from_millis(500);
+/// The longest time for which log is left alone because its pages are about to be freed.
+const SPARED_MAX: Duration = Duration::from_secs(120);
 /// The pause after a step that failed, or that waits for something that may take long.
 const AGAIN: Duration = Duration::from_secs(1);
 /// The most cleaned extents that wait for a checkpoint; fewer if an eighth of what is live is less.
@@ -120,6 +122,8 @@ pub struct CleanerState {
     idle_at: Option<u64>,
     /// An extent would be cleaned if no commits were made. They make more of it dead, so that less is relocated later.
     put_off: bool,
+    /// Log above this address is left alone: see [`Cleaner::spare_from`].
+    spared: Option<Lsn>,
     /// The volume is about to close, so nothing is put off.
     is_last_chance: bool,
     /// The `progress` at which a request found nothing to reclaim.
@@ -224,6 +228,8 @@ pub(crate) struct Cleaner {
     pub free_step: Mutex<Option<compact::UnusedPagesStep>>,
     /// No space can be gained by relocating pages, so MTRs that only free pages may use the cleaner's room.
     pub exhausted: AtomicBool,
+    /// See [`Cleaner::spare_from`], and the time until which that holds.
+    spared: Mutex<Option<(Lsn, Duration)>>,
 }
 
 impl Cleaner {
@@ -235,7 +241,20 @@ impl Cleaner {
             unfinished: Mutex::default(),
             free_step: Mutex::default(),
             exhausted: AtomicBool::new(false),
+            spared: Mutex::default(),
         }
+    }
+
+    /// Many pages above this address are about to be freed, as those of a journal are. Relocating them would be in vain, so
+    /// that log is cleaned only if space is short.
+    pub fn spare_from(&self, from: Option<Lsn>, now: Duration) {
+        *self.spared.lock() = from.map(|from| (from, now + SPARED_MAX));
+    }
+
+    /// The log is spared only while it is well within its bound.
+    fn spared_now(&self, w: &Writer, r: &CleanerState, now: Duration) -> Option<Lsn> {
+        let (from, until) = (*self.spared.lock())?;
+        (now < until && !r.is_last_chance && self.below_bound(w, r) > self.unit(w, r)).then_some(from)
     }
 
     /// One turn. Returns how long until the next one; none if there is nothing to do.
@@ -257,6 +276,10 @@ impl Cleaner {
         let behind = left == 0;
         let busy = busy && !behind;
         reclaim.beside = busy;
+        let spared = self.spared_now(w, &reclaim, now);
+        if std::mem::replace(&mut reclaim.spared, spared).is_some_and(|before| spared != Some(before)) {
+            reclaim.idle_at = None;
+        }
         let mut step = self.step(w, &mut reclaim);
         for _ in 1..STEPS {
             let full = busy && w.front.tail() > w.tickets.vdl() + BESIDE;
@@ -300,7 +323,8 @@ impl Cleaner {
         // In this order, so that all deaths below the progress are counted when nothing is found.
         let progress = self.progress(w);
         self.count_recently_dead(w, r);
-        if let Some(extent) = r.extent.take() {
+        let spared = r.spared.filter(|_| !r.requested && r.reseal_below.is_none()).unwrap_or(Lsn::MAX);
+        if let Some(extent) = r.extent.take().filter(|extent| extent.run.to <= spared) {
             return self.clean(w, r, extent);
         }
         let narrow = w.clock.now() < r.narrow_until || w.replication.lock(w).is_short_of_space();
@@ -372,7 +396,9 @@ impl Cleaner {
             r.extent = Some(ExtentCleaner::new(run, 0, &kept, w.geometry.block()));
             return Ok(CleanerStep::More);
         }
-        if let Some(extent) = r.liveness.victim(&extents, least_dead, may).filter(|_| wanted && !full) {
+        if let Some(extent) =
+            r.liveness.victim(&extents, least_dead, |s| may(s) && s.run.to <= spared).filter(|_| wanted && !full)
+        {
             let dead = r.liveness.dead_share(&extent);
             seeded_bug!(SampleTrusted: if dead == 256 {
                 r.queue.add_cleaned(extent.run, w.front.tail());

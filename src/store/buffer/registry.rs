@@ -154,6 +154,7 @@ fn add(
     page: &JournalPage<'_>,
 ) -> Result<(), StoreError> {
     let known = buffer.len().checked_sub(page.before).ok_or(Damage("entries of its journal are missing").at(id))?;
+    buffer.prefetch(page.entries().skip(known as usize).map(|(entry, _)| entry));
     match page.entries().skip(known as usize).all(|(entry, bytes)| filler.push(entry, bytes)) {
         true => Ok(()),
         false => Err(Damage("its journal is longer than the catalogue says").at(id)),

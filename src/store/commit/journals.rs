@@ -106,8 +106,15 @@ impl Journals {
 
     /// Lets the buffers go that no durable state needs any more.
     pub fn release_merged(&self, volume: &Volume) {
-        self.registry.keep(volume.appended(), &self.layers());
+        self.announce(volume, volume.appended());
         self.registry.forget_past();
+    }
+
+    /// Tells readers and the cleaner which journals the state at this address has.
+    fn announce(&self, volume: &Volume, at: Lsn) {
+        let layers = self.layers();
+        self.registry.keep(at, &layers);
+        volume.expect_frees_from(layers.0.first().map(|oldest| Lsn(oldest.buffer.journal.id)));
     }
 
     /// The share of its work that the merge has left, of a full journal at most.
@@ -187,7 +194,7 @@ impl Journals {
         let made = edit.finish().append().map_err(of_commit)?;
         self.close();
         self.open = Some(OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: Instant::now() });
-        self.registry.keep(made.lsn(), &self.layers());
+        self.announce(volume, made.lsn());
         Ok(())
     }
 
