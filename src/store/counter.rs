@@ -48,8 +48,7 @@ impl Addition {
     pub fn sum(self, table: &str, pages: &impl ReadPages, old: Option<Stored>) -> Result<Stored, StoreError> {
         let old = old.map(|old| fetch(pages, old)).transpose()?;
         let sum = (self.add_to)(old.as_deref(), self.amount)?;
-        sum.map(|sum| Stored::Near(sum.into()))
-            .ok_or_else(|| StoreError::Overflow { table: table.into(), amount: self.amount })
+        sum.map(|sum| Stored::Near(sum.into())).ok_or_else(|| StoreError::Overflow { table: table.into() })
     }
 }
 

@@ -166,14 +166,10 @@ pub enum StoreError {
         waited: std::time::Duration,
     },
     /// The type of a counter cannot hold its sum. Nothing of the call, or of the commit, was written.
-    #[error(
-        "adding {amount} to a value of table {table:?} leaves the range of its type: add less, or use a wider type"
-    )]
+    #[error("a sum in table {table:?} leaves the range of its type: add or subtract less, or use a wider type")]
     Overflow {
         /// The table's name.
         table: String,
-        /// The amount that was added.
-        amount: i128,
     },
     /// A page of the write buffer's journal cannot be read, for this reason. Nothing tells which keys it had, so no table can be
     /// read or written. Files can. See [A lost journal](crate::manual::troubleshooting#a-lost-journal).

@@ -172,7 +172,7 @@ fn a_sum_that_its_type_cannot_hold_is_refused() {
     let [first, second] = [take(), take()];
     drop(first.commit().unwrap());
     for refused in [second.commit(), store.add(NUMBERS, 30, -2)] {
-        assert!(matches!(refused, Err(StoreError::Overflow { amount: -2, .. })), "{refused:?}");
+        assert!(matches!(refused, Err(StoreError::Overflow { .. })), "{refused:?}");
     }
     assert_eq!(value(&store, NUMBERS, 30), Some(1));
 }
