@@ -99,25 +99,34 @@ impl TableChanges {
         self.added.contains_key(key) || !self.written.contains_key(key) && self.removed.around(key).is_none()
     }
 
-    /// The bytes that `set` takes more, or less if it is negative.
-    pub fn growth(&self, key: &[u8], value: Option<&Stored>) -> isize {
-        let old = self.written.get(key).map_or(0, |old| size(key, in_memory(old.as_ref())));
-        size(key, in_memory(value)) as isize - old as isize
-    }
-
-    /// Writes a value, or removes the key.
-    pub fn set(&mut self, key: Vec<u8>, value: Option<Stored>) {
-        self.bytes = self.bytes.saturating_add_signed(self.growth(&key, value.as_ref()));
+    /// Writes a value, or removes the key. `take_memory` gets the bytes that this takes more, or less if it is negative. If it
+    /// fails, nothing has changed.
+    pub fn set<E>(
+        &mut self,
+        key: Vec<u8>,
+        value: Option<Stored>,
+        take_memory: impl FnOnce(isize) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let place = self.written.entry(key);
+        let key = place.key();
+        let old = match &place {
+            btree_map::Entry::Occupied(old) => size(key, in_memory(old.get().as_ref())),
+            btree_map::Entry::Vacant(_) => 0,
+        };
+        let growth = size(key, in_memory(value.as_ref())) as isize - old as isize;
+        take_memory(growth)?;
+        self.bytes = self.bytes.saturating_add_signed(growth);
         if let Some(Stored::Ahead(ahead)) = &value {
             self.store = ahead.draft.store();
         }
         let learned = self.learned.0.get_mut();
         learned.len = None;
         if value.is_some() {
-            learned.gaps.remove(&key);
+            learned.gaps.remove(key);
         }
-        self.added.remove(&key);
-        self.written.insert(key, value);
+        self.added.remove(key);
+        *place.or_default() = value;
+        Ok(())
     }
 
     /// Makes each sum again, with `sum`.
@@ -196,11 +205,11 @@ mod tests {
             for (kind, a, b) in steps {
                 match kind {
                     0 => {
-                        changes.set(vec![a], Some(Stored::Near(Bytes::copy_from_slice(&[b]))));
+                        changes.set(vec![a], Some(Stored::Near(Bytes::copy_from_slice(&[b]))), |_| Ok::<_, ()>(())).unwrap();
                         model.insert(a, Some(b));
                     }
                     1 => {
-                        changes.set(vec![a], None);
+                        changes.set(vec![a], None, |_| Ok::<_, ()>(())).unwrap();
                         model.insert(a, None);
                     }
                     _ => {

@@ -78,8 +78,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let len = self.known_len().and_then(after);
         let txn = self.txn;
         let changes = self.changes_mut();
-        txn.take_memory(changes.growth(&key, value.as_ref()))?;
-        changes.set(key, value);
+        changes.set(key, value, |bytes| txn.take_memory(bytes))?;
         len.inspect(|len| changes.note_len(*len));
         Ok(())
     }
