@@ -39,8 +39,7 @@ pub fn journal(data: &[u8]) {
     let mut journals = Vec::new();
     for _ in 0..u.int_in_range(1..=3).unwrap_or(1) {
         let mut edit = edit();
-        let journal = Journal { id: store.volume().appended().0, list: edit.alloc().unwrap(), limits: LIMITS };
-        catalogue.add_journal(&mut edit, &journal).unwrap();
+        let journal = catalogue.make_journal(&mut edit, store.volume().appended(), LIMITS).unwrap();
         drop(edit.finish().commit().unwrap());
         let mut mtr = store.volume().begin();
         JournalEnd::new(journal.list).write(&mut mtr, PAGE, &entries(&mut u, table, &mut buffered)).unwrap();
@@ -118,11 +117,11 @@ fn damage(
         }
         1 => {
             let limits = JournalSize { entries: number(u)? as u32 >> 8, bytes: number(u)? as u32 >> 1 };
-            catalogue.add_journal(edit, &Journal { limits, ..journal }).ok()?;
+            catalogue.set_journal(edit, &Journal { limits, ..journal }).ok()?;
         }
         2 => {
-            let id = if u.arbitrary().ok()? { journal.id } else { number(u)? };
-            catalogue.add_journal(edit, &Journal { id, list: PageId(number(u)?), ..journal }).ok()?;
+            let place = if u.arbitrary().ok()? { journal.number } else { number(u)? };
+            catalogue.set_journal(edit, &Journal { number: place, list: PageId(number(u)?), ..journal }).ok()?;
         }
         3 => {
             let old = catalogue.tree_entry(edit, table).ok()??;

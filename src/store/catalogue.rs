@@ -12,7 +12,7 @@ use crate::lsn::PageId;
 use crate::store::blocks::{Blocks, Detached};
 use crate::store::draft;
 use crate::store::error::StoreError;
-use crate::store::node::{self, CellValue};
+use crate::store::node::{self, CellValue, Damage};
 use crate::store::old_files::{self, OldPart};
 use crate::store::pages::{PagesMut, ReadPages, is_zero};
 use crate::store::tree::range::Entries;
@@ -37,6 +37,8 @@ const TREE: u8 = 5;
 
 /// The counter of tables: the last number that was given to one.
 const TABLES: u8 = 0;
+/// That of journals.
+const JOURNALS: u8 = 1;
 
 /// The catalogue of a store, by its tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -222,8 +224,8 @@ impl Catalogue {
             Some(last) => decode_value::<u64>(&last)?,
             None => 0,
         };
-        self.put(pages, &key, &own_value::<u64>(&(last + 1)))?;
-        Ok(last + 1)
+        let next = last.checked_add(1).ok_or(Damage("a counter has no number left").at(self.tree.root))?;
+        self.put(pages, &key, &own_value::<u64>(&next)).map(|()| next)
     }
 
     /// The entries of one kind, in order of their keys.

@@ -1,6 +1,7 @@
 //! Counts the entries of a table without reading it whole.
 
 use crate::lsn::PageId;
+use crate::store::buffer::merge::is_damage;
 use crate::store::catalogue::{Catalogue, Part, TreeEntry};
 use crate::store::changes::TableChanges;
 use crate::store::error::StoreError;
@@ -87,16 +88,20 @@ fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
     let Some((entries, series)) = entry.and_then(|entry| Some((entry.entries()?, entry.series))) else {
         return of_leaves(pages, table.tree, &ALL_KEYS);
     };
-    let mut removed = unfreed(pages, catalogue, table.number, series)?;
-    let mut left = LeafWalk { left: vec![table.tree.root], entries: 0 };
-    loop {
-        if let Some(removed) = removed.step(pages)? {
-            return Ok(entries.saturating_sub(removed));
+    let race = || {
+        let mut removed = unfreed(pages, catalogue, table.number, series)?;
+        let mut left = LeafWalk { left: vec![table.tree.root], entries: 0 };
+        loop {
+            if let Some(removed) = removed.step(pages)? {
+                return Ok(entries.saturating_sub(removed));
+            }
+            if let Some(entries) = left.step(pages)? {
+                return Ok(entries);
+            }
         }
-        if let Some(entries) = left.step(pages)? {
-            return Ok(entries);
-        }
-    }
+    };
+    // A lost page of a removed range is no fault of any table.
+    race().or_else(|e| if is_damage(&e) { of_leaves(pages, table.tree, &ALL_KEYS) } else { Err(e) })
 }
 
 fn of_leaves(pages: &TxnSnapshot, tree: Tree, keys: &ByteRange) -> Result<u64, StoreError> {

@@ -51,7 +51,7 @@ pub(crate) mod write;
 
 use crate::engine::writer::pool::Pool;
 use crate::error::WriteError;
-use crate::lsn::{Lsn, PageId};
+use crate::lsn::PageId;
 use crate::options::Options;
 use crate::placement::Placement;
 use crate::store::buffer::merger::Merger;
@@ -223,7 +223,7 @@ impl Store {
         inner.free_soon();
         let oldest = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).map(|all| all.first().copied());
         if !matches!(oldest, Ok(None)) {
-            inner.volume.expect_frees_from(oldest.ok().flatten().map(|journal| Lsn(journal.id)));
+            inner.volume.expect_frees_from(oldest.ok().flatten().map(|journal| journal.made_at));
             inner.merge_soon(&mut inner.lock_newest());
         }
         Ok(store)

@@ -2,7 +2,7 @@
 
 use super::{BLOBS, NOTES, Notes, create, notes, on_disk, open, options, read, stuck, unmerged, until, write};
 use crate::common;
-use quorate::{ErrorKind, Store, StoreError, Volume};
+use quorate::{ErrorKind, Store, StoreError, Table, Volume};
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -58,6 +58,16 @@ fn a_lost_leaf_stops_no_other_merge_and_no_freeing_and_goes_with_its_table() {
     assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
     assert!(store.bytes_freed() >= before + 100_000);
     assert_eq!(stuck(&store), None);
+}
+
+#[test]
+fn a_lost_leaf_of_a_removed_range_spoils_no_len() {
+    let dir = common::dir();
+    let store = with_lost_leaf(dir.path());
+    store.update(|txn| txn.table(NOTES)?.remove_range(200..800)).unwrap().1.wait().unwrap();
+    assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
+    let txn = store.read().unwrap();
+    assert_eq!((txn.table(NOTES).unwrap().len().unwrap(), txn.table(BLOBS).unwrap().len().unwrap()), (400, 0));
 }
 
 #[test]
@@ -118,6 +128,7 @@ fn a_lost_journal_page_stops_tables_and_no_files_until_a_rewind() {
     lose_journal_page(dir.path());
     let store = open(dir.path());
     assert!(is_lost(store.get(NOTES, 0)) && is_lost(store.get(BLOBS, 1)) && is_lost(store.insert(NOTES, 0, "x")));
+    assert!(is_lost(store.insert(Table::<u8, u8>::new("new"), 0, 0)));
     assert!(is_lost(store.read().unwrap().verify()) && is_lost(store.wait_freed()));
     assert!(stuck(&store).unwrap().contains("journal is lost"));
     store.update(|txn| txn.file("file")?.write_at(4, b"!")).unwrap().1.wait().unwrap();
@@ -200,6 +211,8 @@ fn the_command_tells_of_a_lost_journal_page_and_saves_the_rest() {
     if common::cases(0, 1) == 0 {
         return;
     }
+    let removed = run(&["rm", &volume, "file"]);
+    assert!(removed.code == 0 && removed.err.contains("journal is lost"), "{}", removed.err);
     let saved = dir.path().join("saved");
     fs::write(&saved, &dump.out).unwrap();
     ["notes", "blobs"].into_iter().for_each(|table| drop(ok(&["drop", &volume, table])));

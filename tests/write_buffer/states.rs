@@ -72,6 +72,28 @@ fn snapshots_and_clones_have_the_buffered_entries() {
 }
 
 #[test]
+fn a_clone_with_a_shorter_log_puts_its_journals_behind_those_of_its_origin() {
+    let [dir, other] = [(); 2].map(|()| common::dir());
+    let store = Store::create(dir.path(), &options(LARGE)).unwrap();
+    (0..20).for_each(|round| store.insert(WIDE, 0, &[round; 100_000][..]).unwrap().wait().unwrap());
+    store.wait_freed().unwrap();
+    let volume = store.volume().clone();
+    drop(store);
+    let last = leave_journal(&volume);
+    // The view of a reader is copied on every file system.
+    let reader = Volume::open_read_only(dir.path(), &options(LARGE)).unwrap();
+    let clone = reader.view_visible().clone_to(other.path(), &options(LARGE)).unwrap();
+    assert!(has_journal(clone.view()) && clone.view().lsn().0 < 1 << 20);
+    let store = Store::over(clone).unwrap();
+    let end = commit_all(&store, last + 1..=last + 1);
+    assert_eq!(verified(&store.read_at(end).unwrap()), last + 1);
+    store.close().unwrap();
+    let closed = Volume::open_read_only(other.path(), &options(LARGE)).unwrap();
+    assert!(!has_journal(closed.view()));
+    assert_eq!(verified(&ReadTxn::of(closed.view()).unwrap()), last + 1);
+}
+
+#[test]
 fn old_states_give_up_their_buffers_and_stay_readable() {
     let dir = common::dir();
     let store = Store::create(dir.path(), &options(1 << 20)).unwrap();

@@ -26,9 +26,18 @@ pub fn freeing_after<R>(store: &Store, work: impl FnOnce(&Store) -> Result<R, Cl
     let result = work(store);
     // After a failure the first error is the one to tell.
     if let (Err(e), Ok(_)) = (free_unused(store), &result) {
-        warn(format!("the space of removed data was not freed: {}; `quorate compact` tries again", e.message));
+        warn_not_freed(&e);
     }
     result
+}
+
+fn warn_not_freed(e: &CliError) {
+    warn(format!("the space of removed data was not freed: {}; `quorate compact` tries again", e.message));
+}
+
+/// Frees the pages of all that was removed or replaced. A failure stops no command: files do not depend on the merge of tables.
+pub fn free_or_warn(store: &Store) {
+    store.wait_freed().unwrap_or_else(|e| warn_not_freed(&e.into()));
 }
 
 /// Frees the pages of all that was removed or replaced, and of all that killed processes have left.
@@ -42,7 +51,8 @@ pub fn free_unused(store: &Store) -> Result<(), CliError> {
 pub fn open(volume: &Volume) -> Result<Store, CliError> {
     let store = Store::over(volume.clone())?;
     remove(&store, BENCH_FILE)?;
-    store.wait_freed()?;
+    // The command frees again after its work, and warns then.
+    let _ = store.wait_freed();
     Ok(store)
 }
 

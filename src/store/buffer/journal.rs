@@ -8,7 +8,7 @@
 //! All numbers are little-endian. List pages name the pages in order, as those of a [`draft`](crate::store::draft) do.
 
 use crate::error::WriteError;
-use crate::lsn::PageId;
+use crate::lsn::{Lsn, PageId};
 use crate::store::draft::IDS_AT;
 use crate::store::error::StoreError;
 use crate::store::node::{self, Damage};
@@ -32,11 +32,13 @@ struct EntryHeader {
     value: U16,
 }
 
-/// A journal's entry in the catalogue.
+/// A journal's entry in the catalogue. No two journals of a volume have the same, not even after a rewind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Journal {
-    /// The end of the log when it was made. No two journals have the same, not even after a rewind.
-    pub id: u64,
+    /// It is higher than those of the earlier journals of its state. After a rewind numbers are given again.
+    pub number: u64,
+    /// The end of the log when it was made. In a clone that may be an address of the origin's log, which tells no order.
+    pub made_at: Lsn,
     /// Its first list page.
     pub list: PageId,
     pub limits: JournalSize,

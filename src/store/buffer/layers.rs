@@ -106,7 +106,7 @@ impl BufferLayers {
 
     /// The place behind its own entries of this layer's journal.
     fn end_in(&self, layer: &BufferLayer) -> u32 {
-        let own = self.0.iter().find(|own| own.buffer.journal.id == layer.buffer.journal.id);
+        let own = self.0.iter().find(|own| own.buffer.journal == layer.buffer.journal);
         own.map_or(FIRST_PLACE, |own| own.end)
     }
 }

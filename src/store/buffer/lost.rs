@@ -17,8 +17,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The id of the next buffer that lacks entries. Buffers with one id have the same entries, and no log gets this long.
-static NEXT_ID: AtomicU64 = AtomicU64::new(1 << 63);
+/// The number of the next buffer that lacks entries. Buffers of one journal have the same entries, and no journal has this one.
+static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1 << 63);
 
 /// The error for users, if a journal could not be read for this reason.
 pub(crate) fn of_journal(e: StoreError) -> StoreError {
@@ -62,7 +62,8 @@ fn readable_layer(
     lost: &mut impl FnMut(StoreError),
 ) -> Result<BufferLayer, StoreError> {
     let listed = ListedPages::of(pages, &journal)?;
-    let buffer = Arc::new(WriteBuffer::new(Journal { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), ..journal })?);
+    let buffer =
+        Arc::new(WriteBuffer::new(Journal { number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed), ..journal })?);
     let mut filler = buffer.filler();
     let mut expected = Some(0);
     for id in listed.ids {

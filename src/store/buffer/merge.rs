@@ -41,6 +41,8 @@ pub(crate) struct JournalMerge {
     mtr: Mtr,
     catalogue: Catalogue,
     layer: BufferLayer,
+    /// The address at which its journal was made.
+    pub made_at: Lsn,
     keys: KeyRun,
     /// The number of keys that are done.
     done: usize,
@@ -69,11 +71,6 @@ pub(crate) fn is_damage(e: &StoreError) -> bool {
 }
 
 impl JournalMerge {
-    /// The address at which its journal was made.
-    pub fn journal(&self) -> Lsn {
-        Lsn(self.layer.buffer.journal.id)
-    }
-
     /// The number of the next keys that belong to one table and to at most `most` leaves, and these leaves.
     fn plan(&self, pages: &TxnSnapshot, most: usize) -> Result<(usize, Vec<PageId>), StoreError> {
         let rest = &self.keys[self.done..];
@@ -249,17 +246,22 @@ impl Inner {
         state.follow(mtr.timeline());
         let Some(catalogue) = state.catalogue(&self.volume)? else { return Ok(None) };
         let journals = state.journals(&self.volume)?;
-        if journals.closed.is_empty() && journals.open.as_ref().is_some_and(|open| open.buffer.journal.id < before.0) {
+        if journals.closed.is_empty() && journals.open.as_ref().is_some_and(|open| open.buffer.journal.made_at < before)
+        {
             journals.close();
         }
-        let oldest = journals.closed.first().filter(|oldest| before.is_none() || oldest.buffer.journal.id < before.0);
-        let Some(layer) = oldest.cloned() else { return Ok(None) };
+        let Some(layer) = journals.closed.first().cloned() else { return Ok(None) };
+        let made_at = journals.made_at(&layer.buffer.journal);
+        if !before.is_none() && made_at >= before {
+            return Ok(None);
+        }
         drop(state);
         let keys = layer.buffer.one_run(layer.end);
         Ok(Some(JournalMerge {
             mtr,
             catalogue,
             layer,
+            made_at,
             keys,
             done: 0,
             left: Vec::new(),

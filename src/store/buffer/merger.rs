@@ -77,7 +77,7 @@ impl Merger {
 struct MergerThread {
     store: Weak<Inner>,
     /// The open journal, its number of entries, and the time since which it has them.
-    seen: (u64, u32, Instant),
+    seen: (Lsn, u32, Instant),
     /// The pause after the next failure, and the end of that after the last one.
     pause: Duration,
     paused_until: Instant,
@@ -117,8 +117,8 @@ impl MergerThread {
         if let Some(journals) = state.journals.as_mut().filter(|journals| journals.closed.is_empty())
             && let Some(open) = &journals.open
         {
-            if (self.seen.0, self.seen.1) != (open.buffer.journal.id, open.buffer.len()) {
-                self.seen = (open.buffer.journal.id, open.buffer.len(), now);
+            if (self.seen.0, self.seen.1) != (open.buffer.journal.made_at, open.buffer.len()) {
+                self.seen = (open.buffer.journal.made_at, open.buffer.len(), now);
             }
             if now - self.seen.2 < IDLE && now.saturating_duration_since(open.opened_at) < AGE_MAX {
                 return Some(IDLE / 4);
@@ -160,7 +160,7 @@ impl Inner {
         self.check_here()?;
         let mut work = self.merger.work.lock();
         let removals = self.merger.removals();
-        let is_newer = work.as_ref().is_some_and(|merge| !before.is_none() && merge.journal() >= before);
+        let is_newer = work.as_ref().is_some_and(|merge| !before.is_none() && merge.made_at >= before);
         let step = if is_newer { Ok(MergeStep::Idle) } else { self.merge_step(&mut work, before) };
         let mut state = self.lock_newest();
         if !matches!(step, Ok(MergeStep::Idle)) {
@@ -191,7 +191,7 @@ impl Inner {
         let mut trouble = self.merger.trouble.lock();
         let has_held = trouble.holds();
         let journals = state.journals.as_ref().filter(|_| has_held).map(|journals| JournalsLeft {
-            oldest: journals.layers().0.first().map(|layer| Lsn(layer.buffer.journal.id)),
+            oldest: journals.layers().0.first().map(|layer| journals.made_at(&layer.buffer.journal)),
             has_closed: !journals.closed.is_empty(),
         });
         trouble.follow(self.volume.begin().timeline(), journals);
@@ -238,7 +238,7 @@ impl Inner {
             let now = Instant::now();
             let mut thread = MergerThread {
                 store,
-                seen: (0, 0, now),
+                seen: (Lsn::NONE, 0, now),
                 pause: AFTER_FAILURE.0,
                 paused_until: now,
                 has_failed: false,

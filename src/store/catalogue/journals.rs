@@ -1,15 +1,17 @@
 //! The catalogue's entries for journals.
 
-use super::{Catalogue, JOURNAL, Part};
-use crate::lsn::PageId;
+use super::{Catalogue, JOURNAL, JOURNALS, Part};
+use crate::lsn::{Lsn, PageId};
 use crate::store::buffer::journal::{Journal, JournalSize};
 use crate::store::error::StoreError;
 use crate::store::node::Damage;
 use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::types::{decode_key, decode_value, own_key, own_value};
 
+type JournalFields = (u64, u64, u32, u32);
+
 fn key(journal: &Journal) -> Vec<u8> {
-    own_key::<(u8, u64)>(&(JOURNAL, journal.id))
+    own_key::<(u8, u64)>(&(JOURNAL, journal.number))
 }
 
 impl Catalogue {
@@ -18,20 +20,31 @@ impl Catalogue {
         let mut found = self.entries(JOURNAL);
         let mut all = Vec::new();
         while let Some((key, value)) = found.next(pages)? {
-            let (_, id) = decode_key::<(u8, u64)>(&key)?;
-            let (list, entries, bytes) = decode_value::<(u64, u32, u32)>(&self.near(value)?)?;
+            let (_, number) = decode_key::<(u8, u64)>(&key)?;
+            let (made_at, list, entries, bytes) = decode_value::<JournalFields>(&self.near(value)?)?;
             let limits = JournalSize { entries, bytes };
             if !limits.fits(JournalSize::MAX) {
                 return Err(Damage("it names a journal that is longer than any can be").at(self.tree.root));
             }
-            all.push(Journal { id, list: PageId(list), limits });
+            all.push(Journal { number, made_at: Lsn(made_at), list: PageId(list), limits });
         }
         Ok(all)
     }
 
-    pub fn add_journal(&self, pages: &mut impl PagesMut, journal: &Journal) -> Result<(), StoreError> {
-        let Journal { list, limits, .. } = journal;
-        self.put(pages, &key(journal), &own_value::<(u64, u32, u32)>(&(list.0, limits.entries, limits.bytes)))
+    /// Makes a journal without pages, which is the newest one.
+    pub fn make_journal(
+        &self,
+        pages: &mut impl PagesMut,
+        made_at: Lsn,
+        limits: JournalSize,
+    ) -> Result<Journal, StoreError> {
+        let journal = Journal { number: self.count(pages, JOURNALS)?, made_at, list: pages.alloc()?, limits };
+        self.set_journal(pages, &journal).map(|()| journal)
+    }
+
+    pub fn set_journal(&self, pages: &mut impl PagesMut, journal: &Journal) -> Result<(), StoreError> {
+        let Journal { made_at, list, limits, .. } = journal;
+        self.put(pages, &key(journal), &own_value::<JournalFields>(&(made_at.0, list.0, limits.entries, limits.bytes)))
     }
 
     /// Its entries no longer count, and its pages are freed in the background.

@@ -11,7 +11,6 @@ use crate::store::buffer::registry::BufferRegistry;
 use crate::store::catalogue::Catalogue;
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
-use crate::store::pages::PagesMut;
 use crate::store::snapshot::TxnSnapshot;
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
@@ -37,6 +36,8 @@ pub(crate) struct Journals {
     /// Those that wait for the merge, oldest first.
     pub closed: Vec<BufferLayer>,
     pub open: Option<OpenJournal>,
+    /// The number of the last journal that it has found, and has not made.
+    last_found: u64,
     /// The share of the oldest one that is merged.
     pub merged: f64,
     /// The most that was left to merge since no journal was closed, in full journals.
@@ -71,6 +72,7 @@ impl Journals {
         seeded_bug!(LeftJournalOverlooked: closed = Vec::new());
         Ok(Journals {
             registry: BufferRegistry::of(&newest.view),
+            last_found: closed.last().map_or(0, |layer| layer.buffer.journal.number),
             closed,
             open: None,
             merged: 0.0,
@@ -82,6 +84,11 @@ impl Journals {
 
     pub fn is_empty(&self) -> bool {
         self.closed.is_empty() && self.open.is_none()
+    }
+
+    /// The address at which a journal was made. Those that it has found count as older than all addresses.
+    pub fn made_at(&self, journal: &Journal) -> Lsn {
+        if journal.number > self.last_found { journal.made_at } else { Lsn::NONE }
     }
 
     /// The buffered entries of the newest state.
@@ -114,7 +121,7 @@ impl Journals {
     fn announce(&self, volume: &Volume, at: Lsn) {
         let layers = self.layers();
         self.registry.keep(at, &layers);
-        volume.expect_frees_from(layers.0.first().map(|oldest| Lsn(oldest.buffer.journal.id)));
+        volume.expect_frees_from(layers.0.first().map(|oldest| oldest.buffer.journal.made_at));
     }
 
     /// The share of its work that the merge has left, of a full journal at most.
@@ -154,12 +161,12 @@ impl Journals {
             return held_up;
         }
         let Some(open) = &self.open else { return Admission::Open };
-        let Journal { id, limits: own, .. } = open.buffer.journal;
+        let Journal { made_at, limits: own, .. } = open.buffer.journal;
         let used = open.end.size;
         let is_full = !used.plus(size).fits(own);
         if self.closed.is_empty() {
             let wasted = open.buffer.wasted.load(Ordering::Relaxed);
-            if !is_full && !pace::should_end(used, own, volume.appended().0.saturating_sub(id), wasted) {
+            if !is_full && !pace::should_end(used, own, volume.appended().0.saturating_sub(made_at.0), wasted) {
                 return Admission::Append;
             }
             self.close();
@@ -184,9 +191,8 @@ impl Journals {
         let usual = pace::limits(volume.write_buffer_bytes());
         let limits = if size.fits(usual) { usual } else { usual.plus(size) };
         let mut edit = Edit::new(volume, mtr.again());
-        let journal = Journal { id: volume.appended().0, list: edit.alloc()?, limits };
+        let journal = catalogue.make_journal(&mut edit, volume.appended(), limits)?;
         let buffer = self.registry.buffer(journal)?;
-        catalogue.add_journal(&mut edit, &journal)?;
         if is_urgent {
             edit.mtr().detaches();
         }

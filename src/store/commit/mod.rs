@@ -352,7 +352,8 @@ impl Inner {
         self.check(&mut state, set)?;
         let base = (set.catalogue, &set.mtr);
         let mut hiding = JournalBatch::default();
-        if set.changed_tables().next().is_some() {
+        // With a lost journal a new table could not be read either.
+        if set.changed_tables().next().is_some() || set.makes_users_table() {
             let journals = state.journals(&self.volume)?;
             let layers = Arc::new(journals.layers());
             let Some(batch) = set.hiding(&layers, HIDING_MAX) else { return Ok(CommitStep::NeedsMerge) };

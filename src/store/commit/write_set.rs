@@ -145,6 +145,10 @@ impl WriteSet {
         stored.filter(|(name, _, changes)| is_users(name) && (!changes.is_empty() || changes.loaded.is_some()))
     }
 
+    pub fn makes_users_table(&self) -> bool {
+        self.tables.iter().any(|(name, table)| is_users(name) && matches!(table.now, Now::Changed(None, ..)))
+    }
+
     /// Whether it changes nothing but entries of users' tables that exist, one by one.
     fn changes_only_entries(&self) -> bool {
         let is_plain = |(name, table): (&String, &OpenedTable)| {

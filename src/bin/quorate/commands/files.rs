@@ -267,6 +267,7 @@ pub fn rm(ctx: &Context, arguments: &RmArguments) -> Result<(), CliError> {
             return Err(no_such_file(name, LIST_HINT));
         }
         ctx.print(json!({ "removed": name }), format_args!("removed {name}"))?;
-        Ok(store.wait_freed()?)
+        store::free_or_warn(&store);
+        Ok(())
     })
 }

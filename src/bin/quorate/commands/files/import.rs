@@ -106,7 +106,7 @@ fn store_all(ctx: &Context, volume: &Volume, inputs: Vec<ImportedFile<'_>>) -> R
         bar.finish_and_clear();
         ctx.print(json!({ "stored": name, "bytes": size }), format_args!("stored {name} {size}"))?;
         // The pages of a file that this one replaced.
-        store.wait_freed()?;
+        store::free_or_warn(&store);
     }
     Ok(())
 }
