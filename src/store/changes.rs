@@ -12,6 +12,8 @@ use std::sync::{Arc, Weak};
 
 /// Bytes that an entry takes in memory beside its key and value.
 const OVERHEAD: usize = 64;
+/// A range with at most so many written keys and removed ranges is copied for an iterator.
+const COPIED_MAX: usize = 256;
 
 /// Keys that were written, and ranges that were removed whole.
 #[derive(Clone, Default)]
@@ -28,6 +30,8 @@ pub(crate) struct TableChanges {
     store: Weak<Inner>,
     /// The number of entries of the tree below the changes, if the transaction has loaded it.
     pub loaded: Option<u64>,
+    /// A range with all keys that its loads have changed, and its changes before them.
+    pub loaded_keys: Option<ByteRange>,
     /// The place for the keys that are read of the table. None if no other transaction can change it.
     pub reads: Option<Arc<TableReads>>,
     learned: Learned,
@@ -69,9 +73,32 @@ impl TableChanges {
         TableChanges { reads: Some(reads.clone()), ..TableChanges::default() }
     }
 
-    /// No changes of a tree that the transaction has loaded.
-    pub fn of_loaded(entries: u64) -> TableChanges {
-        TableChanges { loaded: Some(entries), ..TableChanges::default() }
+    /// The changes that are left after these, and keys within a range, were loaded into a new tree: none.
+    pub fn after_load(&self, entries: u64, keys: ByteRange) -> TableChanges {
+        let written = self.written.keys().take(1).chain(self.written.keys().next_back());
+        let written = written.map(|key| (key.clone(), Some(ranges::key_after(key))));
+        let removed = self.removed.iter().map(|(from, to)| (from.clone(), to.clone()));
+        let loaded_keys = written.chain(removed).chain(self.loaded_keys.clone()).fold(keys, ranges::around_both);
+        TableChanges { loaded: Some(entries), loaded_keys: Some(loaded_keys), ..TableChanges::default() }
+    }
+
+    /// All that an iterator over a range needs of them, if that is little.
+    pub fn copy_of(&self, range: &ByteRange) -> Option<TableChanges> {
+        if self.written(range).nth(COPIED_MAX).is_some() {
+            return None;
+        }
+        Some(TableChanges {
+            removed: self.removed.overlapping(range, COPIED_MAX)?,
+            written: self.written(range).map(|(key, value)| (key.clone(), value.clone())).collect(),
+            store: self.store.clone(),
+            reads: self.reads.clone(),
+            ..TableChanges::default()
+        })
+    }
+
+    /// The number of written keys and removed ranges.
+    pub fn len(&self) -> usize {
+        self.written.len() + self.removed.iter().len()
     }
 
     pub fn is_empty(&self) -> bool {

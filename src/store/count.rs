@@ -9,6 +9,7 @@ use crate::store::pages::ReadPages;
 use crate::store::ranges::{self, ALL_KEYS, ByteRange};
 use crate::store::snapshot::TxnSnapshot;
 use crate::store::stored::StoredTable;
+use crate::store::tree::merge::AscendingSearch;
 use crate::store::tree::range::Entries;
 use crate::store::tree::{Tree, check};
 
@@ -119,8 +120,9 @@ pub(crate) fn buffered_growth(
     let Some(mut cursor) = table.buffer_cursor(pages, keys)? else { return Ok(Some(0)) };
     let mut growth = Some(0);
     let mut looks = 0;
+    let mut search = AscendingSearch::new(table.tree);
     cursor.visit(|entry| {
-        let is_in_tree = table.tree.get(pages, entry.key)?.is_some();
+        let is_in_tree = search.has(pages, entry.key)?;
         growth =
             growth.filter(|_| !is_late()).map(|sum| sum + i64::from(entry.written().is_some()) - i64::from(is_in_tree));
         looks += 1;
@@ -137,11 +139,13 @@ fn of_stored(
     keys: &ByteRange,
     loaded: Option<u64>,
 ) -> Result<u64, StoreError> {
-    let in_tree = match *keys == ALL_KEYS {
-        true => loaded.map_or_else(|| of_tree(pages, table), Ok)?,
-        false => of_leaves(pages, table.tree, keys)?,
-    };
-    Ok(in_tree.saturating_add_signed(buffered_growth(pages, table, keys, || false)?.unwrap_or(0)))
+    let with_buffer =
+        |in_tree: u64| Ok(in_tree.saturating_add_signed(buffered_growth(pages, table, keys, || false)?.unwrap_or(0)));
+    match (*keys == ALL_KEYS, loaded) {
+        (true, Some(loaded)) => Ok(loaded),
+        (true, None) => pages.len_of(table.number, || with_buffer(of_tree(pages, table)?)),
+        (false, _) => with_buffer(of_leaves(pages, table.tree, keys)?),
+    }
 }
 
 /// The entries of a table, with the changes of a transaction.

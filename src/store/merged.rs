@@ -6,7 +6,8 @@ use crate::store::error::StoreError;
 use crate::store::node::CellValue;
 use crate::store::ranges::{self, ByteRange, RangeEnd, key_after};
 use crate::store::snapshot::TxnSnapshot;
-use crate::store::stored::{NextEntry, Peeked, StoredTable, TableCursor};
+use crate::store::stored::{NextEntry, NextKey, Peeked, StoredTable, TableCursor};
+use crate::store::tree::Stored;
 
 /// After so many removed keys in a row the transaction remembers their range. Then later cursors jump over it, and draining
 /// a table from one end takes linear time.
@@ -27,33 +28,28 @@ pub(crate) struct Merged {
 #[derive(Default)]
 struct StoredEntries {
     cursor: TableCursor,
-    peeked: Peeked,
-    /// The number of removed ranges that it has passed over.
+    peeked: Peeked<Option<Stored>>,
+    /// The number of keys and ranges without entries that were passed over.
     skipped: u64,
 }
 
 impl StoredEntries {
-    fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextEntry {
+    /// It stops at each key without a value. A key of the transaction may come first, and then none behind it is looked at.
+    fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextKey {
         self.peeked.take_or(end, || {
-            while let Some(entry) = self.cursor.next(end, pages)? {
-                let Some((from, to)) = changes.removed().around(&entry.0) else { return Ok(Some(entry)) };
-                self.skipped += 1;
-                match if end == RangeEnd::Front { to.as_ref() } else { Some(from) } {
-                    Some(edge) => self.cursor.cut(end, edge)?,
-                    None => self.cursor = TableCursor::default(),
-                }
+            let Some((key, value)) = self.cursor.next_key(end, pages)? else { return Ok(None) };
+            let Some((from, to)) = changes.removed().around(&key) else { return Ok(Some((key, value))) };
+            match if end == RangeEnd::Front { to.as_ref() } else { Some(from) } {
+                Some(edge) => self.cursor.cut(end, edge)?,
+                None => self.cursor = TableCursor::default(),
             }
-            Ok(None)
+            Ok(Some((key, None)))
         })
     }
 
     fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
         self.peeked.cut(end, key);
         self.cursor.cut(end, key)
-    }
-
-    fn skipped(&self) -> u64 {
-        self.skipped + self.cursor.skipped()
     }
 }
 
@@ -78,6 +74,11 @@ impl Merged {
         let cursor = table.map_or(Ok(TableCursor::default()), |table| table.cursor(pages, &keys))?;
         let span = changes.map(|changes| TableReads::span(changes.reads.as_deref(), keys));
         Ok(Merged { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
+    }
+
+    /// The keys that are left, in a transaction that writes.
+    pub fn left(&self) -> Option<ByteRange> {
+        self.span.as_ref()?.lock().left.clone()
     }
 
     /// Leaves out all entries below the key. They do not count as read.
@@ -105,9 +106,9 @@ impl Merged {
         let Some(left) = &mut span.left else { return Ok(None) };
         self.before.0.clone_from(&left.0);
         self.before.1.clone_from(&left.1);
-        let skipped = self.stored.skipped();
+        let skipped = self.stored.skipped;
         let found = find(&mut self.stored, left, end, pages, changes)?;
-        if self.stored.skipped() >= skipped + GAP_MIN {
+        if self.stored.skipped >= skipped + GAP_MIN {
             let (from, to) = self.before.clone();
             changes.note_gap(&match (&found, end) {
                 (None, _) => (from, to),
@@ -157,12 +158,17 @@ fn find(
             if end == RangeEnd::Front { left.0 = edge } else { left.1 = Some(edge) }
         } else {
             let old = stored.next(end, pages, changes)?;
-            let Some((key, value)) = end.next(&mut changes.written(left)) else { return Ok(old) };
-            let first = stored.peeked.if_before(end, old, key).or_else(|| Some((key.clone().into(), value.clone()?)));
-            if first.is_some() {
-                return Ok(first);
+            let first = match end.next(&mut changes.written(left)) {
+                Some((key, value)) => {
+                    stored.peeked.if_before(end, old, key).or_else(|| Some((key.clone().into(), value.clone())))
+                }
+                None => old,
+            };
+            match first {
+                None => break,
+                Some((key, Some(value))) => return Ok(Some((key, value))),
+                Some((key, None)) => pass(left, end, &key),
             }
-            pass(left, end, key);
         }
         stored.skipped += 1;
     }

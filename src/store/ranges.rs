@@ -42,6 +42,11 @@ pub(crate) fn contains((from, to): &ByteRange, key: &[u8]) -> bool {
     &from[..] <= key && to.as_deref().is_none_or(|to| key < to)
 }
 
+/// The shortest range that has two others.
+pub(crate) fn around_both((from, to): ByteRange, (a, b): ByteRange) -> ByteRange {
+    (from.min(a), to.zip(b).map(|(to, b)| to.max(b)))
+}
+
 /// An end of a range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RangeEnd {
@@ -83,7 +88,7 @@ impl RangeSet {
         self.0.is_empty()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = RangeRef<'_>> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = RangeRef<'_>> {
         self.0.iter()
     }
 
@@ -116,14 +121,21 @@ impl RangeSet {
         last.is_some_and(|(_, own)| own.as_ref().is_none_or(|own| from < own))
     }
 
+    /// The ranges that overlap a range. None if there are more than `most`.
+    pub fn overlapping(&self, (from, to): &ByteRange, most: usize) -> Option<RangeSet> {
+        let before = self.back_from(to.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
+        let some: Vec<_> =
+            before.take_while(|(_, own)| own.as_ref().is_none_or(|own| from < own)).take(most + 1).collect();
+        (some.len() <= most).then(|| RangeSet(some.into_iter().map(|(from, to)| (from.clone(), to.clone())).collect()))
+    }
+
     /// The ranges that overlap or touch a range, and the one that all of them become together.
     pub fn joined(&self, range: &ByteRange) -> (Vec<ByteRange>, ByteRange) {
         let (from, to) = range;
         let before = self.back_from(to.as_deref().map_or(Bound::Unbounded, Bound::Included));
         let touching = before.take_while(|(_, own)| own.as_ref().is_none_or(|own| own >= from));
         let old: Vec<ByteRange> = touching.map(|(from, to)| (from.clone(), to.clone())).collect();
-        let join = |(from, to): ByteRange, (a, b): ByteRange| (from.min(a), to.zip(b).map(|(to, b)| to.max(b)));
-        let joined = old.iter().cloned().fold(range.clone(), join);
+        let joined = old.iter().cloned().fold(range.clone(), around_both);
         (old, joined)
     }
 

@@ -40,6 +40,8 @@ pub(crate) struct ViewState {
     pub view: View,
     catalogue: OnceLock<Option<Catalogue>>,
     tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
+    /// The numbers of the tables that were counted first, and their lengths.
+    lens: [OnceLock<(u32, u64)>; TABLES_MAX],
     /// Those that were found first. They last until they are taken from the holder.
     layers: OnceLock<Option<Weak<BufferLayers>>>,
     holder: OnceLock<Arc<BufferHolder>>,
@@ -70,6 +72,7 @@ impl TxnSnapshot {
             view,
             catalogue: OnceLock::new(),
             tables: Default::default(),
+            lens: Default::default(),
             layers: OnceLock::new(),
             holder: OnceLock::new(),
             rescued: OnceLock::new(),
@@ -114,6 +117,16 @@ impl TxnSnapshot {
         // Another thread may have taken the place.
         free.inspect(|place| _ = place.set((name.into(), entry.clone())));
         Ok(Some(Cow::Owned(entry)))
+    }
+
+    /// The length of a table, which `count` finds.
+    pub fn len_of(&self, table: u32, count: impl FnOnce() -> Result<u64, StoreError>) -> Result<u64, StoreError> {
+        if let Some((_, len)) = self.lens.iter().map_while(OnceLock::get).find(|(known, _)| *known == table) {
+            return Ok(self.view.state().check().map(|()| *len)?);
+        }
+        let len = count()?;
+        self.lens.iter().find(|place| place.get().is_none()).inspect(|place| _ = place.set((table, len)));
+        Ok(len)
     }
 
     /// The entries of its journals. None if it has no journal. A call may have to read them.

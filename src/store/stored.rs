@@ -18,6 +18,8 @@ use std::sync::Arc;
 
 /// The next entry, if one is left.
 pub(crate) type NextEntry = Result<Option<SharedEntry>, StoreError>;
+/// The next key that a layer knows of, if one is left, and its value if it has one.
+pub(crate) type NextKey = Result<Option<(SmallBytes, Option<Stored>)>, StoreError>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct StoredTable {
@@ -77,13 +79,22 @@ impl StoredTable {
 }
 
 /// The entries that were read at either end of a lower layer, and not returned yet.
-#[derive(Default)]
-pub(crate) struct Peeked([Option<SharedEntry>; 2]);
+pub(crate) struct Peeked<V>([Option<(SmallBytes, V)>; 2]);
 
-impl Peeked {
+impl<V> Default for Peeked<V> {
+    fn default() -> Peeked<V> {
+        Peeked([None, None])
+    }
+}
+
+impl<V> Peeked<V> {
     /// The entry at one end. `next` reads it from the layer.
     #[inline]
-    pub fn take_or(&mut self, end: RangeEnd, next: impl FnOnce() -> NextEntry) -> NextEntry {
+    pub fn take_or(
+        &mut self,
+        end: RangeEnd,
+        next: impl FnOnce() -> Result<Option<(SmallBytes, V)>, StoreError>,
+    ) -> Result<Option<(SmallBytes, V)>, StoreError> {
         match self.0[end as usize].take() {
             None => Ok(next()?.or_else(|| self.0[end.other() as usize].take())),
             peeked => Ok(peeked),
@@ -92,7 +103,12 @@ impl Peeked {
 
     /// Returns the lower layer's entry if it comes before the upper layer's key. Otherwise it waits here, or is replaced.
     #[inline]
-    pub fn if_before(&mut self, end: RangeEnd, lower: Option<SharedEntry>, upper: &[u8]) -> Option<SharedEntry> {
+    pub fn if_before(
+        &mut self,
+        end: RangeEnd,
+        lower: Option<(SmallBytes, V)>,
+        upper: &[u8],
+    ) -> Option<(SmallBytes, V)> {
         match end.order(lower.as_ref()?.0[..].cmp(upper)) {
             Ordering::Less => return lower,
             Ordering::Equal => (),
@@ -111,34 +127,45 @@ impl Peeked {
 pub(crate) struct TableCursor {
     tree: Option<Entries>,
     buffered: Option<BufferCursor>,
-    peeked: Peeked,
+    peeked: Peeked<Stored>,
 }
 
 impl TableCursor {
     /// The entry at one end of those that are left.
     #[inline]
     pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextEntry {
-        let Some(tree) = &mut self.tree else { return Ok(None) };
-        let mut of_tree = || if end == RangeEnd::Front { tree.next(pages) } else { tree.next_back(pages) };
-        let Some(buffered) = &mut self.buffered else { return of_tree() };
-        loop {
-            let old = self.peeked.take_or(end, &mut of_tree)?;
-            let Some(entry) = buffered.peek(end) else { return Ok(old) };
-            if let Some(old) = self.peeked.if_before(end, old, entry.key) {
-                return Ok(Some(old));
-            }
-            let found = value_of(entry).map(|value| (SmallBytes::copy(entry.key), value));
-            buffered.pass(end);
-            if found.is_some() {
-                return Ok(found);
-            }
-            buffered.skipped += 1;
+        if let (Some(tree), None) = (&mut self.tree, &self.buffered) {
+            return if end == RangeEnd::Front { tree.next(pages) } else { tree.next_back(pages) };
         }
+        while let Some((key, value)) = self.next_key(end, pages)? {
+            if let Some(value) = value {
+                return Ok(Some((key, value)));
+            }
+        }
+        Ok(None)
     }
 
-    /// The number of buffered keys that it has passed over.
-    pub fn skipped(&self) -> u64 {
-        self.buffered.as_ref().map_or(0, |buffered| buffered.skipped)
+    /// The same, but it stops at each buffered key that is removed or hidden. So it never looks far ahead.
+    #[inline]
+    pub fn next_key(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextKey {
+        let Some(tree) = &mut self.tree else { return Ok(None) };
+        let of_tree = || if end == RangeEnd::Front { tree.next(pages) } else { tree.next_back(pages) };
+        let with_value = |entry: Option<SharedEntry>| Ok(entry.map(|(key, value)| (key, Some(value))));
+        let old = self.peeked.take_or(end, of_tree)?;
+        let Some(buffered) = &mut self.buffered else { return with_value(old) };
+        let Some((entry, counts)) = buffered.peek_any(end) else { return with_value(old) };
+        if !counts && old.as_ref().is_some_and(|(key, _)| **key == *entry.key) {
+            buffered.pass(end);
+            buffered.skipped += 1;
+            return with_value(old);
+        }
+        if let Some(old) = self.peeked.if_before(end, old, entry.key) {
+            return with_value(Some(old));
+        }
+        let found = (SmallBytes::copy(entry.key), if counts { value_of(entry) } else { None });
+        buffered.pass(end);
+        buffered.skipped += u64::from(found.1.is_none());
+        Ok(Some(found))
     }
 
     /// Leaves out the entries below a key, or those from that key on, without reading them.

@@ -180,6 +180,7 @@ fn a_sum_that_its_type_cannot_hold_is_refused() {
 #[test]
 fn a_slow_update_gets_through_and_holds_up_no_other_table() {
     let store = store();
+    drop(store.insert(OTHER, 0, 0).unwrap());
     let is_over = AtomicBool::new(false);
     let written = [AtomicU64::new(0), AtomicU64::new(0)];
     let write = |table, count: &AtomicU64| {
@@ -195,6 +196,7 @@ fn a_slow_update_gets_through_and_holds_up_no_other_table() {
         scope.spawn(|| write(OTHER, &written[1]));
         let updated = store.update(|txn| {
             runs += 1;
+            txn.tables()?;
             txn.table(NUMBERS)?.replace(0, 7)?;
             std::thread::sleep(Duration::from_millis(30));
             // The first run meets a conflict. During the others the second table is written.
@@ -245,7 +247,7 @@ fn a_commit_beside_a_forgotten_exclusive_transaction_fails_and_reads_go_on() {
 #[test]
 fn no_loop_in_a_transaction_is_quadratic() {
     type Step = fn(&mut WriteTable<'_, u64, u64>, u64) -> Result<(), StoreError>;
-    let steps: [Step; 5] = [
+    let steps: [Step; 7] = [
         |table, _| table.pop_first().map(drop),
         |table, _| table.pop_last().map(drop),
         |table, n| table.remove(n).and_then(|()| table.len()).and_then(|_| table.is_empty()).map(drop),
@@ -257,6 +259,10 @@ fn no_loop_in_a_transaction_is_quadratic() {
                 .map(drop)
         },
         |table, n| table.remove_range(2 * n..=2 * n).and_then(|()| table.len()).map(drop),
+        |table, n| {
+            table.remove_range(n + 1..=n + 1).and_then(|()| table.insert(0, n)).and_then(|()| table.first()).map(drop)
+        },
+        |table, n| table.range(n..=n).into_owned().try_for_each(|entry| table.remove(entry?.0.value())),
     ];
     for (row, step) in steps.into_iter().enumerate() {
         let [few, many] = [500, 4000].map(|count| {
@@ -270,6 +276,109 @@ fn no_loop_in_a_transaction_is_quadratic() {
         });
         assert!(many < 28 * few.max(Duration::from_millis(8)), "loop {row}: {few:?}, then {many:?}");
     }
+}
+
+fn fill(table: &mut WriteTable<'_, u64, u64>, count: u64) -> Result<(), StoreError> {
+    (0..count).try_for_each(|n| table.insert(n, n))
+}
+
+fn drain(table: &mut WriteTable<'_, u64, u64>) -> Result<(), StoreError> {
+    std::iter::from_fn(|| table.pop_first().transpose()).try_for_each(|entry| entry.map(drop))
+}
+
+#[test]
+fn no_loop_over_removed_keys_of_the_write_buffer_is_quadratic() {
+    type Work = fn(&Store, u64) -> Result<(), StoreError>;
+    fn change(
+        store: &Store,
+        change: impl Fn(&mut WriteTable<'_, u64, u64>) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        store.update(|txn| change(&mut txn.table(NUMBERS)?)).map(drop)
+    }
+    // Each begins with that many buffered keys.
+    let works: [Work; 3] = [
+        |store, count| {
+            change(store, drain).and_then(|()| change(store, |table| fill(table, count).and_then(|()| drain(table))))
+        },
+        |store, count| {
+            change(store, |table| table.clear())?;
+            drop(store.load(NUMBERS, (0..count).map(|n| (n, n)))?);
+            change(store, drain)
+        },
+        |store, count| (0..count / 40).try_for_each(|n| change(store, |table| table.remove_range(..40 * n))),
+    ];
+    for (row, work) in works.into_iter().enumerate() {
+        let [few, many] = [1000, 8000].map(|count| {
+            let store = store();
+            change(&store, |table| fill(table, count)).unwrap();
+            let begun = processor_time();
+            work(&store, count).unwrap();
+            processor_time() - begun
+        });
+        assert!(many < 28 * few.max(Duration::from_millis(8)), "work {row}: {few:?}, then {many:?}");
+    }
+}
+
+#[test]
+fn a_load_conflicts_with_reads_between_its_keys_and_of_earlier_changes() {
+    for (key, conflicts) in [(0, false), (490, false), (500, true), (700, true), (800, true), (801, false)] {
+        let store = store();
+        let txn = store.write().unwrap();
+        txn.table(NUMBERS).unwrap().replace(key, 1).unwrap();
+        let load = |txn: &WriteTxn| {
+            let mut table = txn.table(NUMBERS)?;
+            table.remove(500)?;
+            table.load([(800, 0), (700, 0)])
+        };
+        drop(store.update(load).unwrap());
+        assert_eq!(is_conflict(txn), conflicts, "{key}");
+        assert_eq!(value(&store, NUMBERS, key) == Some(1), !conflicts, "{key}");
+    }
+}
+
+#[test]
+fn commits_to_other_tables_go_on_beside_a_large_one() {
+    let store = store_with(&Options::default().write_buffer_bytes(1 << 20));
+    drop(store.insert(OTHER, 0, 0).unwrap());
+    // On a loaded machine the other thread may get no turn.
+    wait_until(|| {
+        let txn = store.write().unwrap();
+        fill(&mut txn.table(NUMBERS).unwrap(), 30_000).unwrap();
+        let has_read = store.write().unwrap();
+        has_read.table(NUMBERS).unwrap().replace(5, 0).unwrap();
+        let begun = Instant::now();
+        let (longest, took) = std::thread::scope(|scope| {
+            let large = scope.spawn(|| txn.commit().map(|_| begun.elapsed()).unwrap());
+            let mut longest = Duration::ZERO;
+            while !large.is_finished() {
+                let before = Instant::now();
+                drop(store.add(OTHER, 0, 1).unwrap());
+                longest = longest.max(before.elapsed());
+                std::thread::sleep(Duration::from_millis(2));
+            }
+            (longest, large.join().unwrap())
+        });
+        assert!(is_conflict(has_read));
+        longest < took / 2
+    });
+    assert_eq!(value(&store, NUMBERS, 29_999), Some(29_999));
+    store.read().unwrap().verify().unwrap();
+}
+
+#[test]
+fn large_and_small_commits_to_one_table_lose_no_update() {
+    let store = store_with(&Options::default().write_buffer_bytes(64 << 10));
+    let raise_all = |txn: &WriteTxn| {
+        let mut table = txn.table(OTHER)?;
+        (0..200).try_for_each(|key| table.add(key, 1))
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| (0..40).for_each(|_| drop(store.update(raise_all).unwrap())));
+        scope.spawn(|| (0..1000).for_each(|n| drop(store.add(OTHER, n % 200, 1).unwrap())));
+        scope.spawn(|| (0..2000).for_each(|n| drop(store.insert(NUMBERS, n, n).unwrap())));
+    });
+    assert!((0..200).all(|key| value(&store, OTHER, key) == Some(45)));
+    store.read().unwrap().verify().unwrap();
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, warn};
 use crate::input::volume_path::VolumePath;
-use quorate::{ReadTxn, Store, StoreError, View, Volume};
+use quorate::{ConditionKind, ReadTxn, Store, StoreError, View, Volume};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -37,14 +37,25 @@ fn warn_not_freed(e: &CliError) {
 
 /// Frees the pages of all that was removed or replaced. A failure stops no command: files do not depend on the merge of tables.
 pub fn free_or_warn(store: &Store) {
-    store.wait_freed().unwrap_or_else(|e| warn_not_freed(&e.into()));
+    wait_freed(store).unwrap_or_else(|e| warn_not_freed(&e));
 }
 
 /// Frees the pages of all that was removed or replaced, and of all that killed processes have left.
 pub fn free_unused(store: &Store) -> Result<(), CliError> {
     #[cfg(feature = "mount")]
     store.remove_unlinked_files()?;
-    Ok(store.wait_freed()?)
+    wait_freed(store)
+}
+
+/// Its error tells whether the write buffer is the reason.
+fn wait_freed(store: &Store) -> Result<(), CliError> {
+    store.wait_freed().map_err(|e| {
+        let mut error = CliError::from(e);
+        if store.volume().health().condition(ConditionKind::MergeStuck).is_some() {
+            error.message = format!("the write buffer of the tables cannot be merged: {}", error.message);
+        }
+        error
+    })
 }
 
 /// Opens the files for writing, and frees the pages that an interrupted command has left.

@@ -51,14 +51,22 @@ impl RunPart {
     }
 }
 
+/// An entry of a key, and whether it tells the key's value.
+#[derive(Clone, Copy)]
+struct PeekedVersion {
+    layer: usize,
+    place: u32,
+    counts: bool,
+}
+
 /// The entries that tell the values of keys within a range: inserts and removals.
 pub(crate) struct BufferCursor {
     layers: Arc<BufferLayers>,
     table: u32,
     /// Those of the newest layer come first.
     parts: Vec<RunPart>,
-    /// The layer and the place of the entry at either end, once it was looked at.
-    peeked: [Option<(usize, u32)>; 2],
+    /// The key at either end, once it was looked at.
+    peeked: [Option<PeekedVersion>; 2],
     /// The number of keys that were passed over, because they are hidden or removed.
     pub skipped: u64,
 }
@@ -90,10 +98,28 @@ impl BufferCursor {
     /// The entry at one end. It stays there until [`pass`](Self::pass).
     #[inline]
     pub fn peek(&mut self, end: RangeEnd) -> Option<JournalEntry<'_>> {
+        loop {
+            let version = self.at_end(end)?;
+            if version.counts {
+                return Some(self.entry(version));
+            }
+            self.pass(end);
+            self.skipped += 1;
+        }
+    }
+
+    /// The same, but it passes over no key. The entry tells the key's value only if it comes with true.
+    #[inline]
+    pub fn peek_any(&mut self, end: RangeEnd) -> Option<(JournalEntry<'_>, bool)> {
+        self.at_end(end).map(|version| (self.entry(version), version.counts))
+    }
+
+    #[inline]
+    fn at_end(&mut self, end: RangeEnd) -> Option<PeekedVersion> {
         if self.peeked[end as usize].is_none() {
             self.peeked[end as usize] = self.find(end).or_else(|| self.peeked[end.other() as usize].take());
         }
-        self.peeked[end as usize].map(|at| self.entry(at))
+        self.peeked[end as usize]
     }
 
     /// Goes past the entry that `peek` has returned.
@@ -117,35 +143,36 @@ impl BufferCursor {
     }
 
     #[inline]
-    fn entry(&self, (layer, place): (usize, u32)) -> JournalEntry<'_> {
+    fn entry(&self, PeekedVersion { layer, place, .. }: PeekedVersion) -> JournalEntry<'_> {
         self.layers.0[layer].buffer.version(place).entry
     }
 
-    /// Takes keys from the runs until one has an entry that counts.
-    fn find(&mut self, end: RangeEnd) -> Option<(usize, u32)> {
+    /// Takes the next key from the runs.
+    fn find(&mut self, end: RangeEnd) -> Option<PeekedVersion> {
         let layers = &self.layers.0;
         let order =
             |(a, one): (usize, SortedKey), (b, other): (usize, SortedKey)| match (a, one.first) == (b, other.first) {
                 true => Ordering::Equal,
                 false => one.order(&layers[a].buffer, other.head, || other.bytes(&layers[b].buffer)),
             };
-        loop {
-            let keys = self.parts.iter().filter_map(|part| Some((part.layer, part.key(end)?)));
-            let next = keys.min_by(|a, b| end.order(order(*a, *b)))?;
-            let mut newest = None;
-            for part in &mut self.parts {
-                let Some(key) = part.key(end).filter(|key| order((part.layer, *key), next).is_eq()) else { continue };
-                let layer = &layers[part.layer];
-                part.pass(end, &layer.buffer);
-                if newest.is_none() && key.first < layer.end {
-                    newest = layer.buffer.find_in_cell(key.cell, layer.end).map(|version| (part.layer, version));
-                }
-            }
-            match newest {
-                Some((layer, version)) if self.layers.counts(layer, version) => return Some((layer, version.place)),
-                _ => self.skipped += 1,
+        let keys = self.parts.iter().filter_map(|part| Some((part.layer, part.key(end)?)));
+        let next = keys.min_by(|a, b| end.order(order(*a, *b)))?;
+        let mut newest = None;
+        for part in &mut self.parts {
+            let Some(key) = part.key(end).filter(|key| order((part.layer, *key), next).is_eq()) else { continue };
+            let layer = &layers[part.layer];
+            part.pass(end, &layer.buffer);
+            if newest.is_none() && key.first < layer.end {
+                newest = layer.buffer.find_in_cell(key.cell, layer.end).map(|version| (part.layer, version));
             }
         }
+        Some(match newest {
+            Some((layer, version)) => {
+                PeekedVersion { layer, place: version.place, counts: self.layers.counts(layer, version) }
+            }
+            // Only later states have the key.
+            None => PeekedVersion { layer: next.0, place: next.1.first, counts: false },
+        })
     }
 }
 

@@ -241,6 +241,8 @@ impl Inner {
                 read => read?,
             }
         }
+        // A long commit needs the open journal.
+        let trees = self.lock_trees()?;
         let mut state = self.lock_newest();
         let mtr = self.volume.begin();
         state.follow(mtr.timeline());
@@ -255,7 +257,7 @@ impl Inner {
         if !before.is_none() && made_at >= before {
             return Ok(None);
         }
-        drop(state);
+        drop((state, trees));
         let keys = layer.buffer.one_run(layer.end);
         Ok(Some(JournalMerge {
             mtr,

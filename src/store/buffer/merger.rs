@@ -114,7 +114,8 @@ impl MergerThread {
             // Nothing tells of a rewind.
             return Some(IDLE.min(self.paused_until - now));
         }
-        if let Some(journals) = state.journals.as_mut().filter(|journals| journals.closed.is_empty())
+        let mut before = Lsn::NONE;
+        if let Some(journals) = state.journals.as_ref().filter(|journals| journals.closed.is_empty())
             && let Some(open) = &journals.open
         {
             if (self.seen.0, self.seen.1) != (open.buffer.journal.made_at, open.buffer.len()) {
@@ -123,11 +124,11 @@ impl MergerThread {
             if now - self.seen.2 < IDLE && now.saturating_duration_since(open.opened_at) < AGE_MAX {
                 return Some(IDLE / 4);
             }
-            journals.close();
+            before = open.buffer.journal.made_at + 1;
         }
         let may_be_empty = state.journals.is_none();
         drop(state);
-        let step = inner.step_and_report(Lsn::NONE);
+        let step = inner.step_and_report(before);
         self.has_failed = step.is_err();
         match step {
             // A state without a catalogue has no journal.

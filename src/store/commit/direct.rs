@@ -29,7 +29,8 @@ pub(crate) fn check_versions(mtr: &Mtr, seen: &BTreeMap<PageId, Lsn>) -> Result<
 
 impl Inner {
     /// Commits the changes that `apply` makes, if the pages in `seen` still have these versions. `apply` is called again if
-    /// the changes do not fit one MTR or a full volume, and `append` with each MTR that is tried. The caller holds both locks.
+    /// the changes do not fit one MTR or a full volume, and `append` with each MTR that is tried. The caller holds the lock of
+    /// the trees.
     ///
     /// It also returns the keys of files whose entries have changed.
     pub(super) fn commit_direct(

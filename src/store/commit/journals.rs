@@ -52,7 +52,7 @@ pub(crate) struct Journals {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
     Append,
-    /// It needs a new journal.
+    /// It needs a new journal, or the end of a long commit.
     Open,
     /// It waits for the next step of the merge.
     Wait,
@@ -102,6 +102,19 @@ impl Journals {
         self.closed.extend(self.open.take().map(|open| BufferLayer::new(open.buffer, open.end.size.entries)));
     }
 
+    /// Does that if it costs opens or readers too much, and no merge is under way. Returns whether it has.
+    pub fn close_if_due(&mut self, volume: &Volume) -> bool {
+        let is_due = self.open.as_ref().filter(|_| self.closed.is_empty()).is_some_and(|open| {
+            let Journal { made_at, limits, .. } = open.buffer.journal;
+            let log = volume.appended().0.saturating_sub(made_at.0);
+            pace::should_end(open.end.size, limits, log, open.buffer.wasted.load(Ordering::Relaxed))
+        });
+        if is_due {
+            self.close();
+        }
+        is_due
+    }
+
     /// The oldest journal is no longer in the newest state.
     pub fn remove_oldest(&mut self) {
         self.closed.remove(0);
@@ -133,7 +146,7 @@ impl Journals {
     }
 
     /// A merge takes space before it frees any. So a volume that is nearly full keeps no journal.
-    fn has_room_for_merge(&mut self, volume: &Volume, more: JournalSize) -> bool {
+    pub fn has_room_for_merge(&mut self, volume: &Volume, more: JournalSize) -> bool {
         let now = volume.appended();
         if now < self.has_room_until {
             return true;
@@ -161,19 +174,28 @@ impl Journals {
             return held_up;
         }
         let Some(open) = &self.open else { return Admission::Open };
-        let Journal { made_at, limits: own, .. } = open.buffer.journal;
+        let own = open.buffer.journal.limits;
         let used = open.end.size;
         let is_full = !used.plus(size).fits(own);
         if self.closed.is_empty() {
-            let wasted = open.buffer.wasted.load(Ordering::Relaxed);
-            if !is_full && !pace::should_end(used, own, volume.appended().0.saturating_sub(made_at.0), wasted) {
-                return Admission::Append;
+            if is_full {
+                self.close();
             }
-            self.close();
-            return Admission::Open;
+            return if is_full || self.close_if_due(volume) { Admission::Open } else { Admission::Append };
         }
         let is_ahead = !self.is_stuck && pace::must_wait(pace::fill(used, own), self.unmerged(limits));
         if is_full || is_ahead { held_up } else { Admission::Append }
+    }
+
+    /// The same beside a long commit, which needs this much room in the open journal. No merge goes on meanwhile.
+    pub fn admit_beside(&mut self, volume: &Volume, size: JournalSize, needed: JournalSize) -> Admission {
+        let size = size.plus(needed);
+        if self.has_room(size) && self.has_room_for_merge(volume, size) { Admission::Append } else { Admission::Open }
+    }
+
+    /// Whether the open journal can take this much more.
+    fn has_room(&self, size: JournalSize) -> bool {
+        self.open.as_ref().is_some_and(|open| open.end.size.plus(size).fits(open.buffer.journal.limits))
     }
 
     /// Opens a journal with at least these limits, unless the open one has room for `size`. The caller holds the lock of the
@@ -185,7 +207,7 @@ impl Journals {
         size: JournalSize,
         is_urgent: bool,
     ) -> Result<(), StoreError> {
-        if self.open.as_ref().is_some_and(|open| open.end.size.plus(size).fits(open.buffer.journal.limits)) {
+        if self.has_room(size) {
             return Ok(());
         }
         let usual = pace::limits(volume.write_buffer_bytes());

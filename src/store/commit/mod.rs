@@ -2,7 +2,7 @@
 //!
 //! There are two locks. That of the *trees* is held by all that changes pages in place: direct commits, steps of a merge, and
 //! the freeing of pages. That of *commits* puts all commits in one order, and is taken second. A commit that goes to a journal
-//! takes only this one, so it never waits for a leaf.
+//! takes only this one, so it never waits for a leaf. A long direct commit gives it back while it changes the trees.
 
 pub(crate) mod conflicts;
 pub(crate) mod direct;
@@ -18,13 +18,13 @@ use crate::bugs::seeded_bug;
 use crate::error::WriteError;
 use crate::lsn::{Lsn, PageId};
 use crate::store::Inner;
-use crate::store::buffer::journal::{JournalBatch, JournalEntry};
+use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalSize};
 use crate::store::buffer::{pace, room};
 use crate::store::catalogue::Catalogue;
 use crate::store::commit::conflicts::{Conflicts, OpenTxn, WrittenKeys};
 use crate::store::commit::direct::ChangedTrees;
 use crate::store::commit::journals::Admission;
-use crate::store::commit::state::CommitState;
+use crate::store::commit::state::{CommitState, LongCommit};
 use crate::store::commit::turns::{HeldTurn, TableScope, TurnKind, Turns};
 use crate::store::commit::write_set::{WriteSet, reads_of};
 use crate::store::edit::{Edit, of_commit};
@@ -38,7 +38,7 @@ use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Steps of freeing before a commit is tried again on a full volume.
@@ -47,8 +47,10 @@ const FREED: usize = 8;
 const HIDING_MAX: u32 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
 /// It waits for so many merges, and keeps other commits from its tables for this time each.
 const MERGES_MAX: (usize, Duration) = (4, Duration::from_secs(60));
-/// A direct commit reads the leaves of so many keys before it takes the locks.
+/// A direct commit reads the leaves of so many keys before it takes the locks. With more it is a [`LongCommit`].
 const READ_AHEAD: usize = 8;
+/// With so many keys it first opens a journal for the commits to other tables, if none is open.
+const VERY_LONG: usize = 10_000;
 
 pub(crate) fn is_full(e: &StoreError) -> bool {
     matches!(e, StoreError::Write(WriteError::VolumeFull { .. } | WriteError::OutOfSpace { .. }))
@@ -82,7 +84,7 @@ enum CommitStep {
 
 /// The entries of a commit, and what else it depends on.
 struct JournalCommit<'c> {
-    batch: JournalBatch,
+    batch: &'c JournalBatch,
     mtr: &'c Mtr,
     seen: &'c BTreeMap<PageId, Lsn>,
     txn: Option<&'c OpenTxn>,
@@ -112,10 +114,18 @@ impl Inner {
     /// Waits until no earlier transaction keeps these tables. Afterwards later ones are kept from them, as `kind` says.
     pub fn take_turn(&self, tables: TableScope, kind: TurnKind) -> Result<HeldTurn, StoreError> {
         self.check_here()?;
-        let turn = self.committer.turns.wait(tables, kind, self.volume.stall_max())?;
-        // A commit that has not seen the turn ends before this lock is free.
-        drop(self.committer.commits.lock());
+        let turn = self.committer.turns.wait(tables.clone(), kind, self.volume.stall_max())?;
+        // A commit that has not seen the turn ends before these locks are free.
+        let state = self.committer.commits.lock();
+        if state.is_busy(|| tables) {
+            self.wait_for_long_commit(state);
+        }
         Ok(turn)
+    }
+
+    fn wait_for_long_commit(&self, state: MutexGuard<'_, CommitState>) {
+        drop(state);
+        drop(self.committer.trees.lock());
     }
 
     /// Commits one entry, if it can go to a journal at once. Otherwise it needs a transaction.
@@ -133,11 +143,13 @@ impl Inner {
             let mut state = self.lock_commits(&mtr)?;
             let Some(known) = state.table(&self.volume, table.name())? else { return Ok(None) };
             table.check_types(&known.entry.types)?;
-            if !known.can_be_buffered || !self.committer.turns.lets(None, || TableScope::of([table.name()])) {
+            let number = known.entry.number;
+            let written = || TableScope::of([table.name()]);
+            if !known.can_be_buffered || state.is_busy(written) || !self.committer.turns.lets(None, written) {
                 return Ok(None);
             }
-            let mut batch = JournalBatch::default();
-            batch.push(JournalEntry::change(known.entry.number, key, value));
+            let batch = &mut JournalBatch::default();
+            batch.push(JournalEntry::change(number, key, value));
             match self.append_entries(state, JournalCommit { batch, mtr: &mtr, seen: &BTreeMap::new(), txn: None })? {
                 CommitStep::Done(commit) => return Ok(Some(self.sent(commit))),
                 CommitStep::Again => (),
@@ -148,19 +160,25 @@ impl Inner {
 
     /// Commits a transaction. `turn` is the one with which it has begun.
     pub fn commit(self: &Arc<Inner>, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
-        let mut needs_trees = false;
+        // No code of the user runs any more, so the commit waits for nobody who waits for it.
+        turn.iter().for_each(|turn| turn.prolong(MERGES_MAX.1));
+        let mut entries = set.as_entries(self.volume.page_size(), self.commit_max());
         let mut merges = 0;
         let mut reserved = None;
         loop {
             let steps = self.freeing.steps();
             let own = reserved.as_ref().or(turn.as_ref());
-            match if needs_trees { self.try_trees(set, own) } else { self.try_journal(set, own) } {
+            let step = match &entries {
+                Some(batch) => self.try_journal(set, batch, own),
+                None => self.try_trees(set, own),
+            };
+            match step {
                 Ok(CommitStep::Done(commit)) => {
                     drop((turn, reserved));
                     return Ok(self.sent(commit));
                 }
                 Ok(CommitStep::Again) => (),
-                Ok(CommitStep::NeedsTrees) => needs_trees = true,
+                Ok(CommitStep::NeedsTrees) => entries = None,
                 Ok(CommitStep::NeedsTurn) => {
                     drop((turn.take(), reserved.take()));
                     turn = Some(self.take_turn(set.written_tables(), TurnKind::Commit)?);
@@ -170,7 +188,9 @@ impl Inner {
                 }
                 Ok(CommitStep::NeedsMerge) => {
                     // Others have written its keys again during the first merge.
-                    if merges > 0 && !turn.as_ref().is_some_and(HeldTurn::is_exclusive) {
+                    if let Some(own) = own.filter(|own| own.keeps(&set.written_tables())) {
+                        own.prolong(MERGES_MAX.1);
+                    } else if merges > 0 {
                         drop((turn.take(), reserved.take()));
                         reserved = Some(self.take_turn(set.written_tables(), TurnKind::Reserved(MERGES_MAX.1))?);
                     }
@@ -258,22 +278,32 @@ impl Inner {
         Ok(())
     }
 
-    fn try_journal(self: &Arc<Inner>, set: &mut WriteSet, turn: Option<&HeldTurn>) -> Result<CommitStep, StoreError> {
-        let most = pace::commit_max(pace::limits(self.volume.write_buffer_bytes()));
-        let page_size = self.volume.page_size();
-        let Some(mut batch) = set.as_entries(page_size, most) else { return Ok(CommitStep::NeedsTrees) };
+    fn commit_max(&self) -> JournalSize {
+        pace::commit_max(pace::limits(self.volume.write_buffer_bytes()))
+    }
+
+    fn try_journal(
+        self: &Arc<Inner>,
+        set: &mut WriteSet,
+        batch: &JournalBatch,
+        turn: Option<&HeldTurn>,
+    ) -> Result<CommitStep, StoreError> {
         let mut state = self.lock_commits(&set.mtr)?;
         if !self.committer.turns.lets(turn, || set.written_tables()) {
             return Ok(CommitStep::NeedsTurn);
+        }
+        if state.is_busy(|| set.written_tables()) {
+            self.wait_for_long_commit(state);
+            return Ok(CommitStep::Again);
         }
         self.check(&mut state, set)?;
         if !set.changed_tables().all(|(name, ..)| state.can_be_buffered(name)) {
             return Ok(CommitStep::NeedsTrees);
         }
-        if set.has_sums() {
-            let Some(newest) = set.as_entries(page_size, most) else { return Ok(CommitStep::NeedsTrees) };
-            batch = newest;
-        }
+        let summed = set.has_sums().then(|| set.as_entries(self.volume.page_size(), self.commit_max()));
+        let Some(batch) = summed.as_ref().map_or(Some(batch), Option::as_ref) else {
+            return Ok(CommitStep::NeedsTrees);
+        };
         self.append_entries(state, JournalCommit { batch, mtr: &set.mtr, seen: &set.seen, txn: Some(&set.open) })
     }
 
@@ -286,8 +316,12 @@ impl Inner {
         if !batch.size().fits(pace::commit_max(limits)) {
             return Ok(CommitStep::NeedsTrees);
         }
+        let needed = state.long_commit.upgrade().map(|long| long.hiding);
         let journals = state.journals(&self.volume)?;
-        let admission = journals.admit(&self.volume, batch.size(), limits);
+        let admission = match needed {
+            None => journals.admit(&self.volume, batch.size(), limits),
+            Some(needed) => journals.admit_beside(&self.volume, batch.size(), needed),
+        };
         #[cfg(test)]
         {
             self.committer.admitted.lock()[admission as usize] += 1;
@@ -297,7 +331,7 @@ impl Inner {
                 let mut mtr = mtr.again();
                 mtr.never_folds();
                 seen.iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
-                journals.append(mtr, self.volume.page_size(), &batch).map_err(of_commit).map(|commit| {
+                journals.append(mtr, self.volume.page_size(), batch).map_err(of_commit).map(|commit| {
                     self.committer.conflicts.record(commit.lsn(), txn, || {
                         let mut written = WrittenKeys::default();
                         seeded_bug!(BufferedWriteUnseen: return written);
@@ -307,9 +341,13 @@ impl Inner {
                     CommitStep::Done(commit)
                 })
             }
+            Admission::Open if needed.is_some() => {
+                self.wait_for_long_commit(state);
+                Ok(CommitStep::Again)
+            }
             Admission::Open => {
                 drop(state);
-                self.open_journal(mtr, &batch).map(|()| CommitStep::Again)
+                self.open_journal(mtr, batch).map(|()| CommitStep::Again)
             }
             Admission::Wait => {
                 self.wait_for_merge(state);
@@ -350,26 +388,25 @@ impl Inner {
             return Ok(CommitStep::NeedsTurn);
         }
         self.check(&mut state, set)?;
-        let base = (set.catalogue, &set.mtr);
-        let mut hiding = JournalBatch::default();
-        // With a lost journal a new table could not be read either.
-        if set.changed_tables().next().is_some() || set.makes_users_table() {
-            let journals = state.journals(&self.volume)?;
-            let layers = Arc::new(journals.layers());
-            let Some(batch) = set.hiding(&layers, HIDING_MAX) else { return Ok(CommitStep::NeedsMerge) };
-            set.makes_room |= room::spares_the_merge(set, &layers, self.volume.page_size());
-            hiding = batch;
-            if !hiding.is_empty() {
-                journals.make_room(&self.volume, base, hiding.size(), true)?;
-                self.merge_soon(&mut state);
-            }
-        }
+        let Some(hiding) = self.prepare_journal(&mut state, set)? else { return Ok(CommitStep::NeedsMerge) };
+        let tables = || set.used_tables().with(set.written_tables());
+        let long = (set.len() > READ_AHEAD).then(|| Arc::new(LongCommit { tables: tables(), hiding: hiding.size() }));
+        state.long_commit = long.as_ref().map_or(Weak::new(), Arc::downgrade);
+        let mut locked = Some(state).filter(|_| long.is_none());
         let mut made = BTreeMap::new();
-        let append = |mtr: Mtr| match &mut state.journals {
-            Some(journals) => journals.append(mtr, self.volume.page_size(), &hiding),
-            None => mtr.append(),
+        let append = |mtr: Mtr| {
+            let state = locked.get_or_insert_with(|| self.lock_newest());
+            let appended = mtr.check_timeline().and_then(|()| match &mut state.journals {
+                Some(journals) => journals.append(mtr, self.volume.page_size(), &hiding),
+                None => mtr.append(),
+            });
+            locked.take_if(|_| appended.is_err() && long.is_some());
+            appended
         };
+        let base = (set.catalogue, &set.mtr);
         let (commit, mut written) = self.commit_direct(base, &set.seen, |edit| set.apply(edit, &mut made), append)?;
+        let Some(mut state) = locked else { unreachable!("the append has kept the lock") };
+        drop(long);
         if set.makes_room && !hiding.is_empty() || set.tables.values().any(|table| table.changes_its_entry()) {
             self.merger.note_removal();
         }
@@ -383,6 +420,35 @@ impl Inner {
             written
         });
         Ok(CommitStep::Done(commit))
+    }
+
+    /// Returns the entries that hide the buffered keys of a direct commit, and makes room for them. None if they are too many.
+    fn prepare_journal(
+        self: &Arc<Inner>,
+        state: &mut CommitState,
+        set: &mut WriteSet,
+    ) -> Result<Option<JournalBatch>, StoreError> {
+        // With a lost journal a new table could not be read either.
+        if set.changed_tables().next().is_none() && !set.makes_users_table() {
+            return Ok(Some(JournalBatch::default()));
+        }
+        if state.journals(&self.volume)?.close_if_due(&self.volume) {
+            self.merge_soon(state);
+        }
+        let journals = state.journals(&self.volume)?;
+        let layers = Arc::new(journals.layers());
+        let Some(hiding) = set.hiding(&layers, HIDING_MAX) else { return Ok(None) };
+        set.makes_room |= room::spares_the_merge(set, &layers, self.volume.page_size());
+        let is_for_others = set.len() >= VERY_LONG
+            && journals.closed.len() <= 1
+            && self.volume.write_buffer_bytes() > 0
+            && journals.has_room_for_merge(&self.volume, hiding.size())
+            && Catalogue::has_counts(&TxnSnapshot::new(self.volume.newest()))?;
+        if !hiding.is_empty() || is_for_others {
+            journals.make_room(&self.volume, (set.catalogue, &set.mtr), hiding.size(), true)?;
+            self.merge_soon(state);
+        }
+        Ok(Some(hiding))
     }
 
     /// Under the locks all writers would wait for a leaf that is not cached. Pages may change during this read, so its result

@@ -1,11 +1,14 @@
 //! The facts about the newest state that commits share. The lock of commits guards them.
 
+use crate::store::buffer::journal::JournalSize;
 use crate::store::catalogue::{Catalogue, TableEntry};
 use crate::store::commit::journals::Journals;
+use crate::store::commit::turns::TableScope;
 use crate::store::error::StoreError;
 use crate::store::snapshot::TxnSnapshot;
 use crate::volume::Volume;
 use std::collections::HashMap;
+use std::sync::Weak;
 
 /// The most tables whose entries are kept.
 const TABLES_MAX: usize = 4096;
@@ -16,8 +19,18 @@ pub(crate) struct KnownTable {
     pub can_be_buffered: bool,
 }
 
+/// A direct commit that changes the trees without the lock of commits. Commits to other tables go on meanwhile.
+pub(crate) struct LongCommit {
+    /// The tables that it has read or written.
+    pub tables: TableScope,
+    /// The room that it needs in the open journal.
+    pub hiding: JournalSize,
+}
+
 #[derive(Default)]
 pub(crate) struct CommitState {
+    /// Its thread holds the lock of the trees.
+    pub long_commit: Weak<LongCommit>,
     /// The number of rewinds before the facts were found.
     timeline: u64,
     catalogue: Option<Catalogue>,
@@ -34,6 +47,11 @@ impl CommitState {
         if self.timeline != timeline {
             *self = CommitState { timeline, has_merger: self.has_merger, ..CommitState::default() };
         }
+    }
+
+    /// Whether a long commit uses one of these tables.
+    pub fn is_busy(&self, tables: impl FnOnce() -> TableScope) -> bool {
+        self.long_commit.upgrade().is_some_and(|long| long.tables.overlaps(&tables()))
     }
 
     pub fn catalogue(&mut self, volume: &Volume) -> Result<Option<Catalogue>, StoreError> {

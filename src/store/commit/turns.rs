@@ -28,7 +28,14 @@ impl TableScope {
         }
     }
 
-    fn overlaps(&self, other: &TableScope) -> bool {
+    fn covers(&self, other: &TableScope) -> bool {
+        match (self, other) {
+            (TableScope::Named(own), TableScope::Named(other)) => own.is_superset(other),
+            (own, _) => *own == TableScope::All,
+        }
+    }
+
+    pub fn overlaps(&self, other: &TableScope) -> bool {
         match (self, other) {
             (TableScope::Named(own), TableScope::Named(other)) => !own.is_disjoint(other),
             _ => true,
@@ -72,6 +79,21 @@ impl QueuedTurn {
     fn is_running_here(&self, now: Instant) -> bool {
         self.until.is_some_and(|until| now < until) && self.thread == std::thread::current().id()
     }
+}
+
+/// Whether the turn at a place of the queue waits no longer. It yields to those that have begun, and to earlier ones. But an
+/// earlier one that waits for a closure keeps nobody from other tables meanwhile.
+fn may_begin(queue: &[QueuedTurn], place: usize, now: Instant) -> bool {
+    let own = &queue[place];
+    if own.kind != TurnKind::Exclusive && queue.iter().any(|other| other.is_running_here(now)) {
+        return true;
+    }
+    let closures: Vec<_> = queue.iter().filter(|turn| turn.has_begun && turn.kind != TurnKind::Commit).collect();
+    let waits_for_closure = |turn: &QueuedTurn| {
+        closures.iter().any(|closure| closure.id < turn.id && closure.holds_up(&turn.scope, turn.kind, now))
+    };
+    let goes_first = |other: &&QueuedTurn| other.has_begun || other.id < own.id && !waits_for_closure(other);
+    !queue.iter().filter(goes_first).any(|other| other.holds_up(&own.scope, own.kind, now))
 }
 
 #[derive(Default)]
@@ -123,11 +145,8 @@ impl Turns {
         loop {
             let now = Instant::now();
             let place = queue.0.partition_point(|other| other.id < turn.id);
-            let (earlier, [own, ..]) = queue.0.split_at_mut(place) else {
-                unreachable!("only its drop removes a turn")
-            };
-            let is_nested = kind != TurnKind::Exclusive && earlier.iter().any(|other| other.is_running_here(now));
-            if is_nested || !earlier.iter().any(|other| other.holds_up(&own.scope, kind, now)) {
+            if may_begin(&queue.0, place, now) {
+                let own = &mut queue.0[place];
                 own.has_begun = true;
                 if let TurnKind::Reserved(time) = kind {
                     own.until = Some(now + time);
@@ -137,7 +156,7 @@ impl Turns {
                 drop(queue);
                 return Ok(turn);
             }
-            let next_end = earlier.iter().filter_map(|other| other.until).filter(|until| now < *until).min();
+            let next_end = queue.0.iter().filter_map(|other| other.until).filter(|until| now < *until).min();
             if place < progress.1 || next_end.is_some() {
                 progress = (next_end.unwrap_or(now), place);
             } else if now.saturating_duration_since(progress.0) >= most {
@@ -150,8 +169,18 @@ impl Turns {
 }
 
 impl HeldTurn {
-    pub fn is_exclusive(&self) -> bool {
-        self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && turn.kind == TurnKind::Exclusive)
+    /// Lets a reservation that has not ended last for at least this time from now on.
+    pub fn prolong(&self, time: Duration) {
+        let now = Instant::now();
+        let queue = &mut self.turns.queue.lock().0;
+        let until = queue.iter_mut().find(|turn| turn.id == self.id).and_then(|turn| turn.until.as_mut());
+        until.filter(|until| now < **until).into_iter().for_each(|until| *until = (now + time).max(*until));
+    }
+
+    /// Whether it keeps other commits from all of these tables.
+    pub fn keeps(&self, tables: &TableScope) -> bool {
+        let keeps = |turn: &QueuedTurn| turn.kind != TurnKind::Commit && !turn.has_expired(Instant::now());
+        self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && keeps(turn) && turn.scope.covers(tables))
     }
 }
 
@@ -188,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_that_still_waits_holds_up_no_commit() {
+    fn a_turn_that_still_waits_holds_up_nobody() {
         let turns = Arc::new(Turns::default());
         let long = turns.wait(TableScope::of(["a"]), TurnKind::Reserved(LONG), LONG).unwrap();
         std::thread::scope(|scope| {
@@ -197,9 +226,22 @@ mod tests {
                 std::thread::sleep(Duration::from_millis(1));
             }
             let lets = elsewhere(|| turns.lets(None, || TableScope::of(["b"])));
+            let later = elsewhere(|| turns.wait(TableScope::of(["b"]), TurnKind::Reserved(LONG), LONG).unwrap());
             drop(long);
-            assert!(lets);
+            assert!(lets && !may_begin(&turns.queue.lock().0, 0, Instant::now()));
+            drop(later);
         });
+    }
+
+    #[test]
+    fn a_reservation_is_prolonged_unless_it_has_ended() {
+        let turns = Arc::new(Turns::default());
+        for (time, goes_on) in [(LONG, true), (Duration::ZERO, false)] {
+            let turn = turns.wait(TableScope::of(["a"]), TurnKind::Reserved(time), LONG).unwrap();
+            turn.prolong(3 * LONG);
+            assert_eq!(turns.queue.lock().0[0].has_expired(Instant::now() + 2 * LONG), !goes_on);
+            assert_eq!((turn.keeps(&TableScope::of(["a"])), turn.keeps(&TableScope::of(["a", "b"]))), (goes_on, false));
+        }
     }
 
     #[test]

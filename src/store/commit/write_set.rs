@@ -30,6 +30,9 @@ use std::sync::Arc;
 /// A range with more buffered keys is hidden by one entry. Such entries cost each later read some time, so they are rare.
 const HIDDEN_ONE_BY_ONE: usize = 64;
 
+/// The list of tables is reserved by this name, which no table has.
+const LIST_OF_TABLES: &str = "\0";
+
 /// A name of a table that a transaction has looked up.
 pub(crate) struct OpenedTable {
     /// Its entry when the transaction began.
@@ -60,6 +63,11 @@ impl OpenedTable {
         }
     }
 
+    /// Whether the commit makes it.
+    fn is_made(&self) -> bool {
+        matches!(self.now, Now::Changed(None, ..))
+    }
+
     /// Whether the name leads to another tree afterwards, or to none.
     pub fn changes_its_entry(&self) -> bool {
         self.before.as_ref() != self.stored().map(|(entry, _)| entry)
@@ -71,6 +79,13 @@ impl OpenedTable {
             Now::Changed(Some(entry), _, changes) => Some((entry, changes)),
             _ => None,
         }
+    }
+
+    /// Its number, and a range with all keys that loads have changed, if it has kept its name.
+    fn loaded_keys(&self) -> Option<(u32, &ByteRange)> {
+        let (entry, changes) = self.stored()?;
+        let keys = changes.loaded_keys.as_ref().filter(|_| !self.is_fixed)?;
+        Some((entry.number, keys))
     }
 
     /// Takes over the entry that the name has in the newest state. Returns false if that is a conflict. It is none if
@@ -128,12 +143,17 @@ impl WriteSet {
 
     pub fn written_tables(&self) -> TableScope {
         let changed = self.tables.iter().filter(|(_, table)| !table.is_unchanged()).map(|(name, _)| &name[..]);
-        TableScope::of(changed.chain(self.changes_files().then_some(CONTENTS.name())))
+        let changes_list = self.tables.values().any(|table| table.changes_its_entry() || table.is_made());
+        TableScope::of(
+            changed
+                .chain(self.changes_files().then_some(CONTENTS.name()))
+                .chain(changes_list.then_some(LIST_OF_TABLES)),
+        )
     }
 
     /// The tables whose changes can be a conflict, and those that it writes.
     pub fn used_tables(&self) -> TableScope {
-        if self.listed.is_some() { TableScope::All } else { TableScope::of(self.tables.keys().map(|name| &name[..])) }
+        TableScope::of(self.tables.keys().map(|name| &name[..]).chain(self.listed.as_ref().map(|_| LIST_OF_TABLES)))
     }
 
     /// The stored tables of users whose entries it changes.
@@ -145,8 +165,17 @@ impl WriteSet {
         stored.filter(|(name, _, changes)| is_users(name) && (!changes.is_empty() || changes.loaded.is_some()))
     }
 
+    /// The number of keys and ranges that it writes.
+    pub fn len(&self) -> usize {
+        let lens = self.tables.values().map(|table| match &table.now {
+            Now::Changed(_, _, changes) => changes.len(),
+            _ => 0,
+        });
+        lens.sum()
+    }
+
     pub fn makes_users_table(&self) -> bool {
-        self.tables.iter().any(|(name, table)| is_users(name) && matches!(table.now, Now::Changed(None, ..)))
+        self.tables.iter().any(|(name, table)| is_users(name) && table.is_made())
     }
 
     /// Whether it changes nothing but entries of users' tables that exist, one by one.
@@ -223,7 +252,9 @@ impl WriteSet {
     pub fn add_written(&self, written: &mut WrittenKeys, made: &BTreeMap<String, u32>) {
         for (name, table) in &self.tables {
             let entry = table.stored().map(|(entry, _)| entry);
-            if table.changes_its_entry() {
+            if let Some((number, keys)) = table.loaded_keys() {
+                written.add_range(number, keys.clone());
+            } else if table.changes_its_entry() {
                 table.before.iter().chain(entry).for_each(|entry| written.add_range(entry.number, ALL_KEYS));
             }
             let Now::Changed(_, _, changes) = &table.now else { continue };

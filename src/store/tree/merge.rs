@@ -5,6 +5,7 @@ use crate::store::error::StoreError;
 use crate::store::node::{self, CellValue, Damage, Entry, Node};
 use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::tree::{Descent, Tree, open};
+use bytes::Bytes;
 
 /// A key, and its new near value. None removes the key.
 pub(crate) type KeyChange<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -41,6 +42,31 @@ impl LeafPath {
     /// Whether the leaf covers a key that is not below the one that has led to it.
     fn covers(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| key < end)
+    }
+}
+
+/// Looks for keys that ascend, and descends once for each leaf.
+pub(crate) struct AscendingSearch {
+    tree: Tree,
+    leaf: Option<(LeafPath, Bytes)>,
+}
+
+impl AscendingSearch {
+    pub fn new(tree: Tree) -> AscendingSearch {
+        AscendingSearch { tree, leaf: None }
+    }
+
+    pub fn has(&mut self, pages: &impl ReadPages, key: &[u8]) -> Result<bool, StoreError> {
+        self.leaf.take_if(|(path, _)| !path.covers(key));
+        let (path, bytes) = match &mut self.leaf {
+            Some(leaf) => leaf,
+            none => {
+                let path = self.tree.path_to(pages, key)?;
+                let bytes = pages.read(path.leaf)?;
+                none.insert((path, bytes))
+            }
+        };
+        Ok(open(bytes, path.leaf, Some(1))?.find(key).map_err(|damage| damage.at(path.leaf))?.is_ok())
     }
 }
 

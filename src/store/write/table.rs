@@ -12,7 +12,7 @@ use crate::store::load::{Load, Loaded};
 use crate::store::node;
 use crate::store::pages::ReadPages;
 use crate::store::range::{Range, RangeKeys};
-use crate::store::ranges::{ALL_KEYS, ByteRange, RangeEnd, key_range};
+use crate::store::ranges::{ALL_KEYS, ByteRange, RangeEnd, key_after, key_range};
 use crate::store::read::{Held, HeldEntry, ReadTable};
 use crate::store::snapshot::TxnSnapshot;
 use crate::store::stored::StoredTable;
@@ -312,9 +312,16 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
                 }
             }
         }
+        let mut outermost: Option<(Vec<u8>, Vec<u8>)> = None;
         for entry in entries {
             let (key, value) = entry?;
             load.push(&key, &value)?;
+            match &mut outermost {
+                Some((_, last)) if key > *last => *last = key,
+                Some((first, _)) if key < *first => *first = key,
+                Some(_) => (),
+                None => outermost = Some((key.clone(), key)),
+            }
             if must_be_distinct && load.repeated.is_some() {
                 return Ok(load.repeated);
             }
@@ -337,7 +344,10 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.txn.take_memory(-(self.changes_mut().bytes() as isize))?;
         self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
         let stored = StoredTable { number, tree, is_buffered: false };
-        self.read = ReadTable::new(pages, Some(stored), Some(TableChanges::of_loaded(entries)));
+        // Also a load of nothing gives the table a new tree, which other loads must notice.
+        let keys = outermost.map_or(ALL_KEYS, |(first, last)| (first, Some(key_after(&last))));
+        let changes = self.changes_mut().after_load(entries, keys);
+        self.read = ReadTable::new(pages, Some(stored), Some(changes));
         Ok(None)
     }
 
