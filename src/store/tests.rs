@@ -373,7 +373,7 @@ fn loads_of_any_order_replace_and_add_entries() {
     let open = store.write().unwrap();
     open.table(NUMBERS).unwrap().get(1).unwrap();
     open.table(NUMBERS).unwrap().insert(1, 1).unwrap();
-    done(vec![(8, 8)], None);
+    done(vec![(1, 8)], None);
     assert!(matches!(open.commit(), Err(StoreError::Conflict)));
     while store.inner.free_some().unwrap() {}
     check(&store);
