@@ -81,6 +81,11 @@ impl Merged {
         self.span.as_ref()?.lock().left.clone()
     }
 
+    /// Whether a stored entry waits behind a key of the transaction.
+    pub fn has_peeked(&self) -> bool {
+        !self.stored.peeked.is_empty()
+    }
+
     /// Leaves out all entries below the key. They do not count as read.
     pub fn seek(&mut self, key: &[u8], changes: Option<&TableChanges>) -> Result<(), StoreError> {
         if let Some((span, changes)) = self.span.as_mut().zip(changes) {
@@ -123,7 +128,8 @@ impl Merged {
         Ok(found)
     }
 
-    /// Calls `each` with the entries that are left, in order, until it returns false. The transaction has changed none.
+    /// Calls `each` with the entries that are left, in order, until it returns false. The transaction has changed none, and
+    /// none was [peeked](Self::has_peeked).
     pub fn visit_unchanged(
         self,
         pages: &TxnSnapshot,

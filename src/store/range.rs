@@ -150,7 +150,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
         let pages = &*self.pages;
         let changes = self.changes.as_deref();
         let mut each = |key: &[u8], value: &[u8]| Ok(each(decode::<K>(key, true)?, decode::<V>(value, false)?));
-        if changes.is_none_or(TableChanges::is_empty) {
+        if changes.is_none_or(TableChanges::is_empty) && !entries.has_peeked() {
             return entries.visit_unchanged(pages, |key, value| match value {
                 CellValue::Near(value) => each(key, value),
                 CellValue::Far { len, root } => each(key, &fetch(pages, Stored::Far { len, root })?),

@@ -88,6 +88,10 @@ impl<V> Default for Peeked<V> {
 }
 
 impl<V> Peeked<V> {
+    pub fn is_empty(&self) -> bool {
+        self.0.iter().all(Option::is_none)
+    }
+
     /// The entry at one end. `next` reads it from the layer.
     #[inline]
     pub fn take_or(
@@ -182,7 +186,7 @@ impl TableCursor {
         pages: &TxnSnapshot,
         mut each: impl FnMut(&[u8], CellValue<'_>) -> Result<bool, StoreError>,
     ) -> Result<(), StoreError> {
-        if self.peeked.0.iter().any(Option::is_some) {
+        if !self.peeked.is_empty() {
             while let Some((key, value)) = self.next(RangeEnd::Front, pages)?
                 && each(&key, value.as_value())?
             {}

@@ -320,6 +320,33 @@ fn no_loop_over_removed_keys_of_the_write_buffer_is_quadratic() {
 }
 
 #[test]
+fn an_owned_iterator_has_all_entries_that_were_left() {
+    let store = store();
+    let txn = store.write().unwrap();
+    let mut table = txn.table(NUMBERS).unwrap();
+    [5, 35].into_iter().for_each(|key| table.insert(key, 0).unwrap());
+    table.remove_range(40..50).unwrap();
+    for front in 0..=3 {
+        for back in 0..=3 {
+            let [visited, iterated] = [(); 2].map(|()| {
+                let mut entries = table.range(1..60);
+                entries.by_ref().take(front).for_each(drop);
+                entries.by_ref().rev().take(back).for_each(drop);
+                entries.into_owned()
+            });
+            let mut keys = Vec::new();
+            let keep = |key, _| {
+                keys.push(key);
+                true
+            };
+            visited.visit(keep).unwrap();
+            assert_eq!(keys, [5, 10, 20, 30, 35, 50][front..6 - back]);
+            assert!(iterated.map(|entry| entry.unwrap().0.value()).eq(keys));
+        }
+    }
+}
+
+#[test]
 fn a_load_conflicts_with_reads_between_its_keys_and_of_earlier_changes() {
     for (key, conflicts) in [(0, false), (490, false), (500, true), (700, true), (800, true), (801, false)] {
         let store = store();

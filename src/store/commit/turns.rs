@@ -162,6 +162,7 @@ impl Turns {
             } else if now.saturating_duration_since(progress.0) >= most {
                 return Err(StoreError::Busy { waited: most });
             }
+            progress.0 = progress.0.min(next_end.unwrap_or(now));
             let left = most.saturating_sub(now.saturating_duration_since(progress.0));
             self.moved.wait_for(&mut queue, next_end.map_or(left, |end| end - now).min(crate::options::NEVER));
         }
@@ -171,8 +172,9 @@ impl Turns {
 impl HeldTurn {
     /// Lets a reservation that has not ended last for at least this time from now on.
     pub fn prolong(&self, time: Duration) {
-        let now = Instant::now();
         let queue = &mut self.turns.queue.lock().0;
+        // Under the lock, because another turn may have begun after its end.
+        let now = Instant::now();
         let until = queue.iter_mut().find(|turn| turn.id == self.id).and_then(|turn| turn.until.as_mut());
         until.filter(|until| now < **until).into_iter().for_each(|until| *until = (now + time).max(*until));
     }

@@ -250,7 +250,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// written ahead of the commit. Of several with the same key the last one counts.
     ///
     /// The table gets a new tree, so this is for loads that are large beside what it has. It counts as a read
-    /// and a write of all keys.
+    /// of all keys, and as a write of the range from its lowest key to its highest.
     ///
     /// # Errors
     /// [`StoreError::KeyTooLong`]; [`StoreError::Conflict`] if another transaction has changed what this one has read; or
