@@ -3,19 +3,34 @@
 use crate::error::WriteError;
 use crate::lsn::{Lsn, PageId};
 use crate::store::Inner;
+use crate::store::buffer::journal::JournalBatch;
+use crate::store::buffer::room;
 use crate::store::catalogue::Catalogue;
 use crate::store::commit::conflicts::WrittenKeys;
+use crate::store::commit::state::{CommitState, LongCommit};
+use crate::store::commit::turns::{HeldTurn, TableScope, TurnKind};
+use crate::store::commit::write_set::WriteSet;
+use crate::store::commit::{CommitStep, HIDING_MAX, is_full};
 use crate::store::draft::Draft;
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
+use crate::store::file::CONTENTS;
 use crate::store::free::free_at_once;
 use crate::store::node::Node;
 use crate::store::pages::ReadPages;
+use crate::store::ranges::ALL_KEYS;
+use crate::store::read::is_users;
+use crate::store::snapshot::TxnSnapshot;
 use crate::store::tree::Tree;
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+
+/// A direct commit reads the leaves of so many keys before it takes the locks. With more it is a [`LongCommit`].
+const READ_AHEAD: usize = 8;
+/// With so many keys it first opens a journal for the commits to other tables, if none is open.
+const VERY_LONG: usize = 10_000;
 
 /// The trees that a commit has changed, by their tables' numbers.
 pub(crate) type ChangedTrees = BTreeMap<u32, Tree>;
@@ -28,12 +43,133 @@ pub(crate) fn check_versions(mtr: &Mtr, seen: &BTreeMap<PageId, Lsn>) -> Result<
 }
 
 impl Inner {
+    /// Appends the changes that `change` makes to the contents of files, if the pages in `seen` still have these versions.
+    /// `change` may be called several times. The write to the disks begins with [`Commit::send`], with a later commit, with a
+    /// wait, or after 20 ms.
+    pub fn change_files(
+        self: &Arc<Inner>,
+        base: (Catalogue, &Mtr),
+        seen: &BTreeMap<PageId, Lsn>,
+        mut change: impl FnMut(&mut Edit) -> Result<(), StoreError>,
+    ) -> Result<Commit, StoreError> {
+        self.free_before_growing();
+        let files = || TableScope::of([CONTENTS.name()]);
+        let mut turn = None;
+        loop {
+            let steps = self.freeing.steps();
+            let locks = (self.lock_trees()?, self.lock_commits(base.1)?);
+            if !self.committer.turns.lets(turn.as_ref(), files) {
+                drop(locks);
+                turn = Some(self.take_turn(files(), TurnKind::Commit)?);
+                continue;
+            }
+            match self.commit_direct(base, seen, |edit| change(edit).map(|()| ChangedTrees::new()), Mtr::append) {
+                Ok((commit, written)) => {
+                    self.committer.conflicts.record(commit.lsn(), None, || written);
+                    return Ok(commit);
+                }
+                Err(e) => {
+                    drop(locks);
+                    if !is_full(&e) || !self.has_made_room_or_merged(steps) {
+                        return Err(e);
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn try_trees(
+        self: &Arc<Inner>,
+        set: &mut WriteSet,
+        turn: Option<&HeldTurn>,
+    ) -> Result<CommitStep, StoreError> {
+        self.free_before_growing();
+        self.read_leaves(set);
+        let _trees = self.lock_trees()?;
+        let mut state = self.lock_commits(&set.mtr)?;
+        if !self.committer.turns.lets(turn, || set.written_tables()) {
+            return Ok(CommitStep::NeedsTurn);
+        }
+        self.check(&mut state, set)?;
+        let Some(hiding) = self.prepare_journal(&mut state, set)? else { return Ok(CommitStep::NeedsMerge) };
+        let tables = || set.used_tables().with(set.written_tables());
+        let long = (set.len() > READ_AHEAD).then(|| Arc::new(LongCommit { tables: tables(), hiding: hiding.size() }));
+        state.long_commit = long.as_ref().map_or(Weak::new(), Arc::downgrade);
+        let mut locked = Some(state).filter(|_| long.is_none());
+        let mut made = BTreeMap::new();
+        let append = |mtr: Mtr| {
+            let state = locked.get_or_insert_with(|| self.lock_newest());
+            let appended = mtr.check_timeline().and_then(|()| match &mut state.journals {
+                Some(journals) => journals.append(mtr, self.volume.page_size(), &hiding),
+                None => mtr.append(),
+            });
+            locked.take_if(|_| appended.is_err() && long.is_some());
+            appended
+        };
+        let base = (set.catalogue, &set.mtr);
+        let (commit, mut written) = self.commit_direct(base, &set.seen, |edit| set.apply(edit, &mut made), append)?;
+        let Some(mut state) = locked else { unreachable!("the append has kept the lock") };
+        drop(long);
+        if set.makes_room && !hiding.is_empty() || set.tables.values().any(|table| table.changes_its_entry()) {
+            self.merger.note_removal();
+        }
+        for (name, table) in &set.tables {
+            if table.changes_its_entry() || is_users(name) && !state.can_be_buffered(name) {
+                state.forget_table(name);
+            }
+        }
+        self.committer.conflicts.record(commit.lsn(), Some(&set.open), || {
+            set.add_written(&mut written, &made);
+            written
+        });
+        Ok(CommitStep::Done(commit))
+    }
+
+    /// Returns the entries that hide the buffered keys of a direct commit, and makes room for them. None if they are too many.
+    fn prepare_journal(
+        self: &Arc<Inner>,
+        state: &mut CommitState,
+        set: &mut WriteSet,
+    ) -> Result<Option<JournalBatch>, StoreError> {
+        // With a lost journal a new table could not be read either.
+        if set.changed_tables().next().is_none() && !set.makes_users_table() {
+            return Ok(Some(JournalBatch::default()));
+        }
+        if state.journals(&self.volume)?.close_if_due(&self.volume) {
+            self.merge_soon(state);
+        }
+        let journals = state.journals(&self.volume)?;
+        let layers = Arc::new(journals.layers());
+        let Some(hiding) = set.hiding(&layers, HIDING_MAX) else { return Ok(None) };
+        set.makes_room |= room::spares_the_merge(set, &layers, self.volume.page_size());
+        let is_for_others = set.len() >= VERY_LONG
+            && journals.closed.len() <= 1
+            && self.volume.write_buffer_bytes() > 0
+            && journals.has_room_for_merge(&self.volume, hiding.size())
+            && Catalogue::has_counts(&TxnSnapshot::new(self.volume.newest()))?;
+        if !hiding.is_empty() || is_for_others {
+            journals.make_room(&self.volume, (set.catalogue, &set.mtr), hiding.size(), true)?;
+            self.merge_soon(state);
+        }
+        Ok(Some(hiding))
+    }
+
+    /// Under the locks all writers would wait for a leaf that is not cached. Pages may change during this read, so its result
+    /// means nothing: the commit meets a real error again.
+    fn read_leaves(&self, set: &WriteSet) {
+        let newest = Edit::new(&self.volume, set.mtr.again());
+        let keys = set
+            .changed_tables()
+            .flat_map(|(_, entry, changes)| changes.written(&ALL_KEYS).map(move |(key, _)| (entry, key)));
+        keys.take(READ_AHEAD).for_each(|(entry, key)| drop(entry.tree().get(&newest, key)));
+    }
+
     /// Commits the changes that `apply` makes, if the pages in `seen` still have these versions. `apply` is called again if
     /// the changes do not fit one MTR or a full volume, and `append` with each MTR that is tried. The caller holds the lock of
     /// the trees.
     ///
     /// It also returns the keys of files whose entries have changed.
-    pub(super) fn commit_direct(
+    fn commit_direct(
         self: &Arc<Inner>,
         (catalogue, mtr): (Catalogue, &Mtr),
         seen: &BTreeMap<PageId, Lsn>,

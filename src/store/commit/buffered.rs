@@ -1,0 +1,162 @@
+//! Commits that go to a journal.
+
+use crate::bugs::seeded_bug;
+use crate::lsn::{Lsn, PageId};
+use crate::store::Inner;
+use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalSize};
+use crate::store::buffer::pace;
+use crate::store::commit::conflicts::{OpenTxn, WrittenKeys};
+use crate::store::commit::journals::Admission;
+use crate::store::commit::state::CommitState;
+use crate::store::commit::turns::{HeldTurn, TableScope};
+use crate::store::commit::write_set::WriteSet;
+use crate::store::commit::{CommitStep, is_full};
+use crate::store::edit::of_commit;
+use crate::store::error::StoreError;
+use crate::store::types::{Key, Table, Value};
+use crate::volume::commit::Commit;
+use crate::volume::mtr::Mtr;
+use parking_lot::MutexGuard;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The entries of a commit, and what else it depends on.
+struct JournalCommit<'c> {
+    batch: &'c JournalBatch,
+    mtr: &'c Mtr,
+    seen: &'c BTreeMap<PageId, Lsn>,
+    txn: Option<&'c OpenTxn>,
+}
+
+impl Inner {
+    /// Commits one entry, if it can go to a journal at once. Otherwise it needs a transaction.
+    pub fn commit_entry<K: Key, V: Value>(
+        self: &Arc<Inner>,
+        table: Table<'_, K, V>,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<Option<Commit>, StoreError> {
+        if !JournalEntry::change(0, key, value).fits(self.volume.page_size()) {
+            return Ok(None);
+        }
+        let mtr = self.volume.begin();
+        loop {
+            let mut state = self.lock_commits(&mtr)?;
+            let Some(known) = state.table(&self.volume, table.name())? else { return Ok(None) };
+            table.check_types(&known.entry.types)?;
+            let number = known.entry.number;
+            let written = || TableScope::of([table.name()]);
+            if !known.can_be_buffered || state.is_busy(written) || !self.committer.turns.lets(None, written) {
+                return Ok(None);
+            }
+            let batch = &mut JournalBatch::default();
+            batch.push(JournalEntry::change(number, key, value));
+            match self.append_entries(state, JournalCommit { batch, mtr: &mtr, seen: &BTreeMap::new(), txn: None })? {
+                CommitStep::Done(commit) => return Ok(Some(self.sent(commit))),
+                CommitStep::Again => (),
+                _ => return Ok(None),
+            }
+        }
+    }
+
+    pub(super) fn commit_max(&self) -> JournalSize {
+        pace::commit_max(pace::limits(self.volume.write_buffer_bytes()))
+    }
+
+    pub(super) fn try_journal(
+        self: &Arc<Inner>,
+        set: &mut WriteSet,
+        batch: &JournalBatch,
+        turn: Option<&HeldTurn>,
+    ) -> Result<CommitStep, StoreError> {
+        let mut state = self.lock_commits(&set.mtr)?;
+        if !self.committer.turns.lets(turn, || set.written_tables()) {
+            return Ok(CommitStep::NeedsTurn);
+        }
+        if state.is_busy(|| set.written_tables()) {
+            self.wait_for_long_commit(state);
+            return Ok(CommitStep::Again);
+        }
+        self.check(&mut state, set)?;
+        if !set.changed_tables().all(|(name, ..)| state.can_be_buffered(name)) {
+            return Ok(CommitStep::NeedsTrees);
+        }
+        let summed = set.has_sums().then(|| set.as_entries(self.volume.page_size(), self.commit_max()));
+        let Some(batch) = summed.as_ref().map_or(Some(batch), Option::as_ref) else {
+            return Ok(CommitStep::NeedsTrees);
+        };
+        self.append_entries(state, JournalCommit { batch, mtr: &set.mtr, seen: &set.seen, txn: Some(&set.open) })
+    }
+
+    fn append_entries(
+        self: &Arc<Inner>,
+        mut state: MutexGuard<'_, CommitState>,
+        JournalCommit { batch, mtr, seen, txn }: JournalCommit<'_>,
+    ) -> Result<CommitStep, StoreError> {
+        let limits = pace::limits(self.volume.write_buffer_bytes());
+        if !batch.size().fits(pace::commit_max(limits)) {
+            return Ok(CommitStep::NeedsTrees);
+        }
+        let needed = state.long_commit.upgrade().map(|long| long.hiding);
+        let journals = state.journals(&self.volume)?;
+        let admission = match needed {
+            None => journals.admit(&self.volume, batch.size(), limits),
+            Some(needed) => journals.admit_beside(&self.volume, batch.size(), needed),
+        };
+        #[cfg(test)]
+        {
+            self.committer.admitted.lock()[admission as usize] += 1;
+        }
+        let appended = match admission {
+            Admission::Append => {
+                let mut mtr = mtr.again();
+                mtr.never_folds();
+                seen.iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
+                journals.append(mtr, self.volume.page_size(), batch).map_err(of_commit).map(|commit| {
+                    self.committer.conflicts.record(commit.lsn(), txn, || {
+                        let mut written = WrittenKeys::default();
+                        seeded_bug!(BufferedWriteUnseen: return written);
+                        batch.iter().for_each(|(entry, _)| written.add_key(entry.table, entry.key));
+                        written
+                    });
+                    CommitStep::Done(commit)
+                })
+            }
+            Admission::Open if needed.is_some() => {
+                self.wait_for_long_commit(state);
+                Ok(CommitStep::Again)
+            }
+            Admission::Open => {
+                drop(state);
+                self.open_journal(mtr, batch).map(|()| CommitStep::Again)
+            }
+            Admission::Wait => {
+                self.wait_for_merge(state);
+                Ok(CommitStep::Again)
+            }
+            Admission::Direct => {
+                self.merge_soon(&mut state);
+                Ok(CommitStep::NeedsTrees)
+            }
+        };
+        match appended {
+            // A removal may make room there.
+            Err(e) if is_full(&e) => Ok(CommitStep::NeedsTrees),
+            step => step,
+        }
+    }
+
+    fn open_journal(self: &Arc<Inner>, mtr: &Mtr, batch: &JournalBatch) -> Result<(), StoreError> {
+        let _trees = self.lock_trees()?;
+        let mut state = self.lock_commits(mtr)?;
+        let catalogue = state.catalogue(&self.volume)?.ok_or(StoreError::Conflict)?;
+        let journals = state.journals(&self.volume)?;
+        // Another commit may have been first.
+        let opened = match journals.open {
+            Some(_) => Ok(()),
+            None => journals.make_room(&self.volume, (catalogue, mtr), batch.size(), false),
+        };
+        self.merge_soon(&mut state);
+        opened
+    }
+}
