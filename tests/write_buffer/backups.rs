@@ -5,6 +5,23 @@ use quorate::backup::{Archive, Backup};
 use quorate::sim::SimulatedStore;
 
 #[test]
+fn a_journal_of_many_commits_comes_from_a_bucket_in_few_requests() {
+    let dir = common::dir();
+    let bucket = SimulatedStore::new(1);
+    let backup = Backup::to(bucket.bucket()).plain(true).claim_wait(PATIENCE);
+    let store = Store::create(dir.path(), &options(LARGE).backup(backup)).unwrap();
+    let commits: Vec<Commit> = (0..3000).map(|key| store.insert(WIDE, key, &[1; 50][..]).unwrap()).collect();
+    let end = commits[2999].lsn();
+    store.volume().sync().wait_shipped(PATIENCE).unwrap();
+    store.close().unwrap();
+    let view = Archive::open(bucket.bucket(), &options(LARGE)).unwrap().view(Some(end.into())).unwrap();
+    let before = bucket.calls().reads;
+    assert_eq!(ReadTxn::of(view).unwrap().table(WIDE).unwrap().iter().map(Result::unwrap).count(), 3000);
+    let reads = bucket.calls().reads - before;
+    assert!(reads < 300, "{reads} requests");
+}
+
+#[test]
 fn a_journal_is_read_from_a_bucket_restored_and_promoted() {
     let [dir, restored, far] = [(); 3].map(|()| common::dir());
     let bucket = SimulatedStore::new(1);

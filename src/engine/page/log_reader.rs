@@ -282,6 +282,13 @@ impl LogReader {
         }
     }
 
+    /// The buckets, if a record is in no segment of a volume that may have log only there.
+    pub fn only_source_of(&self, lsn: Lsn) -> Option<&Arc<SeventhCopy>> {
+        let mut dirs = self.order().filter_map(|slot| self.dirs[slot.index()].as_ref()).peekable();
+        let may_lack = self.is_restoring() || dirs.peek().is_none();
+        self.seventh.as_ref().filter(|_| may_lack && dirs.all(|dir| self.record_in_segment(&**dir, lsn, 0).is_err()))
+    }
+
     /// A read of the slot has timed out: it is asked last for a while.
     fn is_hung(&self, slot: Slot) {
         let until = self.reads.load(Ordering::Relaxed) + HUNG_READS;
