@@ -512,7 +512,8 @@ impl Store {
     }
 
     /// Closes the volume: see [`Volume::close`]. First it does what [`wait_freed`](Store::wait_freed) does, for half of
-    /// [`Options::stall_max`] at most. The next open does the rest, and an [heir](Options::heir) that waits does all of it.
+    /// [`Options::stall_max`] at most. The next open does the rest. If an [heir](Options::heir) waits, all of it is left to
+    /// that one, which begins at its first [`writer`](crate::StoreMember::writer).
     ///
     /// # Errors
     /// Those of [`Volume::close`].

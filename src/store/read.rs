@@ -73,11 +73,18 @@ impl ReadTxn {
         self.snapshot.view.lsn()
     }
 
-    /// Whether pages of removed tables, ranges, values or files wait to be freed, or a journal to be merged, for `quorate compact`.
+    /// Whether pages of removed tables, ranges, values or files wait to be freed, or a journal to be merged.
     #[doc(hidden)]
     pub fn has_unfreed_pages(&self) -> Result<bool, StoreError> {
-        let Some(catalogue) = self.snapshot.catalogue()? else { return Ok(false) };
-        Ok(!catalogue.detached(&self.snapshot, 1)?.is_empty() || !catalogue.journals(&self.snapshot)?.is_empty())
+        self.unfreed_pages().map(|(has_parts, journal)| has_parts || journal.is_some())
+    }
+
+    /// The first of these, and the number of the oldest journal, for `quorate compact`.
+    #[doc(hidden)]
+    pub fn unfreed_pages(&self) -> Result<(bool, Option<u64>), StoreError> {
+        let Some(catalogue) = self.snapshot.catalogue()? else { return Ok((false, None)) };
+        let oldest = catalogue.journals(&self.snapshot)?.first().map(|journal| journal.number);
+        Ok((!catalogue.detached(&self.snapshot, 1)?.is_empty(), oldest))
     }
 
     pub(super) fn snapshot(&self) -> &TxnSnapshot {

@@ -72,7 +72,7 @@ impl super::Volume {
             let (held, most) = w.replication.log_bytes(w, w.front.tail());
             held >= most
         };
-        w.cleaner.free_unused_while(w, w.options.stall_max, is_near);
+        w.cleaner.free_unused_while(w, w.appended(), w.options.stall_max, is_near);
     }
 }
 

@@ -63,3 +63,16 @@ fn the_volume_is_free_at_once_after_a_drop_during_a_merge() {
     assert_eq!(verified(&store.read().unwrap()), 10);
     assert_eq!(store.read().unwrap().table(WIDE).unwrap().len().unwrap(), 4000);
 }
+
+#[test]
+fn compacting_in_short_calls_ends_beside_a_writer_of_tables() {
+    let dir = common::dir();
+    let store = Store::create(dir.path(), &options(LARGE)).unwrap();
+    let mut last = 0;
+    until(|| {
+        last += 1;
+        commit_all(&store, last..=last);
+        store.volume().compact(Duration::ZERO)
+    });
+    assert_eq!(verified(&store.read().unwrap()), last);
+}

@@ -13,9 +13,18 @@ const RESUMED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The work that a call has left.
 pub(super) struct Unfinished {
-    /// The redo point that is waited for, because only log below it can be freed. None once cleaning has begun.
-    redo: Option<Lsn>,
+    /// The end of the log at the first call.
+    begun: Lsn,
+    stage: CompactStage,
     left_at: Duration,
+}
+
+#[derive(Clone, Copy)]
+enum CompactStage {
+    Freeing,
+    /// It waits for this redo point, because only log below it can be freed.
+    Checkpoint(Lsn),
+    Cleaning,
 }
 
 /// Frees some pages that the structure in the volume does not use any more. Returns whether it has. It is given the end
@@ -26,14 +35,13 @@ impl Cleaner {
     /// Has the structure in the volume free its unused pages, for `most` and one step. Until then they count as live.
     /// Returns false if the time was too short.
     pub fn free_unused(&self, w: &Writer, most: Duration) -> bool {
-        self.free_unused_while(w, most, || true)
+        self.free_unused_while(w, w.appended(), most, || true)
     }
 
-    /// The same, as long as `is_needed` holds.
-    pub fn free_unused_while(&self, w: &Writer, most: Duration, is_needed: impl Fn() -> bool) -> bool {
+    /// The same for work that has begun at an address, as long as `is_needed` holds.
+    pub fn free_unused_while(&self, w: &Writer, begun: Lsn, most: Duration, is_needed: impl Fn() -> bool) -> bool {
         let Some(step) = self.free_step.lock().clone() else { return true };
         let deadline = w.clock.now().saturating_add(most);
-        let begun = w.appended();
         while !w.tickets.is_over() && is_needed() && step(begun) {
             if w.clock.now() >= deadline {
                 return false;
@@ -44,21 +52,28 @@ impl Cleaner {
 
     /// Reclaims all space that can be reclaimed, for at most `most`. Returns whether nothing is left to reclaim.
     pub fn compact(&self, w: &Writer, most: Duration) -> bool {
-        let begun = w.clock.now();
-        if !self.free_unused(w, most) {
+        let called_at = w.clock.now();
+        let resumed = self.unfinished.lock().take().filter(|work| called_at < work.left_at + RESUMED_WITHIN);
+        let (begun, mut stage) = resumed.map_or((w.appended(), CompactStage::Freeing), |work| (work.begun, work.stage));
+        let leave = |stage| *self.unfinished.lock() = Some(Unfinished { begun, stage, left_at: w.clock.now() });
+        if !self.free_unused_while(w, begun, most, || true) {
+            leave(stage);
             return false;
         }
         w.view_limits.drop_shared();
-        let resumed = self.unfinished.lock().take().filter(|work| begun < work.left_at + RESUMED_WITHIN);
-        let mut redo = resumed.map_or(Some(w.appended()), |work| work.redo);
+        if let CompactStage::Freeing = stage {
+            stage = CompactStage::Checkpoint(w.appended());
+        }
         loop {
             let turn = w.progress.turn();
-            if redo.take_if(|redo| redo.0 <= w.checkpointer.redo.load(Ordering::Relaxed)).is_some() {
+            if matches!(stage, CompactStage::Checkpoint(redo) if redo.0 <= w.checkpointer.redo.load(Ordering::Relaxed))
+            {
+                stage = CompactStage::Cleaning;
                 let mut state = self.state.lock();
                 state.request(super::LEAST_DEAD_ASKED);
                 (state.liveness, state.requested_below) = (Liveness::default(), w.appended());
             }
-            if redo.is_some() {
+            if let CompactStage::Checkpoint(_) = stage {
                 w.checkpointer.begin(w);
             } else {
                 // Freed ranges are handed to the slots, unless a view needs them.
@@ -68,8 +83,8 @@ impl Cleaner {
                 }
             }
             w.background.wake_now();
-            if w.clock.now() >= begun.saturating_add(most) || w.tickets.is_over() || w.vault().is_locked() {
-                *self.unfinished.lock() = Some(Unfinished { redo, left_at: w.clock.now() });
+            if w.clock.now() >= called_at.saturating_add(most) || w.tickets.is_over() || w.vault().is_locked() {
+                leave(stage);
                 return false;
             }
             w.wait_for_progress(turn, Duration::from_millis(5));

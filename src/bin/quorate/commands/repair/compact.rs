@@ -46,13 +46,16 @@ pub fn run(ctx: &Context, arguments: &CompactArguments) -> Result<(), CliError> 
         });
     };
     // A volume of other pages than those of a store has none.
-    let has_unfreed = || {
+    let unfreed = || {
         let txn = ctx.open_reader(path).ok().and_then(|reader| ReadTxn::of(reader.view()).ok());
-        txn.is_some_and(|txn| matches!(txn.has_unfreed_pages(), Ok(true)))
+        txn.and_then(|txn| txn.unfreed_pages().ok()).unwrap_or_default()
     };
-    let (had_unfreed, holder) = (has_unfreed(), writer.holder());
+    let (had_parts, journal_before) = unfreed();
+    let holder = writer.holder();
     compact(ctx, &Elsewhere { ctx, path, writer }, timeout)?;
-    if had_unfreed && has_unfreed() {
+    let (has_parts, journal) = unfreed();
+    // A writer that goes on has a newer journal.
+    if had_parts && has_parts || journal.is_some() && journal == journal_before {
         warn(format!(
             "removed data still takes space, because {holder} has not freed its pages: run this again when it has ended"
         ));
