@@ -169,6 +169,10 @@ impl DirectoryWatch {
     /// A successor's claim was reported.
     pub fn has_seen_claim(&mut self) -> bool {
         self.read_events();
+        // The thread that listens may not have seen these events, and the caller does not deal with them.
+        if self.seen.lost != SlotSet::NONE || !self.seen.removed.is_empty() {
+            (self.plan.wake)();
+        }
         self.claimed.is_some()
     }
 
@@ -387,6 +391,21 @@ mod tests {
         assert_eq!(watch.take_lost(&|_| true), SlotSet::NONE.with(Slot(1)), "it was replaced meanwhile");
         File::create(dir(Slot(1)).join("claim-6")).unwrap();
         assert_eq!(watch.fence_check(), FenceCheck::Claimed(6));
+    }
+
+    #[test]
+    fn a_look_for_claims_that_meets_a_loss_wakes_the_volume() {
+        let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
+        Slot::ALL.iter().for_each(|&s| fs::create_dir(dir(s)).unwrap());
+        let (woken, wakes) = crossbeam_channel::unbounded();
+        let wake = move || _ = woken.send(std::thread::current().id());
+        let mut watch = DirectoryWatch::begin(5, dir, Arc::default(), wake);
+        let has_woken = || wakes.try_iter().any(|thread| thread == std::thread::current().id());
+        assert!(!watch.has_seen_claim() && !has_woken());
+        fs::remove_dir(dir(Slot(2))).unwrap();
+        assert!(!watch.has_seen_claim() && has_woken());
+        assert_eq!(watch.take_lost(&|_| true), SlotSet::NONE.with(Slot(2)));
     }
 
     #[test]
