@@ -40,7 +40,10 @@ def headline(stored: dict[str, Result]) -> tuple[Table, str]:
     for label, one in metrics.items():
         best = others(one)[0]
         rows.append([label, number(one.medians["quorate"]), number(one.medians["redb"]), f"{number(one.medians[best])} ({best})"])
-    machines = " Also on ".join(dict.fromkeys(machine.line(stored[name]["machine"]) for name in SOURCES))
+    # Each machine is named once, with its last date.
+    by_date = sorted((stored[name]["machine"] for name in SOURCES), key=lambda facts: facts["date"])
+    lines = {machine.line(facts).removesuffix(f"{facts['date']}."): machine.line(facts) for facts in by_date}
+    machines = " Also on ".join(lines.values())
     ratios = [databases.ratio(postgres, f"pgbench tpcb-like, {clients} at once, /s") for clients in [16, 1]]
     below = (
         f"At a lone commit {faster(lone)} faster than quorate. From 16 threads {faster(many)}. "
