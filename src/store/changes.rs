@@ -4,26 +4,24 @@ use crate::store::Inner;
 use crate::store::commit::reads::TableReads;
 use crate::store::counter::Addition;
 use crate::store::ranges::{self, ByteRange, RangeEnd, RangeSet};
+use crate::store::shared_map::{MapEntries, SharedMap};
 use crate::store::snapshot::TxnSnapshot;
 use crate::store::tree::Stored;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, btree_map};
 use std::sync::{Arc, Weak};
 
 /// Bytes that an entry takes in memory beside its key and value.
 const OVERHEAD: usize = 64;
-/// A range with at most so many written keys and removed ranges is copied for an iterator.
-const COPIED_MAX: usize = 256;
 
-/// Keys that were written, and ranges that were removed whole.
+/// Keys that were written, and ranges that were removed whole. A clone takes constant time.
 #[derive(Clone, Default)]
 pub(crate) struct TableChanges {
     /// Ranges whose old entries are gone.
     removed: RangeSet,
     /// The value of each key that was written. None: the key was removed.
-    written: BTreeMap<Vec<u8>, Option<Stored>>,
+    written: SharedMap<Option<Stored>>,
     /// Written keys whose values are sums with a value that was not read. The commit makes them again from the newest one.
-    pub added: BTreeMap<Vec<u8>, Addition>,
+    pub added: SharedMap<Addition>,
     /// About the memory that they take.
     bytes: usize,
     /// The store, once a value was written ahead to its pages.
@@ -75,30 +73,16 @@ impl TableChanges {
 
     /// The changes that are left after these, and keys within a range, were loaded into a new tree: none.
     pub fn after_load(&self, entries: u64, keys: ByteRange) -> TableChanges {
-        let written = self.written.keys().take(1).chain(self.written.keys().next_back());
-        let written = written.map(|key| (key.clone(), Some(ranges::key_after(key))));
+        let written = self.written.iter().take(1).chain(self.written.iter().next_back());
+        let written = written.map(|(key, _)| (key.clone(), Some(ranges::key_after(key))));
         let removed = self.removed.iter().map(|(from, to)| (from.clone(), to.clone()));
         let loaded_keys = written.chain(removed).chain(self.loaded_keys.clone()).fold(keys, ranges::around_both);
         TableChanges { loaded: Some(entries), loaded_keys: Some(loaded_keys), ..TableChanges::default() }
     }
 
-    /// All that an iterator over a range needs of them, if that is little.
-    pub fn copy_of(&self, range: &ByteRange) -> Option<TableChanges> {
-        if self.written(range).nth(COPIED_MAX).is_some() {
-            return None;
-        }
-        Some(TableChanges {
-            removed: self.removed.overlapping(range, COPIED_MAX)?,
-            written: self.written(range).map(|(key, value)| (key.clone(), value.clone())).collect(),
-            store: self.store.clone(),
-            reads: self.reads.clone(),
-            ..TableChanges::default()
-        })
-    }
-
     /// The number of written keys and removed ranges.
     pub fn len(&self) -> usize {
-        self.written.len() + self.removed.iter().len()
+        self.written.len() + self.removed.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -123,7 +107,7 @@ impl TableChanges {
 
     /// Whether the key's value follows from the one that is stored.
     pub fn depends_on_stored(&self, key: &[u8]) -> bool {
-        self.added.contains_key(key) || !self.written.contains_key(key) && self.removed.around(key).is_none()
+        self.added.get(key).is_some() || self.written.get(key).is_none() && self.removed.around(key).is_none()
     }
 
     /// Writes a value, or removes the key. `take_memory` gets the bytes that this takes more, or less if it is negative. If it
@@ -134,31 +118,33 @@ impl TableChanges {
         value: Option<Stored>,
         take_memory: impl FnOnce(isize) -> Result<(), E>,
     ) -> Result<(), E> {
-        let place = self.written.entry(key);
-        let key = place.key();
-        let old = match &place {
-            btree_map::Entry::Occupied(old) => size(key, in_memory(old.get().as_ref())),
-            btree_map::Entry::Vacant(_) => 0,
+        let has_value = value.is_some();
+        let len = in_memory(value.as_ref()).map_or(0, <[u8]>::len);
+        let store = match &value {
+            Some(Stored::Ahead(ahead)) => Some(ahead.draft.store()),
+            _ => None,
         };
-        let growth = size(key, in_memory(value.as_ref())) as isize - old as isize;
-        take_memory(growth)?;
-        self.bytes = self.bytes.saturating_add_signed(growth);
-        if let Some(Stored::Ahead(ahead)) = &value {
-            self.store = ahead.draft.store();
-        }
-        let learned = self.learned.0.get_mut();
-        learned.len = None;
-        if value.is_some() {
-            learned.gaps.remove(key);
-        }
-        self.added.remove(key);
-        *place.or_default() = value;
-        Ok(())
+        self.written.insert_if(key, value, |key, old| {
+            let old = old.map_or(0, |old| size(key, in_memory(old.as_ref())));
+            let growth = (size(key, None) + len) as isize - old as isize;
+            take_memory(growth)?;
+            self.bytes = self.bytes.saturating_add_signed(growth);
+            if let Some(store) = store {
+                self.store = store;
+            }
+            let learned = self.learned.0.get_mut();
+            learned.len = None;
+            if has_value {
+                learned.gaps.remove(key);
+            }
+            self.added.remove(key);
+            Ok(())
+        })
     }
 
     /// Makes each sum again, with `sum`.
     pub fn add_again<E>(&mut self, mut sum: impl FnMut(&[u8], Addition) -> Result<Stored, E>) -> Result<(), E> {
-        for (key, addition) in &self.added {
+        for (key, addition) in self.added.iter() {
             self.written.insert(key.clone(), Some(sum(key, *addition)?));
         }
         Ok(())
@@ -193,8 +179,8 @@ impl TableChanges {
     }
 
     /// The keys of a range that were written, with their values, in order.
-    pub fn written(&self, range: &ByteRange) -> btree_map::Range<'_, Vec<u8>, Option<Stored>> {
-        self.written.range::<[u8], _>(ranges::bounds(range))
+    pub fn written(&self, range: &ByteRange) -> MapEntries<'_, Option<Stored>> {
+        self.written.range(ranges::bounds(range))
     }
 
     /// The number of entries after the changes, if it was noted since the last one.
@@ -222,6 +208,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use proptest::prelude::*;
+    use std::collections::BTreeMap;
 
     proptest! {
         #[test]

@@ -76,11 +76,6 @@ impl Merged {
         Ok(Merged { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
     }
 
-    /// The keys that are left, in a transaction that writes.
-    pub fn left(&self) -> Option<ByteRange> {
-        self.span.as_ref()?.lock().left.clone()
-    }
-
     /// Whether a stored entry waits behind a key of the transaction.
     pub fn has_peeked(&self) -> bool {
         !self.stored.peeked.is_empty()

@@ -34,6 +34,7 @@ mod recount;
 mod redb;
 pub(crate) mod rescue;
 pub(crate) mod run;
+pub(crate) mod shared_map;
 pub(crate) mod since;
 pub(crate) mod small_bytes;
 pub(crate) mod snapshot;

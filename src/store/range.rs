@@ -94,17 +94,12 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     }
 
     /// Ends the borrow of a [`WriteTable`](crate::WriteTable), so that the table can change while this is read. The
-    /// iterator shows the entries as they are now. If the transaction has changed more than 256 keys of the range, the first
-    /// change beside the iterator copies all its changes of the table.
+    /// iterator shows the entries as they are now.
     pub fn into_owned(self) -> Range<'static, K, V> {
-        let copy = self.changes.as_deref().and_then(|changes| match self.cursor.entries.left() {
-            Some(left) => changes.copy_of(&left),
-            None => Some(TableChanges::default()),
-        });
         Range {
             ahead: self.ahead.or_else(|| self.changes.as_deref()?.pages_ahead()),
             pages: Cow::Owned(self.pages.into_owned()),
-            changes: Cow::Owned(copy.map(Arc::new).or_else(|| self.changes.into_owned())),
+            changes: Cow::Owned(self.changes.into_owned()),
             cursor: self.cursor,
             types: PhantomData,
         }

@@ -1,7 +1,7 @@
 //! Ranges of keys, and sets of them. Pure.
 
+use crate::store::shared_map::SharedMap;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 /// A key range: from the first key on, up to and without the second. None is the end of the table.
@@ -78,7 +78,7 @@ impl RangeEnd {
 
 /// Ranges that neither overlap nor touch, by their begins.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RangeSet(BTreeMap<Vec<u8>, Option<Vec<u8>>>);
+pub(crate) struct RangeSet(SharedMap<Option<Vec<u8>>>);
 
 /// The begin and the end of a range in a set.
 pub(crate) type RangeRef<'r> = (&'r Vec<u8>, &'r Option<Vec<u8>>);
@@ -88,13 +88,17 @@ impl RangeSet {
         self.0.is_empty()
     }
 
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = RangeRef<'_>> {
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = RangeRef<'_>> {
         self.0.iter()
     }
 
     /// The ranges that begin within a bound, the last one first.
     fn back_from(&self, bound: Bound<&[u8]>) -> impl Iterator<Item = RangeRef<'_>> {
-        self.0.range::<[u8], _>((Bound::Unbounded, bound)).rev()
+        self.0.range((Bound::Unbounded, bound)).rev()
     }
 
     /// The range that has this key.
@@ -119,14 +123,6 @@ impl RangeSet {
     pub fn overlaps(&self, (from, to): &ByteRange) -> bool {
         let last = self.back_from(to.as_deref().map_or(Bound::Unbounded, Bound::Excluded)).next();
         last.is_some_and(|(_, own)| own.as_ref().is_none_or(|own| from < own))
-    }
-
-    /// The ranges that overlap a range. None if there are more than `most`.
-    pub fn overlapping(&self, (from, to): &ByteRange, most: usize) -> Option<RangeSet> {
-        let before = self.back_from(to.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
-        let some: Vec<_> =
-            before.take_while(|(_, own)| own.as_ref().is_none_or(|own| from < own)).take(most + 1).collect();
-        (some.len() <= most).then(|| RangeSet(some.into_iter().map(|(from, to)| (from.clone(), to.clone())).collect()))
     }
 
     /// The ranges that overlap or touch a range, and the one that all of them become together.
@@ -154,7 +150,7 @@ impl RangeSet {
     pub fn insert(&mut self, range: &ByteRange) {
         if !is_empty(range) {
             let (old, (from, to)) = self.joined(range);
-            old.iter().for_each(|(from, _)| drop(self.0.remove(from)));
+            old.iter().for_each(|(from, _)| self.0.remove(from));
             self.0.insert(from, to);
         }
     }
@@ -163,7 +159,8 @@ impl RangeSet {
     pub fn remove(&mut self, key: &[u8]) {
         let Some((from, to)) = self.around(key).map(|(from, to)| (from.clone(), to.clone())) else { return };
         self.0.remove(&from);
-        self.0.extend([(from, Some(key.to_vec())), (key_after(key), to)].into_iter().filter(|part| !is_empty(part)));
+        let parts = [(from, Some(key.to_vec())), (key_after(key), to)];
+        parts.into_iter().filter(|part| !is_empty(part)).for_each(|(from, to)| self.0.insert(from, to));
     }
 }
 

@@ -87,7 +87,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.read.changes.as_ref()?.known_len()
     }
 
-    /// They are copied first if an iterator shares them.
+    /// An iterator that shares them keeps them as they are.
     pub(in crate::store) fn changes_mut(&mut self) -> &mut TableChanges {
         Arc::make_mut(self.read.changes.get_or_insert_default())
     }

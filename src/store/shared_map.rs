@@ -1,0 +1,302 @@
+//! An ordered map of byte keys whose clones share their nodes. Pure.
+//!
+//! A clone takes constant time, and a change beside it copies only the nodes on the way to its key. So an iterator can keep
+//! a transaction's changes as they were, while the transaction goes on.
+
+use std::convert::Infallible;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// A node with so many entries is split. Nodes are not joined: one goes when it is empty.
+const FULL: usize = if cfg!(test) { 4 } else { 32 };
+
+type Pair<V> = (Vec<u8>, V);
+
+/// A B+tree.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedMap<V> {
+    root: Option<Arc<MapNode<V>>>,
+    len: usize,
+}
+
+/// It is never empty.
+#[derive(Clone, Debug)]
+enum MapNode<V> {
+    Leaf(Vec<Pair<V>>),
+    /// Each child has its lowest possible key beside it. That of the first child is not used.
+    Branch(Vec<Pair<Arc<MapNode<V>>>>),
+}
+
+/// The child in which the keys end that are `low`.
+fn child_at<C>(children: &[Pair<C>], low: impl Fn(&[u8]) -> bool) -> usize {
+    children[1..].partition_point(|(first, _)| low(first))
+}
+
+fn search<V>(entries: &[Pair<V>], key: &[u8]) -> Result<usize, usize> {
+    entries.binary_search_by(|(own, _)| own[..].cmp(key))
+}
+
+impl<V> MapNode<V> {
+    /// The first entry that is not `low`, and those behind it in its leaf.
+    fn above(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[Pair<V>]> {
+        match self {
+            MapNode::Leaf(entries) => {
+                Some(&entries[entries.partition_point(|(key, _)| low(key))..]).filter(|rest| !rest.is_empty())
+            }
+            MapNode::Branch(children) => {
+                children[child_at(children, low)..].iter().find_map(|(_, child)| child.above(low))
+            }
+        }
+    }
+
+    /// The last entry that is `low`, and those before it in its leaf.
+    fn below(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[Pair<V>]> {
+        match self {
+            MapNode::Leaf(entries) => {
+                Some(&entries[..entries.partition_point(|(key, _)| low(key))]).filter(|rest| !rest.is_empty())
+            }
+            MapNode::Branch(children) => {
+                children[..=child_at(children, low)].iter().rev().find_map(|(_, child)| child.below(low))
+            }
+        }
+    }
+
+    fn len(&self) -> usize {
+        match self {
+            MapNode::Leaf(entries) => entries.len(),
+            MapNode::Branch(children) => children.len(),
+        }
+    }
+
+    /// Takes the upper half out of a node that is full.
+    fn split(&mut self) -> Option<Pair<Arc<MapNode<V>>>> {
+        match self {
+            _ if self.len() < FULL => None,
+            MapNode::Leaf(entries) => {
+                Some((entries[FULL / 2].0.clone(), Arc::new(MapNode::Leaf(entries.split_off(FULL / 2)))))
+            }
+            MapNode::Branch(children) => {
+                Some((children[FULL / 2].0.clone(), Arc::new(MapNode::Branch(children.split_off(FULL / 2)))))
+            }
+        }
+    }
+}
+
+impl<V: Clone> MapNode<V> {
+    /// Returns whether the key is new. The node may be full afterwards.
+    fn insert<E>(&mut self, new: Pair<V>, allow: impl FnOnce(&[u8], Option<&V>) -> Result<(), E>) -> Result<bool, E> {
+        match self {
+            MapNode::Leaf(entries) => {
+                let place = search(entries, &new.0);
+                allow(&new.0, place.ok().map(|at| &entries[at].1))?;
+                match place {
+                    Ok(at) => entries[at] = new,
+                    Err(at) => entries.insert(at, new),
+                }
+                Ok(place.is_err())
+            }
+            MapNode::Branch(children) => {
+                let at = child_at(children, |first| first <= &new.0[..]);
+                let child = Arc::make_mut(&mut children[at].1);
+                let is_new = child.insert(new, allow)?;
+                if let Some(upper) = child.split() {
+                    children.insert(at + 1, upper);
+                }
+                Ok(is_new)
+            }
+        }
+    }
+
+    /// The node may be empty afterwards.
+    fn remove(&mut self, key: &[u8]) {
+        match self {
+            MapNode::Leaf(entries) => drop(search(entries, key).map(|at| entries.remove(at))),
+            MapNode::Branch(children) => {
+                let at = child_at(children, |first| first <= key);
+                let child = Arc::make_mut(&mut children[at].1);
+                child.remove(key);
+                if child.len() == 0 {
+                    children.remove(at);
+                }
+            }
+        }
+    }
+}
+
+impl<V> Default for SharedMap<V> {
+    fn default() -> SharedMap<V> {
+        SharedMap { root: None, len: 0 }
+    }
+}
+
+impl<V> SharedMap<V> {
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    #[inline]
+    pub fn get(&self, key: &[u8]) -> Option<&V> {
+        let mut node = self.root.as_deref()?;
+        loop {
+            match node {
+                MapNode::Leaf(entries) => return search(entries, key).ok().map(|at| &entries[at].1),
+                MapNode::Branch(children) => node = &children[child_at(children, |first| first <= key)].1,
+            }
+        }
+    }
+
+    pub fn iter(&self) -> MapEntries<'_, V> {
+        self.range((Bound::Unbounded, Bound::Unbounded))
+    }
+
+    /// The entries within two bounds, in order.
+    pub fn range(&self, (from, to): (Bound<&[u8]>, Bound<&[u8]>)) -> MapEntries<'_, V> {
+        let is_before = |key: &[u8]| match from {
+            Bound::Unbounded => false,
+            Bound::Included(from) => key < from,
+            Bound::Excluded(from) => key <= from,
+        };
+        let is_not_behind = |key: &[u8]| match to {
+            Bound::Unbounded => true,
+            Bound::Included(to) => key <= to,
+            Bound::Excluded(to) => key < to,
+        };
+        MapEntries(self.root.as_deref().and_then(|root| {
+            let front = root.above(&is_before).filter(|front| is_not_behind(&front[0].0))?;
+            Some(LeafEnds { root, front, back: root.below(&is_not_behind)? })
+        }))
+    }
+}
+
+impl<V: Clone> SharedMap<V> {
+    pub fn insert(&mut self, key: Vec<u8>, value: V) {
+        let Ok(()) = self.insert_if(key, value, |_, _| Ok::<_, Infallible>(()));
+    }
+
+    /// `allow` gets the key and its old value. If it fails, nothing has changed.
+    pub fn insert_if<E>(
+        &mut self,
+        key: Vec<u8>,
+        value: V,
+        allow: impl FnOnce(&[u8], Option<&V>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let Some(root) = &mut self.root else {
+            allow(&key, None)?;
+            *self = SharedMap { root: Some(Arc::new(MapNode::Leaf(vec![(key, value)]))), len: 1 };
+            return Ok(());
+        };
+        let node = Arc::make_mut(root);
+        self.len += usize::from(node.insert((key, value), allow)?);
+        if let Some(upper) = node.split() {
+            *root = Arc::new(MapNode::Branch(vec![(Vec::new(), root.clone()), upper]));
+        }
+        Ok(())
+    }
+
+    pub fn remove(&mut self, key: &[u8]) {
+        if self.get(key).is_none() {
+            return;
+        }
+        self.len -= 1;
+        match &mut self.root {
+            Some(root) if self.len > 0 => Arc::make_mut(root).remove(key),
+            _ => self.root = None,
+        }
+    }
+}
+
+/// Entries of a map in order, from both ends.
+pub(crate) struct MapEntries<'m, V>(Option<LeafEnds<'m, V>>);
+
+/// The first entry that is left begins `front`, and the last one ends `back`.
+struct LeafEnds<'m, V> {
+    root: &'m MapNode<V>,
+    front: &'m [Pair<V>],
+    back: &'m [Pair<V>],
+}
+
+impl<'m, V> Iterator for MapEntries<'m, V> {
+    type Item = (&'m Vec<u8>, &'m V);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        let ends = self.0.as_mut()?;
+        let (entry, rest) = ends.front.split_first()?;
+        match rest {
+            _ if std::ptr::eq(entry, ends.back.last()?) => self.0 = None,
+            [] => ends.front = ends.root.above(&|key| key <= &entry.0[..])?,
+            _ => ends.front = rest,
+        }
+        Some((&entry.0, &entry.1))
+    }
+}
+
+impl<V> DoubleEndedIterator for MapEntries<'_, V> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        let ends = self.0.as_mut()?;
+        let (entry, rest) = ends.back.split_last()?;
+        match rest {
+            _ if std::ptr::eq(entry, ends.front.first()?) => self.0 = None,
+            [] => ends.back = ends.root.below(&|key| key < &entry.0[..])?,
+            _ => ends.back = rest,
+        }
+        Some((&entry.0, &entry.1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+    use std::ops::RangeBounds;
+
+    fn bound(kind: u8, key: &[u8]) -> Bound<&[u8]> {
+        [Bound::Unbounded, Bound::Included(key), Bound::Excluded(key)][usize::from(kind % 3)]
+    }
+
+    proptest! {
+        #[test]
+        fn a_map_and_its_earlier_clones_are_as_their_models(
+            steps in prop::collection::vec((0u8..8, 0u8..64, 0u8..64, any::<u64>()), 0..300),
+        ) {
+            let mut map = SharedMap::default();
+            let mut model = BTreeMap::new();
+            let mut clones = Vec::new();
+            for (kind, a, b, bits) in steps {
+                match kind {
+                    0..4 => {
+                        map.insert(vec![a], b);
+                        model.insert(vec![a], b);
+                    }
+                    4 => {
+                        let refused = map.insert_if(vec![a], b, |key, old| Err((key.to_vec(), old.copied())));
+                        prop_assert_eq!(refused, Err((vec![a], model.get(&[a][..]).copied())));
+                    }
+                    5 | 6 => (a..=a + if kind == 5 { 0 } else { b / 8 }).for_each(|key| {
+                        map.remove(&[key]);
+                        model.remove(&[key][..]);
+                    }),
+                    _ => clones.push((map.clone(), model.clone())),
+                }
+                prop_assert_eq!((map.len(), map.get(&[b])), (model.len(), model.get(&[b][..])));
+                let keys = [[a], [b]];
+                let bounds = (bound(bits as u8, &keys[0]), bound((bits >> 8) as u8, &keys[1]));
+                let mut got = map.range(bounds);
+                let mut wanted = model.iter().filter(|(key, _)| RangeBounds::<[u8]>::contains(&bounds, &key[..]));
+                for turn in 0..=model.len() {
+                    if bits.rotate_right(turn as u32) & 1 == 0 {
+                        prop_assert_eq!(got.next(), wanted.next());
+                    } else {
+                        prop_assert_eq!(got.next_back(), wanted.next_back());
+                    }
+                }
+            }
+            prop_assert!(clones.iter().all(|(map, model)| map.iter().eq(model)));
+        }
+    }
+}
