@@ -247,7 +247,7 @@ fn a_commit_beside_a_forgotten_exclusive_transaction_fails_and_reads_go_on() {
 #[test]
 fn no_loop_in_a_transaction_is_quadratic() {
     type Step = fn(&mut WriteTable<'_, u64, u64>, u64) -> Result<(), StoreError>;
-    let steps: [Step; 7] = [
+    let steps: [Step; 9] = [
         |table, _| table.pop_first().map(drop),
         |table, _| table.pop_last().map(drop),
         |table, n| table.remove(n).and_then(|()| table.len()).and_then(|_| table.is_empty()).map(drop),
@@ -263,6 +263,11 @@ fn no_loop_in_a_transaction_is_quadratic() {
             table.remove_range(n + 1..=n + 1).and_then(|()| table.insert(0, n)).and_then(|()| table.first()).map(drop)
         },
         |table, n| table.range(n..=n).into_owned().try_for_each(|entry| table.remove(entry?.0.value())),
+        |table, _| table.iter().into_owned().take(1).try_for_each(|entry| table.remove(entry?.0.value())),
+        |table, n| {
+            let all = table.iter().into_owned();
+            table.remove_range(2 * n..=2 * n).and_then(|()| table.add(2 * n + 1, 1)).map(|()| drop(all))
+        },
     ];
     for (row, step) in steps.into_iter().enumerate() {
         let [few, many] = [500, 4000].map(|count| {
@@ -376,20 +381,75 @@ fn commits_to_other_tables_go_on_beside_a_large_one() {
         let begun = Instant::now();
         let (longest, took) = std::thread::scope(|scope| {
             let large = scope.spawn(|| txn.commit().map(|_| begun.elapsed()).unwrap());
-            let mut longest = Duration::ZERO;
+            let mut ends = vec![Duration::ZERO];
             while !large.is_finished() {
-                let before = Instant::now();
                 drop(store.add(OTHER, 0, 1).unwrap());
-                longest = longest.max(before.elapsed());
+                ends.push(begun.elapsed());
                 std::thread::sleep(Duration::from_millis(2));
             }
-            (longest, large.join().unwrap())
+            ends.push(begun.elapsed());
+            (ends.windows(2).map(|two| two[1] - two[0]).max().unwrap(), large.join().unwrap())
         });
         assert!(is_conflict(has_read));
         longest < took / 2
     });
     assert_eq!(value(&store, NUMBERS, 29_999), Some(29_999));
     store.read().unwrap().verify().unwrap();
+}
+
+/// Commits 20,000 keys while another thread commits small changes, and calls `meanwhile` after `share` of the usual time.
+fn large_commit_beside(store: &Store, share: f64, meanwhile: impl FnOnce()) -> Result<(), StoreError> {
+    let large = |store: &Store| {
+        let txn = store.write().unwrap();
+        fill(&mut txn.table(NUMBERS).unwrap(), 20_000).unwrap();
+        txn
+    };
+    let trial = store_with(&Options::default().write_buffer_bytes(1 << 20));
+    let txn = large(&trial);
+    let begun = Instant::now();
+    drop(txn.commit().unwrap());
+    let delay = begun.elapsed().mul_f64(share);
+    let txn = large(store);
+    std::thread::scope(|scope| {
+        let commit = scope.spawn(|| Ok(txn.commit()?.wait().map(drop)?));
+        std::thread::sleep(delay);
+        drop(store.add(OTHER, 0, 1).unwrap());
+        meanwhile();
+        commit.join().unwrap()
+    })
+}
+
+#[test]
+fn a_large_commit_does_not_get_past_a_rewind() {
+    for share in [0.0, 0.3, 0.7] {
+        let store = store_with(&Options::default().write_buffer_bytes(1 << 20));
+        store.insert(OTHER, 0, 0).unwrap().wait().unwrap();
+        store.volume().snapshot("before").unwrap();
+        let result = large_commit_beside(&store, share, || drop(store.volume().backtrack("before").unwrap()));
+        assert!(result.as_ref().err().is_none_or(|e| e.kind() == ErrorKind::Conflict), "{result:?}");
+        store.add(OTHER, 0, 5).unwrap().wait().unwrap();
+        assert_eq!((value(&store, NUMBERS, 19_999), value(&store, OTHER, 0)), (None, Some(5)), "{share}");
+        store.wait_freed().unwrap();
+        store.read().unwrap().verify().unwrap();
+    }
+}
+
+#[test]
+fn a_large_commit_beside_the_end_of_its_volume_is_whole_or_missing() {
+    for share in [0.0, 0.3, 0.7] {
+        let dir = crate::common::dir();
+        let options = Options::default().write_buffer_bytes(1 << 20);
+        let store = Store::create(dir.path(), &options).unwrap();
+        [NUMBERS, OTHER].into_iter().for_each(|table| drop(store.insert(table, 0, 0).unwrap()));
+        let result = large_commit_beside(&store, share, || store.volume().clone().close().unwrap());
+        drop(store);
+        let store = Store::open(dir.path(), &options).unwrap();
+        let len = store.read().unwrap().table(NUMBERS).unwrap().len().unwrap();
+        assert!(len == 20_000 || len == 1 && result.is_err(), "{share}: {len} after {result:?}");
+        assert_eq!(value(&store, OTHER, 0), Some(1));
+        store.wait_freed().unwrap();
+        store.read().unwrap().verify().unwrap();
+    }
 }
 
 #[test]

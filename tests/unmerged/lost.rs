@@ -213,6 +213,7 @@ fn the_command_tells_of_a_lost_journal_page_and_saves_the_rest() {
     }
     let removed = run(&["rm", &volume, "file"]);
     assert!(removed.code == 0 && removed.err.contains("journal is lost"), "{}", removed.err);
+    assert!(removed.err.contains("the write buffer of the tables cannot be merged"), "{}", removed.err);
     let saved = dir.path().join("saved");
     fs::write(&saved, &dump.out).unwrap();
     ["notes", "blobs"].into_iter().for_each(|table| drop(ok(&["drop", &volume, table])));
