@@ -84,7 +84,7 @@ pub enum StoreError {
     /// The transaction read something that another one has changed since. Nothing of it was written.
     #[error(
         "another transaction has changed what this one read: run it again. `Store::update` does that, and gives up \
-         only if its closure commits to the tables that it reads, or waits for such a commit"
+         if its closure commits to the tables that it reads, waits for such a commit, or takes much longer each time"
     )]
     Conflict,
     /// The transaction changes more than one commit can hold. Nothing of it was written.

@@ -135,8 +135,7 @@ pub fn run(ctx: &Context, path: &VolumePath, time: Duration, only: &[String]) ->
     if wanted.contains(&REOPEN) {
         report(REOPEN, reopen_after_kill(ctx, path, &pages, time)?)?;
     }
-    // This removes the file.
-    ctx.with_writer(path, |volume| store::open(volume).map(drop))?;
+    store::with_tables(ctx, path, |store| store::remove(store, store::BENCH_FILE))?;
     if ctx.json { ctx.print(Value::Object(facts), "") } else { Ok(()) }
 }
 
