@@ -5,6 +5,7 @@ use crate::options::Options;
 use crate::placement::Placement;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::host::SqliteApi;
+use crate::sqlite::ignored_uris;
 use crate::sqlite::source::{Source, WeakSource};
 use crate::sqlite::vfs;
 use crate::store::Store;
@@ -37,7 +38,11 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
             uri_parameter: function(api, 189),
         }
     };
-    host.answer(ffi::SQLITE_ERROR, || vfs::register_by_uri(host).map(|()| ffi::SQLITE_OK_LOAD_PERMANENTLY))
+    host.answer(ffi::SQLITE_ERROR, || {
+        vfs::register_by_uri(host)?;
+        ignored_uris::refuse(host);
+        Ok(ffi::SQLITE_OK_LOAD_PERMANENTLY)
+    })
 }
 
 /// The store in these directories. The last connection closes it. A connection that only reads joins the store, so that

@@ -26,6 +26,7 @@ mod database;
 mod error;
 mod extension;
 mod host;
+mod ignored_uris;
 mod methods;
 mod names;
 mod source;
