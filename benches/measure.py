@@ -2,7 +2,8 @@
 """Measures the tables of src/manual/performance.md, and writes them, their charts and the README's figures.
 
 The results of each table are stored in benches/results as soon as it is done. A table that fails keeps its old results, and the
-others go on. All tables take about 35 minutes after the builds, on a machine that does nothing else.
+others go on. All tables take about an hour after the builds, on a machine that does nothing else. The table `mirrors` takes half of
+that. Each of its rows has a name, and is measured and stored like a table.
 """
 
 import argparse
@@ -15,7 +16,7 @@ import sys
 import time
 from pathlib import Path
 
-from measuring import build, databases, disks, engines, failures, machine, pages, results, volume
+from measuring import build, databases, disks, engines, failures, machine, mirrors, pages, results, volume
 from measuring.process import Failed, Runner
 from measuring.subject import Job, Sizes, Subject
 
@@ -23,8 +24,8 @@ from measuring.subject import Job, Sizes, Subject
 SUBJECTS = {
     subject.name: subject
     for subject in [
-        *[engines.ENGINES, databases.POSTGRES, engines.LARGE_TABLES, databases.SQLITE, failures.MEMBERS, failures.REPAIR],
-        *[failures.BACKUP, failures.SLOTS, databases.MARIADB, volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
+        *[engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, failures.MEMBERS, failures.REPAIR],
+        *[failures.BACKUP, failures.SLOTS, volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
         *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN],
     ]
 }
@@ -39,19 +40,25 @@ def say(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
+def named(name: str) -> list[Subject]:
+    return [subject for subject in SUBJECTS.values() if subject.is_named(name)]
+
+
 def names(text: str) -> list[str]:
     for name in text.split(","):
-        if name not in SUBJECTS:
-            raise argparse.ArgumentTypeError(f"there is no table {name!r}; the tables are {', '.join(SUBJECTS)}")
-    return text.split(",")
+        if not named(name):
+            known = dict.fromkeys(word for subject in SUBJECTS.values() for word in [subject.group, subject.name] if word)
+            raise argparse.ArgumentTypeError(f"there is no table {name!r}; the tables and rows are {', '.join(known)}")
+    return [subject.name for name in text.split(",") for subject in named(name)]
 
 
 def setting(text: str) -> tuple[str, str, float]:
     key, _, value = text.partition("=")
     name, _, size = key.partition(".")
-    if name not in SUBJECTS or size not in SUBJECTS[name].sizes:
+    defaults = [subject.sizes[size][0] for subject in named(name) if size in subject.sizes]
+    if not defaults:
         raise argparse.ArgumentTypeError(f"there is no size {key!r}; --list shows the sizes")
-    is_whole = isinstance(SUBJECTS[name].sizes[size][0], int)
+    is_whole = isinstance(defaults[0], int)
     if not (value if is_whole else value.replace(".", "", 1)).isdecimal() or float(value) == 0:
         raise argparse.ArgumentTypeError(f"{key} takes a {'whole ' * is_whole}number above 0, not {value!r}")
     return name, size, int(value) if is_whole else float(value)
@@ -76,7 +83,8 @@ def show_list(subjects: list[Subject]) -> None:
     for subject in subjects:
         sizes = " ".join(f"{name}={default}" for name, (default, _) in subject.sizes.items())
         needs = f"; needs {', '.join(subject.needs)}" if subject.needs else ""
-        print(f"{subject.name:<11}{subject.seconds:>4} s  {sizes}{needs}")
+        group = f"; a row of {subject.group}" if subject.group else ""
+        print(f"{subject.name:<11}{subject.seconds:>4} s  {sizes}{group}{needs}")
     print(f"{'all':<11}{sum(subject.seconds for subject in subjects):>4} s")
 
 
@@ -108,8 +116,28 @@ def flush(at: Path) -> None:
     subprocess.run(["sync", "--file-system", at], timeout=120, check=True)
 
 
+def changes(subject: Subject, args: argparse.Namespace) -> Sizes:
+    return {size: value for name, size, value in args.set if subject.is_named(name) and size in subject.sizes}
+
+
+def check_sizes(subject: Subject, sizes: Sizes) -> None:
+    """Fails if results with these sizes are not fit for the page."""
+    for size, least in subject.least.items():
+        if sizes.get(size, least) < least:
+            raise Failed(f"{subject.name}.{size} is {sizes[size]}, but the page needs at least {least}: use --trial DIR for less")
+
+
+def check_stored(root: Path) -> None:
+    if files := pages.outdated(root, SUBJECTS):
+        raise Failed(f"{', '.join(files)}: not as the stored results say. Run benches/measure.py --render")
+    for name, result in results.load(root).items():
+        if "--trial" in result["command"]:
+            raise Failed(f"{results.DIRECTORY}/{name}.json comes from a trial. Run benches/measure.py --only {name}")
+        check_sizes(SUBJECTS[name], result["sizes"])
+
+
 def measure(subject: Subject, args: argparse.Namespace, programs: dict[str, Path]) -> results.Result:
-    changed = {size: value for name, size, value in args.set if name == subject.name}
+    changed = changes(subject, args)
     sizes = {name: tiny if args.trial else default for name, (default, tiny) in subject.sizes.items()} | changed
     flags = ["--trial DIR"] * bool(args.trial) + [f"--set {subject.name}.{size}={value}" for size, value in changed.items()]
     facts = machine.facts(args.at)
@@ -162,6 +190,8 @@ def trial_root(directory: Path) -> Path:
 
 def measure_all(subjects: list[Subject], args: argparse.Namespace) -> list[str]:
     """Returns the tables that have no new results."""
+    for subject in [] if args.trial else subjects:
+        check_sizes(subject, changes(subject, args))
     args.at = args.at.resolve()
     check_disk(args.at)
     root = trial_root(args.trial) if args.trial else build.ROOT
@@ -206,8 +236,7 @@ def main() -> None:
     elif args.render:
         write(build.ROOT)
     elif args.check:
-        if files := pages.outdated(build.ROOT, SUBJECTS):
-            raise Failed(f"{', '.join(files)}: not as the stored results say. Run benches/measure.py --render")
+        check_stored(build.ROOT)
     elif args.build:
         if prepare(subjects, is_run=False)[0] != subjects:
             raise Failed("not all tables can be measured")

@@ -12,6 +12,10 @@ from .process import Failed
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 ROCKSDB = Path(os.environ.get("ROCKSDB_LIB_DIR", TARGET / "rocksdb/lib")).resolve()
+POSTGRES_18 = TARGET / "postgresql18/bin"
+# Debian's Python can load extensions of SQLite.
+PYTHON = "/usr/bin/python3"
+MARIADBD = "/usr/sbin/mariadbd"
 # The longest time of one build, in seconds.
 LIMIT = 3600
 
@@ -27,23 +31,33 @@ PACKAGES = {
 MINIO = f"run `micromamba create -p {TARGET}/servers -c conda-forge minio-server minio-client`"
 # How to get each program.
 PROGRAMS = {
-    "/usr/bin/python3": "install python3",
-    "/usr/sbin/mariadbd": "install mariadb-server",
+    PYTHON: "install python3",
+    MARIADBD: "install mariadb-server",
     "fsfreeze": "install util-linux",
     "losetup": "install mount",
     "mc": MINIO,
     "minio": MINIO,
+    "mkfs.btrfs": "install btrfs-progs",
     "mkfs.ext4": "install e2fsprogs",
     "pgbench": "install postgresql",
+    "setpriv": "install util-linux",
     "sysbench": "install sysbench",
     "unshare": "install util-linux",
 }
+POSTGRES_SERVERS = list(Path("/usr/lib/postgresql").glob("*/bin/postgres"))
 # Whether each other need is met, and what to say if it is not.
 CONDITIONS = {
     "root": (os.geteuid() == 0, "root"),
     "fuse": (Path("/dev/fuse").exists(), "/dev/fuse"),
     "loop": (Path("/dev/loop-control").exists(), "loop devices"),
     "blkio": ((BLKIO / "cgroup.procs").exists(), f"control groups of version 1 in {BLKIO}"),
+    "btrfs in the kernel": (Path("/sys/fs/btrfs").exists(), "btrfs in the kernel (run `modprobe btrfs`)"),
+    "postgres": (bool(POSTGRES_SERVERS), "a server in /usr/lib/postgresql (install postgresql)"),
+    "postgres 18": (
+        (POSTGRES_18 / "postgres").exists(),
+        f"PostgreSQL 18 where the account postgres can read it: "
+        f"run `micromamba create -p {POSTGRES_18.parent} -c conda-forge postgresql=18`",
+    ),
     "rocksdb": (
         (ROCKSDB / "librocksdb.so").exists(),
         f"RocksDB 11.8 and libclang: run `micromamba create -p {TARGET}/rocksdb -c conda-forge rocksdb=11.8.1`, "
@@ -54,6 +68,11 @@ CONDITIONS = {
 
 def find(program: str) -> str | None:
     return shutil.which(program, path=f"{TARGET}/servers/bin:{os.environ['PATH']}")
+
+
+def installed_postgres() -> Path:
+    """The programs of the distribution's newest PostgreSQL."""
+    return max(POSTGRES_SERVERS, key=lambda server: float(server.parts[-3])).parent
 
 
 def missing(needs: tuple[str, ...]) -> list[str]:

@@ -1,83 +1,57 @@
-"""SQLite, PostgreSQL and MariaDB on a volume."""
+"""What mirrors.py does not tell of databases: SQLite's reads, large transactions and space, and a server's history window."""
 
 import re
 from functools import partial
+from pathlib import Path
 from typing import Any
 
-from .build import ROOT
+from . import sides, turns
+from .build import PYTHON
 from .process import free_port
+from .sides import OWN_MOUNTS
 from .subject import Job, Sizes, Subject, Table, median, number
 
-SERVER = ("root", "fuse", "unshare")
-# A server's mount ends with its processes, even if they have to be killed.
-OWN_MOUNTS = ("unshare", "--mount")
 # Transactions a second in the slow part of `window`.
 RATE = 200
-
-# The label of each result of benches/sql.py.
+# The seconds of a round of `sqlite`.
+ROUND = 0.2
+# The name of each result of `sqlite`, with its label, its call, and its rounds for each one of the size `rounds`.
 SQLITE_ROWS = {
-    "SQLite, transactions of 1, /s": "transactions of 1 insert, /s",
-    "SQLite, transactions of 100, /s": "transactions of 100 inserts, /s",
-    "SQLite, point selects, /s": "point selects, /s",
-}
-POSTGRES_ROWS = {
-    "pgbench tpcb-like, 1 at once, /s": "tpcb-like, 1 client, /s",
-    "pgbench tpcb-like, 16 at once, /s": "tpcb-like, 16 clients, /s",
-    "pgbench simple-update, 1 at once, /s": "simple-update, 1 client, /s",
-    "pgbench simple-update, 16 at once, /s": "simple-update, 16 clients, /s",
-    "pgbench -i, ms": "the load (`pgbench -i`), ms",
-}
-MARIADB_ROWS = {
-    "MariaDB oltp_read_write, 1 at once, /s": "oltp_read_write, 1 client, /s",
-    "MariaDB oltp_read_write, 16 at once, /s": "oltp_read_write, 16 clients, /s",
-    "MariaDB oltp_write_only, 1 at once, /s": "oltp_write_only, 1 client, /s",
-    "MariaDB oltp_write_only, 16 at once, /s": "oltp_write_only, 16 clients, /s",
+    "SQLite, transactions of 100, /s": ("transactions of 100 inserts, /s", ("inserts", 100), 8),
+    "SQLite, point selects, /s": ("point selects, /s", ("selects",), 2),
 }
 
 
-def measure(database: str, job: Job) -> Any:
-    sizes = [f"--{name}={value}" for name, value in job.sizes.items()]
-    build = job.programs["quorate"].parent
-    script = [*(() if database == "sqlite" else OWN_MOUNTS), ROOT / "benches/sql.py"]
-    return job.runner.named(*script, "--json", "--at", job.at, "--build", build, "--only", database, *sizes)
-
-
-def ratio(results: Any, name: str) -> str:
-    return median(one["volume"] / one["plain"] for one in results[name]["rounds"])
-
-
-def table(results: Any, labels: dict[str, str], text: str) -> Table:
-    rows = []
-    for name, label in labels.items():
-        sides = [median(one[side] for one in results[name]["rounds"]) for side in ["volume", "plain"]]
-        rows.append([label, *sides, ratio(results, name)])
-    rows.append(["bytes on the disk for a byte of its files", number(results["space"]["volume"]), "", ""])
-    return Table(text, ["", "volume", "plain files", "ratio"], rows)
+def measure_sqlite(job: Job) -> Any:
+    results: dict[str, Any] = {}
+    volume = sides.new_volume(job, [job.at])
+    with sides.sqlite(job, volume) as on_volume, sides.sqlite(job, job.at) as on_files:
+        calls = [("volume", on_volume), ("plain", on_files)]
+        for _, call in calls:
+            results["version"] = {"text": call("create", job.sizes["scale"] * 100_000)}
+        for name, (_, words, times) in SQLITE_ROWS.items():
+            # A side's work in the background reaches into the next turn, so the order changes.
+            orders = [calls[:: -1 if turn % 2 else 1] for turn in range(times * int(job.sizes["rounds"]))]
+            rounds = [{side: turns.of_one_client(call(*words, ROUND))["rate"] for side, call in order} for order in orders]
+            results[name] = {"rounds": rounds}
+    taken = sum(file.stat().st_blocks * 512 for file in Path(volume).rglob("*"))
+    stored = sum(file["bytes"] for file in job.runner.lines(job.programs["quorate"], "ls", volume, "--json"))
+    return results | {"space": {"volume": taken / stored}}
 
 
 def show_sqlite(results: Any, sizes: Sizes) -> Table:
     text = (
         f"SQLite {results['version']['text']}, called from Python, with {sizes['scale'] * 100_000:,} made-up orders in JSON. "
-        f"On plain files it uses WAL and `synchronous=FULL`. Medians of {8 * sizes['rounds']} rounds of 0.2 s "
+        f"On plain files it uses WAL and `synchronous=FULL`. Medians of {8 * sizes['rounds']} rounds of {ROUND} s "
         f"({2 * sizes['rounds']} for selects)."
     )
-    return table(results, SQLITE_ROWS, text)
-
-
-def show_postgres(results: Any, sizes: Sizes) -> Table:
-    text = (
-        f"PostgreSQL {results['version']['text']} with pgbench at scale {sizes['scale']}. Medians of {sizes['rounds']} rounds "
-        f"of {sizes['seconds']} s, and of {len(results['pgbench -i, ms']['rounds'])} loads. Checkpoints lie between the rounds."
-    )
-    return table(results, POSTGRES_ROWS, text)
-
-
-def show_mariadb(results: Any, sizes: Sizes) -> Table:
-    text = (
-        f"MariaDB {results['version']['text']} with sysbench on {sizes['scale'] * 10_000:,} rows. "
-        f"Medians of {sizes['rounds']} rounds of {sizes['seconds']} s."
-    )
-    return table(results, MARIADB_ROWS, text)
+    rows = []
+    for name, (label, _, _) in SQLITE_ROWS.items():
+        rounds = results[name]["rounds"]
+        rates = [median(one[side] for one in rounds) for side in ["volume", "plain"]]
+        rows.append([label, *rates, median(one["volume"] / one["plain"] for one in rounds)])
+    rows.append(["bytes on the disk for a byte of its files", number(results["space"]["volume"]), "", ""])
+    return Table(text, ["", "volume", "plain files", "ratio"], rows)
 
 
 def measure_window(job: Job) -> Any:
@@ -114,35 +88,12 @@ def show_window(results: Any, sizes: Sizes) -> Table:
     return Table(text, ["", "KB that the window holds for a transaction, in each copy"], rows)
 
 
-SQLITE = Subject(
-    "sqlite",
-    partial(measure, "sqlite"),
-    show_sqlite,
-    sizes={"rounds": (3, 1), "scale": (20, 1)},
-    seconds=40,
-    needs=("/usr/bin/python3",),
-)
-POSTGRES = Subject(
-    "postgres",
-    partial(measure, "postgres"),
-    show_postgres,
-    sizes={"rounds": (3, 1), "seconds": (3, 1), "scale": (20, 1)},
-    seconds=140,
-    needs=(*SERVER, "/usr/bin/python3", "pgbench"),
-)
-MARIADB = Subject(
-    "mariadb",
-    partial(measure, "mariadb"),
-    show_mariadb,
-    sizes={"rounds": (3, 1), "seconds": (2, 1), "scale": (20, 1)},
-    seconds=75,
-    needs=(*SERVER, "/usr/bin/python3", "/usr/sbin/mariadbd", "sysbench"),
-)
+SQLITE = Subject("sqlite", measure_sqlite, show_sqlite, sizes={"rounds": (3, 1), "scale": (20, 1)}, seconds=30, needs=(PYTHON,))
 WINDOW = Subject(
     "window",
     measure_window,
     show_window,
     sizes={"seconds": (12, 1), "scale": (5, 1)},
     seconds=40,
-    needs=(*SERVER, "pgbench"),
+    needs=("root", "fuse", "unshare", "pgbench"),
 )

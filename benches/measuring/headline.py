@@ -1,11 +1,11 @@
-"""The README's table, which is taken from three tables of the page."""
+"""The README's table of engines, which is taken from two tables of the page."""
 
-from . import databases, machine
+from . import machine
 from .engines import OURS, Metric, metric
 from .results import Result
 from .subject import Table, number
 
-SOURCES = ("engines", "loads", "postgres")
+SOURCES = ("engines", "loads")
 
 
 def others(one: Metric) -> list[str]:
@@ -25,7 +25,7 @@ def faster(one: Metric) -> str:
 
 def headline(stored: dict[str, Result]) -> tuple[Table, str]:
     """Returns the table, and the text below it."""
-    short, loads, postgres = (stored[name]["results"] for name in SOURCES)
+    short, loads = (stored[name]["results"] for name in SOURCES)
     lone = metric(short, "commit_1 p50")
     many = metric(short, "commit_16")
     metrics = {
@@ -40,15 +40,7 @@ def headline(stored: dict[str, Result]) -> tuple[Table, str]:
     for label, one in metrics.items():
         best = others(one)[0]
         rows.append([label, number(one.medians["quorate"]), number(one.medians["redb"]), f"{number(one.medians[best])} ({best})"])
-    # Each machine is named once, with its last date.
-    by_date = sorted((stored[name]["machine"] for name in SOURCES), key=lambda facts: facts["date"])
-    lines = {machine.line(facts).removesuffix(f"{facts['date']}."): machine.line(facts) for facts in by_date}
-    machines = " Also on ".join(lines.values())
-    ratios = [databases.ratio(postgres, f"pgbench tpcb-like, {clients} at once, /s") for clients in [16, 1]]
-    below = (
-        f"At a lone commit {faster(lone)} faster than quorate. From 16 threads {faster(many)}. "
-        f"PostgreSQL with six copies on that one disk makes {ratios[0]} of the transactions that it makes with one copy "
-        f"(pgbench, 16 clients; {ratios[1]} with one client)."
-    )
+    machines = machine.lines(stored[name]["machine"] for name in SOURCES)
+    below = f"At a lone commit {faster(lone)} faster than quorate. From 16 threads {faster(many)}."
     head = ["", "quorate, six copies", "redb, one copy", f"the best of {len(others(lone))} other engines, one copy"]
     return Table(f"Tables with values of 100 bytes, measured by `benches/measure.py` on {machines}", head, rows), below

@@ -4,6 +4,7 @@ import os
 import platform
 import re
 import subprocess
+from collections.abc import Iterable
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import TypedDict
@@ -40,3 +41,9 @@ def line(machine: Machine) -> str:
         f"{machine['cores']} {kind}cores ({machine['processor']}), {machine['memory_gib']} GiB of memory, "
         f"one {kind}disk with {machine['file_system']}, Linux {machine['linux']}, {machine['date']}."
     )
+
+
+def lines(machines: Iterable[Machine]) -> str:
+    """Names each machine once, with its last date."""
+    by_date = sorted(machines, key=lambda facts: facts["date"])
+    return " Also on ".join({line(facts).removesuffix(f"{facts['date']}."): line(facts) for facts in by_date}.values())

@@ -4,7 +4,7 @@ import re
 import textwrap
 from pathlib import Path
 
-from . import headline, machine, results
+from . import headline, machine, mirror_tables, results
 from .charts import chart
 from .engines import metric
 from .process import Failed
@@ -44,6 +44,15 @@ def block(subject: Subject, result: results.Result) -> str:
     return f"```sh\n{result['command']}\n```\n\n{markdown(table)}\n\n{paragraph('Measured on ' + machine.line(result['machine']))}"
 
 
+def mirror_blocks(stored: list[results.Result]) -> tuple[str, str]:
+    """The block of the page, and that of the README."""
+    rates, costs = mirror_tables.tables(stored)
+    commands = mirror_tables.commands(stored)
+    machines = machine.lines(result["machine"] for result in stored)
+    page = ["\n".join(["```sh", *commands, "```"]), markdown(rates), markdown(costs), paragraph(f"Measured on {machines}")]
+    return "\n\n".join(page), f"{markdown(rates)}\n\n{paragraph(f'Measured by `{commands[0]}` on {machines}')}"
+
+
 def filled(path: Path, names: list[str], blocks: dict[str, str]) -> str:
     """The text of the file with the new blocks. A table that this script has never written may lack results."""
     text = path.read_text(encoding="utf-8")
@@ -66,11 +75,16 @@ def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
     stored = results.load(root)
     for name in stored.keys() - subjects.keys():
         raise Failed(f"{results.DIRECTORY}/{name}.json belongs to no table: remove it")
-    blocks = {name: block(subjects[name], result) for name, result in stored.items()}
+    blocks = {name: block(subjects[name], result) for name, result in stored.items() if not subjects[name].group}
+    readme = {}
     if all(name in stored for name in headline.SOURCES):
         table, below = headline.headline(stored)
-        blocks["headline"] = f"{markdown(table)}\n\n{paragraph(below)}"
-    files = {PAGE: filled(root / PAGE, list(subjects), blocks), README: filled(root / README, ["headline"], blocks)}
+        readme["headline"] = f"{markdown(table)}\n\n{paragraph(below)}"
+    if rows := [stored[name] for name, subject in subjects.items() if subject.group == mirror_tables.GROUP and name in stored]:
+        blocks[mirror_tables.GROUP], readme[mirror_tables.GROUP] = mirror_blocks(rows)
+    groups = list({subject.group for subject in subjects.values() if subject.group})
+    alone = [name for name, subject in subjects.items() if not subject.group]
+    files = {PAGE: filled(root / PAGE, groups + alone, blocks), README: filled(root / README, [*groups, "headline"], readme)}
     for path, (name, panels) in CHARTS.items():
         if name in stored:
             files[path] = chart({title: metric(stored[name]["results"], work) for title, work in panels.items()})

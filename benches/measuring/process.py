@@ -67,21 +67,26 @@ class Runner:
     def left(self) -> float:
         return max(0.0, self.deadline - time.monotonic())
 
+    def note(self, text: str) -> None:
+        with self.log.open("a") as log:
+            log.write(f"# {text}\n")
+
     def failure(self, text: str) -> Failed:
         lines = self.log.read_text(errors="replace").splitlines()[-6:]
         return Failed("\n    ".join([f"{text}. The end of {self.log}:", *(line[:300] for line in lines)]))
 
+    def too_late(self) -> Failed:
+        return self.failure(f"a command was stopped at the time limit of {self.seconds:.0f} s, which --limit raises")
+
     @contextmanager
     def started(
-        self, command: tuple[object, ...], out: IO[bytes] | None, variables: dict[str, str]
+        self, command: tuple[object, ...], out: IO[bytes] | int | None, variables: dict[str, str], stdin: int = subprocess.DEVNULL
     ) -> Iterator["subprocess.Popen[bytes]"]:
         words = [str(word) for word in command]
         environment = {name: os.environ[name] for name in INHERITED if name in os.environ} | variables
         with self.log.open("ab", buffering=0) as log:
             log.write(f"$ {shlex.join(words)}\n".encode())
-            process = subprocess.Popen(
-                words, stdin=subprocess.DEVNULL, stdout=out or log, stderr=log, env=environment, cwd="/", start_new_session=True
-            )
+            process = subprocess.Popen(words, stdin=stdin, stdout=out or log, stderr=log, env=environment, cwd="/", start_new_session=True)
         try:
             yield process
         finally:
@@ -100,7 +105,7 @@ class Runner:
         with self.log.open("a") as log:
             log.write(text)
         if status is None:
-            raise self.failure(f"a command was stopped at the time limit of {self.seconds:.0f} s, which --limit raises")
+            raise self.too_late()
         if status != 0:
             raise self.failure(f"a command ended with status {status}")
         return text
@@ -112,6 +117,28 @@ class Runner:
     def named(self, *command: object, **variables: str) -> dict[str, Any]:
         """Runs a command that prints lines of JSON, each with its name under "what"."""
         return {line.pop("what"): line for line in self.lines(*command, **variables)}
+
+    @contextmanager
+    def dialogue(self, *command: object) -> Iterator[Callable[..., Any]]:
+        """Runs a program during the block. Yields a function that sends it a list as a line of JSON, and returns its answer."""
+
+        def call(*words: object) -> Any:
+            ours.settimeout(max(self.left(), 0.001))
+            try:
+                ours.sendall(f"{json.dumps(words)}\n".encode())
+                answer = answers.readline()
+            except TimeoutError as error:
+                raise self.too_late() from error
+            except ConnectionError:
+                answer = b""
+            if not answer:
+                raise self.failure("a program ended without an answer")
+            return json.loads(answer)
+
+        ours, theirs = socket.socketpair()
+        with ours, theirs, ours.makefile("rb") as answers, self.started(command, theirs.fileno(), {}, theirs.fileno()):
+            theirs.close()
+            yield call
 
     @contextmanager
     def server(self, command: tuple[object, ...], ping: tuple[object, ...], **variables: str) -> Iterator[None]:

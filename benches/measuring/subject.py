@@ -3,7 +3,7 @@
 import math
 import statistics
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +44,13 @@ class Subject:
     # Keys of `PROGRAMS` and `CONDITIONS` in build.py.
     needs: tuple[str, ...] = ()
     package: str = "quorate"
+    # The table that it shares with other subjects, if it is only a row.
+    group: str = ""
+    # Results with smaller sizes than these are for `--trial` only.
+    least: Sizes = field(default_factory=dict)
+
+    def is_named(self, name: str) -> bool:
+        return name in (self.name, self.group or self.name)
 
 
 def number(value: float) -> str:
