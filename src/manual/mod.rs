@@ -32,6 +32,7 @@ modules! {
     members
     #[cfg(any(feature = "sqlite", not(doctest)))]
     sqlite
+    sqlite_drivers
     disks
     servers
     systemd
