@@ -135,6 +135,8 @@ table! {
         "bring the bucket back and run `quorate repair`, with `--upstream URL` if it has moved";
     MergeStuck, "merge_stuck", Warning, "entries of the write buffer cannot be merged into their tables",
         "make room, or bring a missing disk back; after a loss go back to an earlier state, or restore the backup";
+    MountStuck, "mount_stuck", Critical, "the mount cannot commit writes that it has answered",
+        "remove the cause, and the mount tries again; if the writer has ended, stop the programs and mount again";
 }
 
 impl ConditionKind {

@@ -171,6 +171,11 @@ groups:
         for: 0m
         labels: {severity: critical}
         annotations: {summary: "The mount refuses writes for lack of room. Remove files or snapshots, free space on the disks, or raise max_bytes."}
+      - alert: QuorateMountStuck
+        expr: quorate_condition{name="mount_stuck"} == 1
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "The mount cannot commit writes that it has answered. Remove the cause; if the writer has ended, mount again."}
       - alert: QuorateMountNearlyFull
         expr: quorate_condition{name="mount_nearly_full"} == 1
         for: 10m

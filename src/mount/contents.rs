@@ -3,6 +3,7 @@
 use crate::bugs::seeded_bug;
 use crate::mount::error::CallError;
 use crate::mount::file_system::{FileSystem, WriteTimes};
+use crate::mount::queue::{Written, len_after};
 use crate::store::blocks::{Blocks, Detached, LEN_MAX};
 use crate::store::edit::Edit;
 use crate::store::error::StoreError;
@@ -44,8 +45,10 @@ impl FileSystem {
 
     /// Reads up to `len` bytes.
     pub fn read(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, CallError> {
-        let (state, blocks) = self.contents(number)?;
-        let mut bytes = vec![0; blocks.len.saturating_sub(offset).min(len as u64) as usize];
+        let (view, queued) = self.with_queued(Some(number))?;
+        let state = TxnSnapshot::new(view);
+        let (_, blocks) = file::contents_of(&self.catalogue, &state, number)?;
+        let mut bytes = vec![0; len_after(&queued, number, blocks.len).saturating_sub(offset).min(len as u64) as usize];
         let ahead = self.sequences.after(number, offset..offset + bytes.len() as u64, state.page_size() as u64);
         let ahead = ahead.start..ahead.end.min(blocks.len.div_ceil(state.page_size() as u64));
         // The simulator knows no threads.
@@ -55,16 +58,21 @@ impl FileSystem {
             state.view.start_prefetch(&pages.filter(|page| !state.view.is_cached(*page)).collect::<Vec<_>>());
         }
         blocks.read_at(&state, offset, &mut bytes)?;
+        queued.iter().for_each(|write| write.lay_over(offset, &mut bytes));
         Ok(bytes)
     }
 
-    /// Appends one commit.
+    /// Appends one commit behind the queue.
     fn change(
         &self,
         number: u64,
         change: impl Fn(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
     ) -> Result<(), CallError> {
-        let apply = |edit: &mut Edit| file::change(&self.catalogue, edit, number, &change);
+        self.commit_queue()?;
+        Ok(self.append(|edit| file::change(&self.catalogue, edit, number, &change))?)
+    }
+
+    pub(super) fn append(&self, apply: impl FnMut(&mut Edit) -> Result<(), StoreError>) -> Result<(), StoreError> {
         let commit = self.store.inner.change_files((self.catalogue, &self.opened), &BTreeMap::new(), apply)?;
         if commit.lsn().0 >= self.sent.load(Ordering::Relaxed) + UNSENT_MAX {
             self.sent.store(commit.lsn().0, Ordering::Relaxed);
@@ -73,20 +81,41 @@ impl FileSystem {
         Ok(())
     }
 
-    /// Writes all bytes or none. `drops_privileges` takes the set-user-id and set-group-id bits from the file.
-    pub fn write(&self, number: u64, offset: u64, bytes: &[u8], drops_privileges: bool) -> Result<(), CallError> {
-        let written = self.blocks_of(offset, bytes.len() as u64)?;
+    /// Brings the blocks that a write changes into the cache, and counts those that are new.
+    fn prepare(&self, number: u64, written: Range<u64>) -> Result<u64, StoreError> {
         let (state, blocks) = self.contents(number)?;
         // The commit compares with the old blocks. Under the store's lock all writers would wait for the disk.
         let mut old = written.start..written.end.min(blocks.len.div_ceil(state.page_size() as u64));
         blocks.prefetch(&state, old.clone())?;
         old.try_for_each(|block| blocks.block(&state, block).map(drop))?;
-        let new = holes(&state, blocks, written)?;
-        drop(state);
+        holes(&state, blocks, written)
+    }
+
+    /// Writes all bytes or none. `drops_privileges` takes the set-user-id and set-group-id bits from the file.
+    ///
+    /// The write is queued only if its space is certain. Otherwise it is appended, so that its caller gets the error.
+    pub fn write(&self, number: u64, offset: u64, bytes: &[u8], drops_privileges: bool) -> Result<(), CallError> {
+        let written = self.blocks_of(offset, bytes.len() as u64)?;
+        if self.queue.is_open() && !bytes.is_empty() && self.quota.take(self.prepare(number, written.clone())?) {
+            self.note_write(number, drops_privileges)?;
+            let volume = self.store.volume();
+            let touched = (written.end - written.start) * volume.page_size() as u64;
+            if self.queue.offer(volume, Written { file: number, offset, bytes: bytes.into() }, touched) {
+                return Ok(());
+            }
+        }
+        self.write_now(number, offset, bytes, drops_privileges)
+    }
+
+    /// The same past the queue, for a write that is synced at once.
+    pub fn write_now(&self, number: u64, offset: u64, bytes: &[u8], drops_privileges: bool) -> Result<(), CallError> {
+        let written = self.blocks_of(offset, bytes.len() as u64)?;
+        self.commit_queue()?;
+        let new = self.prepare(number, written)?;
         self.quota.admit(&self.store, new)?;
         self.note_write(number, drops_privileges)?;
         seeded_bug!(WriteInParts: self.change(number, |e, b| b.write_at(e, offset, &bytes[..1]).map(|()| Vec::new()))?);
-        seeded_bug!(LengthAhead: self.set_len(number, blocks.len.max(offset + bytes.len() as u64))?);
+        seeded_bug!(LengthAhead: self.set_len(number, self.stat(number)?.len.max(offset + bytes.len() as u64))?);
         self.change(number, |edit, blocks| blocks.write_at(edit, offset, bytes).map(|()| Vec::new()))
     }
 
@@ -129,6 +158,7 @@ impl FileSystem {
     /// space.
     pub fn allocate(&self, number: u64, offset: u64, len: u64) -> Result<(), CallError> {
         let wanted = self.blocks_of(offset, len)?;
+        self.commit_queue()?;
         // This also bounds the time that counting the holes takes.
         if wanted.end - wanted.start > self.quota.measure(self.store.volume()).pages {
             return Err(Errno::ENOSPC.into());

@@ -3,7 +3,9 @@
 use crate::printable::PrintablePath;
 use crate::store::error::StoreError;
 use fuser::Errno;
+use parking_lot::Mutex;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 /// Why a store could not be mounted or unmounted.
@@ -60,6 +62,39 @@ pub enum Notice {
     SplitWrite,
     /// The file system was unmounted.
     Unmounted,
+    /// Queued writes could not be committed, for this reason. No change and no fsync succeeds until they are. At most one is
+    /// told each second.
+    NotCommitted(StoreError),
+    /// A program has written only a part of a page to a file that the kernel caches for PostgreSQL, or was killed in the
+    /// middle of one. The page is as it was before. At most one is told each second.
+    PartOfPage,
+}
+
+/// Passes notices on, and limits those of failures.
+pub(super) struct MountNotices {
+    notify: Box<dyn Fn(Notice) + Send + Sync>,
+    /// For calls, for the queue, and for parts of pages.
+    last: [Mutex<Option<Instant>>; 3],
+}
+
+impl MountNotices {
+    pub fn new(notify: impl Fn(Notice) + Send + Sync + 'static) -> MountNotices {
+        MountNotices { notify: Box::new(notify), last: Default::default() }
+    }
+
+    pub fn tell(&self, notice: Notice) {
+        let [calls, queue, parts] = &self.last;
+        let mut last = match notice {
+            Notice::Failed(_) => calls.lock(),
+            Notice::NotCommitted(_) => queue.lock(),
+            Notice::PartOfPage => parts.lock(),
+            _ => return (self.notify)(notice),
+        };
+        if last.is_none_or(|last| last.elapsed() >= Duration::from_secs(1)) {
+            *last = Some(Instant::now());
+            (self.notify)(notice);
+        }
+    }
 }
 
 impl fmt::Display for Notice {
@@ -67,8 +102,8 @@ impl fmt::Display for Notice {
         f.write_str(match self {
             Notice::Failed(e) => return write!(f, "a call has failed with an I/O error: {e}"),
             Notice::PostgreSql => {
-                "PostgreSQL is safe and faster here with full_page_writes=off wal_sync_method=open_datasync \
-                 wal_init_zero=off wal_recycle=off, if all of its files are on this mount"
+                "PostgreSQL is safe and faster here with full_page_writes=off wal_init_zero=off wal_recycle=off, \
+                 if all of its files are on this mount"
             }
             Notice::MariaDb => {
                 "MariaDB is safe and faster here with innodb_doublewrite=0 innodb_flush_method=O_DSYNC \
@@ -79,6 +114,16 @@ impl fmt::Display for Notice {
                  page, which harms no log and no copy, but a data file without full page writes or doublewrite"
             }
             Notice::Unmounted => "unmounted",
+            Notice::NotCommitted(e) => {
+                return write!(
+                    f,
+                    "queued writes cannot be committed, and no change or fsync succeeds until they are: {e}"
+                );
+            }
+            Notice::PartOfPage => {
+                "a part of a page was written to a table or index of PostgreSQL, and is dropped; if no process of the \
+                 server was killed, write whole pages, or open the file only for writing"
+            }
         })
     }
 }

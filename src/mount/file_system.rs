@@ -1,8 +1,11 @@
-//! The state of a mounted store, and the attributes of its files. Each call that changes something is one commit, which
-//! is appended before the call returns. So a crash leaves a prefix of all calls.
+//! The state of a mounted store, and the attributes of its files. Each call that changes something is in one commit. A
+//! write may wait in the queue, and all else is appended behind the queue before it returns. So a crash leaves a prefix of
+//! all calls.
 
 use crate::bugs::seeded_bug;
+use crate::condition::ConditionKind;
 use crate::mount::error::{CallError, MountError};
+use crate::mount::queue::{WriteQueue, Written, len_after};
 use crate::mount::quota::Quota;
 use crate::mount::sequences::Sequences;
 use crate::store::Store;
@@ -18,6 +21,7 @@ use crate::volume::view::View;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::SystemTime;
 
@@ -32,6 +36,7 @@ pub(crate) struct FileSystem {
     /// It notices a rewind since the mount.
     pub(super) opened: Mtr,
     pub(super) quota: Quota,
+    pub(super) queue: WriteQueue,
     pub(super) sequences: Sequences,
     /// The files that were written since they were last closed.
     pub(super) written: Mutex<HashMap<u64, WriteTimes>>,
@@ -73,7 +78,9 @@ impl FileSystem {
         let plain = Attributes::of(([0, uid, gid, 1, 0], [nanos(store.volume().now()); 3]));
         let (opened, written, sent) = (store.volume().begin(), Mutex::default(), AtomicU64::new(0));
         let sequences = Sequences::default();
-        let files = FileSystem { store: store.clone(), catalogue, opened, quota, sequences, written, sent, plain };
+        let queue = WriteQueue::default();
+        let files =
+            FileSystem { store: store.clone(), catalogue, opened, quota, queue, sequences, written, sent, plain };
         let (orphans, _) = store.update(|txn| {
             drop((txn.open(NAMES)?, txn.open(CONTENTS)?, txn.open(ATTRIBUTES)?));
             txn.open(ORPHANS)?.iter().map(|entry| Ok(entry?.0.value())).collect::<Result<Vec<_>, _>>()
@@ -86,7 +93,7 @@ impl FileSystem {
         nanos(self.store.volume().now())
     }
 
-    /// The state after all calls so far.
+    /// The state after all calls so far, but for the queued writes.
     pub(super) fn newest(&self) -> Result<View, StoreError> {
         let view = self.store.volume().newest();
         self.check_running().map(|()| view)
@@ -99,6 +106,7 @@ impl FileSystem {
 
     /// Runs a transaction, and does not wait until it is durable.
     pub(super) fn update<R>(&self, call: impl Fn(&WriteTxn) -> Result<R, CallError>) -> Result<R, CallError> {
+        self.commit_queue()?;
         let mut refused = None;
         let done = self.store.update(|txn| {
             self.check_running()?;
@@ -113,10 +121,11 @@ impl FileSystem {
         done.map(|(result, _)| result).map_err(|e| refused.map_or(e.into(), CallError::Refused))
     }
 
-    /// Waits until all calls so far are durable, in all files. Once a commit has failed, it fails for good.
+    /// Waits until all calls so far are durable, in all files. Once the volume has ended, it fails for good.
     pub fn sync(&self) -> Result<(), StoreError> {
         seeded_bug!(SyncUnawaited: return self.check_running());
         seeded_bug!(FailureForgotten: if self.check_running().is_err() { return Ok(()) });
+        self.commit_queue()?;
         Ok(self.opened.again().commit()?.wait()?)
     }
 
@@ -137,12 +146,14 @@ impl FileSystem {
         Ok(Inode { number, len, attributes })
     }
 
-    pub(super) fn stat_in(&self, state: &ReadTxn, number: u64) -> Result<Inode, StoreError> {
-        self.inode(&state.open(CONTENTS)?, &state.open(ATTRIBUTES)?, number)
+    pub(super) fn stat_in(&self, state: &ReadTxn, queued: &[Arc<Written>], number: u64) -> Result<Inode, StoreError> {
+        let inode = self.inode(&state.open(CONTENTS)?, &state.open(ATTRIBUTES)?, number)?;
+        Ok(Inode { len: len_after(queued, number, inode.len), ..inode })
     }
 
     pub fn stat(&self, number: u64) -> Result<Inode, CallError> {
-        Ok(self.stat_in(&ReadTxn::of(self.newest()?)?, number)?)
+        let (view, queued) = self.with_queued(Some(number))?;
+        Ok(self.stat_in(&ReadTxn::of(view)?, &queued, number)?)
     }
 
     /// Changes attributes within a transaction.
@@ -186,6 +197,7 @@ impl FileSystem {
 impl Drop for FileSystem {
     fn drop(&mut self) {
         self.quota.end(self.store.volume());
+        self.store.volume().report(ConditionKind::MountStuck, None);
         *self.store.volume().mounted().lock() = None;
     }
 }

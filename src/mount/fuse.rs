@@ -1,16 +1,18 @@
 //! Translates the kernel's requests into calls of the file system.
 
 use crate::condition::panics;
-use crate::mount::error::{CallError, Notice};
+use crate::mount::error::{CallError, MountNotices, Notice};
 use crate::mount::file_system::{FileSystem, Inode, nanos};
+use crate::mount::kernel_cache::{Caller, DIRECT, KernelCache, kernel_is_coherent};
 use crate::mount::linger::Linger;
 use crate::mount::names::{NAME_MAX, Name};
+use crate::mount::positions::{END, FIRST, Positions, Resume};
 use crate::store::commit::is_full;
 use crate::store::error::StoreError;
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, KernelConfig, LockOwner,
-    OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry,
-    ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
+    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -21,34 +23,28 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 /// The longest write request. It is a multiple of every database's page, and fits one MTR.
 const WRITE_MAX: usize = 1 << 20;
 /// The kernel keeps names and attributes this long.
 const TTL: Duration = Duration::from_secs(1);
-/// Without the page cache the kernel passes each write on as it comes, and refuses shared mappings.
-const OPEN: FopenFlags = FopenFlags::FOPEN_DIRECT_IO.union(FopenFlags::FOPEN_NOFLUSH);
 
 /// The file system as the kernel sees it.
 pub(super) struct Fuse {
     files: Arc<FileSystem>,
     linger: Arc<Linger>,
-    notify: Box<dyn Fn(Notice) + Send + Sync>,
+    cache: Arc<KernelCache>,
+    notices: Arc<MountNotices>,
     /// The kernel's references to each inode.
     references: Mutex<HashMap<u64, u64>>,
-    /// The last answer for each open directory.
-    listings: Mutex<HashMap<u64, Listing>>,
+    positions: Mutex<Positions>,
+    /// The number of directories that were opened.
     handles: AtomicU64,
-    last_failure: Mutex<Option<Instant>>,
     postgres: Once,
     mariadb: Once,
     split: Once,
 }
-
-/// Offsets in a directory, each with the name before it. The kernel goes on from one of them, and the name finds the
-/// place also after other entries were removed.
-type Listing = Vec<(u64, String)>;
 
 /// The kernel's top directory is 1, and the store's is 0.
 fn number(inode: INodeNo) -> u64 {
@@ -119,10 +115,15 @@ macro_rules! answer {
 }
 
 impl Fuse {
-    pub fn new(files: Arc<FileSystem>, linger: Arc<Linger>, notify: Box<dyn Fn(Notice) + Send + Sync>) -> Fuse {
-        let (references, listings, handles, last_failure) = Default::default();
+    pub fn new(
+        files: Arc<FileSystem>,
+        linger: Arc<Linger>,
+        cache: Arc<KernelCache>,
+        notices: Arc<MountNotices>,
+    ) -> Fuse {
+        let (references, positions, handles) = Default::default();
         let [postgres, mariadb, split] = [const { Once::new() }; 3];
-        Fuse { files, linger, notify, references, listings, handles, last_failure, postgres, mariadb, split }
+        Fuse { files, linger, cache, notices, references, positions, handles, postgres, mariadb, split }
     }
 
     fn run<R>(&self, call: impl FnOnce() -> Result<R, CallError>) -> Result<R, Errno> {
@@ -133,18 +134,10 @@ impl Fuse {
             CallError::Store(StoreError::TooLong { .. }) => Errno::EFBIG,
             CallError::Store(StoreError::FileIsGone) => Errno::ESTALE,
             CallError::Store(e) => {
-                self.report(e);
+                self.notices.tell(Notice::Failed(e));
                 Errno::EIO
             }
         })
-    }
-
-    fn report(&self, e: StoreError) {
-        let mut last = self.last_failure.lock();
-        if last.is_none_or(|last| last.elapsed() >= Duration::from_secs(1)) {
-            *last = Some(Instant::now());
-            (self.notify)(Notice::Failed(e));
-        }
     }
 
     /// The attributes of an inode to which the kernel gets a reference.
@@ -153,51 +146,97 @@ impl Fuse {
         attr(inode)
     }
 
-    fn entry(&self, reply: ReplyEntry, call: impl FnOnce() -> Result<Inode, CallError>) {
-        answer!(self, reply, call(), inode => reply.entry(&TTL, &self.referenced(inode), Generation(0)));
+    /// Runs a call that finds or makes a name.
+    fn by_name(
+        &self,
+        (directory, name): (INodeNo, &OsStr),
+        call: impl FnOnce(Name<'_>) -> Result<Inode, CallError>,
+    ) -> Result<Inode, CallError> {
+        let name = named(directory, name)?;
+        call(name).inspect(|inode| self.cache.named(name.0, name.1, inode.number))
     }
 
-    /// Fills the answer with the entries from `offset` on. The first two are `.` and `..`.
-    fn list(&self, directory: INodeNo, handle: u64, offset: u64, reply: &mut ReplyDirectory) -> Result<(), CallError> {
-        for (next, name) in [(1, "."), (2, "..")] {
-            if offset < next && reply.add(directory, next, FileType::Directory, name) {
-                return Ok(());
-            }
+    fn entry(
+        &self,
+        reply: ReplyEntry,
+        name: (INodeNo, &OsStr),
+        call: impl FnOnce(Name<'_>) -> Result<Inode, CallError>,
+    ) {
+        answer!(self, reply, self.by_name(name, call), inode => reply.entry(&TTL, &self.referenced(inode), Generation(0)));
+    }
+
+    /// Fills the answer with the entries from a position on. The first two are `.` and `..`.
+    fn list(
+        &self,
+        directory: INodeNo,
+        handle: u64,
+        position: u64,
+        reply: &mut ReplyDirectory,
+    ) -> Result<(), CallError> {
+        if position == END || position == 0 && reply.add(directory, 1, FileType::Directory, ".") {
+            return Ok(());
         }
-        let last = self.listings.lock().remove(&handle).unwrap_or_default();
-        let (mut at, after) = last.into_iter().find(|(at, _)| *at == offset).unwrap_or((2, String::new()));
-        let mut listing = vec![(at, after.clone())];
-        self.files.list((number(directory), &after), |name, inode| {
-            at += 1;
-            if at <= offset {
+        let resume = self.positions.lock().resume(handle, position)?;
+        let (from, mut skipped) = match resume {
+            Resume::At(name) => (name, 0),
+            Resume::Skipping(count) => ("".into(), count),
+        };
+        let least = FIRST + skipped;
+        // An entry carries the position of the next one, so it waits until that is known.
+        let mut waiting = (position < FIRST).then(|| (directory, FileType::Directory, String::from("..")));
+        self.files.list((number(directory), &from), |name, inode| {
+            if skipped > 0 {
+                skipped -= 1;
                 return true;
             }
-            listing.push((at, name.into()));
+            let next = self.positions.lock().of(handle, name, least);
+            let is_full = waiting.take().is_some_and(|(ino, kind, name)| reply.add(ino, next, kind, name));
             let FileAttr { ino, kind, .. } = attr(inode);
-            !reply.add(ino, at, kind, name)
+            waiting = (!is_full).then(|| (ino, kind, name.into()));
+            !is_full
         })?;
-        self.listings.lock().insert(handle, listing);
+        if let Some((ino, kind, name)) = waiting {
+            // If it does not fit, the next request begins with it.
+            let _ = reply.add(ino, END, kind, name);
+        }
+        Ok(())
+    }
+
+    /// Fails if the handle has lost the part of a page.
+    fn check_pages(&self, request: &Request, inode: INodeNo, handle: FileHandle) -> Result<(), CallError> {
+        if handle.0 != DIRECT && self.cache.has_lost(number(inode), Caller { handle: handle.0, thread: request.pid() })
+        {
+            self.notices.tell(Notice::PartOfPage);
+            return Err(Errno::EIO.into());
+        }
         Ok(())
     }
 }
 
 impl fuser::Filesystem for Fuse {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        // With the first the kernel keeps its cache when a length changes. The second allows shared mappings.
+        if kernel_is_coherent() {
+            let wanted = InitFlags::FUSE_EXPLICIT_INVAL_DATA | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
+            config
+                .add_capabilities(wanted & config.capabilities())
+                .map_err(|flags| io::Error::other(format!("{flags:?}")))?;
+        }
         let set = config.set_max_write(WRITE_MAX as u32);
         set.map(drop).map_err(|most| io::Error::other(format!("writes are limited to {most} bytes")))
     }
 
     fn destroy(&self) {
-        (self.notify)(Notice::Unmounted);
+        self.notices.tell(Notice::Unmounted);
     }
 
     fn lookup(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         match name.as_bytes() {
-            b"PG_VERSION" => self.postgres.call_once(|| (self.notify)(Notice::PostgreSql)),
-            b"ibdata1" => self.mariadb.call_once(|| (self.notify)(Notice::MariaDb)),
+            b"PG_VERSION" => self.postgres.call_once(|| self.notices.tell(Notice::PostgreSql)),
+            b"ibdata1" => self.mariadb.call_once(|| self.notices.tell(Notice::MariaDb)),
             _ => (),
         }
-        self.entry(reply, || self.files.look_up(named(directory, name)?));
+        self.entry(reply, (directory, name), |name| self.files.look_up(name));
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, count: u64) {
@@ -207,8 +246,9 @@ impl fuser::Filesystem for Fuse {
         *left.get_mut() = left.get().saturating_sub(count);
         if *left.get() == 0 {
             left.remove();
+            self.cache.forget(number(inode));
             // After an error the next mount removes the file.
-            self.files.forget(number(inode)).unwrap_or_else(|e| self.report(e));
+            self.files.forget(number(inode)).unwrap_or_else(|e| self.notices.tell(Notice::Failed(e)));
         }
     }
 
@@ -236,7 +276,10 @@ impl fuser::Filesystem for Fuse {
         reply: ReplyAttr,
     ) {
         let call = || {
-            len.map_or(Ok(()), |len| self.files.set_len(number(inode), len))?;
+            if let Some(len) = len {
+                self.cache.changes(number(inode));
+                self.files.set_len(number(inode), len)?;
+            }
             self.files.close(number(inode))?;
             self.files.set_attributes(number(inode), |a| {
                 let now = a.ctime;
@@ -255,16 +298,16 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn mknod(&self, _: &Request, at: INodeNo, name: &OsStr, mode: u32, _: u32, dev: u32, by: Owner, reply: ReplyEntry) {
-        self.entry(reply, || self.files.make(named(at, name)?, [mode, by.uid, by.gid, dev], &[]));
+        self.entry(reply, (at, name), |name| self.files.make(name, [mode, by.uid, by.gid, dev], &[]));
     }
 
     fn mkdir(&self, _: &Request, at: INodeNo, name: &OsStr, mode: u32, _: u32, by: Owner, reply: ReplyEntry) {
-        self.entry(reply, || self.files.make(named(at, name)?, [libc::S_IFDIR | mode, by.uid, by.gid, 0], &[]));
+        self.entry(reply, (at, name), |name| self.files.make(name, [libc::S_IFDIR | mode, by.uid, by.gid, 0], &[]));
     }
 
     fn symlink(&self, _: &Request, at: INodeNo, name: &OsStr, target: &Path, by: Owner, reply: ReplyEntry) {
         let (mode, target) = (libc::S_IFLNK | 0o777, target.as_os_str().as_bytes());
-        self.entry(reply, || self.files.make(named(at, name)?, [mode, by.uid, by.gid, 0], target));
+        self.entry(reply, (at, name), |name| self.files.make(name, [mode, by.uid, by.gid, 0], target));
     }
 
     fn create(
@@ -274,18 +317,20 @@ impl fuser::Filesystem for Fuse {
         name: &OsStr,
         mode: u32,
         _: u32,
-        _: i32,
+        flags: i32,
         _: bool,
         by: Owner,
         reply: ReplyCreate,
     ) {
-        answer!(self, reply, self.files.make(named(at, name)?, [mode, by.uid, by.gid, 0], &[]), inode => {
-            reply.created(&TTL, &self.referenced(inode), Generation(0), FileHandle(0), OPEN);
+        let make = |name: Name<'_>| self.files.make(name, [mode, by.uid, by.gid, 0], &[]);
+        answer!(self, reply, self.by_name((at, name), make), inode => {
+            let (handle, flags) = self.cache.open(inode.number, flags);
+            reply.created(&TTL, &self.referenced(inode), Generation(0), FileHandle(handle), flags);
         });
     }
 
     fn link(&self, _: &Request, inode: INodeNo, at: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        self.entry(reply, || self.files.link(number(inode), named(at, name)?));
+        self.entry(reply, (at, name), |name| self.files.link(number(inode), name));
     }
 
     fn unlink(&self, _: &Request, at: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -314,29 +359,39 @@ impl fuser::Filesystem for Fuse {
         answer!(self, reply, self.files.rename(named(from, old)?, named(to, new)?));
     }
 
-    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
-        reply.opened(FileHandle(0), OPEN);
+    fn open(&self, _: &Request, inode: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
+        let (handle, flags) = self.cache.open(number(inode), flags.0);
+        reply.opened(FileHandle(handle), flags);
     }
 
     fn read(
         &self,
         _: &Request,
         inode: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         offset: u64,
         len: u32,
         _: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        answer!(self, reply, self.files.read(number(inode), offset, len as usize), bytes => reply.data(&bytes));
+        let call = || {
+            let part = if handle.0 == DIRECT { None } else { self.cache.part(number(inode)) };
+            let mut bytes = self.files.read(number(inode), offset, len as usize)?;
+            if let Some(part) = part {
+                bytes.resize(bytes.len().max(part.end().saturating_sub(offset).min(len.into()) as usize), 0);
+                part.lay_over(offset, &mut bytes);
+            }
+            Ok(bytes)
+        };
+        answer!(self, reply, call(), bytes => reply.data(&bytes));
     }
 
     fn write(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         offset: u64,
         bytes: &[u8],
         how: WriteFlags,
@@ -344,13 +399,34 @@ impl fuser::Filesystem for Fuse {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        if may_be_split(bytes.len()) && (self.postgres.is_completed() || self.mariadb.is_completed()) {
-            self.split.call_once(|| (self.notify)(Notice::SplitWrite));
-        }
-        let call = || {
-            self.files.write(number(inode), offset, bytes, how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID))?;
+        let file = number(inode);
+        let drops_privileges = how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID);
+        let write = |offset, bytes: &[u8]| {
             // The kernel sends no fsync after a direct write. `O_SYNC` has this bit, too.
-            if flags.0 & libc::O_DSYNC == 0 { Ok(()) } else { Ok(self.files.sync()?) }
+            if flags.0 & libc::O_DSYNC == 0 {
+                return self.files.write(file, offset, bytes, drops_privileges);
+            }
+            self.files.write_now(file, offset, bytes, drops_privileges)?;
+            Ok(self.files.sync()?)
+        };
+        let call = || {
+            // The kernel writes back what was changed through a shared mapping.
+            if how.contains(WriteFlags::FUSE_WRITE_CACHE) {
+                return write(offset, bytes);
+            }
+            if handle.0 != DIRECT {
+                return self.cache.join(
+                    (file, Caller { handle: handle.0, thread: request.pid() }),
+                    offset,
+                    bytes,
+                    write,
+                );
+            }
+            if may_be_split(bytes.len()) && (self.postgres.is_completed() || self.mariadb.is_completed()) {
+                self.split.call_once(|| self.notices.tell(Notice::SplitWrite));
+            }
+            self.cache.changes(file);
+            write(offset, bytes)
         };
         answer!(self, reply, call(), () => reply.written(bytes.len() as u32));
     }
@@ -362,21 +438,32 @@ impl fuser::Filesystem for Fuse {
         answer!(self, reply, self.files.allocate(number(inode), at, len));
     }
 
+    fn flush(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: LockOwner, reply: ReplyEmpty) {
+        answer!(self, reply, self.check_pages(request, inode, handle));
+    }
+
     fn release(
         &self,
         _: &Request,
         inode: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         _: OpenFlags,
         _: Option<LockOwner>,
         _: bool,
         reply: ReplyEmpty,
     ) {
+        if handle.0 != DIRECT && self.cache.release(number(inode), handle.0) {
+            self.notices.tell(Notice::PartOfPage);
+        }
         answer!(self, reply, self.files.close(number(inode)));
     }
 
-    fn fsync(&self, request: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.syncfs(request, inode, reply);
+    fn fsync(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+        let call = || {
+            self.check_pages(request, inode, handle)?;
+            Ok(self.files.sync()?)
+        };
+        answer!(self, reply, call());
     }
 
     fn fsyncdir(&self, request: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
@@ -396,7 +483,7 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
-        self.listings.lock().remove(&handle.0);
+        self.positions.lock().close(handle.0);
         reply.ok();
     }
 
@@ -422,7 +509,7 @@ mod tests {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let store = Store::create(dir.path(), &Options::default()).unwrap();
         let files = Arc::new(FileSystem::open(&store, "/mnt".as_ref()).unwrap());
-        let fuse = Fuse::new(files, Arc::default(), Box::new(drop));
+        let fuse = Fuse::new(files, Arc::default(), Arc::default(), Arc::new(MountNotices::new(drop)));
         assert!(fuse.run::<()>(|| panic!("a seeded panic")).is_err_and(|errno| errno == Errno::EIO));
         assert!(store.volume().health().condition(ConditionKind::ThreadPanicked).is_some());
         assert!(fuse.run(|| Ok(fuse.files.sync()?)).is_ok());

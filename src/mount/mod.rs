@@ -17,17 +17,23 @@ mod contents;
 mod error;
 pub(crate) mod file_system;
 mod fuse;
+mod kernel_cache;
 mod linger;
 mod names;
+mod positions;
+mod queue;
 mod quota;
 mod sequences;
 #[cfg(test)]
 mod tests;
 
 use crate::store::Store;
+use error::MountNotices;
 use file_system::FileSystem;
 use fuser::{BackgroundSession, Config, MountOption, Session, SessionACL};
+use kernel_cache::{KernelCache, kernel_is_coherent};
 use linger::Linger;
+use queue::QueueThread;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -46,7 +52,11 @@ const THREADS: usize = 8;
 /// The files are for other processes. A process that is killed while it waits for its own mount cannot end.
 pub struct Mount {
     session: BackgroundSession,
+    /// It is dropped after the session, and commits the last writes.
+    queue: Option<QueueThread>,
     files: Arc<FileSystem>,
+    cache: Arc<KernelCache>,
+    notices: Arc<MountNotices>,
     path: PathBuf,
 }
 
@@ -79,16 +89,47 @@ impl Mount {
         config.acl = if rustix::process::geteuid().is_root() { SessionACL::All } else { SessionACL::Owner };
         config.n_threads = Some(THREADS);
         let linger = Arc::new(Linger::default());
-        let fuse = fuse::Fuse::new(files.clone(), linger.clone(), Box::new(notify));
+        let cache = Arc::new(KernelCache::default());
+        let notices = Arc::new(MountNotices::new(notify));
+        let fuse = fuse::Fuse::new(files.clone(), linger.clone(), cache.clone(), notices.clone());
         let session = Session::new(fuse, &path, &config).and_then(|session| {
             let device = session.as_fd().try_clone_to_owned()?;
             linger.device.get_or_init(|| device);
             session.spawn()
         });
         match session {
-            Ok(session) => Ok(Mount { session, files, path }),
+            Ok(session) => Ok(Mount { session, queue: None, files, cache, notices, path }),
             Err(source) => Err(MountError::Fuse { path, source }),
         }
+    }
+
+    /// Answers writes from a queue, and commits many of them together. That is faster, and keeps all promises of the mount.
+    ///
+    /// Use it if this process leaves the files to the mount. For up to 10 ms the store's own calls, and
+    /// [`Volume::sync`](crate::Volume::sync), do not know of a write. A snapshot, a hand-over and a close include it.
+    ///
+    /// # Errors
+    /// [`MountError::Store`] if no thread can be started.
+    pub fn queue_writes(mut self) -> Result<Mount, MountError> {
+        if self.queue.is_none() {
+            self.queue = Some(QueueThread::start(&self.files, self.notices.clone())?);
+        }
+        Ok(self)
+    }
+
+    /// Lets the kernel cache the tables and indexes that PostgreSQL opens from now on. `block_size` is the server's setting of
+    /// that name, usually 8192; the first call decides. Those files must change only through the mount. Opened with
+    /// `O_RDWR`, they take only whole pages: see [the manual](crate::manual::servers).
+    ///
+    /// Returns false, and caches nothing, if the kernel is too old or PostgreSQL has no such size.
+    #[must_use]
+    pub fn cache_postgres(&self, block_size: u64) -> bool {
+        let can_cache =
+            block_size.is_power_of_two() && (1 << 10..=32 << 10).contains(&block_size) && kernel_is_coherent();
+        if can_cache {
+            self.cache.begin(block_size);
+        }
+        can_cache
     }
 
     /// Unmounts, and waits until all that was written is durable.
@@ -97,6 +138,7 @@ impl Mount {
     /// [`MountError::Unmount`] if files are still open after five seconds, or the volume cannot be written.
     pub fn unmount(self) -> Result<(), MountError> {
         let ended = self.session.umount_and_join();
+        drop(self.queue);
         self.files.sync()?;
         ended.map_err(|source| MountError::Unmount { path: self.path, source })
     }

@@ -38,18 +38,20 @@ impl Store {
 
 impl FileSystem {
     pub fn look_up(&self, name: Name<'_>) -> Result<Inode, CallError> {
-        let state = ReadTxn::of(self.newest()?)?;
+        let (view, queued) = self.with_queued(None)?;
+        let state = ReadTxn::of(view)?;
         let number = state.open(NAMES)?.get(name)?.ok_or(Errno::ENOENT)?.value();
-        Ok(self.stat_in(&state, number)?)
+        Ok(self.stat_in(&state, &queued, number)?)
     }
 
-    /// Calls `each` with the entries of a directory behind a name, in order, as long as it returns true.
-    pub fn list(&self, after: Name<'_>, mut each: impl FnMut(&str, Inode) -> bool) -> Result<(), CallError> {
-        let state = ReadTxn::of(self.newest()?)?;
-        for entry in state.open(NAMES)?.range((Bound::Excluded(after), Bound::Unbounded)) {
+    /// Calls `each` with the entries of a directory from a name on, in order, as long as it returns true.
+    pub fn list(&self, from: Name<'_>, mut each: impl FnMut(&str, Inode) -> bool) -> Result<(), CallError> {
+        let (view, queued) = self.with_queued(None)?;
+        let state = ReadTxn::of(view)?;
+        for entry in state.open(NAMES)?.range((Bound::Included(from), Bound::Unbounded)) {
             let (key, number) = entry?;
             let (directory, name) = key.value();
-            if directory != after.0 || is_shown(name) && !each(name, self.stat_in(&state, number.value())?) {
+            if directory != from.0 || is_shown(name) && !each(name, self.stat_in(&state, &queued, number.value())?) {
                 break;
             }
         }
@@ -77,6 +79,7 @@ impl FileSystem {
         [mode, uid, gid, device]: [u32; 4],
         contents: &[u8],
     ) -> Result<Inode, CallError> {
+        self.commit_queue()?;
         self.quota.admit(&self.store, 1)?;
         self.update(|txn| {
             let number = txn.new_number();

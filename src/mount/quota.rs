@@ -172,9 +172,14 @@ impl Quota {
         volume.report(ConditionKind::MountNearlyFull, None);
     }
 
-    /// Fails with `ENOSPC` if there is no room for new pages.
+    /// Counts new pages, if the last measurement has left room for them.
+    pub fn take(&self, pages: u64) -> bool {
+        self.granted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(pages)).is_ok()
+    }
+
+    /// Fails with `ENOSPC` if there is no room for new pages. A measurement knows nothing of queued writes.
     pub fn admit(&self, store: &Store, pages: u64) -> Result<(), CallError> {
-        if self.granted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(pages)).is_ok() {
+        if self.take(pages) {
             return Ok(());
         }
         loop {

@@ -1,5 +1,5 @@
-//! Notices that a file is read from front to back, and decides which blocks are read ahead. The kernel reads nothing
-//! ahead, because it caches no contents.
+//! MountNotices that a file is read from front to back, and decides which blocks are read ahead. The kernel reads ahead
+//! only in the files that it caches.
 
 use parking_lot::Mutex;
 use std::ops::Range;

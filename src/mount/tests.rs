@@ -171,6 +171,152 @@ fn each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all() {
     assert!(states == prefixes);
 }
 
+fn until(holds: impl Fn() -> bool) {
+    let begun = std::time::Instant::now();
+    while !holds() {
+        assert!(begun.elapsed().as_secs() < 120);
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+}
+
+/// Opens the queue, and gives it room. Returns two empty files.
+fn with_queue(files: &FileSystem) -> [u64; 2] {
+    let numbers = ["a", "b"].map(|name| files.make((TOP, name), FILE, &[]).unwrap().number);
+    let filler = files.make((TOP, "filler"), FILE, &[]).unwrap().number;
+    let round = std::cell::Cell::new(0);
+    until(|| {
+        round.set(round.get() % 200 + 1);
+        files.write_now(filler, 0, &vec![round.get(); 512 << 10], false).unwrap();
+        files.sync().unwrap();
+        files.store.volume().allocated_room() > 1 << 20
+    });
+    files.open_queue();
+    numbers
+}
+
+/// A write that must stay in the queue.
+fn queue(files: &FileSystem, number: u64, offset: u64, bytes: &[u8]) {
+    files.write(number, offset, bytes, false).unwrap();
+    assert!(!files.with_queued(Some(number)).unwrap().1.is_empty());
+}
+
+fn stored(store: &Store, name: &str) -> String {
+    io::read_to_string(store.read().unwrap().file(name).unwrap()).unwrap()
+}
+
+#[test]
+fn queued_writes_are_seen_at_once_and_precede_every_other_change() {
+    let (_dir, store, files) = mounted(Options::default());
+    let [a, b] = with_queue(&files);
+    queue(&files, a, 0, b"first");
+    queue(&files, a, 3, b"e");
+    queue(&files, a, 7, b"!");
+    assert_eq!(files.read(a, 1, 99).unwrap(), b"iret\0\0!");
+    assert_eq!(
+        [files.stat(a).unwrap().len, files.look_up((TOP, "a")).unwrap().len, files.stat(b).unwrap().len],
+        [8, 8, 0]
+    );
+    let changes: [&dyn Fn() -> Result<(), CallError>; 8] = [
+        &|| files.set_len(a, 2),
+        &|| files.allocate(b, 0, 1),
+        &|| files.write_now(b, 0, b"now", false),
+        &|| files.make((TOP, "c"), FILE, &[]).map(drop),
+        &|| files.rename((TOP, "c"), (TOP, "d")),
+        &|| files.unlink((TOP, "d")),
+        &|| files.set_attributes(b, |attributes| attributes.uid = 5).map(drop),
+        &|| Ok(files.sync()?),
+    ];
+    for (letter, change) in (b'a'..).zip(changes) {
+        queue(&files, a, 0, &[letter]);
+        change().unwrap();
+        assert!(files.with_queued(None).unwrap().1.is_empty());
+        assert_eq!(files.read(a, 0, 9).unwrap(), [letter, b'i']);
+    }
+    assert_eq!(stored(&store, "a"), "hi");
+}
+
+#[test]
+fn the_queue_is_bounded_and_leaves_out_a_file_that_is_gone() {
+    let (_dir, store, files) = mounted(Options::default());
+    let [a, b] = with_queue(&files);
+    let lengths = (0..400).map(|at| {
+        files.write(a, at, b"x", false).unwrap();
+        files.with_queued(None).unwrap().1.len()
+    });
+    assert!((2..=128).contains(&lengths.max().unwrap()));
+    files.unlink((TOP, "b")).unwrap();
+    queue(&files, b, 0, b"gone");
+    files.forget(b).unwrap();
+    files.sync().unwrap();
+    assert_eq!(stored(&store, "a"), "x".repeat(400));
+}
+
+#[test]
+fn a_queued_write_becomes_durable_by_itself_and_is_in_a_snapshot_and_a_close() {
+    let (dir, store, files) = mounted(Options::default());
+    let files = Arc::new(files);
+    let [a, _] = with_queue(&files);
+    let thread = QueueThread::start(&files, Arc::new(MountNotices::new(|notice| panic!("{notice}")))).unwrap();
+    for text in ["1", "2"] {
+        files.write(a, 0, text.as_bytes(), false).unwrap();
+        until(|| stored(&store, "a") == text);
+    }
+    drop(thread);
+    files.open_queue();
+    queue(&files, a, 0, b"3");
+    store.volume().snapshot("s").unwrap();
+    let snapshot = crate::ReadTxn::of(store.volume().view_at("s").unwrap()).unwrap();
+    assert_eq!(io::read_to_string(snapshot.file("a").unwrap()).unwrap(), "3");
+    queue(&files, a, 0, b"4");
+    store.close().unwrap();
+    assert!(files.write(a, 0, b"5", false).is_err() && files.sync().is_err());
+    assert_eq!(stored(&Store::open(dir.path(), &Options::default()).unwrap(), "a"), "4");
+}
+
+#[test]
+fn a_queued_write_that_cannot_be_committed_is_told_and_fails_each_sync_until_it_is() {
+    let (_dir, store, files) = mounted(Options::default().stall_max(std::time::Duration::from_secs(2)));
+    let files = Arc::new(files);
+    let [a, b] = with_queue(&files);
+    let is_stuck = || store.volume().health().condition(crate::condition::ConditionKind::MountStuck).is_some();
+    queue(&files, a, 0, b"kept");
+    let in_the_way = store.write_exclusive().unwrap();
+    let (tell, told) = crossbeam_channel::unbounded();
+    let _thread =
+        QueueThread::start(&files, Arc::new(MountNotices::new(move |notice| drop(tell.send(notice))))).unwrap();
+    assert!(matches!(told.recv_timeout(std::time::Duration::from_secs(120)), Ok(Notice::NotCommitted(_))));
+    assert!(is_stuck() && files.sync().is_err());
+    assert_eq!(files.read(a, 0, 9).unwrap(), b"kept");
+    drop(in_the_way);
+    until(|| !is_stuck());
+    files.write(b, 0, b"later", false).unwrap();
+    files.sync().unwrap();
+    assert_eq!([stored(&store, "a"), stored(&store, "b")], ["kept", "later"]);
+}
+
+#[test]
+fn no_sync_succeeds_after_a_takeover_with_queued_writes() {
+    let (dir, store, files) = mounted(Options::default());
+    let [a, _] = with_queue(&files);
+    queue(&files, a, 0, b"lost");
+    let _other = crate::volume::Volume::take_over(dir.path(), &Options::default()).unwrap();
+    until(|| store.volume().sync().wait().is_err());
+    assert!(files.sync().is_err() && files.sync().is_err() && files.read(a, 0, 4).is_err());
+    assert!(store.volume().health().condition(crate::condition::ConditionKind::MountStuck).is_some());
+}
+
+#[test]
+fn a_write_without_space_is_refused_and_not_queued() {
+    let (_dir, store, files) = mounted(Options::default().max_bytes(128 << 20));
+    let [a, b] = with_queue(&files);
+    let free = files.quota.measure(store.volume()).free;
+    files.allocate(a, 0, (free - 20) << 14).unwrap();
+    let answered = (0..99).take_while(|block| files.write(b, block << 14, b"x", false).is_ok()).count() as u64;
+    assert!((1..=20).contains(&answered) && is_refused(files.write(b, answered << 14, b"x", false), Errno::ENOSPC));
+    files.sync().unwrap();
+    assert_eq!(stored(&store, "b").matches('x').count() as u64, answered);
+}
+
 crate::bugs::noticed! {
     WriteInParts by each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all
     LengthAhead by each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all

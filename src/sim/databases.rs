@@ -110,6 +110,9 @@ fn a_crash_leaves_a_prefix_of_the_calls_on_a_mount() {
             states = vec![found];
             let cause = |e| -> Box<dyn Error> { if let MountError::Store(e) = e { e.into() } else { e.into() } };
             let files = FileSystem::open(&store, "/mnt".as_ref()).map_err(cause)?;
+            if seed % 3 != 0 {
+                files.open_queue();
+            }
             for _ in 0..60 {
                 random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 call(&files, &mut states, (random >> 33) as usize)?;

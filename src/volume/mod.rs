@@ -5,6 +5,7 @@ pub(crate) mod commit;
 pub(crate) mod feed;
 pub(crate) mod history;
 pub(crate) mod member;
+mod mounted;
 pub(crate) mod mtr;
 mod opening;
 pub(crate) mod reader;

@@ -71,6 +71,7 @@ const ACCEPTED: &str = "
     sqlite a db --import file
     sqlite a db --export file
     mount a directory --cache 1GiB
+    mount a directory --cache-postgres
     postgres a --port 5433 --at monday --user nobody --cache 1GiB
     mariadb a --port 3307 --at monday --user nobody --cache 1GiB
     snapshot a monday

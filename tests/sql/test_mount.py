@@ -1,23 +1,43 @@
 """`quorate mount`, through the kernel."""
 
+import ctypes
 import errno
+import importlib.util
 import json
 import mmap
 import os
+import random
 import shutil
+import struct
 import subprocess
+import threading
 import time
+import unittest
 from contextlib import suppress
 from pathlib import Path
 
-from common import PATIENCE, QUORATE, Case, run, until
+from common import PATIENCE, QUORATE, Case, free_port, run, until
+
+LONG = "QUORATE_LONG" in os.environ
+PAGE = 8192
+KERNEL = tuple(map(int, os.uname().release.split(".")[:2]))
+new_kernel = unittest.skipIf(KERNEL < (6, 19), "the kernel's cache may not be coherent with direct writes")
+
+
+def write_from_unmapped_memory(file, data, offset):
+    """Writes from memory that is not aligned, and whose third page the kernel must fetch during the call."""
+    with mmap.mmap(-1, len(data) + 4096) as memory:
+        memory[100 : 100 + len(data)] = data
+        memory.madvise(mmap.MADV_DONTNEED, 8192, 4096)
+        with memoryview(memory) as view:
+            assert os.pwrite(file, view[100 : 100 + len(data)], offset) == len(data)
 
 
 class Mount(Case):
-    def mount(self, volume, name="mnt"):
+    def mount(self, volume, name="mnt", options=()):
         if name not in os.listdir(self.dir):
             (self.dir / name).mkdir()
-        return self.start("mount", volume, self.dir / name), self.dir / name
+        return self.start("mount", volume, self.dir / name, *options), self.dir / name
 
     def assertFails(self, code, call, *arguments):
         with self.assertRaises(OSError) as failed:
@@ -52,6 +72,170 @@ class Mount(Case):
         self.assertEqual(len([os.unlink(entry) for entry in os.scandir(at)]), 500)
         self.assertEqual(os.listdir(at), [])
 
+    def test_a_position_in_a_directory_keeps_its_entry(self):
+        _, at = self.mount(self.volume())
+        libc = ctypes.CDLL(None)
+        libc.opendir.restype, libc.readdir64.restype, libc.telldir.restype = ctypes.c_void_p, ctypes.c_void_p, ctypes.c_long
+        names = [f"{i:0200}" for i in range(400)]
+        for name in names:
+            (at / name).touch()
+        directory = ctypes.c_void_p(libc.opendir(bytes(at)))
+        self.addCleanup(libc.closedir, directory)
+
+        def read():
+            entry = libc.readdir64(directory)
+            return entry and ctypes.string_at(entry + 19).decode()
+
+        def read_at(position):
+            libc.seekdir(directory, ctypes.c_long(position))
+            return read()
+
+        seen = [(libc.telldir(directory), read()) for _ in range(403)]
+        self.assertEqual([name for _, name in seen], [".", "..", *names, None])
+        for name in names[::2]:
+            (at / name).rename(at / f"{name}x")
+        for position, name in reversed(seen[1::2] + seen[-1:]):
+            self.assertEqual(read_at(position), name)
+        self.assertEqual(read_at(seen[2][0]), f"{names[0]}x")
+        libc.rewinddir(directory)
+        self.assertEqual(list(iter(read, None)), [".", "..", *sorted(os.listdir(at))])
+        self.assertEqual(read_at(seen[301][0]), seen[301][1])
+
+    def overwrite_until_killed(self, process, paths):
+        """Overwrites pages with the number of the write. Returns the page of each write, and how many were synced."""
+        files, order, synced = [os.open(path, os.O_RDWR) for path in paths], [], 0
+        killer = threading.Timer(random.uniform(0.02, 0.1), self.kill, [process])
+        with self.assertRaises((OSError, AssertionError)):
+            while True:
+                order.append(random.randrange(32))
+                write_from_unmapped_memory(files[order[-1] // 16], struct.pack("Q", len(order)) * 1024, order[-1] % 16 * PAGE)
+                if len(order) == 50:
+                    os.fdatasync(files[0])
+                    synced = len(order)
+                    killer.start()
+        killer.join()
+        for file in files:
+            with suppress(OSError):
+                os.close(file)
+        return order, synced
+
+    def test_a_kill_leaves_a_prefix_of_whole_writes(self):
+        volume = self.volume()
+        process, at = self.mount(volume, options=["--cache-postgres"])
+        (at / "base/1").mkdir(parents=True)
+        # The kernel caches the first file, and not the second.
+        paths = [at / "base/1/2", at / "other"]
+        for _ in range(40 if LONG else 3):
+            for path in paths:
+                path.write_bytes(bytes(16 * PAGE))
+            order, synced = self.overwrite_until_killed(process, paths)
+            process, at = self.mount(volume, options=["--cache-postgres"])
+            found = b"".join(path.read_bytes() for path in paths)
+            last = max(number for (number,) in struct.iter_unpack("Q", found))
+            newest = {page: number for number, page in enumerate(order[:last], 1)}
+            self.assertGreaterEqual(last, synced)
+            self.assertTrue(found == b"".join(struct.pack("Q", newest.get(page, 0)) * 1024 for page in range(32)))
+
+    @new_kernel
+    def test_the_kernel_caches_tables_and_a_part_of_a_page_is_never_stored(self):
+        volume = self.volume()
+        process, at = self.mount(volume, options=["--cache-postgres"])
+        (at / "base/1").mkdir(parents=True)
+        cached, refusing, pages = at / "base/1/2", at / "base/1/3", os.urandom(4 * PAGE)
+        for offset, code, call in [(5, errno.EINVAL, lambda file: None), (PAGE, errno.EIO, os.fsync)]:
+            with open(refusing, "w+b", buffering=0) as file:
+                file.write(pages)
+                self.assertFails(code, lambda: (os.pwrite(file.fileno(), b"part", offset), call(file)))
+                with open(refusing, "r+b") as other:
+                    self.assertEqual(other.read(), pages)
+            refusing.unlink()
+        self.assertIn("part of a page", process.log())
+
+        file = os.open(cached, os.O_CREAT | os.O_RDWR)
+        write_from_unmapped_memory(file, pages, 0)
+        self.assertEqual(cached.read_bytes(), pages)
+        with open(os.open(cached, os.O_WRONLY), "wb") as direct:
+            direct.write(b"direct")
+        self.assertEqual(os.pread(file, PAGE, 0), b"direct" + pages[6:PAGE])
+        os.fsync(file)
+        self.kill(process)
+        self.mount(volume)
+        # Only the kernel can answer this.
+        self.assertEqual(os.pread(file, 6, 0), b"direct")
+        self.assertFails(errno.ENOTCONN, os.close, file)
+        self.assertEqual(cached.read_bytes(), b"direct" + pages[6:])
+
+    @unittest.skipUnless(LONG, "waits for stall_max")
+    def test_no_call_succeeds_after_the_quorum_is_lost(self):
+        disks = [self.disk(name, 400, "xfs") for name in "abc"]
+        process, at = self.mount(self.volume(*disks))
+        with open(at / "file", "w+b", buffering=0) as file:
+            file.write(b"old"), os.fsync(file)
+            for disk in disks[:2]:
+                run("xfs_io", "-x", "-c", "shutdown", disk)
+            self.assertFails(errno.EIO, lambda: (file.write(b"new"), os.fsync(file)))
+            for call in [os.fsync, os.fdatasync, lambda file: file.write(b"x"), lambda file: os.pread(file.fileno(), 1, 0)]:
+                self.assertFails(errno.EIO, call, file)
+        self.assertIn("I/O error", process.log())
+
+    @new_kernel
+    def test_a_shared_mapping_shows_each_write(self):
+        volume = self.volume()
+        process, at = self.mount(volume)
+        with open(at / "file", "w+b", buffering=0) as file:
+            file.truncate(PAGE)
+            with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as mapped:
+                done = threading.Event()
+                reader = threading.Thread(target=lambda: [mapped[4095] for _ in iter(lambda: done.wait(0.0001), True)])
+                reader.start()
+                try:
+                    for n in range(500):
+                        os.pwrite(file.fileno(), struct.pack("Q", n), 4092)
+                        self.assertEqual(mapped[4092:4100], struct.pack("Q", n))
+                finally:
+                    done.set(), reader.join()
+            with mmap.mmap(file.fileno(), 0) as mapped:
+                mapped[:6] = b"stored"
+                mapped.flush()
+                self.kill(process)
+        self.assertEqual((self.mount(volume)[1] / "file").read_bytes()[:6], b"stored")
+
+    @new_kernel
+    @unittest.skipUnless(importlib.util.find_spec("lmdb"), "needs python3-lmdb")
+    def test_lmdb_keeps_its_commits_after_a_kill(self):
+        import lmdb
+
+        volume = self.volume()
+        process, at = self.mount(volume)
+        with lmdb.open(str(at / "db")) as db:
+            for n in range(50):
+                with db.begin(write=True) as txn:
+                    txn.put(b"%02d" % n, bytes([n]) * 3000)
+            self.kill(process)
+        with lmdb.open(str(self.mount(volume)[1] / "db")) as db, db.begin() as txn:
+            self.assertEqual(list(txn.cursor()), [(b"%02d" % n, bytes([n]) * 3000) for n in range(50)])
+
+    @new_kernel
+    @unittest.skipUnless(LONG and shutil.which("etcd"), "needs QUORATE_LONG and etcd")
+    def test_etcd_keeps_its_commits_after_a_kill(self):
+        volume, (client, peer) = self.volume(), (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+        urls = [f"--{name}-urls={client}" for name in ["listen-client", "advertise-client"]]
+        urls += [f"--{name}-urls={peer}" for name in ["listen-peer", "initial-advertise-peer"]]
+        ask = ["etcdctl", f"--endpoints={client}"]
+        for turn in range(2):
+            process, at = self.mount(volume)
+            command = ["etcd", f"--data-dir={at}/etcd", f"--initial-cluster=default={peer}", *urls]
+            with subprocess.Popen(command, stderr=subprocess.DEVNULL) as etcd:
+                try:
+                    until(lambda: etcd.poll() or not subprocess.run([*ask, "get", "k"], capture_output=True).returncode)
+                    self.assertEqual(len(run(*ask, "get", "--prefix", "--keys-only", "k").split()), 10 * turn)
+                    for n in range(10):
+                        run(*ask, "put", f"k{turn}{n}", "value")
+                    self.kill(process)
+                finally:
+                    etcd.kill()
+        self.mount(volume)
+
     def test_synced_writes_outlive_a_kill(self):
         volume = self.volume()
         process, at = self.mount(volume)
@@ -63,7 +247,6 @@ class Mount(Case):
         for name, (flags, sync) in syncs.items():
             # A sync of one file covers the other one, which is neither synced nor closed.
             one, other = os.open(at / "one", os.O_CREAT | os.O_RDWR | flags), os.open(at / name, os.O_CREAT | os.O_RDWR)
-            self.assertFails(errno.ENODEV, lambda: (os.write(one, b"x"), mmap.mmap(one, 1)))
             for _ in range(3):
                 os.write(other, b"kept")
                 sync(one)
@@ -82,6 +265,7 @@ class Mount(Case):
                 # The memory is not aligned.
                 os.pwrite(file.fileno(), memoryview(letter * (size + 1))[1:], offset)
                 want.append(want[-1][:offset] + letter * size + want[-1][offset + size :])
+                os.fsync(file)
         self.stop(process)
         records = map(json.loads, run(QUORATE, "log", volume, "--json").splitlines())
         ends = [record["lsn"] + record["len"] for record in records if record["cpl"] and record["page"] is not None]

@@ -59,6 +59,7 @@ class Servers(Case):
         server = self.serve("postgres", volume)
         self.assertIn("--port", run(QUORATE, "postgres", volume, "--port", server.facts["port"], status=1))
         self.assertEqual(psql(server, "SHOW full_page_writes"), "off")
+        self.assertEqual(psql(server, "SHOW wal_sync_method"), "fdatasync")
         self.assertEqual(psql(server, "SHOW listen_addresses"), "127.0.0.1")
         self.assertEqual(psql(server, "SHOW shared_buffers"), "512MB")
         psql(server, "CREATE EXTENSION amcheck; CREATE TABLE t(n serial PRIMARY KEY, x text)")

@@ -331,6 +331,11 @@ impl AppendGuard<'_> {
         self.state.space
     }
 
+    /// The end of the log that [`Headroom::limited`] appends must not pass.
+    pub fn limit(&self) -> Lsn {
+        self.state.limit
+    }
+
     pub fn vdl(&self) -> Lsn {
         self.state.vdl
     }

@@ -78,7 +78,11 @@ pub(crate) struct OpenVolume {
     pub structure: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
     /// The directory at which the volume's files are mounted.
     pub mounted: Mutex<Option<std::path::PathBuf>>,
+    /// See [`OpenVolume::commit_queued`].
+    pub queued: Mutex<Option<Arc<CommitQueued>>>,
 }
+
+type CommitQueued = dyn Fn() -> Result<(), WriteError> + Send + Sync;
 
 /// The parts that only a volume on real disks has.
 struct RealParts {
@@ -225,6 +229,7 @@ impl OpenVolume {
             recovery_bytes,
             structure: Mutex::default(),
             mounted: Mutex::default(),
+            queued: Mutex::default(),
         }
     }
 
@@ -433,6 +438,7 @@ impl OpenVolume {
             recovery_bytes,
             structure: Mutex::default(),
             mounted: Mutex::default(),
+            queued: Mutex::default(),
         })
     }
 
@@ -442,6 +448,8 @@ impl OpenVolume {
             // The volume is the parent's.
             return Ok(());
         }
+        // If this fails, so do the mount's calls and its unmount.
+        drop(self.commit_queued());
         if self.closing.swap(true, Ordering::SeqCst) {
             let is_first = *self.retired.lock() && !self.writer.reads.closed.swap(true, Ordering::SeqCst);
             if is_first {
@@ -514,12 +522,19 @@ impl OpenVolume {
     /// See [`Volume::hand_over`](crate::Volume::hand_over).
     pub fn hand_over(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
         self.writer.check_open()?;
+        self.commit_queued()?;
         let alone = self.retired.try_lock_for(most).ok_or(HandOverError::Late)?;
         let result = hand_over(&self.writer, &self.host, to, most);
         drop(alone);
         self.writer.record(crate::audit::Action::HandedOver, "", result.as_ref().err().map(ToString::to_string));
         self.retire();
         result
+    }
+
+    /// Appends the writes that a mount has answered from its queue.
+    pub fn commit_queued(&self) -> Result<(), WriteError> {
+        let commit = self.writer.reads.is_here().then(|| self.queued.lock().clone());
+        commit.flatten().map_or(Ok(()), |commit| commit())
     }
 
     /// Makes way for the next writer, if this one has ended. Its views can still be read.

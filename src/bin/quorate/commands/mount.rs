@@ -49,11 +49,14 @@ pub struct MountArguments {
     directory: PathBuf,
     #[arg(long, value_name = "SIZE", value_parser = parse::size, help = CACHE)]
     cache: Option<u64>,
+    /// Let the kernel cache the tables and indexes of a PostgreSQL with the usual pages of 8 KiB
+    #[arg(long)]
+    cache_postgres: bool,
 }
 
 #[cfg(feature = "mount")]
 pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
-    let MountArguments { volume: ref path, ref directory, cache } = *arguments;
+    let MountArguments { volume: ref path, ref directory, cache, cache_postgres } = *arguments;
     with_store(ctx, path, memory::cache(cache, 4), |ctx, store| {
         let mut signals = stop_signals(&[])?;
         let waiting = signals.handle();
@@ -62,6 +65,10 @@ pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
             Notice::PostgreSql | Notice::MariaDb => note(notice),
             _ => warn(notice),
         })?;
+        let mount = mount.queue_writes()?;
+        if cache_postgres && !mount.cache_postgres(8 << 10) {
+            warn("--cache-postgres has no effect: it needs Linux 6.18.3 or later, or a recent 6.6 or 6.12");
+        }
         let at = directory.display().to_string();
         ctx.print(json!({ "mounted": at }), format_args!("mounted at {at}; stop with Ctrl-C, or unmount it"))?;
         signals.forever().next();

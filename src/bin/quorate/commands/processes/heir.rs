@@ -88,7 +88,9 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
         let store = quorate::Store::existing(volume.clone()).ok().flatten();
         #[cfg(feature = "mount")]
         let mount = match &arguments.mount {
-            Some(at) => Some(quorate::mount::Mount::new(&quorate::Store::over(volume.clone())?, at, note)?),
+            Some(at) => {
+                Some(quorate::mount::Mount::new(&quorate::Store::over(volume.clone())?, at, note)?.queue_writes()?)
+            }
             None => None,
         };
         let epoch = volume.sync().id().epoch;

@@ -47,12 +47,12 @@ pub const POSTGRES: ServerKind = ServerKind {
     url: "postgresql://postgres",
     // A crash leaves a prefix of all calls, so the files are whole once they have their name.
     create: ("initdb", "-D DATA --username=postgres --auth=trust --encoding=UTF8 --locale=C.UTF-8 --no-sync"),
-    // The default of 128 MB counts on the kernel's cache, which the mount does not use.
+    // The default of 128 MB counts on the kernel's cache, which the mount cannot use with every kernel.
     setting: Some(("postgresql.conf", "shared_buffers = 512MB")),
     server: "postgres",
     // A configuration file that was copied in may name another directory.
     options: "-D DATA -c data_directory=DATA -p PORT -h 127.0.0.1 -c unix_socket_directories= -c full_page_writes=off \
-              -c wal_sync_method=open_datasync -c wal_init_zero=off -c wal_recycle=off",
+              -c wal_sync_method=fdatasync -c wal_init_zero=off -c wal_recycle=off",
     in_clone: &[
         "--archive_mode=off",
         "--max_logical_replication_workers=0",

@@ -81,12 +81,12 @@ fn run_once(ctx: Context, server: &Server<'_>, signals: &mut Option<Signals>) ->
         let home = own_directory(&health.volume.to_string())?;
         let at = home.join("files");
         let mount = Mount::new(store, &at, |notice| {
-            if let Notice::Failed(_) = notice {
+            if let Notice::Failed(_) | Notice::NotCommitted(_) | Notice::PartOfPage = notice {
                 warn(notice);
             }
         });
-        let result = mount.map_err(CliError::from).and_then(|mount| {
-            let served = server.serve(ctx, store, &at, signals);
+        let result = mount.and_then(Mount::queue_writes).map_err(CliError::from).and_then(|mount| {
+            let served = server.serve(ctx, store, (&mount, &at), signals);
             let unmounted = mount.unmount();
             served.and(unmounted.map_err(CliError::from))
         });
@@ -121,7 +121,13 @@ pub fn output(command: &mut Command) -> Result<String, CliError> {
 }
 
 impl Server<'_> {
-    fn serve(&self, ctx: &Context, store: &Store, at: &Path, signals: &mut Signals) -> Result<(), CliError> {
+    fn serve(
+        &self,
+        ctx: &Context,
+        store: &Store,
+        (mount, at): (&Mount, &Path),
+        signals: &mut Signals,
+    ) -> Result<(), CliError> {
         let (kind, port) = (self.kind, self.port);
         let data = at.join(kind.directory);
         let owner = match output(Command::new("stat").args(["-c", "%u:%g"]).arg(&data)) {
@@ -140,6 +146,12 @@ impl Server<'_> {
             asked.args(kinds::arguments(kind.options, &data, port)).args(&self.arguments.options);
             output(asked.args(["-C", name])).ok()
         };
+        if kind.name == POSTGRES.name
+            && let Some(block_size) = setting("block_size").and_then(|size| size.parse().ok())
+            && !mount.cache_postgres(block_size)
+        {
+            note("the kernel caches no tables: that needs Linux 6.18.3 or later, or a recent 6.6 or 6.12");
+        }
         // A temporary clone overrules them.
         let stored = if is_clone { Vec::new() } else { stored_paths(kind.writing_settings, setting) };
         if let Some(record) = self.keep_apart(store, at, is_clone, stored)? {

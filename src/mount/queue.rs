@@ -1,0 +1,226 @@
+//! Writes that were answered and are not appended yet. They become one commit, before any other change.
+//!
+//! A write leaves the queue only when it is appended. So after an error nothing is lost: each later change and each fsync
+//! tries the commit again, and fails with it.
+
+use crate::condition::{ConditionKind, panics};
+use crate::error::WriteError;
+use crate::mount::error::{MountNotices, Notice};
+use crate::mount::file_system::FileSystem;
+use crate::store::edit::Edit;
+use crate::store::error::StoreError;
+use crate::store::file;
+use crate::volume::Volume;
+use crate::volume::view::View;
+use parking_lot::{Condvar, Mutex};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// The thread commits the queue when its writes touch this many bytes of pages.
+const BATCH: u64 = 512 << 10;
+/// The most bytes of pages that queued writes touch. A page counts once for each write, so this bounds the memory, too.
+const QUEUED_MAX: u64 = 2 << 20;
+/// The longest time that a write waits for others.
+const WAIT_MAX: Duration = Duration::from_millis(10);
+/// The pause after a commit has failed.
+const TRY_AGAIN: Duration = Duration::from_secs(1);
+
+/// Some bytes of a file.
+pub(super) struct Written {
+    pub file: u64,
+    pub offset: u64,
+    pub bytes: Vec<u8>,
+}
+
+impl Written {
+    pub fn end(&self) -> u64 {
+        self.offset + self.bytes.len() as u64
+    }
+
+    /// Replaces its part of bytes that were read from `offset` on.
+    pub fn lay_over(&self, offset: u64, read: &mut [u8]) {
+        let from = self.offset.max(offset);
+        let to = self.end().min(offset.saturating_add(read.len() as u64));
+        if from < to {
+            let part = &self.bytes[(from - self.offset) as usize..(to - self.offset) as usize];
+            read[(from - offset) as usize..][..part.len()].copy_from_slice(part);
+        }
+    }
+}
+
+/// The length of a file that has `stored` bytes, after some writes.
+pub(super) fn len_after(writes: &[Arc<Written>], file: u64, stored: u64) -> u64 {
+    writes.iter().filter(|write| write.file == file).map(|write| write.end()).fold(stored, u64::max)
+}
+
+/// One queue for all files. It takes no write until it is opened.
+#[derive(Default)]
+pub(super) struct WriteQueue {
+    state: Mutex<QueueState>,
+    /// Held while the queue is committed.
+    committing: Mutex<()>,
+    wakes_thread: Condvar,
+}
+
+#[derive(Default)]
+struct QueueState {
+    writes: Vec<Arc<Written>>,
+    /// The bytes of the pages that they touch.
+    touched: u64,
+    is_open: bool,
+    /// The last commit has failed.
+    is_stuck: bool,
+    /// A write has come in the thread's last turn. Then it takes another one, so that a lone commit need not wake it.
+    is_busy: bool,
+    thread_sleeps: bool,
+}
+
+impl WriteQueue {
+    /// Whether a write may be offered.
+    pub fn is_open(&self) -> bool {
+        self.state.lock().is_open
+    }
+
+    /// Takes a write that touches so many bytes of pages, if the queue and the log have room for it.
+    pub fn offer(&self, volume: &Volume, write: Written, touched: u64) -> bool {
+        let mut state = self.state.lock();
+        let touched = state.touched + touched;
+        // As much again is for the maps of the blocks, and for what the engine appends meanwhile.
+        if !state.is_open || state.is_stuck || touched > QUEUED_MAX || volume.allocated_room() < 2 * touched {
+            return false;
+        }
+        state.writes.push(Arc::new(write));
+        state.touched = touched;
+        state.is_busy = true;
+        let must_wake = std::mem::take(&mut state.thread_sleeps) || touched >= BATCH;
+        drop(state);
+        if must_wake {
+            self.wakes_thread.notify_one();
+        }
+        true
+    }
+
+    /// Waits until the queue is due. Returns false once it is closed.
+    fn wait_until_due(&self) -> bool {
+        let mut state = self.state.lock();
+        while state.is_open && !state.is_busy && state.writes.is_empty() {
+            state.thread_sleeps = true;
+            self.wakes_thread.wait(&mut state);
+        }
+        state.is_busy = false;
+        let pause = if state.is_stuck { TRY_AGAIN } else { WAIT_MAX };
+        let goes_on = |state: &mut QueueState| state.is_open && (state.is_stuck || state.touched < BATCH);
+        self.wakes_thread.wait_while_for(&mut state, goes_on, pause);
+        state.is_open
+    }
+}
+
+impl FileSystem {
+    /// Lets writes be queued. Without a [`QueueThread`] they wait for the next change or sync.
+    pub fn open_queue(&self) {
+        self.queue.state.lock().is_open = true;
+    }
+
+    /// The state after all calls so far: a view, and the writes that follow it. Those to other files than `only` are left
+    /// out. The view may have the first of the writes already.
+    pub(super) fn with_queued(&self, only: Option<u64>) -> Result<(View, Vec<Arc<Written>>), StoreError> {
+        let state = self.queue.state.lock();
+        let writes = state.writes.iter().filter(|write| only.is_none_or(|file| write.file == file));
+        Ok((self.newest()?, writes.cloned().collect()))
+    }
+
+    /// Appends all writes that were answered.
+    pub(super) fn commit_queue(&self) -> Result<(), StoreError> {
+        if self.queue.state.lock().writes.is_empty() {
+            return Ok(());
+        }
+        let _alone = self.queue.committing.lock();
+        let state = self.queue.state.lock();
+        let (writes, touched) = (state.writes.clone(), state.touched);
+        drop(state);
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let appended = self.append(|edit| self.apply(edit, &writes));
+        let mut state = self.queue.state.lock();
+        let was_stuck = std::mem::replace(&mut state.is_stuck, appended.is_err());
+        if appended.is_ok() {
+            state.writes.drain(..writes.len());
+            state.touched -= touched;
+        }
+        drop(state);
+        if was_stuck || appended.is_err() {
+            let cause =
+                appended.as_ref().err().map(|e| format!("the mount cannot commit writes that it has answered: {e}"));
+            self.store.volume().report(ConditionKind::MountStuck, cause);
+        }
+        appended
+    }
+
+    fn apply(&self, edit: &mut Edit, writes: &[Arc<Written>]) -> Result<(), StoreError> {
+        let mut by_file = BTreeMap::<u64, Vec<&Written>>::new();
+        writes.iter().for_each(|write| by_file.entry(write.file).or_default().push(write));
+        for (number, writes) in by_file {
+            let changed = file::change(&self.catalogue, edit, number, |edit, blocks| {
+                writes.iter().try_for_each(|write| blocks.write_at(edit, write.offset, &write.bytes))?;
+                Ok(Vec::new())
+            });
+            // A file that was removed since has taken its writes with it.
+            if !matches!(changed, Err(StoreError::FileIsGone)) {
+                changed?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The thread that commits the queue in time. Dropping it closes the queue, and commits the rest.
+pub(super) struct QueueThread {
+    files: Arc<FileSystem>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl QueueThread {
+    pub fn start(files: &Arc<FileSystem>, notices: Arc<MountNotices>) -> Result<QueueThread, StoreError> {
+        let mut started = QueueThread { files: files.clone(), thread: None };
+        let weak = Arc::downgrade(files);
+        files.store.volume().commit_first_with(move || {
+            weak.upgrade().map_or(Ok(()), |files| files.commit_queue()).map_err(|e| match e {
+                StoreError::Write(e) => e,
+                other => WriteError::ReadOnly(other.to_string()),
+            })
+        });
+        files.open_queue();
+        let files = files.clone();
+        let thread = panics::spawn("quorate-writes", None, move || run(&files, &notices));
+        started.thread = Some(thread.map_err(StoreError::NoThread)?);
+        Ok(started)
+    }
+}
+
+fn run(files: &FileSystem, notices: &MountNotices) {
+    let volume = files.store.volume();
+    loop {
+        let is_open = files.queue.wait_until_due();
+        let committed = files.commit_queue();
+        let is_hopeless = committed.is_err() && !volume.takes_writes();
+        match committed {
+            Ok(()) => volume.commit_nothing().send(),
+            Err(e) => notices.tell(Notice::NotCommitted(e)),
+        }
+        if !is_open || is_hopeless {
+            return;
+        }
+    }
+}
+
+impl Drop for QueueThread {
+    fn drop(&mut self) {
+        self.files.queue.state.lock().is_open = false;
+        self.files.queue.wakes_thread.notify_one();
+        // A panic of the thread is a condition already.
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}
