@@ -12,5 +12,7 @@ mod mounts;
 mod owners;
 mod power_cuts;
 #[cfg(feature = "mount")]
+mod power_rig;
+#[cfg(feature = "mount")]
 mod unmounting;
 mod zero_ahead;
