@@ -83,8 +83,6 @@ pub(super) struct Database {
     is_aborted: bool,
     /// The changes of the transaction that ends now were acknowledged.
     is_acknowledged: bool,
-    /// SQLite may be writing old pages back. In exclusive locking mode no call tells where such a rollback ends.
-    may_roll_back: bool,
 }
 
 impl Database {
@@ -112,7 +110,6 @@ impl Database {
             is_cache_stale: false,
             is_aborted: false,
             is_acknowledged: false,
-            may_roll_back: false,
         })
     }
 
@@ -157,11 +154,10 @@ impl Database {
     pub fn lock(&mut self, level: c_int) -> Result<c_int, SqliteError> {
         if self.level == ffi::SQLITE_LOCK_NONE {
             let transaction = self.file.begin().map_err(of_store)?;
-            self.is_cache_stale |= self.write_lock.lock().committed > self.cached.lsn;
             // A file that has taken this one's place may have the same change counter.
             self.is_cache_stale |=
                 !self.cached.lsn.is_none() && transaction.is_changed_since(self.cached).map_err(of_store)?;
-            self.cached = transaction.version();
+            self.cached = transaction.version().map_err(of_store)?;
             (self.transaction, self.level) = (Some(transaction), ffi::SQLITE_LOCK_SHARED);
         }
         if self.level == ffi::SQLITE_LOCK_SHARED && level > self.level {
@@ -203,7 +199,6 @@ impl Database {
             }
         }
         self.release();
-        self.may_roll_back = false;
         (self.level, self.is_aborted, self.is_acknowledged) = (self.level.min(level), false, false);
         Ok(())
     }
@@ -212,6 +207,17 @@ impl Database {
         if self.level > ffi::SQLITE_LOCK_SHARED {
             self.write_lock.lock().is_taken = false;
         }
+    }
+
+    /// Takes over what SQLite's cache was filled from, when the connection has read elsewhere before.
+    pub fn cached_from(mut self, cached: FileVersion) -> Database {
+        self.cached = cached;
+        self
+    }
+
+    /// The state that SQLite's cache was filled from, and whether SQLite must drop that cache.
+    pub fn cached(&self) -> (FileVersion, bool) {
+        (self.cached, self.is_cache_stale)
     }
 
     pub fn is_in(&self, store: &Store) -> bool {
@@ -223,8 +229,6 @@ impl Database {
     }
 
     pub fn len(&mut self) -> Result<u64, SqliteError> {
-        // A rollback begins with this question, and a commit does not ask it.
-        self.may_roll_back |= self.transaction.as_ref().is_some_and(Transaction::has_changes);
         self.with(|transaction, _| Ok(transaction.len()))
     }
 
@@ -259,17 +263,24 @@ impl Database {
         if self.level == ffi::SQLITE_LOCK_NONE { Err(SqliteError::NoLock) } else { Ok(()) }
     }
 
+    /// SQLite has written all pages, of a commit or of a rollback. If the change counter does not tell which, the changes
+    /// wait for [`end_commit`](Database::end_commit), which no rollback calls.
+    pub fn sync(&mut self, super_journal: Option<&[u8]>) -> Result<(), SqliteError> {
+        let is_counted = self.transaction.as_ref().map_or(Ok(true), Transaction::is_counted).map_err(of_store)?;
+        if is_counted || self.is_aborted || super_journal.is_some() { self.commit(super_journal) } else { Ok(()) }
+    }
+
     /// Commits the changes, and waits until they are durable. With a `super_journal` that is left to [`attached`].
-    pub fn commit(&mut self, super_journal: Option<&[u8]>) -> Result<(), SqliteError> {
+    fn commit(&mut self, super_journal: Option<&[u8]>) -> Result<(), SqliteError> {
         self.end_held();
-        let may_roll_back = std::mem::take(&mut self.may_roll_back);
         if std::mem::take(&mut self.is_aborted) {
             self.transaction = None;
             return Err(SqliteError::Aborted);
         }
-        let Some(transaction) = self.transaction.take_if(|transaction| transaction.has_changes()) else {
+        let Some(mut transaction) = self.transaction.take_if(|transaction| transaction.has_changes()) else {
             return Ok(());
         };
+        transaction.cut_to_header().inspect_err(|_| self.is_aborted = true).map_err(of_store)?;
         let write_lock = self.write_lock.clone();
         let held = HeldCommit { transaction: Some(transaction), file: self.file.again(), write_lock, version: None };
         let held = self.held.insert(Arc::new(Mutex::new(held)));
@@ -277,14 +288,18 @@ impl Database {
             return attached::add(super_journal, held);
         }
         commit_together(std::slice::from_ref(held))?;
-        self.is_acknowledged = !may_roll_back;
+        self.is_acknowledged = true;
         Ok(())
     }
 
     /// Ends a transaction that SQLite has committed. One that changed nothing is true only if this is still the writer,
     /// and the file is still the one that it has read.
     pub fn end_commit(&mut self) -> Result<(), SqliteError> {
-        self.commit(None)?;
+        if let Err(e) = self.commit(None) {
+            // No rollback follows. SQLite drops its cache, and the next transaction begins anew.
+            (self.held, self.is_aborted, self.is_cache_stale) = (None, false, true);
+            return Err(e);
+        }
         if std::mem::take(&mut self.is_acknowledged) {
             return Ok(());
         }

@@ -78,7 +78,9 @@ impl SqliteError {
     pub(super) fn code(&self) -> Option<c_int> {
         match self {
             SqliteError::Store(e) if is_full(e) => Some(ffi::SQLITE_FULL),
-            SqliteError::Store(StoreError::Open(OpenError::Locked { .. })) => Some(ffi::SQLITE_BUSY),
+            SqliteError::Store(StoreError::Open(OpenError::Locked { .. } | OpenError::Outbid { .. })) => {
+                Some(ffi::SQLITE_BUSY)
+            }
             SqliteError::Temporary(e) if e.kind() == std::io::ErrorKind::StorageFull => Some(ffi::SQLITE_FULL),
             SqliteError::NotWriter | SqliteError::NoLock => Some(ffi::SQLITE_READONLY),
             _ => None,

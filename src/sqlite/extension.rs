@@ -6,6 +6,7 @@ use crate::placement::Placement;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::ignored_uris;
+use crate::sqlite::shared::{self, SharedConnection};
 use crate::sqlite::source::{Source, WeakSource};
 use crate::sqlite::vfs;
 use crate::store::Store;
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 use std::ffi::{c_int, c_void};
 use std::path::PathBuf;
 
-/// The stores that connections have opened, by their directories.
+/// The members of connections that only read, by their directories.
 static STORES: Mutex<Vec<(Vec<PathBuf>, WeakSource)>> = Mutex::new(Vec::new());
 
 /// Registers the VFS `quorate`. Returns the result code of an extension's entry point.
@@ -45,35 +46,43 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
     })
 }
 
-/// The store in these directories. The last connection closes it. A connection that only reads joins the store, so that
-/// another process can write it. The first connection decides about `pack` and `stagger`.
-pub(super) fn open_source(
-    paths: Vec<PathBuf>,
-    [pack, stagger]: [Option<bool>; 2],
-    only_reads: bool,
-) -> Result<Source, SqliteError> {
-    let mut stores = STORES.lock();
-    stores.retain(|(_, store)| store.upgrade().is_some());
-    let mut open = stores.iter().filter(|(at, _)| *at == paths).filter_map(|(_, store)| store.upgrade());
-    let fits = |store: &Source| match store {
-        Source::Store(_) => !only_reads,
-        // A new connection joins again, and so reads the key again.
-        Source::Member(joined) => only_reads && joined.member().check_not_stuck().is_ok(),
-    };
-    if let Some(store) = open.find(fits) {
-        return Ok(store);
-    }
+/// Closes the volumes that no transaction uses. At an exit that leaves them clean. A child gets no lock and no sleeping thread.
+extern "C" fn close_unused() {
+    // A panic must not reach the C library. It is recorded, and the next open recovers.
+    drop(crate::condition::panics::caught(|| shared::close_unused(None)));
+}
+
+fn options([pack, stagger]: [Option<bool>; 2]) -> Options {
     let key = std::env::var_os("QUORATE_KEY_FILE").filter(|name| !name.is_empty());
     // The length of a packed page would tell something of encrypted contents.
     let options = Options::default().pack(pack.unwrap_or(key.is_none())).stagger(stagger.unwrap_or(true));
     #[cfg(feature = "encrypt")]
     let options = options.keys(key.map(crate::Keys::named));
-    let at = Placement::new(paths.clone());
-    let store =
-        if only_reads { Source::Member(Store::join(at, &options)?) } else { Source::Store(Store::open(at, &options)?) };
-    if let Source::Store(store) = &store {
-        store.inner.freeing.ends_with_drop.store(true, std::sync::atomic::Ordering::Relaxed);
+    options
+}
+
+/// A connection that may write the volume in these directories. The first one decides about `pack` and `stagger`.
+pub(super) fn connect(paths: &[PathBuf], switches: [Option<bool>; 2]) -> Result<SharedConnection, SqliteError> {
+    static HOOKS: std::sync::Once = std::sync::Once::new();
+    // SAFETY: the extension is never unloaded, so the function stays. Without the hooks an exit is like a kill.
+    HOOKS.call_once(|| unsafe {
+        libc::atexit(close_unused);
+        libc::pthread_atfork(Some(close_unused), None, None);
+    });
+    SharedConnection::open(paths, &options(switches))
+}
+
+/// The member for connections that only read. The last one leaves.
+pub(super) fn join(paths: Vec<PathBuf>, switches: [Option<bool>; 2]) -> Result<Source, SqliteError> {
+    let mut stores = STORES.lock();
+    stores.retain(|(_, store)| store.upgrade().is_some());
+    let mut open = stores.iter().filter(|(at, _)| *at == paths).filter_map(|(_, store)| store.upgrade());
+    // A new connection joins again after a fork, and if the member is stuck. So it reads the key again.
+    let fits = |store: &Source| matches!(store, Source::Member(joined) if joined.read().is_ok());
+    if let Some(store) = open.find(fits) {
+        return Ok(store);
     }
+    let store = Source::Member(Store::join(Placement::new(paths.clone()), &options(switches))?);
     stores.push((paths, WeakSource::of(&store)));
     Ok(store)
 }

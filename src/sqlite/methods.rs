@@ -70,7 +70,12 @@ unsafe fn with(
 ) -> c_int {
     // SAFETY: the caller vouches for it.
     let handle = unsafe { &mut *file.cast::<Handle>() };
-    handle.vfs.host.answer(failed, || call(&mut handle.file))
+    handle.vfs.host.answer(failed, || {
+        if let SqliteFile::Database(db) = &mut handle.file {
+            db.follow_fork()?;
+        }
+        call(&mut handle.file)
+    })
 }
 
 /// The same for a call that means nothing to a journal.
@@ -92,8 +97,9 @@ unsafe extern "C" fn close(file: *mut sqlite3_file) -> c_int {
     // SAFETY: the file is an open handle, and SQLite does not use it again.
     let Handle { vfs, file, .. } = unsafe { file.cast::<Handle>().read() };
     vfs.host.answer(ffi::SQLITE_IOERR_CLOSE, || {
-        let _opening = matches!(file, SqliteFile::Database(_)).then(|| vfs.opening.lock());
-        drop(file);
+        if let SqliteFile::Database(db) = file {
+            db.close();
+        }
         Ok(ffi::SQLITE_OK)
     })
 }
@@ -195,41 +201,54 @@ unsafe extern "C" fn file_control(file: *mut sqlite3_file, operation: c_int, arg
         // SAFETY: this is a method. The argument is null, or the name of a super-journal, which ends with a zero.
         ffi::SQLITE_FCNTL_SYNC => unsafe {
             let super_journal = (!argument.is_null()).then(|| CStr::from_ptr(argument.cast()).to_bytes());
-            with_database(file, ffi::SQLITE_IOERR_FSYNC, |db| db.commit(super_journal).map(|()| ffi::SQLITE_OK))
+            with_database(file, ffi::SQLITE_IOERR_FSYNC, |db| db.sync(super_journal).map(|()| ffi::SQLITE_OK))
         },
         // It comes last, also if no page has changed. Before it SQLite may cut off pages that are not in use.
         // SAFETY: this is a method.
         ffi::SQLITE_FCNTL_COMMIT_PHASETWO => unsafe {
             with_database(file, ffi::SQLITE_IOERR_FSYNC, |db| db.end_commit().map(|()| ffi::SQLITE_OK))
         },
-        // SAFETY: the argument is three strings: a place for the answer, which SQLite frees, the pragma's name, and its
-        // value or null. The value is a copy that SQLite has allocated for this call. The file is an open handle.
+        // SAFETY: the argument is three strings: a place for an answer, the pragma's name, and its value or null. The value
+        // is a copy that SQLite has allocated for this call, and the new one is no longer.
         ffi::SQLITE_FCNTL_PRAGMA => unsafe {
-            let [answer, name, value] = &mut *argument.cast::<[*mut c_char; 3]>();
-            if value.is_null() {
-                return ffi::SQLITE_NOTFOUND;
+            let [_, name, value] = *argument.cast::<[*mut c_char; 3]>();
+            if !value.is_null() {
+                let asked = CStr::from_ptr(value).to_bytes();
+                let len = asked.len();
+                if let Some(mode) = journal_mode_for(CStr::from_ptr(name).to_bytes(), asked) {
+                    value.copy_from_nonoverlapping(mode.as_ptr().cast(), len);
+                }
             }
-            let is_asked =
-                |mode: &[u8]| asks_for(mode, CStr::from_ptr(*name).to_bytes(), CStr::from_ptr(*value).to_bytes());
-            if is_asked(b"persist") {
-                // With exclusive locking that mode hides a commit without changes from the VFS, so a takeover would go
-                // unseen. No journal is kept anyway. The new name is cut to the length of the old one.
-                let len = CStr::from_ptr(*value).count_bytes();
-                value.copy_from_nonoverlapping(c"truncate".as_ptr(), len);
-            }
-            if !is_asked(b"wal") {
-                return ffi::SQLITE_NOTFOUND;
-            }
-            *answer = ((*file.cast::<Handle>()).vfs.host.mprintf)(c"delete".as_ptr());
+            ffi::SQLITE_NOTFOUND
+        },
+        // SAFETY: the argument is a 64-bit number, which takes the limit. Nothing is ever mapped.
+        ffi::SQLITE_FCNTL_MMAP_SIZE => unsafe {
+            argument.cast::<i64>().write(0);
+            ffi::SQLITE_OK
+        },
+        // SAFETY: the argument is a place for a string that SQLite frees. The file is an open handle.
+        ffi::SQLITE_FCNTL_VFSNAME => unsafe {
+            argument.cast::<*mut c_char>().write(((*file.cast::<Handle>()).vfs.host.mprintf)(c"quorate".as_ptr()));
             ffi::SQLITE_OK
         },
         _ => ffi::SQLITE_NOTFOUND,
     }
 }
 
-/// Whether a pragma would switch to this journal mode. SQLite accepts the beginning of a mode's name.
-fn asks_for(mode: &[u8], name: &[u8], value: &[u8]) -> bool {
-    name.eq_ignore_ascii_case(b"journal_mode") && !value.is_empty() && mode.starts_with(&value.to_ascii_lowercase())
+/// The journal mode that takes the place of the one in a pragma. SQLite accepts the beginning of a mode's name, so the new
+/// name is cut to the length of the old one.
+fn journal_mode_for(name: &[u8], value: &[u8]) -> Option<&'static str> {
+    const MODES: [(&str, &str); 3] = [
+        // With exclusive locking it hides a commit without changes from the VFS, so a takeover would go unseen.
+        ("persist", "truncate"),
+        // Without a journal a statement that fails leaves half of its changes.
+        ("off", "delete"),
+        // SQLite takes an unknown mode for a question.
+        ("wal", "???"),
+    ];
+    let value = value.to_ascii_lowercase();
+    let is_switch = name.eq_ignore_ascii_case(b"journal_mode") && !value.is_empty();
+    MODES.iter().find(|(mode, _)| is_switch && mode.as_bytes().starts_with(&value)).map(|(_, other)| *other)
 }
 
 unsafe extern "C" fn sector_size(_: *mut sqlite3_file) -> c_int {

@@ -29,10 +29,12 @@ mod host;
 mod ignored_uris;
 mod methods;
 mod names;
+mod shared;
 mod source;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod turns;
 mod vfs;
 
 use crate::store::Store;

@@ -1,12 +1,12 @@
 //! One state of a database's file, with the changes that become its next commit.
 
-use crate::lsn::Lsn;
+use crate::lsn::{Lsn, PageId};
 use crate::store::Store;
 use crate::store::blocks::Blocks;
 use crate::store::catalogue::Catalogue;
 use crate::store::draft::Draft;
 use crate::store::error::StoreError;
-use crate::store::file;
+use crate::store::file::{self, ReadFile};
 use crate::store::file_changes::FileChanges;
 use crate::store::pages::ReadPages;
 use crate::store::snapshot::TxnSnapshot;
@@ -41,10 +41,39 @@ pub(super) struct Transaction {
 pub(super) struct FileVersion {
     pub lsn: Lsn,
     blocks: Blocks,
+    /// The page of the first block. Each commit gives it a new version.
+    header: Option<PageId>,
 }
 
 impl FileVersion {
-    pub const NONE: FileVersion = FileVersion { lsn: Lsn::NONE, blocks: Blocks::EMPTY };
+    pub const NONE: FileVersion = FileVersion { lsn: Lsn::NONE, blocks: Blocks::EMPTY, header: None };
+
+    fn of(state: &TxnSnapshot, blocks: Blocks) -> Result<FileVersion, StoreError> {
+        Ok(FileVersion { lsn: state.view.lsn(), blocks, header: blocks.page(state, 0)? })
+    }
+
+    /// The version of a file in the state at `lsn`, and whether it has changed since `known`. A missing file is empty.
+    pub fn of_file(file: Option<&ReadFile>, lsn: Lsn, known: FileVersion) -> Result<(FileVersion, bool), StoreError> {
+        let Some((state, blocks)) = file.and_then(ReadFile::blocks) else {
+            let is_changed = lsn != known.lsn && (file.is_some() || known.blocks != Blocks::EMPTY);
+            return Ok((FileVersion { lsn, ..FileVersion::NONE }, is_changed));
+        };
+        let version = FileVersion::of(state, blocks)?;
+        // A state with unsettled commits may be followed by an earlier one.
+        Ok((version, lsn < known.lsn || version.is_changed_since(state, known)?))
+    }
+
+    /// Whether the file was replaced or has had a commit after `known`. This version is of `state`.
+    fn is_changed_since(self, state: &TxnSnapshot, known: FileVersion) -> Result<bool, StoreError> {
+        if self.lsn <= known.lsn {
+            return Ok(false);
+        }
+        if (self.blocks, self.header) != (known.blocks, known.header) {
+            return Ok(true);
+        }
+        let Some(header) = self.header else { return Ok(false) };
+        Ok(state.view.read(header)?.lsn() >= known.lsn)
+    }
 }
 
 impl DatabaseFile {
@@ -77,20 +106,34 @@ impl DatabaseFile {
 }
 
 impl Transaction {
-    pub fn version(&self) -> FileVersion {
-        FileVersion { lsn: self.state.view.lsn(), blocks: self.base }
+    pub fn version(&self) -> Result<FileVersion, StoreError> {
+        FileVersion::of(&self.state, self.base)
     }
 
-    /// Whether the file was replaced after `known`, or another SQLite has changed its header.
+    /// Whether the file was replaced or has had a commit after `known`.
     pub fn is_changed_since(&self, known: FileVersion) -> Result<bool, StoreError> {
-        if self.state.view.lsn() <= known.lsn {
-            return Ok(false);
-        }
-        if self.base != known.blocks {
-            return Ok(true);
-        }
-        let Some(header) = self.base.page(&self.state, 0)? else { return Ok(false) };
-        Ok(self.state.view.read(header)?.lsn() >= known.lsn)
+        self.version()?.is_changed_since(&self.state, known)
+    }
+
+    /// Whether the change counter differs from that of the state. A rollback puts the old one back.
+    pub fn is_counted(&self) -> Result<bool, StoreError> {
+        let (mut old, mut new) = ([0; 4], [0; 4]);
+        self.base.read_at(&self.state, 24, &mut old)?;
+        self.read_at(24, &mut new)?;
+        Ok(old != new)
+    }
+
+    /// Cuts the file to the length that its header tells. SQLite does so after its commit, which would be a second one.
+    pub fn cut_to_header(&mut self) -> Result<(), StoreError> {
+        let mut header = [0; 100];
+        self.read_at(0, &mut header)?;
+        let is_valid = header.starts_with(b"SQLite format 3\0") && header[24..28] == header[92..96];
+        let page_size = match u16::from_be_bytes([header[16], header[17]]) {
+            1 => 1 << 16,
+            size => u64::from(size),
+        };
+        let len = page_size * u64::from(u32::from_be_bytes([header[28], header[29], header[30], header[31]]));
+        if is_valid && (1..self.len()).contains(&len) { self.set_len(len) } else { Ok(()) }
     }
 
     pub fn len(&self) -> u64 {
@@ -151,13 +194,22 @@ pub(super) fn commit(
                     return Err(StoreError::Conflict);
                 }
                 let detached = changes.apply(edit, blocks)?;
-                after.push(*blocks);
+                let header = blocks.page(edit, 0)?;
+                if let Some(header) = header.filter(|header| seen.contains_key(header)) {
+                    // In exclusive locking mode SQLite does not count its commits. Readers tell them by this version.
+                    let page = edit.read(header)?;
+                    if page[..] == inner.volume.read(header)?[..] {
+                        edit.mtr().patch(header, 0, &page[..1]);
+                    }
+                }
+                after.push((*blocks, header));
                 Ok(detached)
             })?;
         }
         Ok(())
     })?;
     let commit = inner.sent(commit);
-    let versions = after.into_iter().map(|blocks| FileVersion { lsn: commit.lsn(), blocks }).collect();
+    let versions =
+        after.into_iter().map(|(blocks, header)| FileVersion { lsn: commit.lsn(), blocks, header }).collect();
     Ok((commit, versions))
 }

@@ -24,8 +24,6 @@ pub(super) struct Vfs {
     pub host: SqliteApi,
     /// None in the extension, where URIs name the stores.
     store: Option<Mutex<WeakSource>>,
-    /// Held while a database is opened or closed, so that an open never meets a store that is half closed.
-    pub opening: Mutex<()>,
 }
 
 static REGISTERED: Mutex<Vec<&'static Vfs>> = Mutex::new(Vec::new());
@@ -46,10 +44,11 @@ pub(super) fn register_store(host: SqliteApi, store: &Source) -> Result<&'static
     Ok(name)
 }
 
-/// Registers the VFS of the extension, once.
+/// Registers the VFS of the extension, once in each SQLite of the process.
 pub(super) fn register_by_uri(host: SqliteApi) -> Result<(), SqliteError> {
     let mut registered = REGISTERED.lock();
-    if registered.is_empty() { add(&mut registered, host, None).map(drop) } else { Ok(()) }
+    let has_it = |vfs: &&Vfs| std::ptr::fn_addr_eq(vfs.host.vfs_register, host.vfs_register);
+    if registered.iter().any(has_it) { Ok(()) } else { add(&mut registered, host, None).map(drop) }
 }
 
 fn add(
@@ -59,9 +58,13 @@ fn add(
 ) -> Result<&'static str, SqliteError> {
     // SAFETY: the result is null or SQLite's own VFS, which is static.
     let unix = unsafe { (host.vfs_find)(c"unix".as_ptr()).as_ref() }.ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
-    let c_name = if registered.is_empty() { "quorate\0" } else { format!("quorate-{}\0", registered.len() + 1).leak() };
+    let c_name = if registered.is_empty() || store.is_none() {
+        "quorate\0"
+    } else {
+        format!("quorate-{}\0", registered.len() + 1).leak()
+    };
     let (name, store) = (c_name.trim_end_matches('\0'), store.map(Mutex::new));
-    let vfs: &Vfs = Box::leak(Box::new(Vfs { name, host, store, opening: Mutex::new(()) }));
+    let vfs: &Vfs = Box::leak(Box::new(Vfs { name, host, store }));
     // The functions that stay those of `unix` do not look at their VFS.
     let raw = sqlite3_vfs {
         iVersion: 2,
@@ -72,6 +75,7 @@ fn add(
         xOpen: Some(open),
         xDelete: Some(delete),
         xAccess: Some(access),
+        xSleep: Some(sleep),
         xFullPathname: Some(full_pathname),
         ..*unix
     };
@@ -91,8 +95,9 @@ impl Vfs {
         [volume, pack, stagger, settled]: [Option<&CStr>; 4],
         flags: c_int,
     ) -> Result<Access, SqliteError> {
-        let _opening = self.opening.lock();
         let name = name.to_str().map_err(|_| SqliteError::Name)?;
+        let may_create = flags & ffi::SQLITE_OPEN_CREATE != 0;
+        let is_settled = switch("settled", settled)?.unwrap_or(false);
         let (store, path) = match &self.store {
             Some(store) => {
                 let store = store.lock().upgrade().ok_or(SqliteError::StoreClosed)?;
@@ -101,12 +106,13 @@ impl Vfs {
             }
             None => {
                 let switches = [switch("pack", pack)?, switch("stagger", stagger)?];
-                let only_reads = flags & ffi::SQLITE_OPEN_READONLY != 0;
-                (extension::open_source(names::directories(volume)?, switches, only_reads)?, names::path_in(name))
+                let (paths, path) = (names::directories(volume)?, names::path_in(name));
+                if flags & ffi::SQLITE_OPEN_READONLY == 0 {
+                    return Access::share(extension::connect(&paths, switches)?, path, may_create);
+                }
+                (extension::join(paths, switches)?, path)
             }
         };
-        let may_create = flags & ffi::SQLITE_OPEN_CREATE != 0;
-        let is_settled = switch("settled", settled)?.unwrap_or(false);
         match store {
             Source::Store(store) => Access::open(store, path, may_create),
             Source::Member(member) => {
@@ -168,6 +174,12 @@ unsafe extern "C" fn open(
             Ok(ffi::SQLITE_OK)
         })
     }
+}
+
+/// The pause of SQLite's busy handler. It counts in full, even if the turn to write has come earlier.
+unsafe extern "C" fn sleep(_: *mut sqlite3_vfs, micros: c_int) -> c_int {
+    crate::sqlite::shared::pause(std::time::Duration::from_micros(micros.max(0) as u64));
+    micros
 }
 
 /// SQLite deletes only journals, and those are gone once they are closed. For a super-journal this is the commit.

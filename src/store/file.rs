@@ -226,6 +226,12 @@ impl ReadFile {
         }
     }
 
+    /// Its state, and its block map if it has one.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn blocks(&self) -> Option<(&TxnSnapshot, Blocks)> {
+        if let FileBytes::Blocks(blocks) = self.bytes { Some((&self.pages, blocks)) } else { None }
+    }
+
     /// Whether it has no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0

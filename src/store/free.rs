@@ -24,8 +24,6 @@ use std::time::{Duration, Instant};
 const STEP: usize = 512;
 /// Dropping a store waits this long for a step that is under way.
 const END_MAX: Duration = Duration::from_secs(1);
-/// The time for which a drop frees pages, if it stands for a close.
-const LAST_STEPS_MAX: Duration = Duration::from_secs(15);
 
 /// Parts that are taken apart in one step.
 #[derive(Default)]
@@ -259,8 +257,6 @@ pub(crate) struct Freeing {
     steps: AtomicU64,
     /// Pages that these steps have freed.
     pages: AtomicU64,
-    /// Nobody can call `close`, so dropping the last handle finishes the freeing.
-    pub ends_with_drop: AtomicBool,
     /// The end of the last commit that has freed parts itself. Changed under the lock of the trees.
     at_once: AtomicU64,
     is_running: AtomicBool,
@@ -312,12 +308,6 @@ impl Handles {
 impl Drop for Handles {
     fn drop(&mut self) {
         let Some(inner) = self.0.upgrade().filter(|inner| inner.volume.is_here()) else { return };
-        if inner.freeing.ends_with_drop.load(Ordering::Relaxed) {
-            let begun = Instant::now();
-            let before = inner.volume.appended();
-            // The next open frees the rest.
-            while begun.elapsed() < LAST_STEPS_MAX && inner.merge_or_free(before) {}
-        }
         let deadline = Instant::now() + END_MAX;
         let merger = inner.merger.end();
         let _ = merger.map(|ended| ended.recv_deadline(deadline));
@@ -399,12 +389,11 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn compact_and_close_and_the_drop_that_stands_for_it_finish_the_freeing() {
-        let ends: [fn(Store); 4] = [
+    fn compact_and_close_finish_the_freeing() {
+        let ends: [fn(Store); 3] = [
             |store| assert!(store.volume().compact(Duration::from_secs(120))),
             |store| store.close().unwrap(),
             |store| store.volume().clone().close().unwrap(),
-            |store| store.inner.freeing.ends_with_drop.store(true, Ordering::Relaxed),
         ];
         for (i, end) in ends.into_iter().enumerate() {
             let (dir, store) = store();

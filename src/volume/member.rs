@@ -243,6 +243,13 @@ impl Member {
         self.inner().check_not_stuck()
     }
 
+    /// Reaches every acknowledged commit. Returns whether the writer marks the commits of SQLite.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn reach_acknowledged(&self) -> Result<bool, FollowError> {
+        self.inner().reach_acknowledged(Duration::from_secs(2))?;
+        Ok(self.inner().writer_marks.load(Ordering::SeqCst))
+    }
+
     /// The redo point of the last rewind that the member has followed.
     pub(crate) fn rewound_at(&self) -> Lsn {
         let own =

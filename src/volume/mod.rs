@@ -74,13 +74,14 @@ impl Volume {
         Volume::opened_by(Action::Opened, options, || OpenVolume::create(&at.into(), options))
     }
 
-    /// Opens a volume for writing, after a clean close or a crash. At least four slots must be reachable.
+    /// Opens a volume for writing, after a clean close or a crash. At least four slots must be reachable. A process
+    /// that has it open only by the SQLite extension is asked to close it.
     ///
     /// # Errors
     /// [`OpenError::Locked`] while another process has it open, [`OpenError::Quorum`] with each slot's fault,
     /// [`OpenError::Lost`] if an acknowledged record has no good copy on a reachable slot.
     pub fn open(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
-        Volume::opened_by(Action::Opened, options, || OpenVolume::open(&at.into(), options, false))
+        Volume::opened_by(Action::Opened, options, || requests::open_after_asking(&at.into(), options))
     }
 
     /// Opens the volume for writing although another process, running or stopped, still has it open. From then on that

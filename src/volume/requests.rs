@@ -4,13 +4,15 @@
 //! A request is the name of a method of [`Volume`] and its arguments, one a line. An answer is one line with numbers.
 
 use crate::engine::disk::door;
+use crate::engine::disk::haste::hurry;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::member_message::{decode_stuck, encode_stuck};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::lock_holder::is_stopped;
 use crate::engine::slot::locks;
+use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::writer::open::OpenVolume;
-use crate::error::AskError;
+use crate::error::{AskError, OpenError};
 use crate::health::{Health, Holder};
 use crate::keys::Keys;
 use crate::lsn::{Lsn, Slot};
@@ -24,7 +26,7 @@ use crate::volume::reader::Reader;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 /// The most time that one request waits for repair or reclaiming, so that others get their turn.
@@ -38,6 +40,110 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// The only request that a standby takes.
 pub(crate) const STOP_FOLLOWING: &str = "stop_following";
+
+/// The address of a writer that closes the volume on request, unless a transaction uses it.
+pub(crate) const LETS_GO: &str = "the SQLite extension";
+/// Closes this process's volume of an epoch, and returns whether it has.
+pub(crate) static ON_LET_GO: OnceLock<fn(u64) -> bool> = OnceLock::new();
+/// How long such a writer may take to close the volume.
+const LET_GO_MAX: Duration = Duration::from_secs(5);
+
+/// The result of [`ask_to_let_go`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LetGo {
+    /// No process has the volume now, as far as is known.
+    Free,
+    /// The extension keeps it: its process uses it, is stopped, or has left its lock to a child.
+    Stays,
+    OtherProgram,
+}
+
+/// Asks the SQLite extension in another process to close the volume. If `is_patient`, it waits for a transaction, too.
+pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool) -> LetGo {
+    let Ok(azs) = hurry(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else { return LetGo::Free };
+    let (begun, most) = (Instant::now(), if is_patient { LET_GO_MAX } else { TURN / 2 });
+    loop {
+        let look = |az: &std::path::Path| locks::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
+        let found = hurry(|| each_az(azs.present(), look)).0.into_iter().flatten().flatten();
+        let Some((epoch, text, az)) = found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some())) else {
+            return LetGo::Free;
+        };
+        match text {
+            Some(text) if text.address != LETS_GO => return LetGo::OtherProgram,
+            None if begun.elapsed() >= TURN => return LetGo::OtherProgram,
+            None => (),
+            Some(_) => {
+                let Some(holder) = hurry(|| locks::holder(&azs)).0 else { return LetGo::Free };
+                if holder.inherited || is_stopped(holder.pid) || begun.elapsed() >= most {
+                    return LetGo::Stays;
+                }
+                // Without an answer the process is opening the volume, closing it, or ending.
+                match door::ask(&az, epoch, "let_go", TURN) {
+                    Ok(Err(_)) if begun.elapsed() >= TURN => return LetGo::OtherProgram,
+                    Ok(Ok(has)) if has == "0" && begun.elapsed() >= TURN / if is_patient { 1 } else { 10 } => {
+                        return LetGo::Stays;
+                    }
+                    Ok(Ok(has)) if has == "1" && !door::is_in(&az, epoch) && locks::highest_in(&az).is_none() => {
+                        return LetGo::Free;
+                    }
+                    _ => (),
+                }
+            }
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Opens the volume for writing. A process that has it open only for SQLite's connections is asked to close it.
+pub(super) fn open_after_asking(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
+    let begun = Instant::now();
+    loop {
+        match OpenVolume::open(at, options, false) {
+            Err(OpenError::Locked { .. })
+                if begun.elapsed() < LET_GO_MAX && ask_to_let_go(at, options, true) == LetGo::Free => {}
+            result => return result,
+        }
+    }
+}
+
+#[cfg(feature = "sqlite")]
+impl Volume {
+    /// Like [`Volume::open`], but it asks no process to close the volume.
+    pub(crate) fn open_unless_held(at: &Placement, options: &Options) -> Result<Volume, OpenError> {
+        Volume::opened_by(crate::audit::Action::Opened, options, || OpenVolume::open(at, options, false))
+    }
+
+    pub(crate) fn epoch(&self) -> u64 {
+        self.handle.writer.number
+    }
+
+    /// False once the volume has ended, or another process has taken over.
+    pub(crate) fn is_still_writer(&self) -> bool {
+        self.notice_successor();
+        self.takes_writes()
+    }
+
+    /// Gives up the locks of a volume that has ended. Its views can still be read.
+    pub(crate) fn retire(&self) {
+        self.handle.retire();
+    }
+
+    /// Closes the volume, and leaves unused pages to the next writer.
+    pub(crate) fn close_for_successor(&self) -> Result<(), crate::error::CloseError> {
+        self.handle.writer.cleaner.free_step.lock().take();
+        self.handle.close(TURN)
+    }
+
+    /// Has the volume end when a slot goes away, in place of making that slot anew.
+    pub(crate) fn end_at_a_loss(&self, ends: bool) {
+        self.handle.writer.replicator().ends_at_a_loss = ends;
+    }
+
+    /// The redo point of the last rewind.
+    pub(crate) fn rewound_at(&self) -> Lsn {
+        self.handle.writer.timeline.retention.lock().last_rewind()
+    }
+}
 
 /// Answers a request. The handle does not keep the volume open.
 pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String, String> {
@@ -89,6 +195,11 @@ pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String,
             let [micros] = parse(&[micros])?;
             let done = volume.reseal(Duration::from_micros(micros).min(TURN));
             done.map(|done| numbers(&[done.into()])).map_err(|e| e.to_string())
+        }
+        ["let_go"] => {
+            let epoch = volume.handle.writer.number;
+            drop(volume);
+            Ok(numbers(&[ON_LET_GO.get().is_some_and(|let_go| let_go(epoch)).into()]))
         }
         ["metrics"] => Ok(volume.health().prometheus()),
         ["members"] => Ok(volume.health().members.iter().map(encode_member).collect()),

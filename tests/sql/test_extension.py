@@ -1,9 +1,11 @@
 """The loadable extension, in Python, in Node.js and in SQLite's shell."""
 
+import ctypes
 import hashlib
 import json
 import os
 import re
+import shutil
 import sqlite3
 import subprocess
 import unittest
@@ -61,16 +63,65 @@ def answer(db, words, sql, is_hashed):
 
 
 class Extension(Case):
-    def test_a_second_process_is_refused_until_the_first_has_closed(self):
+    def test_other_processes_write_beside_open_connections(self):
         volume = self.volume()
         with connect(volume) as one, connect(volume) as other:
             one.executescript("PRAGMA journal_mode = wal; CREATE TABLE t(n); INSERT INTO t VALUES (7)")
             self.assertEqual(other.execute("SELECT n FROM t").fetchall(), [(7,)])
-            self.assertIn("locked", run(*shell(volume), input="SELECT n FROM t;", status=1))
-            self.assertEqual(run(QUORATE, "sqlite", volume, "db", "SELECT n FROM t"), "7")
-            self.assertIn("another process writes", run(QUORATE, "sqlite", volume, "db", "DELETE FROM t", status=1))
+            run(*shell(volume), input="UPDATE t SET n = 8;")
+            self.assertEqual(one.execute("UPDATE t SET n = n + 1 RETURNING n").fetchall(), [(9,)])
+            run(QUORATE, "sqlite", volume, "db", "UPDATE t SET n = n - 2")
+            self.assertEqual(other.execute("SELECT n FROM t").fetchall(), [(7,)])
             self.assertEqual(run(*shell(f"{volume}&mode=ro"), input="SELECT n FROM t;"), "7")
         self.assertEqual(run(*shell(volume), input="SELECT n FROM t;"), "7")
+
+    def test_journal_modes_keep_statements_atomic(self):
+        volume = self.volume()
+        with connect(volume) as db:
+            db.executescript(f"ATTACH 'file:other?volume={volume}' AS o; CREATE TABLE t(x); CREATE TABLE o.t(x)")
+            self.assertEqual(db.execute("PRAGMA mmap_size = 4096").fetchall(), [(0,)])
+            for locking in ["normal", "exclusive"]:
+                db.execute(f"PRAGMA locking_mode = {locking}")
+                for schema in ["", "main.", "o."]:
+                    for asked, given in [("Persist", "truncate"), ("WAL", "truncate"), ("oFF", "delete"), ("w", "delete")]:
+                        rows = db.execute(f"PRAGMA {schema}Journal_Mode = {asked}")
+                        self.assertEqual((rows.description[0][0], rows.fetchall()), ("journal_mode", [(given,)]))
+                    db.executescript(f"BEGIN; SAVEPOINT s; INSERT INTO {schema}t VALUES (9); ROLLBACK TO s; COMMIT")
+                    self.assertEqual(db.execute(f"SELECT x FROM {schema}t").fetchall(), [])
+
+    def test_only_a_commit_to_the_database_changes_its_data_version(self):
+        volume = self.volume()
+        with connect(volume) as db, connect(volume, "other") as other:
+            db.executescript("PRAGMA cache_size = 10; CREATE TABLE t AS SELECT zeroblob(300000) AS x")
+            with connect(volume) as second, connect(f"{volume}&mode=ro") as reader:
+
+                def versions():
+                    return [one.execute("PRAGMA data_version").fetchall() for one in (second, reader)]
+
+                before = versions()
+                other.execute("CREATE TABLE t(x)")
+                second.executescript("BEGIN; SELECT count(*) FROM t")
+                db.executescript("BEGIN; UPDATE t SET x = randomblob(300000); ROLLBACK")
+                second.execute("DELETE FROM t WHERE 0")
+                second.execute("ROLLBACK")
+                self.assertEqual(versions(), before)
+                db.executescript("INSERT INTO t VALUES (0); PRAGMA locking_mode = exclusive")
+                for n in range(1, 4):
+                    db.execute("UPDATE t SET x = ? WHERE rowid = 2", (n,))
+                    for one in (second, reader):
+                        self.assertEqual(one.execute("SELECT x FROM t WHERE rowid = 2").fetchall(), [(n,)])
+
+    def test_a_second_sqlite_of_the_process_gets_the_vfs(self):
+        with connect(self.volume()):
+            maps = Path("/proc/self/maps").read_text().split()
+            copy = shutil.copy(next(word for word in maps if "libsqlite3.so" in word), self.dir / "second.so")
+            second, db = ctypes.CDLL(str(copy), mode=os.RTLD_LOCAL | os.RTLD_DEEPBIND), ctypes.c_void_p()
+            second.sqlite3_open(b":memory:", ctypes.byref(db))
+            second.sqlite3_enable_load_extension(db, 1)
+            self.assertEqual(second.sqlite3_load_extension(db, EXTENSION.encode(), None, None), 0)
+            second.sqlite3_vfs_find.restype = ctypes.c_void_p
+            self.assertIsNotNone(second.sqlite3_vfs_find(b"quorate"))
+            second.sqlite3_close(db)
 
     def test_pages_are_packed_unless_a_parameter_says_no(self):
         volume, logged = self.volume(), []

@@ -36,18 +36,58 @@ pub(crate) fn is_free(file: &File) -> io::Result<bool> {
     call(file, libc::F_OFD_GETLK, libc::F_WRLCK).map(|kind| kind == libc::F_UNLCK)
 }
 
+/// The kinds of a lock on a range of a file.
+#[cfg(feature = "sqlite")]
+#[derive(Clone, Copy)]
+pub(crate) enum RangeLock {
+    Free,
+    Shared,
+    Sole,
+}
+
+/// Sets a lock of this process, which no child inherits. It ends when the process closes any descriptor of the file. False
+/// if another process is in the way. A file system without such locks refuses nobody.
+#[cfg(feature = "sqlite")]
+pub(crate) fn set_for_process(file: &File, kind: RangeLock, range: std::ops::Range<i64>) -> bool {
+    let kind = match kind {
+        RangeLock::Free => libc::F_UNLCK,
+        RangeLock::Shared => libc::F_RDLCK,
+        RangeLock::Sole => libc::F_WRLCK,
+    };
+    let set = call_on(file, libc::F_SETLK, kind, range.start, range.end - range.start);
+    !set.is_err_and(|e| matches!(e.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)))
+}
+
+/// One lock that another process has within the range.
+#[cfg(feature = "sqlite")]
+pub(crate) fn lock_in(file: &File, range: std::ops::Range<i64>) -> Option<std::ops::Range<i64>> {
+    let found = call_on(file, libc::F_GETLK, libc::F_WRLCK, range.start, range.end - range.start).ok()?;
+    (libc::c_int::from(found.l_type) != libc::F_UNLCK).then(|| found.l_start..found.l_start.saturating_add(found.l_len))
+}
+
 /// Returns the kind of lock that the kernel has entered.
 fn call(file: &File, command: libc::c_int, kind: libc::c_int) -> io::Result<libc::c_int> {
     call_from(file, command, kind, 0).map(|range| libc::c_int::from(range.l_type))
 }
 
 fn call_from(file: &File, command: libc::c_int, kind: libc::c_int, start: libc::off_t) -> io::Result<libc::flock> {
-    // All from `start` on. The process id must be 0.
+    // A length of 0 stands for all from `start` on.
+    call_on(file, command, kind, start, 0)
+}
+
+fn call_on(
+    file: &File,
+    command: libc::c_int,
+    kind: libc::c_int,
+    start: libc::off_t,
+    len: libc::off_t,
+) -> io::Result<libc::flock> {
+    // The process id must be 0.
     let mut range = libc::flock {
         l_type: kind as libc::c_short,
         l_whence: libc::SEEK_SET as libc::c_short,
         l_start: start,
-        l_len: 0,
+        l_len: len,
         l_pid: 0,
     };
     // SAFETY: for these commands the kernel reads and writes one `flock`, which lives until the call returns.

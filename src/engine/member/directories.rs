@@ -24,6 +24,8 @@ pub(super) struct FoundWriter {
     pub epoch: u64,
     pub address: String,
     pub has_door: bool,
+    /// See [`LockText::marks`](crate::engine::slot::lock_holder::LockText::marks).
+    pub marks: bool,
     /// The AZs in which it has its lock.
     pub azs: Vec<PathBuf>,
 }
@@ -69,6 +71,7 @@ impl Directories {
                 epoch: *epoch,
                 address: text.as_ref().map(|text| text.address.clone()).unwrap_or_default(),
                 has_door: text.as_ref().is_none_or(|text| text.door),
+                marks: text.as_ref().is_none_or(|text| text.marks),
                 azs: locks.iter().filter(|lock| lock.0 == *epoch).map(|lock| lock.2.clone()).collect(),
             });
         (claims.into_iter().flatten().flatten().max().unwrap_or(0), writer)

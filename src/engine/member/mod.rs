@@ -63,6 +63,8 @@ pub(crate) struct Membership {
     alarm: Arc<Alarm>,
     /// `status` has a failure. The log cannot be followed before the superblocks are read again.
     is_failing: AtomicBool,
+    /// The last writer that was found marks the commits of SQLite, which earlier releases do not.
+    pub writer_marks: AtomicBool,
     /// Moves with the role, and with the state where no bell tells of it.
     progress: Progress,
     /// Tasks by the address that they wait for, and a number of their own.
@@ -133,6 +135,7 @@ impl Membership {
             joined,
             alarm,
             is_failing: AtomicBool::new(false),
+            writer_marks: AtomicBool::new(true),
             progress: Progress::new(),
             tasks: Mutex::default(),
         });
@@ -431,6 +434,28 @@ impl Membership {
         match hurry(|| fence_check(&*self.workers, epoch, self.follower.claimable)) {
             Err(OpenError::Outbid { .. }) => Ok(None),
             other => Ok(other.map(|()| vdl)?),
+        }
+    }
+
+    /// Reaches every commit that was acknowledged before this call. It waits for no writer: without the board of the newest
+    /// one it reads the slots. That can fail beside an open or a close, and is tried again for `most`.
+    #[cfg(feature = "sqlite")]
+    pub fn reach_acknowledged(&self, most: Duration) -> Result<(), FollowError> {
+        let begun = Instant::now();
+        loop {
+            self.check_open()?;
+            self.check_following()?;
+            if self.follower.is_of_standby() || self.own_writer().is_some() {
+                return Ok(());
+            }
+            let reached = match self.fresh() {
+                Ok(Some(vdl)) if !self.is_failing() => self.follower.reach(vdl, NEVER),
+                _ => self.refresh(),
+            };
+            if reached.is_ok() || begun.elapsed() >= most {
+                return reached;
+            }
+            std::thread::sleep(Duration::from_millis(5));
         }
     }
 

@@ -281,6 +281,7 @@ impl Supervisor {
             }
             return;
         };
+        m.writer_marks.store(writer.marks, std::sync::atomic::Ordering::SeqCst);
         let Err(e) = self.link(m, &writer, claim) else { return };
         self.without_board(m, writer.epoch, claim, &e);
         if !matches!(m.role(), Role::Files(epoch, address) if epoch == writer.epoch && address == writer.address) {

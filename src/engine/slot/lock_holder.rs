@@ -21,6 +21,8 @@ pub(crate) struct LockText {
     pub door: bool,
     /// No write of an earlier process is in flight, and a record lock on this file covers those of this one.
     pub quiet: bool,
+    /// Each commit of SQLite gives the first block of its file a new version.
+    pub marks: bool,
     pub address: String,
 }
 
@@ -28,6 +30,8 @@ pub(crate) struct LockText {
 const DOOR: &str = "door";
 /// The word for [`LockText::quiet`].
 const QUIET: &str = "quiet";
+/// The word for [`LockText::marks`].
+const MARKS: &str = "marks";
 
 impl LockText {
     /// This process.
@@ -42,12 +46,13 @@ impl LockText {
             namespace,
             door: false,
             quiet: false,
+            marks: true,
             address: String::new(),
         }
     }
 
     pub fn encode(&self, epoch: u64) -> String {
-        let words = [(self.door, DOOR), (self.quiet, QUIET)];
+        let words = [(self.door, DOOR), (self.marks, MARKS), (self.quiet, QUIET)];
         let words: String = words.iter().filter(|(said, _)| *said).map(|(_, word)| format!(" {word}")).collect();
         let line = format!("{} {epoch} {} {}{words}\n", self.pid, self.boot, self.namespace);
         if self.address.is_empty() { line } else { format!("{line}{}\n", self.address) }
@@ -60,7 +65,15 @@ impl LockText {
         let words: Vec<&str> = words.collect();
         let (door, quiet) = (words.contains(&DOOR), words.contains(&QUIET));
         let address = text.split_once('\n').and_then(|(_, rest)| rest.strip_suffix('\n')).unwrap_or_default().into();
-        Some(LockText { pid, boot: boot.into(), namespace: namespace.into(), door, quiet, address })
+        Some(LockText {
+            pid,
+            boot: boot.into(),
+            namespace: namespace.into(),
+            door,
+            quiet,
+            marks: words.contains(&MARKS),
+            address,
+        })
     }
 
     /// Whether the number names a process here, as far as the text tells.

@@ -52,6 +52,8 @@ use crate::sync::Arc;
 use std::time::Duration;
 
 pub struct Replicator {
+    /// Nothing uses the volume, so it ends when a slot goes away: the volume may be being removed.
+    pub ends_at_a_loss: bool,
     replicas: ReplicaSet,
     fence: FenceChecks,
     gathering: gather::Gathering,
@@ -106,6 +108,7 @@ impl Replicator {
             punching: Punching::new(freed.clone()),
             stall: StallWatch::new(options.stall_max),
             board: None,
+            ends_at_a_loss: false,
             drill: None,
             completions: Vec::new(),
             replicas: ReplicaSet {
@@ -140,7 +143,12 @@ impl Replicator {
                 self.fence_checked(result);
                 moved = true;
             }
-            for slot in self.replicas.lost().iter() {
+            let lost = self.replicas.lost();
+            if self.ends_at_a_loss && lost != crate::lsn::SlotSet::NONE {
+                self.replicas.tickets.end(EndReason::Closed);
+                break;
+            }
+            for slot in lost.iter() {
                 self.mark_unavailable(slot, Away::Absent);
                 self.replicas.directory_changed(slot, now);
             }

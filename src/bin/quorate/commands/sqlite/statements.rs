@@ -30,13 +30,18 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     let source = import.as_deref().map(Connection::read_file).transpose()?;
     let is_typed = sql.is_none() && import.is_none() && io::stdin().is_terminal();
     let is_standby = || ctx.open_reader(volume).is_ok_and(|r| r.health().upstream.is_some_and(|from| from.follows));
+    // The extension in another process closes the volume on request.
+    let opens = || ctx.open_writer(volume).map(crate::context::close).is_ok();
     let has_choice = ctx.state != StateChoice::Acknowledged;
     if has_choice && source.is_some() {
         return Err(CliError::usage("with --visible or --settled the database is only read: leave out --import"));
     }
     let only_reads = source.is_none()
         && ctx.reads_as_writer()
-        && (has_choice || ctx.running_writer(volume)?.is_some() || is_standby() || lacks_quorum(ctx, volume));
+        && (has_choice
+            || ctx.running_writer(volume)?.is_some_and(|_| !opens())
+            || is_standby()
+            || lacks_quorum(ctx, volume));
     if is_typed {
         if !only_reads {
             become_sqlite3(ctx, arguments)?;

@@ -1,0 +1,352 @@
+//! A volume that the extension's connections in several processes write in turns.
+//!
+//! A connection reads the open store if its process has it, and follows the volume as a member otherwise. To write it takes
+//! the [turn](crate::sqlite::turns), and its process becomes the writer. It asks the last writer to close the volume. If that
+//! one is stopped or still reads, it takes the volume over: without the turn the other has no commit under way.
+
+use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::opener::Opener;
+use crate::error::OpenError;
+use crate::options::Options;
+use crate::placement::Placement;
+use crate::sqlite::error::SqliteError;
+use crate::sqlite::turns::{TurnFiles, TurnWait};
+use crate::store::Store;
+use crate::store::error::StoreError;
+use crate::store::member::StoreMember;
+use crate::volume::Volume;
+use crate::volume::requests::{LETS_GO, LetGo, ON_LET_GO, ask_to_let_go};
+use std::cell::Cell;
+use std::path::PathBuf;
+// Their waiters are in no table of the process, so a fork leaves nothing of them to the child.
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::thread::ThreadId;
+use std::time::{Duration, Instant};
+
+/// A volume that a process opens again and again stays open this long after its last connection.
+const LINGER: Duration = Duration::from_secs(2);
+/// A process with the turn waits this long for an open or a close of another one. Then the database is busy.
+const CHANGE_MAX: Duration = Duration::from_secs(1);
+/// A new writer goes before those that wait for as long as its open took, and at most for this time.
+const PRECEDENCE_MAX: Duration = Duration::from_millis(200);
+/// The most volumes of which a process remembers that it has had them open.
+const KNOWN_MAX: usize = 64;
+
+pub(super) struct SharedStore {
+    paths: Vec<PathBuf>,
+    options: Options,
+    opener: Opener,
+    lingers: bool,
+    files: TurnFiles,
+    state: Mutex<SharedState>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct SharedState {
+    store: Option<Store>,
+    member: Option<StoreMember>,
+    connections: usize,
+    /// Transactions that read or write `store`.
+    users: usize,
+    /// The threads in which the transactions have begun that share the turn.
+    writers: Vec<ThreadId>,
+    idle_since: Option<Instant>,
+    /// See [`PRECEDENCE_MAX`].
+    precedes_until: Option<Instant>,
+    is_ended: bool,
+}
+
+/// The volumes of one process. A forked child appends its own, and touches none of its parent's.
+struct ProcessVolumes {
+    opener: Opener,
+    open: Mutex<Vec<Arc<SharedStore>>>,
+    /// Held during an open. It has the directories that were opened before.
+    known: Mutex<Vec<Vec<PathBuf>>>,
+    child: OnceLock<Box<ProcessVolumes>>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn volumes() -> &'static ProcessVolumes {
+    static FIRST: OnceLock<Box<ProcessVolumes>> = OnceLock::new();
+    let new = || {
+        let (open, known, child) = Default::default();
+        Box::new(ProcessVolumes { opener: Opener::new(), open, known, child })
+    };
+    let mut volumes = FIRST.get_or_init(new);
+    while !volumes.opener.is_here() {
+        volumes = volumes.child.get_or_init(new);
+    }
+    volumes
+}
+
+/// Closes the stores that no transaction uses, or only the one of this epoch. Returns whether none of them stays open.
+pub(super) fn close_unused(epoch: Option<u64>) -> bool {
+    let all = locked(&volumes().open).clone();
+    let stays = |shared: &&Arc<SharedStore>| {
+        let mut state = locked(&shared.state);
+        let is_meant = |store: &Store| epoch.is_none_or(|epoch| epoch == store.volume().epoch());
+        if !state.store.as_ref().is_some_and(is_meant) {
+            return false;
+        }
+        if state.users == 0 {
+            state.close_store(epoch.is_some());
+        }
+        state.store.is_some()
+    };
+    all.iter().filter(stays).count() == 0
+}
+
+impl SharedState {
+    /// If another process `waits`, the pages that are left to free are left to that one.
+    fn close_store(&mut self, waits: bool) {
+        let Some(store) = self.store.take() else { return };
+        // Nobody is left to tell. Acknowledged commits are safe without a clean close, and the next open recovers.
+        drop(if waits { store.volume().close_for_successor() } else { store.volume().clone().close() });
+    }
+
+    /// The store, unless it was taken over or has failed.
+    fn writer(&mut self) -> Option<Store> {
+        self.store.take_if(|store| !store.volume().is_still_writer()).inspect(|store| store.volume().retire());
+        self.store.clone()
+    }
+}
+
+/// A connection's hold on the volume.
+pub(super) struct SharedConnection {
+    shared: Arc<SharedStore>,
+    is_user: bool,
+    writer: Option<ThreadId>,
+    wait: Option<TurnWait>,
+}
+
+thread_local! {
+    /// The turn that this thread was refused last.
+    static REFUSED: Cell<Option<(Weak<SharedStore>, TurnWait)>> = const { Cell::new(None) };
+}
+
+/// The pause of SQLite's busy handler. It ends early if the thread waits for a turn, and that has come.
+pub(super) fn pause(most: Duration) {
+    let refused = REFUSED.try_with(Cell::take).ok().flatten();
+    let refused = refused.and_then(|(shared, wait)| Some((shared.upgrade()?, wait)));
+    let Some((shared, wait)) = refused else { return std::thread::sleep(most) };
+    let begun = Instant::now();
+    // An attempt follows each pause, and ends the ticket.
+    shared.files.queue(wait);
+    while begun.elapsed() < most && (!shared.files.is_free() || shared.files.is_behind(wait)) {
+        std::thread::sleep(Duration::from_millis(2).min(most));
+    }
+}
+
+/// Whether a volume that was opened with the options `open` may serve a URI that asks for these.
+fn is_alike(open: &Options, asked: &Options) -> bool {
+    (open.pack, open.stagger, open.keys.is_some()) == (asked.pack, asked.stagger, asked.keys.is_some())
+}
+
+fn is_held_by_another(e: &StoreError) -> bool {
+    matches!(e, StoreError::Open(OpenError::Locked { .. } | OpenError::LockInherited { .. } | OpenError::Outbid { .. }))
+}
+
+impl SharedStore {
+    fn open(paths: &[PathBuf], options: &Options, lingers: bool) -> Result<Arc<SharedStore>, SqliteError> {
+        let (at, options) = (Placement::new(paths.to_vec()), options.clone().address(LETS_GO));
+        let mut state = SharedState::default();
+        match Volume::open_unless_held(&at, &options).map_err(StoreError::from).and_then(Store::over) {
+            Err(e) if is_held_by_another(&e) => state.member = Some(Store::join(at, &options)?),
+            store => state.store = Some(store?),
+        }
+        Ok(Arc::new(SharedStore {
+            files: TurnFiles::open(paths),
+            paths: paths.to_vec(),
+            options,
+            opener: Opener::new(),
+            lingers,
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+        }))
+    }
+
+    fn end(self: &Arc<Self>, mut state: MutexGuard<'_, SharedState>) {
+        state.is_ended = true;
+        state.member = None;
+        state.close_store(false);
+        drop(state);
+        self.changed.notify_all();
+        locked(&volumes().open).retain(|other| !Arc::ptr_eq(other, self));
+    }
+
+    /// Sleeps until the volume has had no connection for [`LINGER`], and closes it.
+    fn end_when_idle(self: &Arc<Self>) {
+        let mut state = locked(&self.state);
+        while !state.is_ended {
+            state = match state.idle_since.map(|since| LINGER.saturating_sub(since.elapsed())) {
+                None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
+                Some(Duration::ZERO) => return self.end(state),
+                Some(left) => self.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
+            };
+        }
+    }
+
+    /// Makes this process the writer. It has the turn.
+    fn open_store(&self) -> Result<Store, StoreError> {
+        let (at, begun) = (Placement::new(self.paths.clone()), Instant::now());
+        loop {
+            let opened = match ask_to_let_go(&at, &self.options, false) {
+                LetGo::Stays if self.files.are_enough() => Volume::take_over(at.clone(), &self.options),
+                _ => Volume::open_unless_held(&at, &self.options),
+            };
+            match opened.map_err(StoreError::from).and_then(Store::over) {
+                Err(e) if is_held_by_another(&e) && begun.elapsed() < CHANGE_MAX => {
+                    if ask_to_let_go(&at, &self.options, false) == LetGo::OtherProgram {
+                        return Err(e);
+                    }
+                    std::thread::sleep(Duration::from_millis(5));
+                }
+                result => return result,
+            }
+        }
+    }
+}
+
+impl SharedConnection {
+    /// The first connection of a process decides about the options.
+    pub fn open(paths: &[PathBuf], options: &Options) -> Result<SharedConnection, SqliteError> {
+        ON_LET_GO.get_or_init(|| |epoch| close_unused(Some(epoch)));
+        let mut known = locked(&volumes().known);
+        let open = locked(&volumes().open).clone();
+        for shared in open.iter().filter(|shared| shared.paths == paths) {
+            let mut state = locked(&shared.state);
+            let is_stuck = state.member.as_ref().is_some_and(|joined| joined.member().check_not_stuck().is_err());
+            let is_usable = !state.is_ended && !is_stuck && shared.files.are_in_place();
+            if is_usable && (state.connections > 0 || is_alike(&shared.options, options)) {
+                return Ok(SharedConnection::of(shared, &mut state));
+            }
+            if state.connections == 0 {
+                shared.end(state);
+            }
+        }
+        let shared = SharedStore::open(paths, options, known.iter().any(|other| other == paths))?;
+        if !shared.lingers {
+            known.truncate(KNOWN_MAX - 1);
+            known.insert(0, paths.to_vec());
+        } else {
+            let own = shared.clone();
+            let started = start_thread("quorate-linger", 2 << 20, PATIENCE, move || own.end_when_idle());
+            started.map_err(|none| StoreError::NoThread(none.into()))?;
+        }
+        locked(&volumes().open).push(shared.clone());
+        Ok(SharedConnection::of(&shared, &mut locked(&shared.state)))
+    }
+
+    fn of(shared: &Arc<SharedStore>, state: &mut SharedState) -> SharedConnection {
+        state.connections += 1;
+        state.idle_since = None;
+        state.store.iter().for_each(|store| store.volume().end_at_a_loss(false));
+        SharedConnection { shared: shared.clone(), is_user: false, writer: None, wait: None }
+    }
+
+    /// False in a forked child.
+    pub fn is_here(&self) -> bool {
+        self.shared.opener.is_here()
+    }
+
+    /// A connection of this process to the same volume.
+    pub fn again(&self) -> Result<SharedConnection, SqliteError> {
+        SharedConnection::open(&self.shared.paths, &self.shared.options)
+    }
+
+    /// The store, if this process writes the volume. It stays open until [`end_use`](Self::end_use).
+    pub fn use_store(&mut self) -> Option<Store> {
+        let mut state = locked(&self.shared.state);
+        let store = state.writer()?;
+        state.users += usize::from(!std::mem::replace(&mut self.is_user, true));
+        Some(store)
+    }
+
+    pub fn member(&self) -> Result<StoreMember, SqliteError> {
+        let mut state = locked(&self.shared.state);
+        let join = || Store::join(Placement::new(self.shared.paths.clone()), &self.shared.options);
+        let member = state.member.clone().map_or_else(join, Ok)?;
+        Ok(state.member.insert(member).clone())
+    }
+
+    /// Takes the turn, and returns the store. None while it is another process's turn.
+    pub fn begin_write(&mut self) -> Result<Option<Store>, SqliteError> {
+        let (shared, thread) = (self.shared.clone(), std::thread::current().id());
+        let mut state = locked(&shared.state);
+        let wait = TurnWait::renewed(self.wait);
+        self.wait.take().inspect(|before| shared.files.leave_queue(*before));
+        // A transaction that goes on to an attached database must not wait for those that wait for it.
+        let precedes = state.store.is_some() && state.precedes_until.is_some_and(|until| Instant::now() < until);
+        let has_turn = state.writers.contains(&thread)
+            || (precedes || !shared.files.is_behind(wait)) && (!state.writers.is_empty() || shared.files.take());
+        if !has_turn {
+            self.wait = Some(wait);
+            // A refusal that is still there tells that the busy handler pauses by other means than `pause`.
+            let unpaused = REFUSED.try_with(|refused| refused.replace(Some((Arc::downgrade(&shared), wait))));
+            if wait.is_lasting() && unpaused.is_ok_and(|before| before.is_some()) {
+                shared.files.queue(wait);
+            }
+            return Ok(None);
+        }
+        drop(REFUSED.try_with(Cell::take));
+        state.writers.push(*self.writer.insert(thread));
+        let store = match state.writer() {
+            Some(store) => store,
+            None => {
+                let begun = Instant::now();
+                let store = shared.open_store()?;
+                state.precedes_until = Some(Instant::now() + begun.elapsed().min(PRECEDENCE_MAX));
+                store
+            }
+        };
+        state.users += usize::from(!std::mem::replace(&mut self.is_user, true));
+        Ok(Some(state.store.insert(store).clone()))
+    }
+
+    pub fn end_write(&mut self) {
+        let Some(thread) = self.writer.take() else { return };
+        let mut state = locked(&self.shared.state);
+        if let Some(own) = state.writers.iter().position(|other| *other == thread) {
+            state.writers.swap_remove(own);
+        }
+        if state.writers.is_empty() {
+            self.shared.files.give_back();
+        }
+    }
+
+    pub fn end_use(&mut self) {
+        if std::mem::take(&mut self.is_user) {
+            let mut state = locked(&self.shared.state);
+            state.users -= 1;
+            // A store that was taken over meanwhile gives up its locks.
+            drop(state.writer());
+        }
+        self.end_write();
+    }
+}
+
+impl Drop for SharedConnection {
+    fn drop(&mut self) {
+        if !self.is_here() {
+            return;
+        }
+        self.end_use();
+        self.wait.inspect(|wait| self.shared.files.leave_queue(*wait));
+        let mut state = locked(&self.shared.state);
+        state.connections -= 1;
+        match state.connections {
+            0 if self.shared.lingers => {
+                state.idle_since = Some(Instant::now());
+                // The program may remove the volume now, and then no slot must be made anew.
+                state.store.iter().for_each(|store| store.volume().end_at_a_loss(true));
+                self.shared.changed.notify_all();
+            }
+            0 => self.shared.end(state),
+            _ => (),
+        }
+    }
+}

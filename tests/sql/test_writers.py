@@ -1,0 +1,185 @@
+"""Several processes write a volume through the extension, and some are killed or stopped."""
+
+import os
+import random
+import select
+import shutil
+import signal
+import sqlite3
+import subprocess
+import sys
+import time
+from pathlib import Path
+from unittest import mock
+
+from common import PATIENCE, QUORATE, Case, run, until
+from test_extension import connect
+
+BEGIN = "import os, sys\nfrom test_extension import connect\nvolume = sys.argv[1]\n"
+# Moves money, and prints the name of each transfer once it is committed. Any error ends it.
+TELLER = """
+for n in range(10**6):
+    with connect(volume) as db:
+        db.execute("PRAGMA busy_timeout = 200000")
+        name = f"{os.getpid()}-{n}"
+        db.executescript(f'''BEGIN IMMEDIATE; UPDATE bank SET money = money - 1 WHERE rowid = 1;
+            INSERT INTO done VALUES ('{name}'); UPDATE bank SET money = money + 1 WHERE rowid = 2; COMMIT''')
+        os.write(1, f"{name}\\n".encode())
+        assert db.execute("SELECT sum(money) FROM bank").fetchall() == [(0,)]
+"""
+# Runs each line of its input, and answers.
+SERVANT = """
+with connect(volume) as db:
+    for line in sys.stdin:
+        print(db.execute(line).fetchall(), flush=True)
+"""
+
+
+class Writers(Case):
+    def python(self, script, volume):
+        command, pipe = [sys.executable, "-B", "-c", BEGIN + script, volume], subprocess.PIPE
+        process = self.enterContext(subprocess.Popen(command, cwd=Path(__file__).parent, stdin=pipe, stdout=pipe, bufsize=0))
+        self.addCleanup(process.kill)
+        return process
+
+    def line(self, process):
+        line = select.select([process.stdout], [], [], PATIENCE)[0] and process.stdout.readline()
+        self.assertTrue(line, "the process has failed, or starves")
+        return line.decode().strip()
+
+    def ask(self, process, *statements):
+        for sql in statements:
+            process.stdin.write(f"{sql}\n".encode())
+            answer = self.line(process)
+        return answer
+
+    def test_kills_lose_no_transfer_and_fail_nobody_else(self):
+        volume, told, choice = self.volume(), set(), random.Random(1)
+        with connect(volume) as db:
+            db.executescript("CREATE TABLE bank(money); INSERT INTO bank VALUES (0), (0); CREATE TABLE done(name)")
+            tellers = [self.python(TELLER, volume) for _ in range(3)]
+            for _ in range(200 if os.environ.get("QUORATE_LONG") else 3):
+                for teller in tellers:
+                    told.add(name := self.line(teller))
+                    self.assertEqual(db.execute("SELECT count(*) FROM done WHERE name = ?", (name,)).fetchall(), [(1,)])
+                time.sleep(choice.random() / 10)
+                victim = tellers.pop(choice.randrange(3))
+                self.assertIsNone(victim.poll())
+                self.kill(victim)
+                told.update(victim.stdout.read().decode().split())
+                tellers.append(self.python(TELLER, volume))
+            for teller in tellers:
+                self.assertIsNone(teller.poll())
+                self.kill(teller)
+            done = {name for (name,) in db.execute("SELECT name FROM done")}
+            self.assertLessEqual(told, done)
+            self.assertEqual(db.execute("SELECT money FROM bank").fetchall(), [(-len(done),), (len(done),)])
+            self.assertEqual(db.execute("PRAGMA integrity_check").fetchall(), [("ok",)])
+            db.execute("DELETE FROM done")
+        run(QUORATE, "verify", volume)
+
+    def test_only_a_transaction_that_writes_keeps_the_turn(self):
+        volume = self.volume()
+        other = self.python(SERVANT, volume)
+        self.ask(other, "CREATE TABLE t AS SELECT 1 AS n", "BEGIN", "SELECT n FROM t")
+        with connect(volume) as db:
+            db.executescript("PRAGMA busy_timeout = 200; UPDATE t SET n = 2")
+            self.assertEqual(self.ask(other, "SELECT n FROM t"), "[(1,)]")
+            db.executescript("BEGIN; SELECT n FROM t")
+            self.ask(other, "COMMIT", "UPDATE t SET n = n + 1")
+            self.assertRaisesRegex(sqlite3.OperationalError, "locked", db.execute, "UPDATE t SET n = 0")
+            db.execute("ROLLBACK")
+            self.ask(other, "BEGIN", "UPDATE t SET n = n + 1")
+            other.send_signal(signal.SIGSTOP)
+            self.assertRaisesRegex(sqlite3.OperationalError, "locked", db.execute, "UPDATE t SET n = 0")
+            other.send_signal(signal.SIGCONT)
+            self.ask(other, "COMMIT")
+            other.send_signal(signal.SIGSTOP)
+            db.execute("UPDATE t SET n = n + 1")
+            other.send_signal(signal.SIGCONT)
+            self.assertEqual(self.ask(other, "UPDATE t SET n = n + 1 RETURNING n"), "[(6,)]")
+
+    def test_children_write_by_an_inherited_connection(self):
+        script = """
+with connect(volume) as db:
+    db.executescript("PRAGMA busy_timeout = 200000; CREATE TABLE t(n)")
+    for _ in range(3):
+        if os.fork() == 0:
+            db.executescript("INSERT INTO t VALUES (1);" * 3)
+            os._exit(0)
+        db.execute("INSERT INTO t VALUES (1)")
+    assert [os.wait()[1] for _ in range(3)] == [0] * 3
+    print(db.execute("SELECT count(*) FROM t").fetchall())
+"""
+        self.assertEqual(self.line(self.python(script, self.volume())), "[(12,)]")
+
+    def test_a_volume_stays_open_between_connections_and_is_in_nobodys_way(self):
+        volume = self.volume()
+
+        def request(sql):
+            with connect(volume) as db:
+                return db.execute(sql).fetchall()
+
+        def doors():
+            return list(Path(volume).glob("az-0/*.door"))
+
+        request("CREATE TABLE t(n)")
+        self.assertEqual(doors(), [])
+        until(lambda: request("INSERT INTO t VALUES (1)") == [] and doors())
+        run(QUORATE, "sqlite", volume, "db", "DELETE FROM t")
+        self.assertEqual(request("SELECT count(*) FROM t"), [(0,)])
+        request("INSERT INTO t VALUES (1)")
+        shutil.rmtree(volume)
+        self.volume()
+        self.assertEqual(request("SELECT name FROM sqlite_schema"), [])
+        until(lambda: not doors())
+        run(QUORATE, "verify", volume)
+
+    def test_a_large_transaction_over_two_databases_follows_another_writer(self):
+        volume = self.volume()
+        other = self.python(SERVANT, volume)
+        self.ask(other, "CREATE TABLE t(x)")
+        with connect(volume) as db:
+            db.execute(f"ATTACH 'file:second?volume={volume}' AS s")
+            db.executescript("BEGIN; CREATE TABLE s.u AS SELECT zeroblob(20000000) AS x; INSERT INTO t VALUES (1); COMMIT")
+            self.ask(other, f"ATTACH 'file:second?volume={volume}' AS s", "INSERT INTO t SELECT length(x) FROM u")
+            self.assertEqual(db.execute("SELECT sum(x) FROM t").fetchall(), [(20_000_001,)])
+
+    def test_writers_share_a_key_and_a_backup(self):
+        key, bucket = self.dir / "key", f"file://{self.dir}/bucket"
+        run(QUORATE, "key", "new", key)
+        self.enterContext(mock.patch.dict(os.environ, QUORATE_KEY_FILE=str(key)))
+        volume = self.volume()
+        run(QUORATE, "backup", "run", volume, bucket, "--once")
+        both = [self.python(SERVANT, volume) for _ in range(2)]
+        self.ask(both[0], "CREATE TABLE t(n)")
+        for writer in both * 2:
+            self.ask(writer, "INSERT INTO t VALUES (1)")
+        run(QUORATE, "backup", "run", volume, bucket, "--once")
+        run(QUORATE, "restore", bucket, self.dir / "restored")
+        self.assertEqual(run(QUORATE, "sqlite", self.dir / "restored", "db", "SELECT count(*) FROM t"), "4")
+
+    def test_a_rewind_ends_the_connections_of_all_processes(self):
+        volume = self.volume()
+        with connect(volume) as db:
+            db.execute("CREATE TABLE t AS SELECT 1 AS n")
+            run(QUORATE, "snapshot", volume, "one")
+            self.ask(self.python(SERVANT, volume), "UPDATE t SET n = 2")
+            self.assertEqual(db.execute("SELECT n FROM t").fetchall(), [(2,)])
+            run(QUORATE, "backtrack", volume, "--to", "one")
+            for sql in ["SELECT n FROM t", "UPDATE t SET n = 3"]:
+                self.assertRaises(sqlite3.OperationalError, db.execute, sql)
+            with connect(volume) as new:
+                self.assertEqual(new.execute("UPDATE t SET n = n + 10 RETURNING n").fetchall(), [(11,)])
+
+    def test_another_kind_of_writer_is_read_and_not_taken_over(self):
+        volume, pipe = self.volume(), subprocess.PIPE
+        other = self.enterContext(subprocess.Popen([QUORATE, "sqlite", volume, "db"], stdin=pipe, stdout=pipe, bufsize=0))
+        self.ask(other, "CREATE TABLE t AS SELECT 1 AS n; SELECT 0;")
+        with connect(volume) as db:
+            db.execute("PRAGMA busy_timeout = 10")
+            self.assertRaisesRegex(sqlite3.OperationalError, "locked", db.execute, "UPDATE t SET n = 0")
+            self.ask(other, "UPDATE t SET n = 2 RETURNING n;")
+            until(lambda: db.execute("SELECT n FROM t").fetchall() == [(2,)])
+            other.communicate()
+            self.assertEqual(db.execute("UPDATE t SET n = n + 1 RETURNING n").fetchall(), [(3,)])
