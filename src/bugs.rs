@@ -242,6 +242,8 @@ bugs! {
     UncheckedForgotten,
     /// An open does not look for files that have vanished. Test: `a_segment_that_vanished_is_a_gap`.
     LossUnseen,
+    /// An open takes zeros that were written ahead for log. Test: `zeros_in_an_older_segment_are_a_gap`.
+    ZerosUnseen,
     /// A close does not wait for slots that lack something. Test: `a_close_waits_for_slots_that_lack_something`.
     CloseForgets,
     /// A slot that was lost rejoins by what its superblock says. Test: `an_old_image_is_repaired`.

@@ -116,7 +116,7 @@ struct MemoryDisks {
 }
 
 impl WriterDisk for MemoryDisks {
-    fn write(&mut self, LogWrite { slot, from, to, frame }: LogWrite) {
+    fn write(&mut self, LogWrite { slot, from, to, frame, .. }: LogWrite) {
         let (name, offset) = FileName::segment_of(from, self.pg_size);
         let write = |bytes: &[u8]| self.slots.0[slot.index()].write_at(name, offset, bytes);
         // SAFETY: the engine sees the range published before it asks for the write.

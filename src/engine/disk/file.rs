@@ -20,6 +20,7 @@ use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -99,6 +100,8 @@ struct OpenFiles {
 struct OpenFile {
     fd: Arc<OwnedFd>,
     last_used: u64,
+    /// See [`FileDir::flush_device`]. None until the file is zeroed for the first time.
+    flush_device: Option<Option<NonZeroU64>>,
 }
 
 /// The nearest directory above a missing slot's that is there.
@@ -205,8 +208,26 @@ impl FileDir {
         {
             files.open.remove(&oldest);
         }
-        files.open.insert(name, OpenFile { fd: fd.clone(), last_used });
+        files.open.insert(name, OpenFile { fd: fd.clone(), last_used, flush_device: None });
         Ok(fd)
+    }
+
+    /// The device number of the file system, if writes over zeroed blocks of this open file can share a flush with other
+    /// files there. It makes no call that could hang.
+    #[cfg(feature = "io-uring")]
+    pub fn flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> Option<NonZeroU64> {
+        self.files.lock().open.get(&name).filter(|file| Arc::ptr_eq(&file.fd, fd))?.flush_device?
+    }
+
+    fn find_flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> io::Result<()> {
+        if self.files.lock().open.get(&name).is_some_and(|file| file.flush_device.is_none()) {
+            let device = NonZeroU64::new(rustix::fs::fstat(fd)?.st_dev);
+            let device = device.filter(|_| !self.buffered && file_system::can_share_flushes(fd));
+            if let Some(file) = self.files.lock().open.get_mut(&name).filter(|file| Arc::ptr_eq(&file.fd, fd)) {
+                file.flush_device = Some(device);
+            }
+        }
+        Ok(())
     }
 
     /// Makes a call that opens a file. If the process or the system has no descriptor left, which is no fault of the
@@ -388,7 +409,7 @@ impl FileDir {
     /// not written to the disk yet.
     fn drop_cached(&self, fd: &OwnedFd, offset: u64, len: usize) -> io::Result<()> {
         if self.cached.load(Ordering::Relaxed) {
-            let len = std::num::NonZeroU64::new(len as u64);
+            let len = NonZeroU64::new(len as u64);
             rustix::fs::fadvise(fd, offset, len, rustix::fs::Advice::DontNeed)?;
         }
         Ok(())
@@ -651,6 +672,7 @@ impl SlotDir for FileDir {
         if !matches!(file_system::file_system(&fd)?, "ext4" | "xfs") {
             return Err(io::ErrorKind::Unsupported.into());
         }
+        self.find_flush_device(name, &fd)?;
         // A mapping that is never written takes one page of memory, whatever its length.
         self.write_chunks(&fd, offset, &memmap2::MmapMut::map_anon(len)?, ReadWriteFlags::DSYNC)
     }

@@ -179,6 +179,19 @@ pub(crate) fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
     Ok(disks)
 }
 
+/// Whether direct overwrites of a file should leave their flush to `fdatasync` of another file of its file system.
+///
+/// That is certain on ext4. On xfs any `cp` can share a file's blocks with a copy, and then an overwrite changes metadata
+/// that only the file's own flush makes durable. It pays only on disks that need a flush for each durable write: they have a
+/// volatile cache, and cannot write past it (FUA).
+pub(crate) fn can_share_flushes(file: impl AsFd) -> bool {
+    let says = |disk: &Path, name, text| fs::read_to_string(disk.join(name)).is_ok_and(|own| own.trim() == text);
+    let needs_flush = |disk: &PathBuf| says(disk, "queue/write_cache", "write back") && says(disk, "queue/fua", "0");
+    file_system(&file) == Ok("ext4")
+        && matches!(direct_io(&file), DirectIo::Aligned(_))
+        && disks(&file).is_ok_and(|disks| disks.iter().all(needs_flush))
+}
+
 fn entries(directory: &Path) -> Vec<PathBuf> {
     fs::read_dir(directory).map(|all| all.flatten().map(|entry| entry.path()).collect()).unwrap_or_default()
 }

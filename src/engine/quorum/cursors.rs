@@ -4,6 +4,7 @@
 //! may rejoin. It does no I/O: the replicator does what it decides, and reports the results back.
 
 use crate::bugs::seeded_bug;
+use crate::engine::quorum::epochs::reach;
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::sealed::SealedGroup;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
@@ -40,8 +41,8 @@ struct SlotState {
     allocated: Lsn,
     /// The range that is being zeroed. It may still be zeroed after the slot became unavailable.
     zeroing: Option<(Lsn, Lsn)>,
-    /// The end of the last range that was zeroed.
-    zeroed: Lsn,
+    /// The last run of addresses that were zeroed without a gap, since the slot became live.
+    zeroed: (Lsn, Lsn),
     /// The highest end of all writes that this epoch submitted to the slot.
     submitted: Lsn,
     /// Gaps from before the slot last became unavailable.
@@ -92,7 +93,7 @@ impl QuorumState {
             write: None,
             allocated: begin,
             zeroing: None,
-            zeroed: begin,
+            zeroed: (begin, begin),
             submitted: begin,
             gaps: Gaps::default(),
             missing_from: begin,
@@ -285,18 +286,18 @@ impl QuorumState {
     /// The slot's directory has lost its files, or is another one: its space must be allocated again.
     pub fn forget_space(&mut self, slot: Slot) {
         let s = &mut self.slots[slot.index()];
-        (s.allocated, s.zeroed) = (s.cursor, s.cursor);
+        (s.allocated, s.zeroed) = (s.cursor, (s.cursor, s.cursor));
     }
 
     /// The range `from..to`, if it can be zeroed on the slot now: its space is allocated, nothing in it is sealed, and
-    /// it ends within VCL + LAL (I6, see the protocol page). The caller starts the zeroing, and reports it to
+    /// it ends within reach(VCL) (I6, see the protocol page). The caller starts the zeroing, and reports it to
     /// [`QuorumState::zeroes`].
     pub fn next_zeroing(&self, slot: Slot, from: Lsn, to: Lsn) -> Option<(Lsn, Lsn)> {
         let s = &self.slots[slot.index()];
         if s.unavailable.is_some() || s.zeroing.is_some() || self.fenced.is_some() || from < self.sealed_end {
             return None;
         }
-        let limit = s.allocated.min(self.vcl + format::LAL);
+        let limit = s.allocated.min(reach(self.vcl));
         seeded_bug!(ZeroBeyondReach: limit = s.allocated);
         (to <= limit && to > from).then_some((from, to))
     }
@@ -314,9 +315,15 @@ impl QuorumState {
     /// The slot's zeroing has ended, with success if `done`.
     pub fn zeroed(&mut self, slot: Slot, done: bool) {
         let s = &mut self.slots[slot.index()];
-        if let Some((_, to)) = s.zeroing.take().filter(|_| done && s.unavailable.is_none()) {
-            s.zeroed = to;
+        if let Some((from, to)) = s.zeroing.take().filter(|_| done && s.unavailable.is_none()) {
+            s.zeroed = (if from == s.zeroed.1 { s.zeroed.0 } else { from }, to);
         }
+    }
+
+    /// Whether all of the range was zeroed on the slot, and no zeroing is in flight that could delay a write to it.
+    pub fn is_zeroed(&self, slot: Slot, from: Lsn, to: Lsn) -> bool {
+        let s = &self.slots[slot.index()];
+        s.zeroed.0 <= from && to <= s.zeroed.1 && s.zeroing.is_none()
     }
 
     pub fn is_zeroing(&self, slot: Slot) -> bool {
@@ -325,7 +332,7 @@ impl QuorumState {
 
     /// The end of the last range that was zeroed on the slot.
     pub fn zeroed_to(&self, slot: Slot) -> Lsn {
-        self.slots[slot.index()].zeroed
+        self.slots[slot.index()].zeroed.1
     }
 
     // Slots that become unavailable and rejoin.
@@ -336,6 +343,8 @@ impl QuorumState {
         if s.unavailable.is_none() {
             s.unavailable = Some(why);
             s.missing_from = s.cursor;
+            // It may come back as another disk.
+            s.zeroed.0 = s.zeroed.1;
         }
     }
 
@@ -748,7 +757,7 @@ mod tests {
         let mut w = writer();
         let (end, slot) = (group(&mut w, true), Slot(5));
         assert_eq!(w.next_zeroing(slot, Lsn(B), end + B), None, "sealed groups lie there");
-        assert_eq!(w.next_zeroing(slot, end + B, end + format::LAL), None, "beyond VCL + LAL");
+        assert_eq!(w.next_zeroing(slot, end + B, reach(w.vcl()) + B), None, "the next epoch may begin there");
         assert_eq!(w.next_zeroing(slot, end + B, end + B), None, "an empty range");
         let range = (end + B, end + 3 * B);
         assert_eq!(w.next_zeroing(slot, range.0, range.1), Some(range));
@@ -771,6 +780,15 @@ mod tests {
         w.zeroes(slot, range.0, range.1);
         w.zeroed(slot, true);
         assert_eq!(w.zeroed_to(slot), range.1);
+        for (from, is_one_run) in [(range.1, true), (range.1 + 2 * B, false)] {
+            w.zeroes(slot, from, from + B);
+            assert!(!w.is_zeroed(slot, from, from + B));
+            w.zeroed(slot, true);
+            assert_eq!(w.is_zeroed(slot, range.0, from + B), is_one_run);
+            assert!(w.is_zeroed(slot, from, from + B) && !w.is_zeroed(slot, from, from + 2 * B));
+        }
+        w.mark_unavailable(slot, Away::Error);
+        assert!(w.rejoin(slot, Lsn(B)) && !w.is_zeroed(slot, range.1 + 2 * B, range.1 + 3 * B));
         w.forget_space(slot);
         assert_eq!(w.zeroed_to(slot), w.cursor(slot).unwrap());
     }

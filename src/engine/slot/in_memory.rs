@@ -51,7 +51,7 @@ enum MemoryWork {
 impl MemorySlots {
     fn carry_out(&self, work: MemoryWork, pg_size: u64) -> Completion {
         match work {
-            MemoryWork::Write(LogWrite { slot, from, to, frame }) => {
+            MemoryWork::Write(LogWrite { slot, from, to, frame, .. }) => {
                 let (name, offset) = FileName::segment_of(from, pg_size);
                 let write = |bytes: &[u8]| self.files[slot.index()].write_at(name, offset, bytes);
                 self.meters[slot.index()].count_writes(1, to - from);

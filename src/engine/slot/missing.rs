@@ -17,6 +17,8 @@ use std::io;
 const HOLES_MAX: usize = 4 << 10;
 /// Frames that are read because they have a hole that may stand for zeros.
 const FRAMES_MAX: usize = 8;
+/// Frames before gaps that are looked at. A writer zeroes less than an extent and a LAL ahead of its log.
+const ZEROED_MAX: u64 = 2 * (format::EXTENT + format::LAL) / format::FRAME;
 /// Segments whose first group is read, to see whether they belong to this volume: the newest ones. Each keeps a
 /// descriptor.
 const SEGMENTS_MAX: usize = 16;
@@ -57,8 +59,34 @@ pub fn missing(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &Geom
     if let Some(last) = parts.last() {
         lacks.add(unverified(dir, Gap { from: Lsn(last.end.0 - 1), to: last.end }, last, geometry));
     }
+    let zeroed = zeroed_before(dir, lacks.as_slice(), &parts, geometry);
+    seeded_bug!(ZerosUnseen: zeroed = Vec::new());
+    zeroed.into_iter().for_each(|gap| lacks.add(gap));
     seeded_bug!(LossUnseen: lacks = Gaps::default());
     Ok(lacks.as_slice().to_vec())
+}
+
+/// The frames before gaps whose groups do not verify. A file that is older than the log has no hole where its writer had
+/// zeroed ahead.
+fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
+    let mut looks = 0..ZEROED_MAX;
+    let mut found = Vec::new();
+    for gap in gaps.iter().rev() {
+        let mut at = gap.from;
+        while looks.next().is_some()
+            && let Some(own) = parts.get(parts.partition_point(|part| part.end <= at))
+            && !has_group(dir, at, own.epoch, geometry)
+            && let Some(part) = parts[..parts.partition_point(|part| part.begin < at)].last()
+        {
+            let to = at.min(part.end);
+            at = Lsn(to.0 - 1).floor(format::FRAME).max(part.begin);
+            if verified_end(dir, at, to, geometry, part.epoch) >= to {
+                break;
+            }
+            found.push(Gap { from: at, to });
+        }
+    }
+    found
 }
 
 /// The entries below `end`, each of which lies in one segment.

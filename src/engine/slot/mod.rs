@@ -5,7 +5,7 @@
 //! | files | |
 //! |---|---|
 //! | `placement`, `new_place`, `left_over`, `locks`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
-//! | `writer_disk`, `real`, `uring`, `submit_queue`, `workers`, `in_memory` | the writer's way to the slots: log writes, and jobs for the workers |
+//! | `writer_disk`, `real`, `uring`, `submit_queue`, `shared_flush`, `workers`, `in_memory` | the writer's way to the slots: log writes, and jobs for the workers |
 //! | `job` | the jobs; `rejoin`, `merge`, `punch` and `frames` (repair) do the longer ones |
 //! | `reserve` | space that a full disk gives back to an open |
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
@@ -35,6 +35,8 @@ pub(crate) mod rejoin;
 pub(crate) mod replace;
 pub(crate) mod reserve;
 pub(crate) mod set_aside;
+#[cfg(feature = "io-uring")]
+pub(crate) mod shared_flush;
 pub(crate) mod slot_files;
 #[cfg(feature = "io-uring")]
 pub(crate) mod submit_queue;

@@ -1,4 +1,5 @@
-//! Log writes through io_uring: O_DIRECT from the log buffer's frames, durable by `RWF_DSYNC`.
+//! Log writes through io_uring: O_DIRECT from the log buffer's frames, durable by `RWF_DSYNC` or by a flush that
+//! several slots [share](crate::engine::slot::shared_flush).
 //!
 //! One thread, `quorate-io`, has the ring. The writer hands writes over under the engine's lock and wakes the thread,
 //! which submits them, waits until enough have ended to move VCL, reports them, and runs the engine.
@@ -21,14 +22,15 @@ use crate::engine::disk::own_ring::OwnRing;
 use crate::engine::disk::read_rings::{EAGAIN, ECANCELED, EINTR, ETIME, is_refused};
 use crate::engine::disk::work_end::{WorkEnd, WorkGuard};
 use crate::engine::format::file_name::FileName;
+use crate::engine::slot::shared_flush::{FlushDevice, SharedFlushes};
 use crate::engine::slot::submit_queue::SubmitQueue;
-use crate::engine::slot::workers::Workers;
+use crate::engine::slot::workers::{Workers, write_blocking};
 use crate::engine::slot::writer_disk::{Completion, LogWrite};
 use crate::health::Limit;
-use crate::lsn::{Lsn, SLOTS, Slot};
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use io_uring::opcode;
 use io_uring::squeue::Flags;
-use io_uring::types::{Fd, SubmitArgs, Timespec};
+use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::io;
@@ -76,9 +78,18 @@ struct RingWrite {
     write: LogWrite,
     fd: Arc<OwnedFd>,
     offset: u64,
-    /// Bytes that are written already, after a short write.
+    /// Bytes that are written already.
     done: usize,
     begun: Instant,
+    /// None if it cannot share a flush.
+    device: Option<FlushDevice>,
+}
+
+impl RingWrite {
+    /// The bytes that are not written yet. With none only the flush is left.
+    fn left(&self) -> usize {
+        (self.write.to - self.write.from) as usize - self.done
+    }
 }
 
 impl UringWriter {
@@ -99,6 +110,7 @@ impl UringWriter {
             queued: Vec::new(),
             cancelled: Vec::new(),
             in_flight: [const { None }; SLOTS],
+            flushes: SharedFlushes::default(),
             wakes: Box::new([0; 8]),
             reads_eventfd: false,
         };
@@ -122,12 +134,15 @@ impl UringWriter {
     /// Takes a write. It is sent off by [`UringWriter::submit`].
     pub fn write(&mut self, write: LogWrite) {
         let (name, offset) = FileName::segment_of(write.from, self.shared.pg_size);
-        let workers = &self.shared.workers;
+        let dir = self.shared.workers.dir(write.slot);
         // Without a pause, because the caller holds the engine's lock.
-        match workers.dir(write.slot).open_within(name, false, Duration::ZERO) {
-            Ok(fd) => self.shared.queue.hand_over(RingWrite { write, fd, offset, done: 0, begun: Instant::now() }),
+        match dir.open_within(name, false, Duration::ZERO) {
+            Ok(fd) => {
+                let device = if write.is_over_zeros { dir.flush_device(name, &fd) } else { None };
+                self.shared.queue.hand_over(RingWrite { write, fd, offset, done: 0, begun: Instant::now(), device });
+            }
             // The slot's worker waits for a descriptor, or reports the error.
-            Err(_) => workers.write(write, self.shared.pg_size),
+            Err(_) => self.shared.write_by_worker(write),
         }
     }
 
@@ -252,9 +267,17 @@ impl RingState {
         }
     }
 
-    /// The slot's worker does the write in place of the ring.
+    /// The slot's worker does the write, or its flush, in place of the ring.
     fn write_plainly(&self, write: RingWrite) {
-        self.workers.write(write.write, self.pg_size);
+        match write.left() {
+            0 => self.workers.write(write.write.slot, move |_| Ok(rustix::fs::fdatasync(&write.fd)?)),
+            _ => self.write_by_worker(write.write),
+        }
+    }
+
+    fn write_by_worker(&self, write: LogWrite) {
+        let pg_size = self.pg_size;
+        self.workers.write(write.slot, move |dir| write_blocking(dir, &write, pg_size));
     }
 }
 
@@ -270,12 +293,7 @@ impl RingThread {
         let mut most = [SLOTS as u32 + 2, 0];
         let _ = self.ring.ring.submitter().register_iowq_max_workers(&mut most);
         loop {
-            for write in self.shared.queue.take() {
-                let i = write.write.slot.index();
-                assert!(self.ring.in_flight[i].is_none(), "a slot has one write at a time");
-                self.ring.in_flight[i] = Some(write);
-                self.ring.push(i);
-            }
+            self.ring.begin(self.shared.queue.take());
             let busy = self.ring.in_flight.iter().flatten().count();
             let closing = self.shared.closed.load(Ordering::SeqCst);
             // A write that hangs is waited for after a close, too: the kernel would keep this thread anyway.
@@ -334,7 +352,7 @@ impl RingThread {
         for i in std::mem::take(&mut self.ring.queued) {
             match i {
                 WOKEN => self.ring.reads_eventfd = false,
-                i => self.ring.in_flight[i as usize].take().into_iter().for_each(|w| self.shared.write_plainly(w)),
+                i => self.ring.take(i as usize).into_iter().for_each(|w| self.shared.write_plainly(w)),
             }
         }
         while !self.shared.closed.load(Ordering::SeqCst) {
@@ -342,7 +360,7 @@ impl RingThread {
             // Writes that the kernel took before still end, and report it in memory that needs no call.
             let (done, again) = self.ring.reap();
             for i in again {
-                self.ring.in_flight[i].take().into_iter().for_each(|write| self.shared.write_plainly(write));
+                self.ring.take(i).into_iter().for_each(|write| self.shared.write_plainly(write));
             }
             self.write_cancelled();
             if !done.is_empty() {
@@ -367,14 +385,18 @@ impl RingThread {
         let trailing = self.trailing();
         let needed = (self.shared.needed.load(Ordering::Relaxed) + trailing).clamp(1, busy.max(1));
         let (idle, newest) = (busy == 0, self.ring.in_flight.iter().flatten().map(|f| f.begun).max());
-        let time = Timespec::from(match trailing {
+        let time = match trailing {
             _ if idle => IDLE_MAX,
             0 => newest.map_or(SEVERAL_MAX, |begun| begun.elapsed().clamp(SEVERAL_MIN, SEVERAL_MAX)),
             _ => TRAILING_MAX,
-        });
+        };
+        let now = Instant::now();
+        let (most, due) = self.ring.flushes.wake_after(now).unwrap_or((needed, None));
+        let needed = needed.min(most);
         // A wait for one completion needs no limit, because a wake-up is a completion, too.
-        let timed = idle || needed > 1;
-        let args = if timed { SubmitArgs::new().timespec(&time) } else { SubmitArgs::new() };
+        let time = Some(time).filter(|_| idle || needed > 1).into_iter().chain(due.map(|due| due - now)).min();
+        let time = time.map(Timespec::from);
+        let args = time.as_ref().map_or(SubmitArgs::new(), |time| SubmitArgs::new().timespec(time));
         match self.ring.submit(needed, &args) {
             // Entries that the kernel did not take stay queued, and go with the next call.
             Err(e) if !matches!(e.raw_os_error(), Some(EINTR) | Some(ETIME)) => {
@@ -409,6 +431,7 @@ struct WriteRing {
     /// Writes that the kernel has given up, because it had no thread for them.
     cancelled: Vec<RingWrite>,
     in_flight: [Option<RingWrite>; SLOTS],
+    flushes: SharedFlushes,
     /// The eventfd's counter is read into this.
     wakes: Box<[u8; 8]>,
     /// A read of the eventfd is in flight.
@@ -437,26 +460,47 @@ impl WriteRing {
         submitted
     }
 
-    /// Queues the rest of a slot's write.
+    /// Queues new writes.
+    fn begin(&mut self, writes: Vec<RingWrite>) {
+        let mut devices = [None; SLOTS];
+        writes.iter().for_each(|f| devices[f.write.slot.index()] = f.device);
+        self.flushes.begin(devices, Instant::now());
+        for write in writes {
+            let i = write.write.slot.index();
+            assert!(self.in_flight[i].is_none(), "a slot has one write at a time");
+            self.in_flight[i] = Some(write);
+            self.push(i);
+        }
+    }
+
+    /// Takes a write away for which the kernel has no call.
+    fn take(&mut self, slot: usize) -> Option<RingWrite> {
+        self.flushes.leave(Slot(slot as u8));
+        self.in_flight[slot].take()
+    }
+
+    /// Queues the rest of a slot's write, or its flush.
     fn push(&mut self, slot: usize) {
         let Some(f) = &self.in_flight[slot] else { return };
-        let len = (f.write.to - f.write.from) as usize - f.done;
-        let from = f.write.frame.pointer(f.write.from + f.done as u64);
-        let entry = opcode::Write::new(Fd(f.fd.as_raw_fd()), from, len as u32)
-            .offset(f.offset + f.done as u64)
-            .rw_flags(RWF_DSYNC)
-            .build()
-            .user_data(slot as u64)
-            .flags(Flags::ASYNC);
+        let fd = Fd(f.fd.as_raw_fd());
+        let entry = match f.left() {
+            0 => opcode::Fsync::new(fd).flags(FsyncFlags::DATASYNC).build(),
+            left => opcode::Write::new(fd, f.write.frame.pointer(f.write.from + f.done as u64), left as u32)
+                .offset(f.offset + f.done as u64)
+                .rw_flags(if self.flushes.shares(f.write.slot) { 0 } else { RWF_DSYNC })
+                .build(),
+        };
+        let entry = entry.user_data(slot as u64).flags(Flags::ASYNC);
         // SAFETY: the kernel reads a range of the frame that is published and sealed, so that it is never written
-        // again. `in_flight` holds the frame and the descriptor until the write's completion is reaped, and the ring is
+        // again. `in_flight` holds the frame and the descriptor until the call's completion is reaped, and the ring is
         // not dropped before (see `WriteRing`).
         let pushed = unsafe { self.ring.submission().push(&entry) };
         assert!(pushed.is_ok(), "the queue has room for six writes and a read");
         self.queued.push(slot as u64);
     }
 
-    /// Collects the writes that have ended, and those slots whose write was short or interrupted.
+    /// Collects the writes that have ended, and the slots that need another call: their write was short or interrupted, or
+    /// their file is to be flushed.
     fn reap(&mut self) -> (Vec<Completion>, Vec<usize>) {
         let (mut done, mut again) = (Vec::new(), Vec::new());
         for c in self.ring.completion() {
@@ -466,27 +510,40 @@ impl WriteRing {
             }
             let i = c.user_data() as usize;
             let Some(f) = &mut self.in_flight[i] else { continue };
-            let len = (f.write.to - f.write.from) as usize;
-            let result = match c.result() {
-                0 => Err(io::ErrorKind::WriteZero.into()),
-                n if n > 0 => {
-                    f.done += n as usize;
-                    Ok(())
-                }
+            let (slot, was_flush) = (f.write.slot, f.left() == 0);
+            f.done += c.result().max(0) as usize;
+            let ended = match c.result() {
                 e if -e == ECANCELED => {
+                    self.flushes.leave(slot);
                     self.cancelled.extend(self.in_flight[i].take());
                     continue;
                 }
-                e if -e == EINTR || -e == EAGAIN => Ok(()),
-                e => Err(io::Error::from_raw_os_error(-e)),
+                n if -n == EINTR || -n == EAGAIN || n > 0 && f.left() > 0 => {
+                    again.push(i);
+                    continue;
+                }
+                _ if was_flush => self.flushes.flushed(slot),
+                1.. if self.flushes.shares(slot) => {
+                    self.flushes.written(slot);
+                    continue;
+                }
+                _ => {
+                    self.flushes.leave(slot);
+                    SlotSet::NONE.with(slot)
+                }
             };
-            if result.is_ok() && f.done < len {
-                again.push(i);
-                continue;
+            for slot in ended.iter() {
+                let result = match c.result() {
+                    e @ ..0 => Err(io::Error::from_raw_os_error(-e)),
+                    0 if !was_flush => Err(io::ErrorKind::WriteZero.into()),
+                    _ => Ok(()),
+                };
+                self.in_flight[slot.index()] = None;
+                done.push(Completion::Wrote { slot, result });
             }
-            self.in_flight[i] = None;
-            done.push(Completion::Wrote { slot: Slot(i as u8), result });
         }
+        let now = Instant::now();
+        again.extend(std::iter::from_fn(|| self.flushes.next_flush(now)).map(Slot::index));
         (done, again)
     }
 }

@@ -144,12 +144,11 @@ impl Workers {
         &self.limits
     }
 
-    /// Hands a log write to the slot's thread, which does it without io_uring.
-    pub fn write(&self, write: LogWrite, pg_size: u64) {
-        let (slot, completions) = (write.slot, self.completions.clone());
+    /// Hands a log write, or what is left of it, to the slot's thread, which does it without io_uring.
+    pub fn write(&self, slot: Slot, write: impl FnOnce(&FileDir) -> io::Result<()> + Send + 'static) {
+        let completions = self.completions.clone();
         let task: Task = Box::new(move |dir| {
-            let result = write_blocking(dir, &write, pg_size);
-            drop(write);
+            let result = write(dir);
             completions.push(Completion::Wrote { slot, result });
         });
         if self.slots[slot.index()].tasks.try_send(task).is_err() {

@@ -160,7 +160,9 @@ impl Replicator {
             }
         }
         self.space.extend(&mut self.replicas, now);
-        self.zeroing.begin(&mut self.replicas);
+        if let Some(end) = self.zeroing.begin(&mut self.replicas) {
+            self.space.offer(end, &mut self.replicas, now);
+        }
         self.replicas.disk.submit();
         self.expect_writes()
     }
@@ -215,7 +217,8 @@ impl Replicator {
         let gathered = Some(self.gathering.until()).filter(|until| *until > replicas.now);
         let put_off = self.stagger.as_ref().and_then(|stagger| stagger.due(&replicas.quorum));
         let drill = self.drill.map(|(_, until)| until);
-        let others = [self.stall.due(), self.fence.due(replicas), gathered, put_off, drill];
+        let pause = self.zeroing.due(replicas.now);
+        let others = [self.stall.due(), self.fence.due(replicas), gathered, put_off, drill, pause];
         retries.chain(others.into_iter().flatten()).chain(repair.into_iter().flatten()).min()
     }
 

@@ -189,6 +189,7 @@ counterexamples! {
     C104 zeroing::the_clean_mark_waits_for_space_that_is_given_back [CleanUnderGivingBack "W2"]
     C104 zeroing::the_clean_mark_waits_for_a_slot_that_has_rejoined [CleanBesideRejoin "W2"]
     C105 repair::a_segment_that_vanished_is_a_gap [LossUnseen "R1"]
+    C105 zeroing::zeros_in_an_older_segment_are_a_gap [ZerosUnseen "R1"]
     C106 repair::a_close_waits_for_slots_that_lack_something [CloseForgets "L1"]
     C106 repair::a_close_waits_for_slots_no_longer_than_it_may []
     C107 tail_files::short_lives_leave_no_unused_space [OlderSpaceStays "G4"]

@@ -1,5 +1,7 @@
 //! Zeroing space ahead of the log, which is a second, different write to a block.
 
+use crate::engine::format::file_name::FileName;
+use crate::engine::quorum::epochs::reach;
 use crate::engine::writer::close::Closing;
 use crate::error::CloseError;
 use crate::lsn::{Lsn, format};
@@ -77,16 +79,16 @@ pub fn nothing_is_zeroed_beyond_the_write_limit() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let mut engine = w.shared.replicator();
-    let reach = engine.quorum().vcl() + format::LAL;
+    let reach = reach(engine.quorum().vcl());
     engine.quorum_mut().allocated(slot("F"), reach + format::LAL);
     let below = Lsn(reach.0 - 8192);
     ensure(
         engine.quorum().next_zeroing(slot("F"), below, reach).is_some(),
-        "script: nothing is zeroed below the write limit",
+        "script: nothing is zeroed below the next epoch",
     )?;
     ensure(
         engine.quorum().next_zeroing(slot("F"), below, reach + 4096).is_none(),
-        "W1: zeroing goes beyond the write limit",
+        "W1: zeroing goes where the next epoch may begin",
     )
 }
 
@@ -107,6 +109,38 @@ pub fn nothing_is_zeroed_on_a_slot_that_a_successor_claimed() -> Passed {
     w.pause_workers("");
     w.run_jobs()?;
     ensure(testbed.verifies("F", x.begin, n.number - 1), "R1: x is lost on F")
+}
+
+/// F's segment is copied while it has zeros far ahead of the log. The log grows over them, in this epoch and the next, and
+/// the copy is put back.
+pub fn zeros_in_an_older_segment_are_a_gap() -> Passed {
+    let testbed = Testbed::new();
+    let mut w = testbed.create()?;
+    let mut older = testbed.copy_files("F");
+    older.retain(|name, _| matches!(name, FileName::Segment(_)));
+    let x = append_beyond(&w, Lsn::NONE, "ABCDEF")?;
+    let epoch = w.number;
+    let mut end = x.begin;
+    for frames in [1, 4] {
+        while end < Lsn(frames * format::FRAME) {
+            end = w.append(&std::array::from_fn::<_, 32, _>(|page| (page as u64 + 1, (end.0 >> 12) as u8)))?.begin;
+            w.run_jobs()?;
+            w.land_on("ABCDEF")?;
+        }
+        w.close("ABCDEF")?;
+        if frames == 1 {
+            w = testbed.open("ABCDEF")?;
+        }
+    }
+    let mut files = testbed.copy_files("F");
+    files.extend(older);
+    testbed.replace_files("F", files);
+    let zeros = x.begin.ceil(4096);
+    testbed.land_unflushed("F", zeros, &vec![0; (Lsn(5 * format::FRAME) - zeros) as usize]);
+    let group = x.begin.floor(4096);
+    ensure(testbed.verifies("E", group, epoch) && !testbed.verifies("F", group, epoch), "script: F has x")?;
+    testbed.open("ABCDEF")?.repair()?;
+    ensure(testbed.verifies("F", group, epoch), "R1: F keeps zeros in the place of x")
 }
 
 /// F is slow to give back the space ahead of the log when the volume is closed. The next epoch would begin there.
@@ -164,4 +198,33 @@ pub fn the_clean_mark_waits_for_a_slot_that_has_rejoined() -> Passed {
         }
     }
     ensure(rejoined && waited, "script: F was sent nothing")
+}
+
+#[test]
+fn a_pause_zeroes_as_far_ahead_as_small_commits_have_come_and_then_nothing() {
+    let testbed = Testbed::zeroing();
+    let w = testbed.create().unwrap();
+    let ahead = || {
+        let engine = w.shared.replicator();
+        crate::lsn::Slot::ALL.map(|slot| engine.quorum().zeroed_to(slot).0.saturating_sub(engine.quorum().vcl().0))
+    };
+    let burst = || {
+        let begin = w.shared.front.tail();
+        for n in 0..100 {
+            w.append(&[(1, n)]).unwrap();
+            w.land_on("ABCDEF").unwrap();
+            w.tick(1).unwrap();
+        }
+        w.shared.front.tail() - begin
+    };
+    let bytes = burst();
+    assert!(ahead().iter().all(|ahead| *ahead <= 48 << 10), "{:?}", ahead());
+    w.tick(20).unwrap();
+    let after_pause = ahead();
+    assert!(after_pause.iter().all(|ahead| (bytes..bytes + (80 << 10)).contains(ahead)), "{bytes}: {after_pause:?}");
+    w.tick(1000).unwrap();
+    assert_eq!(ahead(), after_pause);
+    // The next burst needs no zeroing beside it, but for its last chunk.
+    let bytes = burst();
+    assert!(ahead().iter().zip(after_pause).all(|(now, before)| now + bytes <= before + (16 << 10)), "{:?}", ahead());
 }

@@ -263,7 +263,7 @@ pub(super) struct TestbedDisk {
 
 impl WriterDisk for TestbedDisk {
     fn write(&mut self, write: LogWrite) {
-        let LogWrite { slot, from, to, frame } = write;
+        let LogWrite { slot, from, to, frame, .. } = write;
         let (name, offset) = FileName::segment_of(from, PG);
         let bytes = Content::Frame { address: frame.pointer(from).addr(), len: (to - from) as usize, _held: frame };
         let flight = WriteInFlight {

@@ -31,7 +31,8 @@ impl Replicator {
                 Some(frame) => {
                     self.replicas.quorum.submitted(slot, from, to);
                     spans::sent(to);
-                    self.replicas.disk.write(LogWrite { slot, from, to, frame });
+                    let is_over_zeros = self.replicas.quorum.is_zeroed(slot, from, to);
+                    self.replicas.disk.write(LogWrite { slot, from, to, frame, is_over_zeros });
                 }
                 // The ring has dropped what the slot needs next.
                 None => {

@@ -109,6 +109,15 @@ impl SpaceAhead {
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
     }
 
+    /// Space up to `end` would be of use. The slots get it if none of their disks has been short of space.
+    pub fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
+        let end = end.ceil(ALLOCATION_MIN).min(reach(replicas.log.tail()));
+        if end > self.target && replicas.which(|replica| replica.allocation == ALLOCATION_MAX) == SlotSet::ALL {
+            self.target = end;
+            self.extend(replicas, now);
+        }
+    }
+
     /// A slot's disk had less space than it was asked for. It is asked again for half, and no slot goes further ahead
     /// than all can. False: there is no less to ask for, and the slot is full.
     pub fn ask_for_less(&mut self, slot: Slot, replicas: &mut ReplicaSet) -> bool {

@@ -8,6 +8,10 @@
 //! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a log that is
 //! limited by bytes gets none: one that grows fast, or by long groups.
 //!
+//! Zeroing beside commits slows them, so it is done only when the zeroed space is about to run out. In pauses the slots
+//! zero further ahead: one byte for each byte of small commits, up to where the next epoch could begin. So the zeroed space
+//! grows until it lasts for the writer's bursts.
+//!
 //! Other ways do not pay:
 //!
 //! - Zeroing all six slots at once more than doubles the p99 of commits, so they take turns. With only four live slots
@@ -15,10 +19,11 @@
 //! - Zeroing only four slots saves a sixth of the bytes, and makes a lone commit a fifth slower. With `stagger` it
 //!   saves less, because the first four change too often.
 //! - Dead log cannot replace zeroed space: a record's address is its offset in a segment, and is never used twice.
+//!   ext4 cannot move written blocks to another offset without writing them again.
 
 use crate::engine::slot::job::Job;
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Lsn, SLOTS, Slot};
+use crate::lsn::{Lsn, SLOTS, Slot, format};
 use std::io;
 use std::time::Duration;
 
@@ -31,10 +36,13 @@ const GROUP_MAX: u64 = 32 << 10;
 /// A slot that takes longer holds up the next one no more.
 const TURN: Duration = Duration::from_millis(10);
 
+/// A log that has stood still for this long, and is durable, has a pause.
+const PAUSE: Duration = Duration::from_millis(20);
+
 pub struct Zeroing {
     /// Bytes zeroed by one job; 0 disables zeroing. A job begins at least half a chunk ahead of the tail, so that log
-    /// writes do not wait for it, and only when less than two chunks of zeroed space are left. A writer that has
-    /// appended less than a quarter of a chunk zeroes nothing, so short runs cost nothing.
+    /// writes do not wait for it. Beside commits it begins only when less than two chunks of zeroed space are left.
+    /// A writer that has appended less than a quarter of a chunk zeroes nothing, so short runs cost nothing.
     chunk: u64,
     slots: [SlotZeroing; SLOTS],
     /// The tail, and the time, when the growth was measured last.
@@ -42,6 +50,8 @@ pub struct Zeroing {
     /// The groups that were sealed since.
     groups: u64,
     grows_fast: bool,
+    /// The tail, and the time since which it has not moved.
+    still: (Lsn, Duration),
 }
 
 #[derive(Clone, Copy, Default)]
@@ -50,12 +60,14 @@ struct SlotZeroing {
     refused: bool,
     /// When its last job began.
     begun: Duration,
+    /// The bytes that it is still to zero in pauses.
+    credit: u64,
 }
 
 impl Zeroing {
     pub fn new(chunk: u64, begin: Lsn) -> Zeroing {
         let (slots, measured) = ([SlotZeroing::default(); SLOTS], (begin, Duration::ZERO));
-        Zeroing { chunk, slots, measured, groups: 0, grows_fast: false }
+        Zeroing { chunk, slots, measured, groups: 0, grows_fast: false, still: measured }
     }
 
     /// A group was sealed.
@@ -63,32 +75,60 @@ impl Zeroing {
         self.groups += 1;
     }
 
-    /// Begins the next job if space ahead of the tail is to be zeroed.
-    pub fn begin(&mut self, replicas: &mut ReplicaSet) {
+    /// Begins the next job if space ahead of the tail is to be zeroed. In a pause it returns the end of the space that it
+    /// would like to zero.
+    pub fn begin(&mut self, replicas: &mut ReplicaSet) -> Option<Lsn> {
         let (tail, now) = (replicas.log.tail(), replicas.now);
         self.measure_growth(tail, now);
-        let is_young = tail < replicas.quorum.begin() + self.chunk / 4;
-        if self.chunk == 0 || self.grows_fast || replicas.closing || replicas.tickets.is_over() || is_young {
-            return;
+        if self.still.0 != tail {
+            self.still = (tail, now);
         }
-        for slot in Slot::ALL {
+        let is_pause = now >= self.still.1 + PAUSE && replicas.quorum.vcl() >= tail;
+        let is_young = tail < replicas.quorum.begin() + self.chunk / 4;
+        let is_over = replicas.closing || replicas.tickets.is_over();
+        if self.chunk == 0 || self.grows_fast && !is_pause || is_over || is_young {
+            return None;
+        }
+        let mut order = Slot::ALL;
+        if is_pause {
+            order.sort_by_key(|slot| replicas.quorum.zeroed_to(*slot));
+        }
+        for slot in order {
             // Slots take turns: a commit that needs four of them has five. A slot that hangs is not waited for.
             let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + TURN;
             if Slot::ALL.iter().any(has_turn) {
-                return;
+                return None;
             }
             let zeroed_to = replicas.quorum.zeroed_to(slot);
-            if self.slots[slot.index()].refused || zeroed_to >= tail + 2 * self.chunk {
+            let own = &mut self.slots[slot.index()];
+            let runs_out = zeroed_to < tail + 2 * self.chunk && !self.grows_fast;
+            let has_credit = is_pause && own.credit >= self.chunk;
+            if own.refused || !runs_out && !has_credit {
                 continue;
             }
             let from = zeroed_to.max(tail + self.chunk / 2).ceil(self.chunk);
             if let Some((from, to)) = replicas.quorum.next_zeroing(slot, from, from + self.chunk) {
-                self.slots[slot.index()].begun = now;
+                own.begun = now;
+                own.credit -= if runs_out { 0 } else { self.chunk };
                 replicas.quorum.zeroes(slot, from, to);
                 let (pg_size, epoch) = (replicas.geometry.pg_size, replicas.epoch);
                 replicas.give(slot, Job::Zero { from, to, pg_size, epoch });
             }
         }
+        if !is_pause {
+            return None;
+        }
+        let wanted = |slot: Slot| {
+            let own = Some(self.slots[slot.index()]).filter(|own| !own.refused && own.credit >= self.chunk)?;
+            Some(replicas.quorum.zeroed_to(slot).max(tail) + own.credit)
+        };
+        replicas.quorum.live().iter().filter_map(wanted).max()
+    }
+
+    /// When a pause would begin in which there is something to zero.
+    pub fn due(&self, now: Duration) -> Option<Duration> {
+        let has_credit = self.chunk > 0 && self.slots.iter().any(|own| !own.refused && own.credit >= self.chunk);
+        Some(self.still.1 + PAUSE).filter(|at| has_credit && *at > now)
     }
 
     /// A slot was not zeroed. True if its disk has failed.
@@ -109,6 +149,9 @@ impl Zeroing {
             let is_fast = u128::from(bytes) * 1_000_000 > u128::from(GROWTH_MAX) * time.as_micros();
             self.grows_fast = is_fast || bytes > self.groups.max(1) * GROUP_MAX;
             (self.measured, self.groups) = ((tail, now), 0);
+            if !self.grows_fast {
+                self.slots.iter_mut().for_each(|own| own.credit = (own.credit + bytes).min(format::EXTENT));
+            }
         }
     }
 }
@@ -136,5 +179,6 @@ mod tests {
             zeroing.measure_growth(Lsn(tail), now);
             assert_eq!(zeroing.grows_fast, fast, "{bytes} in {ms} ms");
         }
+        assert_eq!(zeroing.slots[0].credit, 2 * chunk, "only slow log counts for pauses");
     }
 }
