@@ -425,7 +425,7 @@ fn a_large_commit_does_not_get_past_a_rewind() {
         let store = store_with(&Options::default().write_buffer_bytes(1 << 20));
         store.insert(OTHER, 0, 0).unwrap().wait().unwrap();
         store.volume().snapshot("before").unwrap();
-        let result = large_commit_beside(&store, share, || drop(store.volume().backtrack("before").unwrap()));
+        let result = large_commit_beside(&store, share, || _ = store.volume().backtrack("before").unwrap());
         assert!(result.as_ref().err().is_none_or(|e| e.kind() == ErrorKind::Conflict), "{result:?}");
         store.add(OTHER, 0, 5).unwrap().wait().unwrap();
         assert_eq!((value(&store, NUMBERS, 19_999), value(&store, OTHER, 0)), (None, Some(5)), "{share}");

@@ -650,8 +650,9 @@ impl SlotDir for FileDir {
         // of the other.
         let disk = rustix::fs::fstatvfs(&fd)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        self.meter.disk_free.store(free.saturating_sub(len).max(1), Ordering::Relaxed);
-        if len > SPACE_LEAST && len > free / 8 {
+        let is_too_long = len > SPACE_LEAST && len > free / 8;
+        self.meter.disk_free.store(free.saturating_sub(if is_too_long { 0 } else { len }).max(1), Ordering::Relaxed);
+        if is_too_long {
             // A range that is allocated already needs no space, so that repair works on a full disk, too. Moving the
             // descriptor's own position does no harm, because no call uses it.
             let hole = rustix::fs::seek(&fd, SeekFrom::Hole(offset)).unwrap_or(offset);

@@ -343,8 +343,6 @@ impl QuorumState {
         if s.unavailable.is_none() {
             s.unavailable = Some(why);
             s.missing_from = s.cursor;
-            // It may come back as another disk.
-            s.zeroed.0 = s.zeroed.1;
         }
     }
 
@@ -386,6 +384,7 @@ impl QuorumState {
         seeded_bug!(AbsenceForgotten: missing = Gap::NONE);
         s.gaps.add(missing);
         s.cursor = cursor;
+        s.zeroed = (self.begin, self.begin);
         s.unavailable = None;
         true
     }

@@ -109,9 +109,12 @@ impl SpaceAhead {
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
     }
 
-    /// Space up to `end` would be of use. The slots get it if none of their disks has been short of space.
+    /// Space up to `end` would be of use. The slots get it if none of their disks has been short of space. They get it
+    /// in small steps, so that no slot takes the last of a quota from the others.
     pub fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
-        let end = end.ceil(ALLOCATION_MIN).min(reach(replicas.log.tail()));
+        let tail = replicas.log.tail();
+        let most = (tail + ALLOCATION_MAX).min(replicas.quorum.space() + YOUNG_STEP);
+        let end = end.min(most).ceil(ALLOCATION_MIN).min(reach(tail));
         if end > self.target && replicas.which(|replica| replica.allocation == ALLOCATION_MAX) == SlotSet::ALL {
             self.target = end;
             self.extend(replicas, now);

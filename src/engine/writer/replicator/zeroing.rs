@@ -102,11 +102,14 @@ impl Zeroing {
             let zeroed_to = replicas.quorum.zeroed_to(slot);
             let own = &mut self.slots[slot.index()];
             let runs_out = zeroed_to < tail + 2 * self.chunk && !self.grows_fast;
-            let has_credit = is_pause && own.credit >= self.chunk;
-            if own.refused || !runs_out && !has_credit {
+            if own.refused || !(runs_out || is_pause && own.credit >= self.chunk) {
                 continue;
             }
             let from = zeroed_to.max(tail + self.chunk / 2).ceil(self.chunk);
+            // An open knows an older copy of a segment by the hole at its end.
+            if !runs_out && (from + self.chunk).0.is_multiple_of(replicas.geometry.pg_size) {
+                continue;
+            }
             if let Some((from, to)) = replicas.quorum.next_zeroing(slot, from, from + self.chunk) {
                 own.begun = now;
                 own.credit -= if runs_out { 0 } else { self.chunk };
