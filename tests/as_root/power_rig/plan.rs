@@ -23,9 +23,9 @@ use Step::{Compact, FillSegment, Mixed, Pause, Reopen, Small};
 
 /// After a cut, and in the short form of the tests.
 pub const BRIEF: &[Step] = &[Small(30), Pause(250), Mixed(16), Reopen, Small(20)];
-/// The long burst writes more than the 8 MiB that may be prepared ahead of the log.
+/// The long burst outlasts the space that the pause before it has zeroed. The one after it fits.
 const LONE: &[Step] =
-    &[Small(50), Pause(1200), Small(2300), Pause(300), Small(20), Reopen, Small(50), Pause(50), Small(50)];
+    &[Small(50), Pause(1200), Small(1500), Pause(1000), Small(800), Reopen, Small(50), Pause(50), Small(50)];
 const BUSY: &[Step] = &[Small(100), Pause(400), Mixed(100), Reopen, Small(100), Pause(250), Mixed(50)];
 #[rustfmt::skip]
 const ROLLING: &[Step] = &[
