@@ -539,7 +539,9 @@ impl SqliteError {
             Self::Temporary(e) => of_own_call(e),
             Self::NotWriter => NotWriter,
             Self::StoreClosed | Self::Rewound | Self::Replaced => Reopen,
-            Self::Register(_) => Unavailable,
+            Self::Writer { is_full: true, .. } => Full,
+            Self::InDoubt(_) => OutcomeUnknown,
+            Self::Register(_) | Self::Writer { .. } => Unavailable,
             Self::NoVolume
             | Self::OtherVolume
             | Self::MixedCommit(_)

@@ -1,9 +1,13 @@
 //! A connection's way to its database: it writes where the store is written, and reads on other members. A connection
-//! of a member changes sides between two transactions. One of the extension also does so at its first write.
+//! of a member changes sides between two transactions. One of the extension also does so within a transaction that
+//! writes, if no writer takes what it sends.
 
 use crate::lsn::Lsn;
-use crate::sqlite::database::{Database, check_no_journal, hide_wal, spoil_counter};
+use crate::sqlite::database::{Database, check_no_journal, hide_wal, says_wal, spoil_counter};
 use crate::sqlite::error::SqliteError;
+use crate::sqlite::message::SentMessage;
+use crate::sqlite::sending::{PendingChanges, SendOutcome, WriterLine};
+use crate::sqlite::serving::{CHANGED, serve};
 use crate::sqlite::shared::SharedConnection;
 use crate::sqlite::transaction::FileVersion;
 use crate::store::Store;
@@ -12,8 +16,11 @@ use crate::store::file::ReadFile;
 use crate::store::member::StoreMember;
 use libsqlite3_sys as ffi;
 use std::ffi::c_int;
+use std::time::{Duration, Instant};
 
 const HEADER_BYTES: usize = 100;
+/// A commit that has lost its writer looks this long for another one.
+const SEARCH_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Access {
     writing: Option<Database>,
@@ -41,6 +48,11 @@ struct JoinedDatabase {
     /// The writer of that state marks its commits, so the file's version tells all changes.
     is_marked: bool,
     is_cache_stale: bool,
+    /// The write lock in another process, and the changes above `file` that will be sent there.
+    line: Option<WriterLine>,
+    changes: Option<PendingChanges>,
+    /// `file` lacks the connection's last commit.
+    is_behind: bool,
 }
 
 impl JoinedDatabase {
@@ -56,6 +68,9 @@ impl JoinedDatabase {
             cached: FileVersion::NONE,
             is_marked: true,
             is_cache_stale: false,
+            line: None,
+            changes: None,
+            is_behind: false,
         }
     }
 
@@ -102,7 +117,7 @@ impl JoinedDatabase {
         let store = match &mut self.sharing {
             Sharing::Member(member) => match member.writer() {
                 Err(StoreError::NotHere(_)) => None,
-                store => Some(store?),
+                store => Some(store.inspect(serve)?),
             },
             Sharing::Turns(connection) => connection.use_store(),
         };
@@ -125,12 +140,36 @@ impl JoinedDatabase {
         Ok(())
     }
 
-    /// Takes the turn to write, and goes on in the store if the state that was read is still the database's newest one.
+    /// Takes the turn to write, and the writer's lock.
     fn begin_write(&mut self, writing: &mut Option<Database>) -> Result<c_int, SqliteError> {
         let Sharing::Turns(connection) = &mut self.sharing else { return Ok(ffi::SQLITE_OK) };
-        let Some(store) = connection.begin_write()? else { return Ok(ffi::SQLITE_BUSY) };
-        if writing.as_ref().is_some_and(|database| database.is_in(&store)) {
-            return Ok(ffi::SQLITE_OK);
+        if !connection.begin_write(&self.path) {
+            return Ok(ffi::SQLITE_BUSY);
+        }
+        self.lock_at_writer(writing, true)
+    }
+
+    /// Takes the write lock, if the state that was read is still the database's newest one. That happens in the process
+    /// that writes the volume if it `may_send` there, and otherwise this one becomes the writer.
+    fn lock_at_writer(&mut self, writing: &mut Option<Database>, may_send: bool) -> Result<c_int, SqliteError> {
+        self.line = None;
+        let Sharing::Turns(connection) = &mut self.sharing else { return Err(SqliteError::NotWriter) };
+        if may_send && writing.is_none() && self.is_marked && connection.may_send() && connection.use_store().is_none()
+        {
+            let lock = SentMessage::Lock { path: self.path.clone(), version: self.cached, opened: self.opened.0 };
+            match WriterLine::lock(connection.member()?.member(), &lock)? {
+                Some((_, CHANGED)) => return Ok(ffi::SQLITE_BUSY_SNAPSHOT),
+                Some((_, 1..)) => return Ok(ffi::SQLITE_BUSY),
+                Some((line, 0)) => {
+                    self.line = Some(line);
+                    return Ok(ffi::SQLITE_OK);
+                }
+                None => (),
+            }
+        }
+        let store = connection.become_writer()?;
+        if let Some(database) = writing.as_mut().filter(|database| database.is_in(&store)) {
+            return database.lock(ffi::SQLITE_LOCK_RESERVED);
         }
         let cached = writing.as_ref().map_or(self.cached, |database| database.cached().0);
         let mut database = self.open_in(store)?.cached_from(cached);
@@ -139,13 +178,134 @@ impl JoinedDatabase {
             self.is_cache_stale |= !std::mem::replace(&mut self.is_marked, true);
             return Ok(ffi::SQLITE_BUSY_SNAPSHOT);
         }
-        (*writing, self.file) = (Some(database), None);
+        let code = database.lock(ffi::SQLITE_LOCK_RESERVED)?;
+        if code != ffi::SQLITE_OK {
+            return Ok(code);
+        }
+        let apply = |step| match step {
+            SentMessage::SetLen(len) => database.set_len(len).map(|()| true),
+            SentMessage::Write(offset, bytes) => database.write_at(offset, &bytes).map(|()| true),
+            _ => Ok(true),
+        };
+        self.changes.as_mut().map(|changes| changes.replay(apply)).transpose()?;
+        (*writing, self.file, self.changes, self.is_behind) = (Some(database), None, None, false);
         Ok(ffi::SQLITE_OK)
+    }
+
+    /// Reads a state with the connection's last commit, unless it does already.
+    fn catch_up(&mut self) -> Result<(), SqliteError> {
+        if !self.is_behind {
+            return Ok(());
+        }
+        let joined = self.member()?;
+        if joined.member().view().lsn() < self.cached.lsn {
+            joined.member().reach_acknowledged().map_err(StoreError::from)?;
+        }
+        let (file, lsn) = self.newest()?;
+        if FileVersion::of_file(file.as_ref(), lsn, self.cached)?.1 {
+            return Err(SqliteError::Replaced);
+        }
+        (self.file, self.is_behind) = (file, false);
+        Ok(())
+    }
+
+    /// The changes that will be sent, and the state below them.
+    fn changes(&mut self) -> Result<(&mut PendingChanges, Option<&ReadFile>), SqliteError> {
+        if self.level <= ffi::SQLITE_LOCK_SHARED {
+            let has_turns = matches!(self.sharing, Sharing::Turns(_));
+            return Err(if has_turns { SqliteError::NoLock } else { SqliteError::NotWriter });
+        }
+        self.catch_up()?;
+        let base = self.file.as_ref();
+        Ok((self.changes.get_or_insert_with(|| PendingChanges::new(base)), base))
+    }
+
+    /// Whether the changes have another change counter than the state. A rollback puts the old one back.
+    fn is_counted(&mut self) -> Result<bool, SqliteError> {
+        let (mut old, mut new) = ([0; 4], [0; 4]);
+        let (changes, base) = self.changes()?;
+        changes.read_at(base, 24, &mut new)?;
+        base.map(|base| base.read_at(24, &mut old)).transpose()?;
+        Ok(old != new)
+    }
+
+    /// Has the writer commit the changes, or leaves them in `writing` if this process has become the writer. After an
+    /// error they are dropped.
+    fn send(&mut self, writing: &mut Option<Database>, may_send: bool) -> Result<(), SqliteError> {
+        let mut is_in_doubt = false;
+        let sent = self.send_until_decided(writing, may_send, &mut is_in_doubt);
+        self.changes = None;
+        sent.map_err(|e| {
+            (self.line, self.is_cache_stale) = (None, true);
+            match e {
+                e if is_in_doubt => SqliteError::InDoubt(e.to_string()),
+                // After `SQLITE_BUSY` a program may commit again, and the changes are gone.
+                e if e.code() == Some(ffi::SQLITE_BUSY) => SqliteError::Writer { is_full: false, why: e.to_string() },
+                e => e,
+            }
+        })
+    }
+
+    fn send_until_decided(
+        &mut self,
+        writing: &mut Option<Database>,
+        may_send: bool,
+        is_in_doubt: &mut bool,
+    ) -> Result<(), SqliteError> {
+        let mut lost_at = None;
+        loop {
+            if let Some((line, changes)) = self.line.as_ref().filter(|_| may_send).zip(self.changes.as_mut()) {
+                match line.commit(changes)? {
+                    SendOutcome::Committed(version) => {
+                        (self.cached, self.is_behind) = (version, true);
+                        // A statement may go on reading. The commit stands, so an error is left to the next read.
+                        drop(self.catch_up());
+                        return Ok(());
+                    }
+                    SendOutcome::InDoubt => *is_in_doubt = true,
+                    SendOutcome::NotCommitted => (),
+                }
+            }
+            let is_late = lost_at.get_or_insert_with(Instant::now).elapsed() >= SEARCH_MAX;
+            // A writer answers only when the earlier attempt has ended, there or with an earlier writer.
+            match self.lock_at_writer(writing, may_send) {
+                Ok(ffi::SQLITE_OK) => {
+                    *is_in_doubt = false;
+                    if writing.is_some() {
+                        return Ok(());
+                    }
+                }
+                Ok(ffi::SQLITE_BUSY_SNAPSHOT) if *is_in_doubt => return self.find_changes(),
+                Ok(ffi::SQLITE_BUSY_SNAPSHOT) => return Err(StoreError::Conflict.into()),
+                Err(e) if is_late || e.code() != Some(ffi::SQLITE_BUSY) => return Err(e),
+                _ => std::thread::sleep(Duration::from_millis(5)),
+            }
+            if is_late {
+                return Err(SqliteError::Writer { is_full: false, why: "it does not answer, or is busy".into() });
+            }
+        }
+    }
+
+    /// The database has changed while the outcome was in doubt. It succeeds if those are this connection's changes.
+    fn find_changes(&mut self) -> Result<(), SqliteError> {
+        self.member()?.member().reach_acknowledged().map_err(StoreError::from)?;
+        let (file, lsn) = self.newest()?;
+        let (version, is_changed) = FileVersion::of_file(file.as_ref(), lsn, self.cached)?;
+        let found = self.changes.as_mut().zip(file.as_ref()).map(|(changes, file)| changes.are_in(file));
+        if !is_changed || found.transpose()? != Some(true) {
+            return Err(StoreError::Conflict.into());
+        }
+        (self.file, self.cached) = (file, version);
+        Ok(())
     }
 
     /// Gives back all that a lock above `level` has taken.
     fn lower(&mut self, level: c_int) {
         self.level = self.level.min(level);
+        if level <= ffi::SQLITE_LOCK_SHARED {
+            (self.line, self.changes) = (None, None);
+            self.is_behind &= level == ffi::SQLITE_LOCK_SHARED;
+        }
         self.file.take_if(|_| level == ffi::SQLITE_LOCK_NONE);
         match &mut self.sharing {
             Sharing::Turns(connection) if level == ffi::SQLITE_LOCK_NONE => connection.end_use(),
@@ -229,6 +389,10 @@ impl Access {
         self.joined.as_ref().filter(|_| self.writing.is_none())
     }
 
+    fn following_mut(&mut self) -> Option<&mut JoinedDatabase> {
+        self.joined.as_mut().filter(|_| self.writing.is_none())
+    }
+
     pub fn lock(&mut self, level: c_int) -> Result<c_int, SqliteError> {
         let Some(before) = self.joined.as_ref().map(|joined| joined.level) else { return self.writing()?.lock(level) };
         let code = self.lock_joined(before, level);
@@ -249,7 +413,8 @@ impl Access {
                 }
             }
         }
-        let is_held = self.writing.is_none() && level == ffi::SQLITE_LOCK_SHARED;
+        let sends = self.following().is_some_and(|joined| matches!(joined.sharing, Sharing::Turns(_)));
+        let is_held = sends || self.writing.is_none() && level == ffi::SQLITE_LOCK_SHARED;
         if is_held { Ok(ffi::SQLITE_OK) } else { self.writing()?.lock(level) }
     }
 
@@ -264,7 +429,9 @@ impl Access {
     }
 
     pub fn len(&mut self) -> Result<u64, SqliteError> {
-        if let Some(joined) = self.following() { joined.with(|file| Ok(file.len())) } else { self.writing()?.len() }
+        let Some(joined) = self.following_mut() else { return self.writing()?.len() };
+        joined.catch_up()?;
+        joined.changes.as_ref().map_or_else(|| joined.with(|file| Ok(file.len())), |changes| Ok(changes.len))
     }
 
     pub fn read_at(&mut self, offset: u64, out: &mut [u8]) -> Result<usize, SqliteError> {
@@ -276,8 +443,12 @@ impl Access {
         if self.joined.as_mut().is_some_and(|joined| spoil_counter(&mut joined.is_cache_stale, offset, out)) {
             return Ok(out.len());
         }
-        let Some(joined) = self.following() else { return self.writing()?.read_at(offset, out) };
-        let read = joined.with(|file| file.read_at(offset, out))?;
+        let Some(joined) = self.following_mut() else { return self.writing()?.read_at(offset, out) };
+        joined.catch_up()?;
+        let read = match &mut joined.changes {
+            Some(changes) => changes.read_at(joined.file.as_ref(), offset, out)?,
+            None => joined.with(|file| file.read_at(offset, out))?,
+        };
         hide_wal(offset, &mut out[..read]);
         Ok(read)
     }
@@ -296,18 +467,31 @@ impl Access {
     }
 
     pub fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<(), SqliteError> {
-        self.writing()?.write_at(offset, bytes)
+        let Some(joined) = self.following_mut() else { return self.writing()?.write_at(offset, bytes) };
+        joined.is_cache_stale |= says_wal(offset, bytes);
+        let (changes, base) = joined.changes()?;
+        changes.write_at(base, offset, bytes)
     }
 
     pub fn set_len(&mut self, len: u64) -> Result<(), SqliteError> {
-        self.writing()?.set_len(len)
+        let Some(joined) = self.following_mut() else { return self.writing()?.set_len(len) };
+        joined.changes()?.0.set_len(len)
     }
 
     pub fn sync(&mut self, super_journal: Option<&[u8]>) -> Result<(), SqliteError> {
+        if let Some(joined) = self.joined.as_mut().filter(|joined| joined.changes.is_some())
+            && (super_journal.is_some() || joined.is_counted()?)
+        {
+            // Only the writer itself can commit several databases at once.
+            joined.send(&mut self.writing, super_journal.is_none())?;
+        }
         self.writing.as_mut().map_or(Ok(()), |database| database.sync(super_journal))
     }
 
     pub fn end_commit(&mut self) -> Result<(), SqliteError> {
+        if let Some(joined) = self.joined.as_mut().filter(|joined| joined.changes.is_some()) {
+            joined.send(&mut self.writing, true)?;
+        }
         self.writing.as_mut().map_or(Ok(()), Database::end_commit)
     }
 }

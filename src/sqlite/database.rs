@@ -220,6 +220,12 @@ impl Database {
         (self.cached, self.is_cache_stale)
     }
 
+    /// The version that the last commit has made.
+    pub fn committed(&mut self) -> FileVersion {
+        self.end_held();
+        self.cached
+    }
+
     pub fn is_in(&self, store: &Store) -> bool {
         Arc::ptr_eq(&self.file.store.inner, &store.inner)
     }
@@ -352,7 +358,7 @@ pub(super) fn hide_wal(offset: u64, bytes: &mut [u8]) {
 }
 
 /// Whether these bytes of a file are the header of a database in WAL mode.
-fn says_wal(offset: u64, bytes: &[u8]) -> bool {
+pub(super) fn says_wal(offset: u64, bytes: &[u8]) -> bool {
     offset == 0 && bytes.starts_with(b"SQLite format 3\0") && bytes.get(VERSIONS) == Some(&WAL)
 }
 

@@ -62,14 +62,25 @@ pub enum SqliteError {
     /// A member that is not the writer has tried to write.
     #[error("another process writes the volume, so this one can only read: send the statement there")]
     NotWriter,
+    /// The transaction was meant for the process that writes the volume, and was not committed.
+    #[error("the volume's writer has not committed the transaction: {why}")]
+    Writer {
+        /// The cause is a lack of space.
+        is_full: bool,
+        /// The cause.
+        why: String,
+    },
+    /// The writer had begun the commit, and no writer has told its outcome since, for this reason.
+    #[error("the outcome of the commit is not known ({0}): read the database once its writer works again")]
+    InDoubt(String),
     /// SQLite has written without a lock.
     #[error("a database in a store cannot be written without locks: remove `nolock` from its URI")]
     NoLock,
     /// A write has failed, and the transaction went on.
     #[error("an earlier write of the transaction has failed: run the transaction again")]
     Aborted,
-    /// The temporary file of a large rollback journal has failed.
-    #[error("the rollback journal of a large transaction: {0}; check the directory TMPDIR")]
+    /// The temporary file of a large transaction has failed.
+    #[error("the temporary file of a large transaction: {0}; check the directory TMPDIR")]
     Temporary(#[from] std::io::Error),
 }
 
@@ -82,6 +93,7 @@ impl SqliteError {
                 Some(ffi::SQLITE_BUSY)
             }
             SqliteError::Temporary(e) if e.kind() == std::io::ErrorKind::StorageFull => Some(ffi::SQLITE_FULL),
+            SqliteError::Writer { is_full: true, .. } => Some(ffi::SQLITE_FULL),
             SqliteError::NotWriter | SqliteError::NoLock => Some(ffi::SQLITE_READONLY),
             _ => None,
         }

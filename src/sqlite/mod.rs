@@ -27,8 +27,11 @@ mod error;
 mod extension;
 mod host;
 mod ignored_uris;
+mod message;
 mod methods;
 mod names;
+mod sending;
+pub(crate) mod serving;
 mod shared;
 mod source;
 #[cfg(test)]
@@ -49,12 +52,15 @@ pub use extension::init_extension;
 /// Registers a VFS whose databases are files of the store, and returns its name. That is `quorate`, or `quorate-2` and
 /// so on while other stores have the names before it. A second call for a store returns the same name.
 ///
+/// From now on other processes can write the store's databases by the loadable extension.
+///
 /// Connections keep the store open, and the VFS does not. The name is free for another store once all handles and
 /// connections are dropped.
 ///
 /// # Errors
 /// [`SqliteError::Register`].
 pub fn register(store: &Store) -> Result<&'static str, SqliteError> {
+    serving::serve(store);
     vfs::register_store(host::SqliteApi::LINKED, &Source::Store(store.clone()))
 }
 

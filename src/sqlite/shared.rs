@@ -1,8 +1,9 @@
 //! A volume that the extension's connections in several processes write in turns.
 //!
 //! A connection reads the open store if its process has it, and follows the volume as a member otherwise. To write it takes
-//! the [turn](crate::sqlite::turns), and its process becomes the writer. It asks the last writer to close the volume. If that
-//! one is stopped or still reads, it takes the volume over: without the turn the other has no commit under way.
+//! the [turn](crate::sqlite::turns), and [sends](crate::sqlite::sending) its transaction to the writer. If there is none that
+//! answers, its process becomes the writer. It asks the last one to close the volume, and takes it over if that is stopped.
+//! Without the turn the other has no commit of its own under way.
 
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::opener::Opener;
@@ -10,10 +11,11 @@ use crate::error::OpenError;
 use crate::options::Options;
 use crate::placement::Placement;
 use crate::sqlite::error::SqliteError;
+use crate::sqlite::serving::serve;
 use crate::sqlite::turns::{TurnFiles, TurnWait};
-use crate::store::Store;
 use crate::store::error::StoreError;
 use crate::store::member::StoreMember;
+use crate::store::{Store, WeakStore};
 use crate::volume::Volume;
 use crate::volume::requests::{LETS_GO, LetGo, ON_LET_GO, ask_to_let_go};
 use std::cell::Cell;
@@ -27,8 +29,6 @@ use std::time::{Duration, Instant};
 const LINGER: Duration = Duration::from_secs(2);
 /// A process with the turn waits this long for an open or a close of another one. Then the database is busy.
 const CHANGE_MAX: Duration = Duration::from_secs(1);
-/// A new writer goes before those that wait for as long as its open took, and at most for this time.
-const PRECEDENCE_MAX: Duration = Duration::from_millis(200);
 /// The most volumes of which a process remembers that it has had them open.
 const KNOWN_MAX: usize = 64;
 
@@ -49,32 +49,32 @@ struct SharedState {
     connections: usize,
     /// Transactions that read or write `store`.
     users: usize,
-    /// The threads in which the transactions have begun that share the turn.
-    writers: Vec<ThreadId>,
+    /// The threads in which the transactions have begun that share the turn, and their databases.
+    writers: Vec<(ThreadId, String)>,
     idle_since: Option<Instant>,
-    /// See [`PRECEDENCE_MAX`].
-    precedes_until: Option<Instant>,
     is_ended: bool,
 }
 
 /// The volumes of one process. A forked child appends its own, and touches none of its parent's.
-struct ProcessVolumes {
+pub(super) struct ProcessVolumes {
     opener: Opener,
     open: Mutex<Vec<Arc<SharedStore>>>,
     /// Held during an open. It has the directories that were opened before.
     known: Mutex<Vec<Vec<PathBuf>>>,
+    /// The stores that take the transactions of other processes, by the names of their writers.
+    pub served: Mutex<Vec<(String, WeakStore)>>,
     child: OnceLock<Box<ProcessVolumes>>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn volumes() -> &'static ProcessVolumes {
+pub(super) fn volumes() -> &'static ProcessVolumes {
     static FIRST: OnceLock<Box<ProcessVolumes>> = OnceLock::new();
     let new = || {
-        let (open, known, child) = Default::default();
-        Box::new(ProcessVolumes { opener: Opener::new(), open, known, child })
+        let (open, known, served, child) = Default::default();
+        Box::new(ProcessVolumes { opener: Opener::new(), open, known, served, child })
     };
     let mut volumes = FIRST.get_or_init(new);
     while !volumes.opener.is_here() {
@@ -119,7 +119,7 @@ impl SharedState {
 pub(super) struct SharedConnection {
     shared: Arc<SharedStore>,
     is_user: bool,
-    writer: Option<ThreadId>,
+    writer: Option<(ThreadId, String)>,
     wait: Option<TurnWait>,
 }
 
@@ -156,7 +156,7 @@ impl SharedStore {
         let mut state = SharedState::default();
         match Volume::open_unless_held(&at, &options).map_err(StoreError::from).and_then(Store::over) {
             Err(e) if is_held_by_another(&e) => state.member = Some(Store::join(at, &options)?),
-            store => state.store = Some(store?),
+            store => state.store = Some(store.inspect(serve)?),
         }
         Ok(Arc::new(SharedStore {
             files: TurnFiles::open(paths),
@@ -205,7 +205,7 @@ impl SharedStore {
                     }
                     std::thread::sleep(Duration::from_millis(5));
                 }
-                result => return result,
+                result => return result.inspect(serve),
             }
         }
     }
@@ -273,16 +273,18 @@ impl SharedConnection {
         Ok(state.member.insert(member).clone())
     }
 
-    /// Takes the turn, and returns the store. None while it is another process's turn.
-    pub fn begin_write(&mut self) -> Result<Option<Store>, SqliteError> {
+    /// Takes the turn for a database. False while another process has it, or another connection writes that database.
+    pub fn begin_write(&mut self, path: &str) -> bool {
         let (shared, thread) = (self.shared.clone(), std::thread::current().id());
         let mut state = locked(&shared.state);
+        if state.writers.iter().any(|(_, other)| other == path) {
+            return false;
+        }
         let wait = TurnWait::renewed(self.wait);
         self.wait.take().inspect(|before| shared.files.leave_queue(*before));
         // A transaction that goes on to an attached database must not wait for those that wait for it.
-        let precedes = state.store.is_some() && state.precedes_until.is_some_and(|until| Instant::now() < until);
-        let has_turn = state.writers.contains(&thread)
-            || (precedes || !shared.files.is_behind(wait)) && (!state.writers.is_empty() || shared.files.take());
+        let has_turn = state.writers.iter().any(|(other, _)| *other == thread)
+            || !shared.files.is_behind(wait) && (!state.writers.is_empty() || shared.files.take());
         if !has_turn {
             self.wait = Some(wait);
             // A refusal that is still there tells that the busy handler pauses by other means than `pause`.
@@ -290,27 +292,30 @@ impl SharedConnection {
             if wait.is_lasting() && unpaused.is_ok_and(|before| before.is_some()) {
                 shared.files.queue(wait);
             }
-            return Ok(None);
+            return false;
         }
         drop(REFUSED.try_with(Cell::take));
-        state.writers.push(*self.writer.insert(thread));
-        let store = match state.writer() {
-            Some(store) => store,
-            None => {
-                let begun = Instant::now();
-                let store = shared.open_store()?;
-                state.precedes_until = Some(Instant::now() + begun.elapsed().min(PRECEDENCE_MAX));
-                store
-            }
-        };
+        state.writers.push(self.writer.insert((thread, path.into())).clone());
+        true
+    }
+
+    /// Whether this process may write the volume's directories, and its turn keeps all others out.
+    pub fn may_send(&self) -> bool {
+        self.shared.files.are_enough()
+    }
+
+    /// Makes this process the writer, unless it is. The connection has the turn.
+    pub fn become_writer(&mut self) -> Result<Store, SqliteError> {
+        let mut state = locked(&self.shared.state);
+        let store = state.writer().map_or_else(|| self.shared.open_store(), Ok)?;
         state.users += usize::from(!std::mem::replace(&mut self.is_user, true));
-        Ok(Some(state.store.insert(store).clone()))
+        Ok(state.store.insert(store).clone())
     }
 
     pub fn end_write(&mut self) {
-        let Some(thread) = self.writer.take() else { return };
+        let Some(writer) = self.writer.take() else { return };
         let mut state = locked(&self.shared.state);
-        if let Some(own) = state.writers.iter().position(|other| *other == thread) {
+        if let Some(own) = state.writers.iter().position(|other| *other == writer) {
             state.writers.swap_remove(own);
         }
         if state.writers.is_empty() {

@@ -37,7 +37,7 @@ pub(super) struct Transaction {
 }
 
 /// The file as it was in one state.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FileVersion {
     pub lsn: Lsn,
     blocks: Blocks,
@@ -47,6 +47,16 @@ pub(super) struct FileVersion {
 
 impl FileVersion {
     pub const NONE: FileVersion = FileVersion { lsn: Lsn::NONE, blocks: Blocks::EMPTY, header: None };
+
+    /// Page 0 is never a block, and stands for none.
+    pub fn numbers(self) -> [u64; 4] {
+        [self.lsn.0, self.blocks.len, self.blocks.root.0, self.header.map_or(0, |header| header.0)]
+    }
+
+    pub fn of_numbers([lsn, len, root, header]: [u64; 4]) -> FileVersion {
+        let blocks = Blocks { len, root: PageId(root) };
+        FileVersion { lsn: Lsn(lsn), blocks, header: (header != 0).then_some(PageId(header)) }
+    }
 
     fn of(state: &TxnSnapshot, blocks: Blocks) -> Result<FileVersion, StoreError> {
         Ok(FileVersion { lsn: state.view.lsn(), blocks, header: blocks.page(state, 0)? })

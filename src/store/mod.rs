@@ -121,6 +121,11 @@ impl WeakStore {
         WeakStore(Arc::downgrade(&store._handles), Arc::downgrade(&store.inner))
     }
 
+    #[cfg(feature = "sqlite")]
+    pub fn is_open(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
     pub fn upgrade(&self) -> Option<Store> {
         Some(Store { _handles: self.0.upgrade()?, inner: self.1.upgrade()? })
     }

@@ -243,6 +243,14 @@ impl Member {
         self.inner().check_not_stuck()
     }
 
+    /// The epoch and the [name](Volume::writer_name) of the writer in another process, and the directories with its doors.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn other_writer(&self) -> Option<(u64, String, [std::path::PathBuf; 3])> {
+        let Err(NotHere::Elsewhere { epoch, .. }) = self.inner().writer() else { return None };
+        let volume = self.inner().follower.reads.pages.reader.volume();
+        Some((epoch, format!("{volume} {epoch}"), self.inner().azs.paths.clone()))
+    }
+
     /// Reaches every acknowledged commit. Returns whether the writer marks the commits of SQLite.
     #[cfg(feature = "sqlite")]
     pub(crate) fn reach_acknowledged(&self) -> Result<bool, FollowError> {

@@ -113,6 +113,11 @@ impl Volume {
         Volume::opened_by(crate::audit::Action::Opened, options, || OpenVolume::open(at, options, false))
     }
 
+    /// Tells this writer from those of other epochs and volumes.
+    pub(crate) fn writer_name(&self) -> String {
+        format!("{} {}", self.handle.writer.geometry.volume, self.epoch())
+    }
+
     pub(crate) fn epoch(&self) -> u64 {
         self.handle.writer.number
     }

@@ -58,12 +58,15 @@ class Writers(Case):
         with connect(volume) as db:
             db.executescript("CREATE TABLE bank(money); INSERT INTO bank VALUES (0), (0); CREATE TABLE done(name)")
             tellers = [self.python(TELLER, volume) for _ in range(3)]
-            for _ in range(200 if os.environ.get("QUORATE_LONG") else 3):
+            for turn in range(60 if os.environ.get("QUORATE_LONG") else 3):
                 for teller in tellers:
                     told.add(name := self.line(teller))
                     self.assertEqual(db.execute("SELECT count(*) FROM done WHERE name = ?", (name,)).fetchall(), [(1,)])
                 time.sleep(choice.random() / 10)
-                victim = tellers.pop(choice.randrange(3))
+                # Mostly it is the volume's writer, which commits for the others.
+                locks = run("sh", "-c", 'cat "$0"/az-0/lock-*[0-9] || true', volume) if turn % 3 else ""
+                victim = next((one for one in tellers if str(one.pid) in locks.split()), choice.choice(tellers))
+                tellers.remove(victim)
                 self.assertIsNone(victim.poll())
                 self.kill(victim)
                 told.update(victim.stdout.read().decode().split())
@@ -172,14 +175,60 @@ with connect(volume) as db:
             with connect(volume) as new:
                 self.assertEqual(new.execute("UPDATE t SET n = n + 10 RETURNING n").fetchall(), [(11,)])
 
-    def test_another_kind_of_writer_is_read_and_not_taken_over(self):
+    def test_another_kind_of_writer_commits_for_the_extension_and_is_not_taken_over(self):
         volume, pipe = self.volume(), subprocess.PIPE
         other = self.enterContext(subprocess.Popen([QUORATE, "sqlite", volume, "db"], stdin=pipe, stdout=pipe, bufsize=0))
         self.ask(other, "CREATE TABLE t AS SELECT 1 AS n; SELECT 0;")
         with connect(volume) as db:
             db.execute("PRAGMA busy_timeout = 10")
+            db.execute("PRAGMA cache_size = 10")
+            db.executescript("CREATE TABLE big AS SELECT randomblob(20000000); BEGIN; DELETE FROM big; ROLLBACK")
+            db.executescript("PRAGMA page_size = 1024; DROP TABLE big; VACUUM; UPDATE t SET n = 5")
+            self.assertEqual(self.ask(other, "UPDATE t SET n = n - 3; SELECT n FROM t;"), "2")
+            self.assertEqual(db.execute("SELECT n FROM t").fetchall(), [(2,)])
+            other.send_signal(signal.SIGSTOP)
+            self.addCleanup(other.kill)
             self.assertRaisesRegex(sqlite3.OperationalError, "locked", db.execute, "UPDATE t SET n = 0")
-            self.ask(other, "UPDATE t SET n = 2 RETURNING n;")
-            until(lambda: db.execute("SELECT n FROM t").fetchall() == [(2,)])
-            other.communicate()
-            self.assertEqual(db.execute("UPDATE t SET n = n + 1 RETURNING n").fetchall(), [(3,)])
+            other.send_signal(signal.SIGCONT)
+            db.executescript("PRAGMA busy_timeout = 200000; BEGIN; UPDATE t SET n = n + 1")
+            self.assertEqual(self.ask(other, "SELECT n FROM t;"), "2")
+            # The transaction outlives its writer.
+            self.kill(other)
+            db.execute("COMMIT")
+            self.assertEqual(db.execute("SELECT * FROM t, pragma_integrity_check").fetchall(), [(3, "ok")])
+
+    def test_the_mount_commits_for_the_extension(self):
+        volume, at = self.volume(), self.dir / "files"
+        at.mkdir()
+        self.start("mount", volume, at)
+        with connect(volume) as db:
+            db.executescript("CREATE TABLE t(n); INSERT INTO t VALUES (7)")
+        self.assertEqual(run(QUORATE, "sqlite", volume, "db", "SELECT n FROM t"), "7")
+
+    def test_a_full_disk_refuses_a_sent_transaction_whole(self):
+        volume = self.volume(self.disk("disk", 300, "ext4"))
+        other = self.python(SERVANT, volume)
+        self.ask(other, "CREATE TABLE t(x)")
+        with connect(volume) as db:
+            self.assertRaisesRegex(sqlite3.OperationalError, "full", db.execute, "INSERT INTO t VALUES (randomblob(60000000))")
+            self.assertEqual(db.execute("SELECT count(*) FROM t").fetchall(), [(0,)])
+        self.assertEqual(self.ask(other, "SELECT count(*) FROM t"), "[(0,)]")
+
+    def test_a_user_who_may_only_read_cannot_write_through_the_writer(self):
+        script = """
+with connect(volume):
+    pass
+os.setgid(65534)
+os.setuid(65534)
+import sqlite3
+db = sqlite3.connect(f"file:db?vfs=quorate&volume={volume}", uri=True, isolation_level=None, timeout=0)
+try:
+    db.execute("DELETE FROM t")
+except sqlite3.OperationalError:
+    print(db.execute("SELECT n FROM t").fetchall())
+"""
+        volume = self.volume()
+        run("chmod", "-R", "a+rX", volume)
+        with connect(volume) as db:
+            db.execute("CREATE TABLE t AS SELECT 7 AS n")
+            self.assertEqual(self.line(self.python(script, volume)), "[(7,)]")

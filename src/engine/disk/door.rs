@@ -1,6 +1,6 @@
 //! The door: a socket in each AZ, by which another process asks the one that has the volume open for writing.
 //!
-//! A connection carries one request and one answer, or the messages of a member for as long as it stays.
+//! A connection carries one request and one answer, the messages of a member for as long as it stays, or a transaction.
 
 use crate::condition::panics;
 use crate::condition::status::STATUS;
@@ -29,6 +29,11 @@ const REST: Duration = Duration::from_millis(500);
 /// How long closing waits until the sockets are removed. A disk may hang, and a request may be under way.
 const REMOVAL_MAX: Duration = Duration::from_millis(500);
 const STACK: usize = 512 << 10;
+
+/// Begins a request whose connection carries a transaction of SQLite. The name of the writer follows.
+pub const TRANSACTION: &str = "transaction\n";
+/// Takes that name and the connection, in a process that commits such transactions.
+pub static ON_TRANSACTION: std::sync::OnceLock<fn(&str, OwnedFd)> = std::sync::OnceLock::new();
 
 /// The socket in one AZ.
 pub struct DoorSocket {
@@ -190,7 +195,12 @@ fn serve_one(
             Err(why) => why,
         },
         Kind::Request if request == STATUS => return reply(&*requests.answer, &connection, &request),
-        Kind::Request if [0, owner].contains(&peer(&connection)?.uid) => return requests.add(connection, request),
+        Kind::Request if [0, owner].contains(&peer(&connection)?.uid) => {
+            let Some((name, admit)) = request.strip_prefix(TRANSACTION).zip(ON_TRANSACTION.get()) else {
+                return requests.add(connection, request);
+            };
+            return panics::caught(|| admit(name, connection)).map_err(io::Error::other);
+        }
         Kind::Request => "only the volume's owner and root may ask".into(),
         _ => "this is no request".into(),
     };

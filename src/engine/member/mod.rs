@@ -51,7 +51,7 @@ pub(crate) struct Membership {
     pub follower: Follower,
     pub at: Placement,
     pub options: Options,
-    azs: Azs,
+    pub azs: Azs,
     workers: Arc<Workers>,
     /// Opens the door of a volume that this member has opened.
     publish: fn(OpenVolume) -> Arc<OpenVolume>,
