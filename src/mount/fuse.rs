@@ -202,10 +202,9 @@ impl Fuse {
         Ok(())
     }
 
-    /// Fails if the handle has lost the part of a page.
-    fn check_pages(&self, request: &Request, inode: INodeNo, handle: FileHandle) -> Result<(), CallError> {
-        if handle.0 != DIRECT && self.cache.has_lost(number(inode), Caller { handle: handle.0, thread: request.pid() })
-        {
+    /// Fails if the part of a page is lost.
+    fn check_pages(&self, is_lost: bool) -> Result<(), CallError> {
+        if is_lost {
             self.notices.tell(Notice::PartOfPage);
             return Err(Errno::EIO.into());
         }
@@ -372,11 +371,13 @@ impl fuser::Filesystem for Fuse {
         offset: u64,
         len: u32,
         _: OpenFlags,
-        _: Option<LockOwner>,
+        owner: Option<LockOwner>,
         reply: ReplyData,
     ) {
         let call = || {
-            let part = if handle.0 == DIRECT { None } else { self.cache.part(number(inode)) };
+            // A read without an owner fills the kernel's cache, as for a mapping.
+            let fills_cache = handle.0 != DIRECT || owner.is_none();
+            let part = if fills_cache { self.cache.part(number(inode), handle.0) } else { None };
             let mut bytes = self.files.read(number(inode), offset, len as usize)?;
             if let Some(part) = part {
                 bytes.resize(bytes.len().max(part.end().saturating_sub(offset).min(len.into()) as usize), 0);
@@ -439,7 +440,8 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn flush(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: LockOwner, reply: ReplyEmpty) {
-        answer!(self, reply, self.check_pages(request, inode, handle));
+        let by = Caller { handle: handle.0, thread: request.pid() };
+        answer!(self, reply, self.check_pages(handle.0 != DIRECT && self.cache.has_lost(number(inode), by)));
     }
 
     fn release(
@@ -458,9 +460,9 @@ impl fuser::Filesystem for Fuse {
         answer!(self, reply, self.files.close(number(inode)));
     }
 
-    fn fsync(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+    fn fsync(&self, _: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
         let call = || {
-            self.check_pages(request, inode, handle)?;
+            self.check_pages(self.cache.sync_fails(number(inode), handle.0))?;
             Ok(self.files.sync()?)
         };
         answer!(self, reply, call());

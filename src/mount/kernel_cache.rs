@@ -8,7 +8,7 @@ use crate::mount::error::CallError;
 use crate::mount::queue::Written;
 use fuser::{Errno, FopenFlags};
 use parking_lot::Mutex;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The handle of all files that are open past the cache. The kernel passes each of their writes on as it comes.
@@ -68,8 +68,8 @@ struct CachedFiles {
     names: HashMap<u64, PostgresName>,
     files: HashMap<u64, CachedFile>,
     last_handle: u64,
-    /// The handles that have lost the part of a page, and were not told yet.
-    losers: HashSet<u64>,
+    /// The handles that have lost the part of a page, and whether they were told.
+    losers: HashMap<u64, bool>,
 }
 
 #[derive(Default)]
@@ -78,6 +78,8 @@ struct CachedFile {
     part: Option<PartOfPage>,
     /// The kernel's cache may have bytes that were dropped or refused.
     is_spoiled: bool,
+    /// The open of this handle empties the kernel's cache. That is done once a request comes by it.
+    emptied_by: Option<u64>,
 }
 
 struct PartOfPage {
@@ -95,12 +97,25 @@ pub(super) struct Caller {
 }
 
 impl CachedFiles {
-    /// Drops the file's part of a page, if it has one whose writer has stopped.
-    fn drop_part(&mut self, number: u64, has_stopped: impl Fn(Caller) -> bool) {
-        let Some(file) = self.files.get_mut(&number) else { return };
-        let Some(part) = file.part.take_if(|part| has_stopped(part.by)) else { return };
+    /// Drops the file's part of a page, if it has one whose writer has stopped. Returns whether it counted as written.
+    fn drop_part(&mut self, number: u64, has_stopped: impl Fn(Caller) -> bool) -> bool {
+        let Some(file) = self.files.get_mut(&number) else { return false };
+        let Some(part) = file.part.take_if(|part| has_stopped(part.by)) else { return false };
         file.is_spoiled = true;
-        self.losers.extend((!part.is_refused).then_some(part.by.handle));
+        self.losers.extend((!part.is_refused).then_some((part.by.handle, false)));
+        !part.is_refused
+    }
+
+    /// A request has come by a handle.
+    fn used(&mut self, number: u64, handle: u64) -> Option<&mut CachedFile> {
+        let file = self.files.get_mut(&number)?;
+        file.emptied_by.take_if(|own| *own == handle);
+        Some(file)
+    }
+
+    /// If the handle has lost a part, it counts as told from now on. Returns whether it was told before.
+    fn tell(&mut self, handle: u64) -> Option<bool> {
+        self.losers.get_mut(&handle).map(|is_told| std::mem::replace(is_told, true))
     }
 }
 
@@ -137,12 +152,13 @@ impl KernelCache {
         let file = all.files.entry(number).or_default();
         let is_as_postgres =
             flags & (libc::O_ACCMODE | libc::O_APPEND | libc::O_DSYNC | libc::O_DIRECT) == libc::O_RDWR;
-        if !is_relation || !is_as_postgres || file.is_spoiled && file.handles > 0 {
+        if !is_relation || !is_as_postgres || file.is_spoiled && file.handles > 0 || file.emptied_by.is_some() {
             return (DIRECT, direct | FopenFlags::FOPEN_KEEP_CACHE);
         }
         file.handles += 1;
         all.last_handle += 1;
         let must_empty = std::mem::take(&mut file.is_spoiled);
+        file.emptied_by = must_empty.then_some(all.last_handle);
         (all.last_handle, if must_empty { FopenFlags::empty() } else { FopenFlags::FOPEN_KEEP_CACHE })
     }
 
@@ -156,7 +172,7 @@ impl KernelCache {
     ) -> Result<(), CallError> {
         let mut all = self.0.lock();
         let page_size = all.page_size.unwrap_or(1);
-        let waiting = all.files.get(&number).and_then(|file| file.part.as_ref());
+        let waiting = all.used(number, by.handle).and_then(|file| file.part.as_ref());
         let before =
             waiting.filter(|part| part.by == by && part.written.end() == offset).map(|part| part.written.clone());
         if before.is_none() {
@@ -187,8 +203,8 @@ impl KernelCache {
     }
 
     /// The part of a page that waits. The kernel counts it as written, so a read into its cache must have it.
-    pub fn part(&self, number: u64) -> Option<Arc<Written>> {
-        Some(self.0.lock().files.get(&number)?.part.as_ref()?.written.clone())
+    pub fn part(&self, number: u64, handle: u64) -> Option<Arc<Written>> {
+        Some(self.0.lock().used(number, handle)?.part.as_ref()?.written.clone())
     }
 
     /// Another call holds the lock of the file, so no write through the cache is under way.
@@ -196,19 +212,26 @@ impl KernelCache {
         self.0.lock().drop_part(number, |_| true);
     }
 
-    /// A thread syncs or closes the file. Returns whether its handle has lost the part of a page.
+    /// The file is synced, under its lock. Returns whether it has lost the part of a page just now, or the handle ever has.
+    pub fn sync_fails(&self, number: u64, handle: u64) -> bool {
+        let mut all = self.0.lock();
+        let has_dropped = all.drop_part(number, |_| true);
+        all.tell(handle).is_some() || has_dropped
+    }
+
+    /// A thread closes the file. Returns whether its handle has lost the part of a page, and was not told yet.
     pub fn has_lost(&self, number: u64, by: Caller) -> bool {
         let mut all = self.0.lock();
         all.drop_part(number, |writer| writer == by);
-        all.losers.remove(&by.handle)
+        all.tell(by.handle) == Some(false)
     }
 
     /// A handle of [`KernelCache::open`] is closed for good. Returns the same as [`KernelCache::has_lost`].
     pub fn release(&self, number: u64, handle: u64) -> bool {
         let mut all = self.0.lock();
         all.drop_part(number, |writer| writer.handle == handle);
-        all.files.entry(number).and_modify(|file| file.handles = file.handles.saturating_sub(1));
-        all.losers.remove(&handle)
+        all.used(number, handle).into_iter().for_each(|file| file.handles = file.handles.saturating_sub(1));
+        all.losers.remove(&handle) == Some(false)
     }
 }
 
@@ -255,18 +278,23 @@ mod tests {
             cache.join((2, by), offset, bytes.as_bytes(), store).is_ok()
         };
         assert!(write(8, "abc", true) && write(11, "d", true) && write(12, "efghij", true));
-        assert!(cache.part(2).is_some_and(|part| part.offset == 16 && part.bytes == b"ij"));
+        assert!(cache.part(2, by.handle).is_some_and(|part| part.offset == 16 && part.bytes == b"ij"));
         // A forked child closes its descriptor.
         assert!(!cache.has_lost(2, Caller { thread: 2, ..by }));
         assert!(!write(18, "klmnop", false) && write(18, "klmnop", true) && !cache.has_lost(2, by));
         assert!(!write(3, "x", true));
         assert!(write(0, "full", true) && !write(4, "disk", false) && !cache.has_lost(2, by));
-        assert!(write(0, "kill", true) && cache.has_lost(2, by) && cache.part(2).is_none());
+        assert!(write(0, "kill", true) && cache.has_lost(2, by) && cache.part(2, by.handle).is_none());
+        assert!(cache.sync_fails(2, by.handle) && cache.sync_fails(2, by.handle) && !cache.sync_fails(2, DIRECT));
+        // Another program syncs the file.
+        assert!(write(0, "more", true) && cache.sync_fails(2, DIRECT) && cache.has_lost(2, by));
         assert_eq!(stored, [(8, "abcdefgh".to_string()), (16, "ijklmnop".to_string())]);
         // The kernel's cache is passed by until it can be emptied.
         assert_eq!(cache.open(2, libc::O_RDWR).0, DIRECT);
         assert!(!cache.release(2, by.handle));
-        let keeps = || cache.open(2, libc::O_RDWR).1.contains(FopenFlags::FOPEN_KEEP_CACHE);
-        assert_eq!([keeps(), keeps()], [false, true]);
+        let (emptying, flags) = cache.open(2, libc::O_RDWR);
+        assert_eq!((flags, cache.open(2, libc::O_RDWR).0), (FopenFlags::empty(), DIRECT));
+        assert!(cache.part(2, emptying).is_none());
+        assert_eq!(cache.open(2, libc::O_RDWR).1, FopenFlags::FOPEN_KEEP_CACHE);
     }
 }

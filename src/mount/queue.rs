@@ -22,6 +22,9 @@ use std::time::Duration;
 const BATCH: u64 = 512 << 10;
 /// The most bytes of pages that queued writes touch. A page counts once for each write, so this bounds the memory, too.
 const QUEUED_MAX: u64 = 2 << 20;
+/// Writes are queued only while the log can grow by this much. On fuller disks the cleaner or a checkpoint could take the last
+/// room before the queue's commit, and no removal gets past a queue that is stuck.
+const MARGIN: u64 = 16 << 20;
 /// The longest time that a write waits for others.
 const WAIT_MAX: Duration = Duration::from_millis(10);
 /// The pause after a commit has failed.
@@ -70,6 +73,8 @@ struct QueueState {
     /// The bytes of the pages that they touch.
     touched: u64,
     is_open: bool,
+    /// The log had the [`MARGIN`] when a write was offered after the last commit.
+    has_margin: bool,
     /// The last commit has failed.
     is_stuck: bool,
     /// A write has come in the thread's last turn. Then it takes another one, so that a lone commit need not wake it.
@@ -89,6 +94,10 @@ impl WriteQueue {
         let touched = state.touched + touched;
         // As much again is for the maps of the blocks, and for what the engine appends meanwhile.
         if !state.is_open || state.is_stuck || touched > QUEUED_MAX || volume.allocated_room() < 2 * touched {
+            return false;
+        }
+        state.has_margin = state.has_margin || volume.has_room_for(MARGIN);
+        if !state.has_margin || !volume.may_queue() {
             return false;
         }
         state.writes.push(Arc::new(write));
@@ -146,6 +155,7 @@ impl FileSystem {
         let appended = self.append(|edit| self.apply(edit, &writes));
         let mut state = self.queue.state.lock();
         let was_stuck = std::mem::replace(&mut state.is_stuck, appended.is_err());
+        state.has_margin = false;
         if appended.is_ok() {
             state.writes.drain(..writes.len());
             state.touched -= touched;

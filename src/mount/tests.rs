@@ -295,6 +295,19 @@ fn a_queued_write_that_cannot_be_committed_is_told_and_fails_each_sync_until_it_
 }
 
 #[test]
+fn a_close_that_cannot_commit_the_queue_fails() {
+    let (_dir, store, files) = mounted(Options::default().stall_max(std::time::Duration::from_secs(2)));
+    let files = Arc::new(files);
+    let [a, _] = with_queue(&files);
+    queue(&files, a, 0, b"lost");
+    let _in_the_way = store.write_exclusive().unwrap();
+    let _thread = QueueThread::start(&files, Arc::new(MountNotices::new(drop))).unwrap();
+    let closed = std::thread::scope(|scope| scope.spawn(|| store.volume().clone().close()).join().unwrap());
+    assert!(matches!(&closed, Err(crate::CloseError::NotDurable(why)) if why.contains("answered")), "{closed:?}");
+    assert!(!store.volume().may_queue());
+}
+
+#[test]
 fn no_sync_succeeds_after_a_takeover_with_queued_writes() {
     let (dir, store, files) = mounted(Options::default());
     let [a, _] = with_queue(&files);

@@ -3,6 +3,7 @@
 use crate::engine::writer::prepare::reserved_room;
 use crate::error::WriteError;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl super::Volume {
     /// The bytes that commits can append without a new allocation: four slots have them, within the limit of the log.
@@ -11,6 +12,11 @@ impl super::Volume {
         let tail = append.tail();
         let end = append.space().0.saturating_sub(reserved_room(tail)).min(append.limit().0);
         end.saturating_sub(tail.0)
+    }
+
+    /// False during a hand-over and from a close on: they have committed the queue for the last time.
+    pub(crate) fn may_queue(&self) -> bool {
+        self.handle.leaving.load(Ordering::SeqCst) == 0
     }
 
     /// Has a snapshot, a hand-over and a close call `commit` first.

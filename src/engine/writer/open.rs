@@ -54,7 +54,7 @@ use crate::placement::Placement;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::os::fd::RawFd;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use uuid::Uuid;
@@ -80,6 +80,8 @@ pub(crate) struct OpenVolume {
     pub mounted: Mutex<Option<std::path::PathBuf>>,
     /// See [`OpenVolume::commit_queued`].
     pub queued: Mutex<Option<Arc<CommitQueued>>>,
+    /// The number of closes, and of hand-overs under way.
+    pub leaving: AtomicUsize,
 }
 
 type CommitQueued = dyn Fn() -> Result<(), WriteError> + Send + Sync;
@@ -230,6 +232,7 @@ impl OpenVolume {
             structure: Mutex::default(),
             mounted: Mutex::default(),
             queued: Mutex::default(),
+            leaving: AtomicUsize::new(0),
         }
     }
 
@@ -439,6 +442,7 @@ impl OpenVolume {
             structure: Mutex::default(),
             mounted: Mutex::default(),
             queued: Mutex::default(),
+            leaving: AtomicUsize::new(0),
         })
     }
 
@@ -448,15 +452,16 @@ impl OpenVolume {
             // The volume is the parent's.
             return Ok(());
         }
-        // If this fails, so do the mount's calls and its unmount.
-        drop(self.commit_queued());
+        self.leaving.fetch_add(1, Ordering::SeqCst);
+        let lost = |e| CloseError::NotDurable(format!("the mount cannot commit writes that it has answered ({e})"));
+        let queued = self.commit_queued().map_err(lost);
         if self.closing.swap(true, Ordering::SeqCst) {
             let is_first = *self.retired.lock() && !self.writer.reads.closed.swap(true, Ordering::SeqCst);
             if is_first {
                 self.free_disks(|| ());
             }
             let is_handed_over = is_first && self.writer.members.is_gate_closed();
-            return if is_handed_over { Ok(()) } else { Err(CloseError::Closed) };
+            return if is_handed_over { queued } else { Err(CloseError::Closed) };
         }
         self.close_door();
         // Nobody can commit until the close has ended, and an heir merges and frees beside its commits.
@@ -474,7 +479,7 @@ impl OpenVolume {
         let is_quiet = result.is_ok() && self.writer.replicator().leaves_work();
         // A job that is under way must end before another process can open the volume.
         self.free_disks(|| self.release(is_quiet));
-        result.and(shipped)
+        queued.and(result).and(shipped)
     }
 
     /// Waits until no thread has a file of the volume open, so that its disks can be unmounted. A disk may hang, so this
@@ -522,6 +527,13 @@ impl OpenVolume {
     /// See [`Volume::hand_over`](crate::Volume::hand_over).
     pub fn hand_over(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
         self.writer.check_open()?;
+        self.leaving.fetch_add(1, Ordering::SeqCst);
+        let result = self.hand_over_with_queued(to, most);
+        self.leaving.fetch_sub(1, Ordering::SeqCst);
+        result
+    }
+
+    fn hand_over_with_queued(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
         self.commit_queued()?;
         let alone = self.retired.try_lock_for(most).ok_or(HandOverError::Late)?;
         let result = hand_over(&self.writer, &self.host, to, most);

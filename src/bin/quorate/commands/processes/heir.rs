@@ -101,7 +101,14 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
         let is_writer = || member.writer().is_ok() && member.health().epoch == epoch;
         let goes_on = supervise(&arguments.command, epoch, is_writer, signals);
         #[cfg(feature = "mount")]
-        mount.map_or(Ok(()), |mount| mount.unmount()).unwrap_or_else(warn);
+        let goes_on = match mount.map_or(Ok(()), |mount| mount.unmount()) {
+            // Writes that the mount has answered may be lost.
+            Err(e @ quorate::mount::MountError::Store(_)) if is_writer() => goes_on.and(Err(e.into())),
+            unmounted => {
+                unmounted.unwrap_or_else(warn);
+                goes_on
+            }
+        };
         let is_last = !matches!(goes_on, Ok(true)) && is_writer();
         // A mount may have made the first files.
         let store = store.or_else(|| quorate::Store::existing(volume.clone()).ok().flatten());
