@@ -6,7 +6,7 @@ use crate::lsn::Lsn;
 use crate::sqlite::database::{Database, check_no_journal, hide_wal, says_wal, spoil_counter};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;
-use crate::sqlite::sending::{PendingChanges, SendOutcome, WriterLine};
+use crate::sqlite::sending::{SendOutcome, UnsentChanges, WriterLine};
 use crate::sqlite::serving::{CHANGED, serve};
 use crate::sqlite::shared::SharedConnection;
 use crate::sqlite::transaction::FileVersion;
@@ -50,7 +50,7 @@ struct JoinedDatabase {
     is_cache_stale: bool,
     /// The write lock in another process, and the changes above `file` that will be sent there.
     line: Option<WriterLine>,
-    changes: Option<PendingChanges>,
+    changes: Option<UnsentChanges>,
     /// `file` lacks the connection's last commit.
     is_behind: bool,
 }
@@ -210,14 +210,14 @@ impl JoinedDatabase {
     }
 
     /// The changes that will be sent, and the state below them.
-    fn changes(&mut self) -> Result<(&mut PendingChanges, Option<&ReadFile>), SqliteError> {
+    fn changes(&mut self) -> Result<(&mut UnsentChanges, Option<&ReadFile>), SqliteError> {
         if self.level <= ffi::SQLITE_LOCK_SHARED {
             let has_turns = matches!(self.sharing, Sharing::Turns(_));
             return Err(if has_turns { SqliteError::NoLock } else { SqliteError::NotWriter });
         }
         self.catch_up()?;
         let base = self.file.as_ref();
-        Ok((self.changes.get_or_insert_with(|| PendingChanges::new(base)), base))
+        Ok((self.changes.get_or_insert_with(|| UnsentChanges::new(base)), base))
     }
 
     /// Whether the changes have another change counter than the state. A rollback puts the old one back.

@@ -30,7 +30,7 @@ const LOCK_MAX: Duration = Duration::from_secs(2);
 const STEP_MAX: Duration = Duration::from_secs(60);
 
 /// Changes above one state of a file. A missing file is empty.
-pub(super) struct PendingChanges {
+pub(super) struct UnsentChanges {
     /// The place of each changed block in `spool`.
     blocks: BTreeMap<u64, u64>,
     spool: SpooledTempFile,
@@ -40,11 +40,11 @@ pub(super) struct PendingChanges {
     pub len: u64,
 }
 
-impl PendingChanges {
-    pub fn new(base: Option<&ReadFile>) -> PendingChanges {
+impl UnsentChanges {
+    pub fn new(base: Option<&ReadFile>) -> UnsentChanges {
         let spool = tempfile::spooled_tempfile(crate::memory::share(MEMORY_MAX, 16) as usize);
         let len = base.map_or(0, ReadFile::len);
-        PendingChanges { blocks: BTreeMap::new(), spool, spooled: 0, kept: len, len }
+        UnsentChanges { blocks: BTreeMap::new(), spool, spooled: 0, kept: len, len }
     }
 
     /// A whole block. Bytes behind the end are zeros.
@@ -197,7 +197,7 @@ impl WriterLine {
     }
 
     /// After an error nothing was committed.
-    pub fn commit(&self, changes: &mut PendingChanges) -> Result<SendOutcome, SqliteError> {
+    pub fn commit(&self, changes: &mut UnsentChanges) -> Result<SendOutcome, SqliteError> {
         let is_sent = changes.replay(|step| Ok(self.send(&step)))? && self.send(&SentMessage::Commit);
         let mut outcome = SendOutcome::NotCommitted;
         loop {

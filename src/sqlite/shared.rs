@@ -38,12 +38,12 @@ pub(super) struct SharedStore {
     opener: Opener,
     lingers: bool,
     files: TurnFiles,
-    state: Mutex<SharedState>,
+    state: Mutex<SharedStoreState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct SharedState {
+struct SharedStoreState {
     store: Option<Store>,
     member: Option<StoreMember>,
     connections: usize,
@@ -100,7 +100,7 @@ pub(super) fn close_unused(epoch: Option<u64>) -> bool {
     all.iter().filter(stays).count() == 0
 }
 
-impl SharedState {
+impl SharedStoreState {
     /// If another process `waits`, the pages that are left to free are left to that one.
     fn close_store(&mut self, waits: bool) {
         let Some(store) = self.store.take() else { return };
@@ -153,7 +153,7 @@ fn is_held_by_another(e: &StoreError) -> bool {
 impl SharedStore {
     fn open(paths: &[PathBuf], options: &Options, lingers: bool) -> Result<Arc<SharedStore>, SqliteError> {
         let (at, options) = (Placement::new(paths.to_vec()), options.clone().address(LETS_GO));
-        let mut state = SharedState::default();
+        let mut state = SharedStoreState::default();
         match Volume::open_unless_held(&at, &options).map_err(StoreError::from).and_then(Store::over) {
             Err(e) if is_held_by_another(&e) => state.member = Some(Store::join(at, &options)?),
             store => state.store = Some(store.inspect(serve)?),
@@ -169,7 +169,7 @@ impl SharedStore {
         }))
     }
 
-    fn end(self: &Arc<Self>, mut state: MutexGuard<'_, SharedState>) {
+    fn end(self: &Arc<Self>, mut state: MutexGuard<'_, SharedStoreState>) {
         state.is_ended = true;
         state.member = None;
         state.close_store(false);
@@ -241,7 +241,7 @@ impl SharedConnection {
         Ok(SharedConnection::of(&shared, &mut locked(&shared.state)))
     }
 
-    fn of(shared: &Arc<SharedStore>, state: &mut SharedState) -> SharedConnection {
+    fn of(shared: &Arc<SharedStore>, state: &mut SharedStoreState) -> SharedConnection {
         state.connections += 1;
         state.idle_since = None;
         state.store.iter().for_each(|store| store.volume().end_at_a_loss(false));
