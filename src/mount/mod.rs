@@ -76,8 +76,6 @@ impl Mount {
         let at = at.as_ref();
         let path = empty_directory(at).map_err(|source| MountError::Directory { path: at.into(), source })?;
         let files = Arc::new(FileSystem::open(store, &path)?);
-        #[cfg(feature = "sqlite")]
-        crate::sqlite::serving::serve(store);
         // A mount that is full from its start says so before a write fails.
         files.quota.measure(store.volume());
         let mut config = Config::default();

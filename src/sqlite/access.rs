@@ -2,6 +2,7 @@
 //! of a member changes sides between two transactions. One of the extension also does so within a transaction that
 //! writes, if no writer takes what it sends.
 
+use crate::error::CommitId;
 use crate::lsn::Lsn;
 use crate::sqlite::database::{Database, check_no_journal, hide_wal, says_wal, spoil_counter};
 use crate::sqlite::error::SqliteError;
@@ -53,6 +54,8 @@ struct JoinedDatabase {
     changes: Option<UnsentChanges>,
     /// `file` lacks the connection's last commit.
     is_behind: bool,
+    /// The writer has committed the transaction that ends now.
+    is_acknowledged: bool,
 }
 
 impl JoinedDatabase {
@@ -71,6 +74,7 @@ impl JoinedDatabase {
             line: None,
             changes: None,
             is_behind: false,
+            is_acknowledged: false,
         }
     }
 
@@ -132,6 +136,8 @@ impl JoinedDatabase {
         }
         let joined = self.member()?;
         let marks = joined.member().reach_acknowledged().map_err(StoreError::from)?;
+        // The next writer may discard unsettled commits, and no version would tell that.
+        let marks = marks && joined.member().unsettled().is_none();
         let (file, lsn) = self.newest()?;
         self.check_not_rewound(joined.member().rewound_at())?;
         let (version, is_changed) = FileVersion::of_file(file.as_ref(), lsn, self.cached)?;
@@ -232,13 +238,14 @@ impl JoinedDatabase {
     /// Has the writer commit the changes, or leaves them in `writing` if this process has become the writer. After an
     /// error they are dropped.
     fn send(&mut self, writing: &mut Option<Database>, may_send: bool) -> Result<(), SqliteError> {
-        let mut is_in_doubt = false;
-        let sent = self.send_until_decided(writing, may_send, &mut is_in_doubt);
+        let mut in_doubt = None;
+        let sent = self.send_until_decided(writing, may_send, &mut in_doubt);
         self.changes = None;
+        self.is_acknowledged = sent.is_ok() && writing.is_none();
         sent.map_err(|e| {
             (self.line, self.is_cache_stale) = (None, true);
             match e {
-                e if is_in_doubt => SqliteError::InDoubt(e.to_string()),
+                e if in_doubt.is_some() => SqliteError::InDoubt(e.to_string()),
                 // After `SQLITE_BUSY` a program may commit again, and the changes are gone.
                 e if e.code() == Some(ffi::SQLITE_BUSY) => SqliteError::Writer { is_full: false, why: e.to_string() },
                 e => e,
@@ -246,11 +253,12 @@ impl JoinedDatabase {
         })
     }
 
+    /// `in_doubt` gets the epoch of a writer that has begun the commit, as long as its outcome is not known.
     fn send_until_decided(
         &mut self,
         writing: &mut Option<Database>,
         may_send: bool,
-        is_in_doubt: &mut bool,
+        in_doubt: &mut Option<u64>,
     ) -> Result<(), SqliteError> {
         let mut lost_at = None;
         loop {
@@ -262,7 +270,7 @@ impl JoinedDatabase {
                         drop(self.catch_up());
                         return Ok(());
                     }
-                    SendOutcome::InDoubt => *is_in_doubt = true,
+                    SendOutcome::InDoubt => *in_doubt = Some(line.epoch),
                     SendOutcome::NotCommitted => (),
                 }
             }
@@ -270,13 +278,14 @@ impl JoinedDatabase {
             // A writer answers only when the earlier attempt has ended, there or with an earlier writer.
             match self.lock_at_writer(writing, may_send) {
                 Ok(ffi::SQLITE_OK) => {
-                    *is_in_doubt = false;
+                    *in_doubt = None;
                     if writing.is_some() {
                         return Ok(());
                     }
                 }
-                Ok(ffi::SQLITE_BUSY_SNAPSHOT) if *is_in_doubt => return self.find_changes(),
-                Ok(ffi::SQLITE_BUSY_SNAPSHOT) => return Err(StoreError::Conflict.into()),
+                Ok(ffi::SQLITE_BUSY_SNAPSHOT) => {
+                    return in_doubt.map_or(Err(StoreError::Conflict.into()), |epoch| self.find_changes(epoch));
+                }
                 Err(e) if is_late || e.code() != Some(ffi::SQLITE_BUSY) => return Err(e),
                 _ => std::thread::sleep(Duration::from_millis(5)),
             }
@@ -286,13 +295,19 @@ impl JoinedDatabase {
         }
     }
 
-    /// The database has changed while the outcome was in doubt. It succeeds if those are this connection's changes.
-    fn find_changes(&mut self) -> Result<(), SqliteError> {
+    /// The database has changed while the outcome was in doubt. It succeeds if those are this connection's changes, and
+    /// the writer of this epoch has committed them. A later one may have made the same bytes by a transaction of its own.
+    fn find_changes(&mut self, epoch: u64) -> Result<(), SqliteError> {
         self.member()?.member().reach_acknowledged().map_err(StoreError::from)?;
         let (file, lsn) = self.newest()?;
         let (version, is_changed) = FileVersion::of_file(file.as_ref(), lsn, self.cached)?;
         let found = self.changes.as_mut().zip(file.as_ref()).map(|(changes, file)| changes.are_in(file));
         if !is_changed || found.transpose()? != Some(true) {
+            return Err(StoreError::Conflict.into());
+        }
+        let lsn = file.as_ref().map(FileVersion::header_lsn).transpose()?.flatten().ok_or(StoreError::Conflict)?;
+        let commit = CommitId { lsn: lsn + 1, epoch };
+        if !self.member()?.member().outcome(commit, SEARCH_MAX).map_err(StoreError::from)? {
             return Err(StoreError::Conflict.into());
         }
         (self.file, self.cached) = (file, version);
@@ -303,7 +318,7 @@ impl JoinedDatabase {
     fn lower(&mut self, level: c_int) {
         self.level = self.level.min(level);
         if level <= ffi::SQLITE_LOCK_SHARED {
-            (self.line, self.changes) = (None, None);
+            (self.line, self.changes, self.is_acknowledged) = (None, None, false);
             self.is_behind &= level == ffi::SQLITE_LOCK_SHARED;
         }
         self.file.take_if(|_| level == ffi::SQLITE_LOCK_NONE);
@@ -475,6 +490,10 @@ impl Access {
 
     pub fn set_len(&mut self, len: u64) -> Result<(), SqliteError> {
         let Some(joined) = self.following_mut() else { return self.writing()?.set_len(len) };
+        // SQLite cuts the file after the commit, which has done so already.
+        if joined.is_acknowledged && joined.changes.is_none() && joined.cached.len() == len {
+            return Ok(());
+        }
         joined.changes()?.0.set_len(len)
     }
 
@@ -489,9 +508,16 @@ impl Access {
     }
 
     pub fn end_commit(&mut self) -> Result<(), SqliteError> {
+        if let Some(joined) = self.following_mut().filter(|joined| joined.level > ffi::SQLITE_LOCK_SHARED)
+            && !joined.is_acknowledged
+        {
+            // A transaction that has changed nothing is true only if the writer confirms the state that it has read.
+            joined.changes()?;
+        }
         if let Some(joined) = self.joined.as_mut().filter(|joined| joined.changes.is_some()) {
             joined.send(&mut self.writing, true)?;
         }
+        self.joined.iter_mut().for_each(|joined| joined.is_acknowledged = false);
         self.writing.as_mut().map_or(Ok(()), Database::end_commit)
     }
 }

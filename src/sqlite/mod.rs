@@ -31,7 +31,7 @@ mod message;
 mod methods;
 mod names;
 mod sending;
-pub(crate) mod serving;
+mod serving;
 mod shared;
 mod source;
 #[cfg(test)]

@@ -148,7 +148,7 @@ pub(super) enum SendOutcome {
 pub(super) struct WriterLine {
     socket: OwnedFd,
     member: Member,
-    epoch: u64,
+    pub epoch: u64,
 }
 
 impl WriterLine {

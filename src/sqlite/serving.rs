@@ -1,6 +1,7 @@
 //! The writer's side of the transactions that other processes [send](crate::sqlite::sending). Each has a connection to the
 //! control socket, and a thread that acts as a connection of this process: it holds the database's write lock, and commits.
 
+use crate::engine::disk::connection::peer;
 use crate::engine::disk::door::ON_TRANSACTION;
 use crate::engine::disk::limits::start_thread;
 use crate::lsn::Lsn;
@@ -14,17 +15,19 @@ use crate::store::{Store, WeakStore};
 use libsqlite3_sys as ffi;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{RecvFlags, Shutdown};
+use rustix::process::{Pid, test_kill_process};
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The most transactions of other processes at a time. Further ones are told that the database is busy.
 const SERVED_MAX: usize = 256;
-/// A transaction that waits for its process looks this often whether the store is still wanted.
+/// A transaction that waits for its process looks this often whether that process and the store are still there.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// From now on this process commits the transactions that others send for the store.
-pub(crate) fn serve(store: &Store) {
+/// From now on this process commits the transactions that others send for the store. A mount does not call this: programs
+/// on it lock their databases in the kernel, and would not see these transactions' locks.
+pub(super) fn serve(store: &Store) {
     if !store.volume().is_here() {
         return;
     }
@@ -66,7 +69,7 @@ fn admit(name: &str, socket: OwnedFd) {
 
 /// Takes the write lock of a database, unless that has changed since `version`. Returns SQLite's result code.
 fn lock(store: &Store, path: &str, version: FileVersion, opened: Lsn) -> Result<Result<Database, u8>, SqliteError> {
-    let mut database = Database::open(store.clone(), path, true)?.cached_from(version);
+    let mut database = Database::open(store.clone(), path, version.len() == 0)?.cached_from(version);
     if store.volume().rewound_at() >= opened {
         return Err(SqliteError::Rewound);
     }
@@ -86,10 +89,14 @@ pub(super) const CHANGED: u8 = u8::MAX;
 /// Ends when the other process hangs up, or sends what makes no sense. Changes without a commit are dropped.
 fn serve_one(store: &Store, socket: &OwnedFd) -> Result<(), SqliteError> {
     set_socket_timeout(socket, Timeout::Recv, Some(LOOK)).map_err(std::io::Error::from)?;
+    // A child of a killed process may keep its socket open.
+    let process = peer(socket).ok().and_then(|peer| Pid::from_raw(peer.pid));
+    let is_gone = || process.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH));
+    let goes_on = || store.volume().takes_writes() && !is_gone();
     let mut database = None;
     loop {
         let message = match SentMessage::receive(socket, RecvFlags::empty()) {
-            Err(e) if e.kind() == std::io::ErrorKind::WouldBlock && store.volume().takes_writes() => continue,
+            Err(e) if e.kind() == std::io::ErrorKind::WouldBlock && goes_on() => continue,
             Err(_) => return Ok(()),
             Ok(message) => message,
         };

@@ -53,6 +53,16 @@ impl FileVersion {
         [self.lsn.0, self.blocks.len, self.blocks.root.0, self.header.map_or(0, |header| header.0)]
     }
 
+    pub fn len(self) -> u64 {
+        self.blocks.len
+    }
+
+    /// The address of the record that made the file's header. None if it has none.
+    pub fn header_lsn(file: &ReadFile) -> Result<Option<Lsn>, StoreError> {
+        let Some((state, blocks)) = file.blocks() else { return Ok(None) };
+        blocks.page(state, 0)?.map(|header| Ok(state.view.read(header)?.lsn())).transpose()
+    }
+
     pub fn of_numbers([lsn, len, root, header]: [u64; 4]) -> FileVersion {
         let blocks = Blocks { len, root: PageId(root) };
         FileVersion { lsn: Lsn(lsn), blocks, header: (header != 0).then_some(PageId(header)) }

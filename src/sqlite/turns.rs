@@ -116,7 +116,7 @@ impl TurnFiles {
 
     /// Whether no other process has the turn.
     pub fn is_free(&self) -> bool {
-        self.0.first().is_none_or(|(_, file)| lock_in(file, TURN).is_none())
+        self.0.iter().all(|(_, file)| lock_in(file, TURN).is_none())
     }
 
     pub fn queue(&self, wait: TurnWait) {

@@ -197,13 +197,40 @@ with connect(volume) as db:
             db.execute("COMMIT")
             self.assertEqual(db.execute("SELECT * FROM t, pragma_integrity_check").fetchall(), [(3, "ok")])
 
-    def test_the_mount_commits_for_the_extension(self):
+    def test_the_extension_only_reads_beside_a_mount(self):
         volume, at = self.volume(), self.dir / "files"
         at.mkdir()
+        run(QUORATE, "sqlite", volume, "db", "CREATE TABLE t AS SELECT 7 AS n")
         self.start("mount", volume, at)
         with connect(volume) as db:
-            db.executescript("CREATE TABLE t(n); INSERT INTO t VALUES (7)")
-        self.assertEqual(run(QUORATE, "sqlite", volume, "db", "SELECT n FROM t"), "7")
+            db.execute("PRAGMA busy_timeout = 0")
+            self.assertRaisesRegex(sqlite3.OperationalError, "locked", db.execute, "DELETE FROM t")
+            self.assertEqual(db.execute("SELECT n FROM t").fetchall(), [(7,)])
+
+    def test_a_sent_transaction_that_shrinks_the_file_or_changes_nothing_commits(self):
+        volume = self.volume()
+        other = self.python(SERVANT, volume)
+        self.ask(other, "CREATE TABLE t AS SELECT randomblob(200000) AS x")
+        with connect(volume) as db:
+            db.executescript("DELETE FROM t; VACUUM; BEGIN IMMEDIATE; COMMIT; INSERT INTO t VALUES (1); UPDATE t SET x = 1")
+        self.assertEqual(self.ask(other, "SELECT x, page_count FROM t, pragma_page_count"), "[(1, 2)]")
+
+    def test_a_killed_process_loses_its_lock_although_its_child_lives(self):
+        script = """
+with connect(volume) as db:
+    db.execute("BEGIN IMMEDIATE")
+    if os.fork():
+        print("locked", flush=True)
+    sys.stdin.read()
+    os._exit(0)
+"""
+        volume = self.volume()
+        with connect(volume) as db:
+            db.executescript("CREATE TABLE t(n); PRAGMA busy_timeout = 60000")
+            holder = self.python(script, volume)
+            self.line(holder)
+            self.kill(holder)
+            db.execute("INSERT INTO t VALUES (1)")
 
     def test_a_full_disk_refuses_a_sent_transaction_whole(self):
         volume = self.volume(self.disk("disk", 300, "ext4"))
