@@ -75,15 +75,20 @@ fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry
         let mut at = gap.from;
         while looks.next().is_some()
             && let Some(own) = parts.get(parts.partition_point(|part| part.end <= at))
-            && !has_group(dir, at, own.epoch, geometry)
             && let Some(part) = parts[..parts.partition_point(|part| part.begin < at)].last()
         {
             let to = at.min(part.end);
-            at = Lsn(to.0 - 1).floor(format::FRAME).max(part.begin);
-            if verified_end(dir, at, to, geometry, part.epoch) >= to {
+            let from = Lsn(to.0 - 1).floor(format::FRAME).max(part.begin);
+            let (name, offset) = FileName::segment_of(from, geometry.pg_size);
+            let is_written = dir.holes(name, offset..offset + 1, 1).is_ok_and(|holes| holes.is_empty());
+            if !is_written
+                || has_group(dir, at, own.epoch, geometry)
+                || verified_end(dir, from, to, geometry, part.epoch) >= to
+            {
                 break;
             }
-            found.push(Gap { from: at, to });
+            found.push(Gap { from, to });
+            at = from;
         }
     }
     found
