@@ -1,6 +1,7 @@
 //! Decides when a member whose follower fails is stuck. Most errors pass: a writer has freed log, or changed the keys.
 
-use crate::error::{OpenError, ReadError};
+use crate::engine::format::record::RecordFault;
+use crate::error::{OpenError, ReadError, SlotFault};
 use crate::keys::KeyError;
 use crate::lsn::Lsn;
 use crate::members::{FollowError, Stuck, StuckKind};
@@ -24,6 +25,11 @@ pub(super) struct FollowFailure {
     newest: Stuck,
 }
 
+fn is_of_unknown_key(error: &FollowError) -> bool {
+    let FollowError::Read(ReadError::Lost { slots, .. }) = error else { return false };
+    slots.0.iter().any(|(_, fault)| matches!(fault, SlotFault::Damaged(why) if *why == RecordFault::Seal.to_string()))
+}
+
 impl FollowFailure {
     pub fn new(now: Duration, seen: Lsn) -> FollowFailure {
         let newest =
@@ -32,7 +38,8 @@ impl FollowFailure {
     }
 
     pub fn add(&mut self, now: Duration, error: &FollowError) {
-        if self.diverged.is_some() {
+        // Another thread may meet a record of the new key after the key was found to be missing.
+        if self.diverged.is_some() || self.newest.kind == StuckKind::LockedOut && is_of_unknown_key(error) {
             return;
         }
         self.newest.cause = error.to_string();
@@ -80,6 +87,11 @@ mod tests {
             'd' => FollowError::Diverged { seen: Lsn(9), end: Lsn(5) },
             'k' => OpenError::Key(KeyError::Missing { needed: Vec::new() }).into(),
             'u' => OpenError::Key(KeyError::Unavailable { id: "kms".into(), why: "down".into() }).into(),
+            's' => {
+                let faults = vec![(crate::lsn::Slot(0), SlotFault::Damaged(RecordFault::Seal.to_string()))];
+                ReadError::Lost { page: crate::PageId::ROOT, lsn: Lsn(9), slots: crate::error::SlotFaults(faults) }
+                    .into()
+            }
             _ => ReadError::OtherVolume.into(),
         };
         for (errors, last_ms, asked_ms, want) in [
@@ -90,6 +102,8 @@ mod tests {
             ("rrru", 1000, 1000, Some(Unreadable)),
             ("rk", 0, 0, Some(LockedOut)),
             ("ku", 0, 0, Some(Unreadable)),
+            ("ks", 0, 0, Some(LockedOut)),
+            ("ssss", 1000, 1000, Some(Unreadable)),
             ("dk", 0, 0, Some(Diverged)),
         ] {
             let mut failure = FollowFailure::new(Duration::ZERO, Lsn(9));
