@@ -1,7 +1,7 @@
 //! The command, on a store whose writer was killed.
 
 use super::*;
-use crate::command::{ok, text};
+use crate::command::{ok, run, text};
 
 fn listing(notes: &Notes) -> String {
     notes.iter().map(|(key, value)| format!("{key}\t{value}\n")).collect()
@@ -26,7 +26,11 @@ fn the_command_reads_and_merges_the_journal_of_a_killed_writer() {
     assert_eq!(dump.lines().count(), 1 + notes.len());
     assert_eq!(ok(&["tables", v]), "notes  (keys: u64, values: str)\n");
     println!("{}", ok(&["info", v]));
-    println!("{}", ok(&["verify", v]));
+    // The kill may have left two slots without the last commit.
+    let verified = run(&["verify", v]);
+    let lacking = verified.err.lines().chain(verified.out.lines()).filter(|line| line.starts_with("slot "));
+    let only_lags = lacking.map(|line| line.ends_with("it was never written there")).reduce(|a, b| a && b);
+    assert!(verified.code == 0 || only_lags == Some(true), "{} {}", verified.out, verified.err);
     assert!(has_journal(newest(&killed)));
 
     let file = dir.path().join("notes.jsonl");
