@@ -80,8 +80,9 @@ fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry
             let to = at.min(part.end);
             let from = Lsn(to.0 - 1).floor(format::FRAME).max(part.begin);
             let (name, offset) = FileName::segment_of(from, geometry.pg_size);
-            let is_written = dir.holes(name, offset..offset + 1, 1).is_ok_and(|holes| holes.is_empty());
-            if !is_written
+            let all = offset..offset + (to - from);
+            let is_hole = or_whole(dir.holes(name, all.clone(), 1), &all).is_ok_and(|holes| holes.contains(&all));
+            if is_hole
                 || has_group(dir, at, own.epoch, geometry)
                 || verified_end(dir, from, to, geometry, part.epoch) >= to
             {
