@@ -445,6 +445,10 @@ impl Access {
 
     pub fn len(&mut self) -> Result<u64, SqliteError> {
         let Some(joined) = self.following_mut() else { return self.writing()?.len() };
+        // SQLite asks after a commit that has cut the file. That commit stands, so nothing may fail here.
+        if joined.is_acknowledged && joined.changes.is_none() {
+            return Ok(joined.cached.len());
+        }
         joined.catch_up()?;
         joined.changes.as_ref().map_or_else(|| joined.with(|file| Ok(file.len())), |changes| Ok(changes.len))
     }
@@ -490,10 +494,6 @@ impl Access {
 
     pub fn set_len(&mut self, len: u64) -> Result<(), SqliteError> {
         let Some(joined) = self.following_mut() else { return self.writing()?.set_len(len) };
-        // SQLite cuts the file after the commit, which has done so already.
-        if joined.is_acknowledged && joined.changes.is_none() && joined.cached.len() == len {
-            return Ok(());
-        }
         joined.changes()?.0.set_len(len)
     }
 
