@@ -18,6 +18,9 @@ use std::path::PathBuf;
 /// The members of connections that only read, by their directories.
 static STORES: Mutex<Vec<(Vec<PathBuf>, WeakSource)>> = Mutex::new(Vec::new());
 
+/// See [`register_by_uri`].
+static FIXED_OPTIONS: std::sync::OnceLock<Options> = std::sync::OnceLock::new();
+
 /// Registers the VFS `quorate`. Returns the result code of an extension's entry point.
 ///
 /// # Safety
@@ -46,6 +49,16 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
     })
 }
 
+/// Registers the extension's VFS in the linked SQLite, for the torture test, and returns its name. Volumes are opened with
+/// the options of the first call.
+///
+/// # Errors
+/// [`SqliteError::Register`].
+pub fn register_by_uri(options: &Options) -> Result<&'static str, SqliteError> {
+    FIXED_OPTIONS.get_or_init(|| options.clone());
+    vfs::register_by_uri(SqliteApi::LINKED).map(|()| "quorate")
+}
+
 /// Closes the volumes that no transaction uses. At an exit that leaves them clean. A child gets no lock and no sleeping thread.
 extern "C" fn close_unused() {
     // A panic must not reach the C library. It is recorded, and the next open recovers.
@@ -53,6 +66,9 @@ extern "C" fn close_unused() {
 }
 
 fn options([pack, stagger]: [Option<bool>; 2]) -> Options {
+    if let Some(fixed) = FIXED_OPTIONS.get() {
+        return fixed.clone();
+    }
     let key = std::env::var_os("QUORATE_KEY_FILE").filter(|name| !name.is_empty());
     // The length of a packed page would tell something of encrypted contents.
     let options = Options::default().pack(pack.unwrap_or(key.is_none())).stagger(stagger.unwrap_or(true));

@@ -47,7 +47,7 @@ use source::Source;
 pub use database::check_no_journal;
 pub use error::{SqliteError, last_error};
 #[doc(hidden)]
-pub use extension::init_extension;
+pub use extension::{init_extension, register_by_uri};
 
 /// Registers a VFS whose databases are files of the store, and returns its name. That is `quorate`, or `quorate-2` and
 /// so on while other stores have the names before it. A second call for a store returns the same name.

@@ -72,7 +72,9 @@ impl NodeLine {
         let Some((kind, waiter)) = self.open.lock().remove(&id) else { return };
         ledger.end(id, kind, &answer);
         drop(ledger);
-        if matches!((kind, &answer), (CallKind::Commit | CallKind::Ballast, NodeAnswer::Done { .. })) {
+        if matches!((kind, &answer), (CallKind::Commit | CallKind::Ballast, NodeAnswer::Done { .. }))
+            && !self.is_sql_writer()
+        {
             *self.board.writer.lock() = self.name;
         }
         // The caller may have given up waiting.
@@ -177,8 +179,14 @@ fn draw_call(random: &mut Xorshift, with_sql: bool) -> NodeCall {
 }
 
 fn call_once(board: &Switchboard, random: &mut Xorshift, with_sql: bool) {
-    let call = draw_call(random, with_sql);
-    let nodes = board.nodes.lock().clone();
+    let mut call = draw_call(random, with_sql);
+    let mut nodes = board.nodes.lock().clone();
+    let is_for_sql_writer = call.reads == ListSet::SQL && random.index(2) == 0;
+    nodes.retain(|node| node.is_sql_writer() == is_for_sql_writer);
+    if is_for_sql_writer && call.kind == CallKind::Read {
+        // With the extension a commit that has returned is visible in all processes.
+        call.kind = CallKind::FreshRead;
+    }
     let name = *board.writer.lock();
     // One commit in four goes to any node. That finds a new writer, and tempts an old one.
     let writer = nodes.iter().find(|node| node.name == name && call.kind == CallKind::Commit && random.index(4) > 0);

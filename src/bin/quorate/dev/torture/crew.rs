@@ -26,6 +26,7 @@ pub enum Duty {
     Owner,
     Heir(u8),
     Reader,
+    SqlWriter(usize),
     Backup,
     Standby,
     StandbyReader,
@@ -38,6 +39,7 @@ impl Duty {
             Duty::Heir(0) => "heir-0",
             Duty::Heir(_) => "heir-1",
             Duty::Reader => "reader",
+            Duty::SqlWriter(number) => super::sql_writers::NAMES[number],
             Duty::Backup => "backup",
             Duty::Standby => "standby",
             Duty::StandbyReader => "standby-reader",
@@ -54,6 +56,8 @@ impl Duty {
             (features.heirs, Duty::Heir(0)),
             (features.heirs, Duty::Heir(1)),
             (features.reader, Duty::Reader),
+            (features.sql, Duty::SqlWriter(0)),
+            (features.sql, Duty::SqlWriter(1)),
             (features.shipping == BackupPlace::Beside, Duty::Backup),
             (features.standby, Duty::Standby),
             (features.standby, Duty::StandbyReader),
@@ -131,13 +135,14 @@ impl Launch {
             Duty::Owner => command.args(["torture-node", "--open"]).arg(main),
             Duty::Heir(tier) => command.args(["torture-node", "--tier", &tier.to_string()]).arg(main),
             Duty::Reader => command.arg("torture-node").arg(main),
+            Duty::SqlWriter(_) => command.args(["torture-node", "--sql-writer"]).arg(main),
             Duty::StandbyReader => command.arg("torture-node").arg(standby),
             Duty::Backup => {
                 command.args(["backup", "run", "--rpo", &render::duration(super::RPO)]).arg(main).arg(&self.url)
             }
             Duty::Standby => command.args(["follow", "--poll", "200ms", "--from", &self.url]).arg(standby),
         };
-        if !matches!(duty, Duty::Backup | Duty::Standby) {
+        if !matches!(duty, Duty::Backup | Duty::Standby | Duty::SqlWriter(_)) {
             command.arg("--copy").arg(self.logs.join(format!("{}.copy", duty.name())));
         }
         if duty.may_write() && self.features.shipping == BackupPlace::InWriter {

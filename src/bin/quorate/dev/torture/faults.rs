@@ -38,7 +38,11 @@ impl TortureRound<'_> {
         let disk = self.grounds.disk(self.site, az);
         self.tell(format_args!("begin {} (disk {az}, writer {})", name_of(&fault), self.crew.writer().name()))?;
         let undoing = match fault {
-            InjectedFault::KillWriter => self.kill(self.crew.writer()),
+            InjectedFault::KillWriter => {
+                let undoing = self.kill(self.crew.writer());
+                self.kill_sql_writer()?;
+                undoing
+            }
             InjectedFault::KillMember => {
                 let member = self.any_member();
                 self.kill(member)
@@ -114,7 +118,9 @@ impl TortureRound<'_> {
 
     /// A node that is not the writer.
     fn any_member(&mut self) -> Duty {
-        let is_member = |duty: &Duty| matches!(duty, Duty::Heir(_) | Duty::Reader) && *duty != self.crew.writer();
+        let is_member = |duty: &Duty| {
+            matches!(duty, Duty::Heir(_) | Duty::Reader | Duty::SqlWriter(_)) && *duty != self.crew.writer()
+        };
         let members: Vec<Duty> = self.crew.duties.iter().copied().filter(is_member).collect();
         // The plan chooses these faults only where there is a member.
         members[self.random.index(members.len())]
@@ -133,7 +139,7 @@ impl TortureRound<'_> {
     /// Continues a stopped process. A node first gets the calls that it is most tempted to answer from its old state.
     fn go_on(&mut self, duty: Duty) -> Result<(), Halt> {
         let is_paused = self.board.ledger.lock().is_paused;
-        if let Some(line) = self.crew.line(duty).filter(|_| !is_paused) {
+        if let Some(line) = self.crew.line(duty).filter(|line| !is_paused && !line.is_sql_writer()) {
             for kind in [CallKind::Commit, CallKind::FreshRead] {
                 line.send(NodeCall { kind, reads: ListSet::STORE, appends: ListSet::default() });
             }

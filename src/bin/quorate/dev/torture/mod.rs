@@ -17,6 +17,7 @@ mod operations;
 mod plan;
 mod round;
 mod settle;
+mod sql_writers;
 mod stock;
 mod timeline;
 mod wire;

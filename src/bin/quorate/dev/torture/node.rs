@@ -2,6 +2,8 @@
 
 #[cfg(feature = "sqlite")]
 mod sql;
+#[cfg(feature = "sqlite")]
+mod sql_writer;
 mod watcher;
 
 use super::lists::{self, ListEnd, ListSet};
@@ -43,6 +45,10 @@ pub struct NodeArguments {
     /// Keep a copy of a table in this file, by a watch
     #[arg(long)]
     copy: Option<PathBuf>,
+    /// Only use SQLite, as a program with the loadable extension does
+    #[cfg(feature = "sqlite")]
+    #[arg(long)]
+    sql_writer: bool,
 }
 
 enum NodeStore {
@@ -78,6 +84,10 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
     }
     if let Some(url) = &arguments.backup {
         options = options.backup(Backup::to(Bucket::url(url).map_err(CliError::usage)?).rpo(super::RPO));
+    }
+    #[cfg(feature = "sqlite")]
+    if arguments.sql_writer {
+        return sql_writer::run(ctx, &arguments.volume, &options);
     }
     let at = arguments.volume.0.clone();
     let store = match arguments.open {

@@ -314,8 +314,8 @@ impl<'t> TortureRound<'t> {
 
     /// Kills the processes that write or ship the volume, and keeps them down.
     pub fn take_down_writers(&mut self) {
-        let others = self.crew.duties.iter().copied().filter(|duty| duty.may_write() || *duty == Duty::Backup);
-        let mut duties: Vec<Duty> = others.collect();
+        let is_meant = |duty: &Duty| duty.may_write() || matches!(duty, Duty::Backup | Duty::SqlWriter(_));
+        let mut duties: Vec<Duty> = self.crew.duties.iter().copied().filter(is_meant).collect();
         // The writer goes last, or an heir would take over.
         duties.sort_by_key(|duty| *duty == self.crew.writer());
         duties.into_iter().for_each(|duty| self.crew.take_down(duty, Downtime::Operation));

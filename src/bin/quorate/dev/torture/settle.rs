@@ -154,6 +154,9 @@ impl TortureRound<'_> {
     fn lack_of_node(&mut self, duty: Duty, end: ListEnd) -> Option<(Breach, String)> {
         let name = duty.name();
         let Some(line) = self.crew.line(duty) else { return Some((Breach::Heals, format!("{name} does not start"))) };
+        if line.is_sql_writer() {
+            return self.lack_of_sql_writer(duty, &line).map(|lack| (Breach::Heals, lack));
+        }
         match wait_for(&line.probe(CallKind::Read)) {
             NodeAnswer::Done { seen, .. } if seen[0].1.len >= end.len && seen[0].1.id >= self.first_id => None,
             NodeAnswer::Done { .. } => Some((Breach::Tells, format!("{name} shows an old state as its newest"))),

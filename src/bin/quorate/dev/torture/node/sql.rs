@@ -4,12 +4,12 @@ use super::NodeStore;
 use crate::cli_error::CliError;
 use crate::commands::sqlite::connection::Connection;
 use crate::dev::torture::lists::{ListEnd, SQL_LIST};
-use crate::dev::torture::wire::{CallKind, NodeAnswer, NodeCall};
+use crate::dev::torture::wire::{NodeAnswer, NodeCall};
 use quorate::Store;
 use serde_json::Value;
 use std::cell::RefCell;
 
-const DATABASE: &str = "list.db";
+pub const DATABASE: &str = "list.db";
 
 thread_local! {
     /// Each thread has a connection of its own. It is dropped after an error, which also ends its transaction.
@@ -40,11 +40,35 @@ fn end(db: &Connection) -> Result<ListEnd, CliError> {
     Ok(ListEnd { len: number(0) as usize, id: number(1) })
 }
 
-fn failure(error: CliError) -> NodeAnswer {
+pub fn failure(error: CliError) -> NodeAnswer {
     match error.message.contains("malformed") || error.message.contains("not a database") {
         true => NodeAnswer::Damaged(error.message),
         false => NodeAnswer::Refused(error.message),
     }
+}
+
+/// The answer to a call whose `COMMIT` has failed. Some errors promise that nothing was committed.
+fn failure_of_commit(error: CliError) -> NodeAnswer {
+    let has = |words: &str| error.message.contains(words);
+    let is_refused = has("has not committed the transaction") || has("database is locked");
+    if is_refused && !has("is not known") {
+        NodeAnswer::Refused(error.message)
+    } else {
+        NodeAnswer::Unknown(error.message)
+    }
+}
+
+/// Reads the list's end, and appends to it if the call says so. One entry in eight takes several pages.
+pub fn work(db: &Connection, id: u64, call: NodeCall) -> Result<NodeAnswer, CliError> {
+    let done = |end| NodeAnswer::Done { seen: vec![(SQL_LIST, end)], lsn: 0 };
+    if call.appends.is_empty() {
+        return Ok(done(end(db)?));
+    }
+    rows(db, "BEGIN IMMEDIATE")?;
+    let end = end(db)?;
+    let bytes = if id.is_multiple_of(8) { 12_000 } else { 500 };
+    rows(db, &format!("INSERT INTO list VALUES ({}, {id}, zeroblob({bytes}))", end.len + 1))?;
+    Ok(rows(db, "COMMIT").map_or_else(failure_of_commit, |_| done(end)))
 }
 
 impl SqlList {
@@ -67,22 +91,17 @@ impl SqlList {
     }
 
     pub fn answer(&self, id: u64, call: NodeCall) -> NodeAnswer {
-        let done = |end| NodeAnswer::Done { seen: vec![(SQL_LIST, end)], lsn: 0 };
-        self.with(|db| {
-            if call.kind == CallKind::Read {
-                return Ok(done(end(db)?));
-            }
-            rows(db, "BEGIN IMMEDIATE")?;
-            let end = end(db)?;
-            rows(db, &format!("INSERT INTO list VALUES ({}, {id}, zeroblob(500))", end.len + 1))?;
-            Ok(rows(db, "COMMIT").map_or_else(|e| NodeAnswer::Unknown(e.message), |_| done(end)))
-        })
+        self.with(|db| work(db, id, call))
     }
 
     /// Adds this list to an audit of the others.
     pub fn complete(&self, audit: NodeAnswer) -> NodeAnswer {
         let NodeAnswer::Audited(mut lists) = audit else { return audit };
         self.with(|db| {
+            // The writer may still be in the commit of a process that was killed.
+            if rows(db, "BEGIN IMMEDIATE; ROLLBACK").is_err_and(|e| e.message.contains("database is locked")) {
+                return Ok(NodeAnswer::Refused("a transaction of SQLite is under way".into()));
+            }
             let findings = rows(db, "PRAGMA integrity_check")?;
             if findings != [["ok"]] {
                 return Ok(NodeAnswer::Damaged(format!("SQLite's integrity check says {}", Value::from(findings))));
