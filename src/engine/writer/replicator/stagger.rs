@@ -18,8 +18,8 @@ pub const LATE: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
 pub struct Stagger {
-    /// For each slot, the number of its last write among all that have ended.
-    ended: [u64; SLOTS],
+    /// For each AZ, the number of its last write among all that have ended.
+    ended: [u64; SLOTS / 2],
     /// Since when writes are put off.
     since: Option<Duration>,
     /// The end of the sealed log, and since when it lies there.
@@ -31,7 +31,7 @@ pub struct Stagger {
 impl Stagger {
     /// A log write to the slot has ended.
     pub fn wrote(&mut self, slot: Slot) {
-        self.ended[slot.index()] = self.ended.iter().max().map_or(0, |last| last + 1);
+        self.ended[slot.az()] = self.ended.iter().max().map_or(0, |last| last + 1);
     }
 
     /// All slots are to get the log below `end` without a delay.
@@ -63,10 +63,11 @@ impl Stagger {
         later
     }
 
-    /// The slots, the fastest first: those that had the newest group first.
+    /// The slots, the fastest first: those that had the newest group first. The slots of an AZ count as equally fast,
+    /// because they can share a flush: four slots of two AZs need two flushes, and four of three AZs need three.
     fn ranking(&self, quorum: &QuorumState) -> [Slot; SLOTS] {
         let mut slots = Slot::ALL;
-        slots.sort_unstable_by_key(|slot| (Reverse(quorum.cursor(*slot)), self.ended[slot.index()], *slot));
+        slots.sort_unstable_by_key(|slot| (Reverse(quorum.cursor(*slot)), self.ended[slot.az()], *slot));
         slots
     }
 
@@ -138,6 +139,14 @@ mod tests {
         assert_eq!((log.send(), log.stagger.due(&log.quorum)), (vec![], Some(LAG_MAX)));
         log.now = LAG_MAX;
         assert_eq!((log.send(), log.stagger.due(&log.quorum)), (vec![0, 1], None));
+    }
+
+    #[test]
+    fn the_first_four_slots_are_those_of_two_azs() {
+        let mut log = Log::new();
+        assert_eq!(log.commit(LAG_BYTES).len(), 6);
+        log.end(&[0, 2, 4, 5, 3, 1]);
+        assert_eq!(log.commit(4096), [2, 3, 4, 5]);
     }
 
     #[test]
