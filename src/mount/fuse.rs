@@ -5,6 +5,7 @@ use crate::mount::error::{CallError, MountNotices, Notice};
 use crate::mount::file_system::{FileSystem, Inode, nanos};
 use crate::mount::kernel_cache::{Caller, DIRECT, KernelCache, kernel_is_coherent};
 use crate::mount::linger::Linger;
+use crate::mount::listeners::Listeners;
 use crate::mount::names::{NAME_MAX, Name};
 use crate::mount::positions::{END, FIRST, Positions, Resume};
 use crate::store::commit::is_full;
@@ -34,6 +35,7 @@ const TTL: Duration = Duration::from_secs(1);
 pub(super) struct Fuse {
     files: Arc<FileSystem>,
     linger: Arc<Linger>,
+    listeners: Arc<Listeners>,
     cache: Arc<KernelCache>,
     notices: Arc<MountNotices>,
     /// The kernel's references to each inode.
@@ -106,11 +108,12 @@ macro_rules! answer {
         answer!($fuse, $reply, $call, () => $reply.ok())
     };
     ($fuse:ident, $reply:ident, $call:expr, $value:pat => $ok:expr) => {{
-        match $fuse.run(|| $call) {
+        let (result, rests) = $fuse.listeners.work(|| $fuse.run(|| $call));
+        match result {
             Ok($value) => $ok,
             Err(errno) => $reply.error(errno),
         }
-        $fuse.linger.after_answer();
+        if rests { $fuse.listeners.rest() } else { $fuse.linger.after_answer() }
     }};
 }
 
@@ -121,9 +124,9 @@ impl Fuse {
         cache: Arc<KernelCache>,
         notices: Arc<MountNotices>,
     ) -> Fuse {
-        let (references, positions, handles) = Default::default();
+        let (listeners, references, positions, handles) = Default::default();
         let [postgres, mariadb, split] = [const { Once::new() }; 3];
-        Fuse { files, linger, cache, notices, references, positions, handles, postgres, mariadb, split }
+        Fuse { files, linger, listeners, cache, notices, references, positions, handles, postgres, mariadb, split }
     }
 
     fn run<R>(&self, call: impl FnOnce() -> Result<R, CallError>) -> Result<R, Errno> {
@@ -144,6 +147,19 @@ impl Fuse {
     fn referenced(&self, inode: Inode) -> FileAttr {
         *self.references.lock().entry(inode.number).or_default() += 1;
         attr(inode)
+    }
+
+    fn drop_references(&self, number: u64, count: u64) {
+        // Held to the end. Otherwise the file could be opened and removed in between, and would go while it is open.
+        let mut references = self.references.lock();
+        let Entry::Occupied(mut left) = references.entry(number) else { return };
+        *left.get_mut() = left.get().saturating_sub(count);
+        if *left.get() == 0 {
+            left.remove();
+            self.cache.forget(number);
+            // After an error the next mount removes the file.
+            self.files.forget(number).unwrap_or_else(|e| self.notices.tell(Notice::Failed(e)));
+        }
     }
 
     /// Runs a call that finds or makes a name.
@@ -239,16 +255,8 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, count: u64) {
-        // Held to the end. Otherwise the file could be opened and removed in between, and would go while it is open.
-        let mut references = self.references.lock();
-        let Entry::Occupied(mut left) = references.entry(number(inode)) else { return };
-        *left.get_mut() = left.get().saturating_sub(count);
-        if *left.get() == 0 {
-            left.remove();
-            self.cache.forget(number(inode));
-            // After an error the next mount removes the file.
-            self.files.forget(number(inode)).unwrap_or_else(|e| self.notices.tell(Notice::Failed(e)));
-        }
+        // The kernel forgets many inodes in one request, so this thread cannot rest now.
+        self.listeners.work_without_rest(|| self.drop_references(number(inode), count));
     }
 
     fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
@@ -491,8 +499,10 @@ impl fuser::Filesystem for Fuse {
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
         let volume = self.files.store.volume();
-        let (capacity, size) = (self.files.quota.measure(volume), volume.page_size() as u32);
-        reply.statfs(capacity.pages, capacity.free, capacity.free, 0, 0, size, NAME_MAX as u32, size);
+        let size = volume.page_size() as u32;
+        answer!(self, reply, Ok(self.files.quota.measure(volume)), room => {
+            reply.statfs(room.pages, room.free, room.free, 0, 0, size, NAME_MAX as u32, size)
+        });
     }
 }
 

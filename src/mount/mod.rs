@@ -19,6 +19,7 @@ pub(crate) mod file_system;
 mod fuse;
 mod kernel_cache;
 mod linger;
+mod listeners;
 mod names;
 mod positions;
 mod queue;
