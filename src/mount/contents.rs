@@ -10,6 +10,7 @@ use crate::store::error::StoreError;
 use crate::store::file;
 use crate::store::pages::ReadPages;
 use crate::store::snapshot::TxnSnapshot;
+use crate::volume::mtr::Mtr;
 use fuser::Errno;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,8 +33,17 @@ fn holes(state: &TxnSnapshot, blocks: Blocks, among: Range<u64>) -> Result<u64, 
 impl FileSystem {
     fn contents(&self, number: u64) -> Result<(TxnSnapshot, Blocks), StoreError> {
         let state = TxnSnapshot::new(self.newest()?);
-        let (_, blocks) = file::contents_of(&self.catalogue, &state, number)?;
+        let blocks = self.block_map(&state, number)?;
         Ok((state, blocks))
+    }
+
+    fn block_map(&self, state: &TxnSnapshot, number: u64) -> Result<Blocks, StoreError> {
+        if let Some(blocks) = self.block_maps.get(number, state.view.lsn()) {
+            return Ok(blocks);
+        }
+        let (_, blocks) = file::contents_of(&self.catalogue, state, number)?;
+        self.block_maps.keep(number, state.view.lsn(), blocks);
+        Ok(blocks)
     }
 
     /// The blocks that hold some bytes.
@@ -47,7 +57,7 @@ impl FileSystem {
     pub fn read(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, CallError> {
         let (view, queued) = self.with_queued(Some(number))?;
         let state = TxnSnapshot::new(view);
-        let (_, blocks) = file::contents_of(&self.catalogue, &state, number)?;
+        let blocks = self.block_map(&state, number)?;
         let mut bytes = vec![0; len_after(&queued, number, blocks.len).saturating_sub(offset).min(len as u64) as usize];
         let ahead = self.sequences.after(number, offset..offset + bytes.len() as u64, state.page_size() as u64);
         let ahead = ahead.start..ahead.end.min(blocks.len.div_ceil(state.page_size() as u64));
@@ -69,11 +79,15 @@ impl FileSystem {
         change: impl Fn(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
     ) -> Result<(), CallError> {
         self.commit_queue()?;
-        Ok(self.append(|edit| file::change(&self.catalogue, edit, number, &change))?)
+        Ok(self.append(&self.opened, |edit| file::change(&self.catalogue, edit, number, &change))?)
     }
 
-    pub(super) fn append(&self, apply: impl FnMut(&mut Edit) -> Result<(), StoreError>) -> Result<(), StoreError> {
-        let commit = self.store.inner.change_files((self.catalogue, &self.opened), &BTreeMap::new(), apply)?;
+    pub(super) fn append(
+        &self,
+        like: &Mtr,
+        apply: impl FnMut(&mut Edit) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let commit = self.store.inner.change_files((self.catalogue, like), &BTreeMap::new(), apply)?;
         if commit.lsn().0 >= self.sent.load(Ordering::Relaxed) + UNSENT_MAX {
             self.sent.store(commit.lsn().0, Ordering::Relaxed);
             commit.send();
@@ -83,24 +97,28 @@ impl FileSystem {
 
     /// Brings the blocks that a write changes into the cache, and counts those that are new.
     fn prepare(&self, number: u64, written: Range<u64>) -> Result<u64, StoreError> {
+        let volume = self.store.volume();
+        let count = |blocks: Blocks| blocks.len.div_ceil(volume.page_size() as u64);
+        let all = written.end - written.start;
+        if self.block_maps.get(number, volume.appended()).is_some_and(|blocks| count(blocks) <= written.start) {
+            return self.check_running().map(|()| all);
+        }
         let (state, blocks) = self.contents(number)?;
         // The commit compares with the old blocks. Under the store's lock all writers would wait for the disk.
-        let mut old = written.start..written.end.min(blocks.len.div_ceil(state.page_size() as u64));
+        let old = written.start..written.end.min(count(blocks));
         blocks.prefetch(&state, old.clone())?;
-        old.try_for_each(|block| blocks.block(&state, block).map(drop))?;
-        holes(&state, blocks, written)
+        let stored = old.map(|block| Ok(u64::from(blocks.block(&state, block)?.is_some())));
+        Ok(all - stored.sum::<Result<u64, StoreError>>()?)
     }
 
     /// Writes all bytes or none. `drops_privileges` takes the set-user-id and set-group-id bits from the file.
     ///
-    /// The write is queued only if its space is certain. Otherwise it is appended, so that its caller gets the error.
+    /// The write is queued only if space can be set aside for it. Otherwise it is appended, so that its caller gets the error.
     pub fn write(&self, number: u64, offset: u64, bytes: &[u8], drops_privileges: bool) -> Result<(), CallError> {
         let written = self.blocks_of(offset, bytes.len() as u64)?;
         if self.queue.is_open() && !bytes.is_empty() && self.quota.take(self.prepare(number, written.clone())?) {
             self.note_write(number, drops_privileges)?;
-            let volume = self.store.volume();
-            let touched = (written.end - written.start) * volume.page_size() as u64;
-            if self.queue.offer(volume, Written { file: number, offset, bytes: bytes.into() }, touched) {
+            if self.queue.offer(self.store.volume(), Written { file: number, offset, bytes: bytes.into() }, written) {
                 return Ok(());
             }
         }

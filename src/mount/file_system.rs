@@ -3,13 +3,14 @@
 //! all calls.
 
 use crate::bugs::seeded_bug;
-use crate::condition::ConditionKind;
 use crate::mount::error::{CallError, MountError};
+use crate::mount::looked_up::LookedUp;
 use crate::mount::queue::{WriteQueue, Written, len_after};
 use crate::mount::quota::Quota;
 use crate::mount::sequences::Sequences;
 use crate::store::Store;
 use crate::store::attributes::{ATTRIBUTES, AttributeFields, Attributes};
+use crate::store::blocks::Blocks;
 use crate::store::catalogue::Catalogue;
 use crate::store::error::StoreError;
 use crate::store::file::{CONTENTS, NAMES, TOP};
@@ -38,6 +39,9 @@ pub(crate) struct FileSystem {
     pub(super) quota: Quota,
     pub(super) queue: WriteQueue,
     pub(super) sequences: Sequences,
+    /// As they are stored: without queued writes, and without the times in `written`.
+    inodes: LookedUp<Inode>,
+    pub(super) block_maps: LookedUp<Blocks>,
     /// The files that were written since they were last closed.
     pub(super) written: Mutex<HashMap<u64, WriteTimes>>,
     /// The address up to which writes to the disks have been started.
@@ -76,11 +80,19 @@ impl FileSystem {
         }
         let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
         let plain = Attributes::of(([0, uid, gid, 1, 0], [nanos(store.volume().now()); 3]));
-        let (opened, written, sent) = (store.volume().begin(), Mutex::default(), AtomicU64::new(0));
-        let sequences = Sequences::default();
-        let queue = WriteQueue::default();
-        let files =
-            FileSystem { store: store.clone(), catalogue, opened, quota, queue, sequences, written, sent, plain };
+        let files = FileSystem {
+            store: store.clone(),
+            catalogue,
+            opened: store.volume().begin(),
+            quota,
+            queue: WriteQueue::default(),
+            sequences: Sequences::default(),
+            inodes: LookedUp::new(),
+            block_maps: LookedUp::new(),
+            written: Mutex::default(),
+            sent: AtomicU64::new(0),
+            plain,
+        };
         let (orphans, _) = store.update(|txn| {
             drop((txn.open(NAMES)?, txn.open(CONTENTS)?, txn.open(ATTRIBUTES)?));
             txn.open(ORPHANS)?.iter().map(|entry| Ok(entry?.0.value())).collect::<Result<Vec<_>, _>>()
@@ -100,8 +112,8 @@ impl FileSystem {
     }
 
     /// A volume that has ended falls back to its last durable state. Programs must not take that for what they wrote.
-    fn check_running(&self) -> Result<(), StoreError> {
-        Ok(self.opened.again().append().map(drop)?)
+    pub(super) fn check_running(&self) -> Result<(), StoreError> {
+        Ok(self.opened.check_running()?)
     }
 
     /// Runs a transaction, and does not wait until it is durable.
@@ -129,7 +141,7 @@ impl FileSystem {
         Ok(self.opened.again().commit()?.wait()?)
     }
 
-    fn inode(
+    fn stored_inode(
         &self,
         contents: &ReadTable<u64, &'static [u8]>,
         attributes: &ReadTable<u64, AttributeFields>,
@@ -138,20 +150,34 @@ impl FileSystem {
         let stored = contents.get_stored(&own_key::<u64>(&number))?;
         let mode = if stored.is_some() && number != TOP { libc::S_IFREG | 0o644 } else { libc::S_IFDIR | 0o755 };
         let plain = Attributes { mode, ..self.plain };
-        let mut attributes = attributes.get(number)?.map_or(plain, |record| Attributes::of(record.value()));
-        if let Some(times) = self.written.lock().get(&number).filter(|times| times.last > attributes.ctime) {
-            (attributes.mtime, attributes.ctime) = (times.last, times.last);
-        }
+        let attributes = attributes.get(number)?.map_or(plain, |record| Attributes::of(record.value()));
         let len = stored.and_then(|stored| stored.blocks()).map_or(0, |blocks| blocks.len);
         Ok(Inode { number, len, attributes })
     }
 
-    pub(super) fn stat_in(&self, state: &ReadTxn, queued: &[Arc<Written>], number: u64) -> Result<Inode, StoreError> {
-        let inode = self.inode(&state.open(CONTENTS)?, &state.open(ATTRIBUTES)?, number)?;
-        Ok(Inode { len: len_after(queued, number, inode.len), ..inode })
+    /// Gives a stored inode the time of its last write, and the length that queued writes give it.
+    fn after_writes(&self, mut inode: Inode, queued_len: u64) -> Inode {
+        if let Some(times) = self.written.lock().get(&inode.number).filter(|times| times.last > inode.attributes.ctime)
+        {
+            inode.attributes.mtime = times.last;
+            inode.attributes.ctime = times.last;
+        }
+        Inode { len: inode.len.max(queued_len), ..inode }
     }
 
+    pub(super) fn stat_in(&self, state: &ReadTxn, queued: &[Arc<Written>], number: u64) -> Result<Inode, StoreError> {
+        let inode = self.stored_inode(&state.open(CONTENTS)?, &state.open(ATTRIBUTES)?, number)?;
+        self.inodes.keep(number, state.lsn(), inode);
+        Ok(self.after_writes(inode, len_after(queued, number, 0)))
+    }
+
+    /// The kernel forgets a file's length with each write, so a program that appends may ask as often.
     pub fn stat(&self, number: u64) -> Result<Inode, CallError> {
+        let (state, queued_len) = self.queue.len_behind(self.store.volume(), number);
+        if let Some(inode) = self.inodes.get(number, state) {
+            self.check_running()?;
+            return Ok(self.after_writes(inode, queued_len));
+        }
         let (view, queued) = self.with_queued(Some(number))?;
         Ok(self.stat_in(&ReadTxn::of(view)?, &queued, number)?)
     }
@@ -164,7 +190,7 @@ impl FileSystem {
         change: impl FnOnce(&mut Attributes),
     ) -> Result<Inode, CallError> {
         let mut table = txn.open(ATTRIBUTES)?;
-        let mut inode = self.inode(&*txn.open(CONTENTS)?, &table, number)?;
+        let mut inode = self.after_writes(self.stored_inode(&*txn.open(CONTENTS)?, &table, number)?, 0);
         change(&mut inode.attributes);
         table.insert(number, inode.attributes.record())?;
         Ok(inode)
@@ -197,7 +223,7 @@ impl FileSystem {
 impl Drop for FileSystem {
     fn drop(&mut self) {
         self.quota.end(self.store.volume());
-        self.store.volume().report(ConditionKind::MountStuck, None);
+        self.queue.end(self.store.volume());
         *self.store.volume().mounted().lock() = None;
     }
 }

@@ -20,9 +20,11 @@ mod fuse;
 mod kernel_cache;
 mod linger;
 mod listeners;
+mod looked_up;
 mod names;
 mod positions;
 mod queue;
+mod queue_cost;
 mod quota;
 mod sequences;
 #[cfg(test)]

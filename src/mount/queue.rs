@@ -1,12 +1,14 @@
 //! Writes that were answered and are not appended yet. They become one commit, before any other change.
 //!
-//! A write leaves the queue only when it is appended. So after an error nothing is lost: each later change and each fsync
-//! tries the commit again, and fails with it.
+//! A write enters the queue only with allocated log that is set aside for it, and leaves it only when it is appended. So after
+//! an error nothing is lost: each later change and each fsync tries the commit again, and fails with it.
 
 use crate::condition::{ConditionKind, panics};
 use crate::error::WriteError;
+use crate::lsn::Lsn;
 use crate::mount::error::{MountNotices, Notice};
 use crate::mount::file_system::FileSystem;
+use crate::mount::queue_cost::{QueueCost, TouchedBlocks};
 use crate::store::edit::Edit;
 use crate::store::error::StoreError;
 use crate::store::file;
@@ -14,17 +16,17 @@ use crate::volume::Volume;
 use crate::volume::view::View;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The thread commits the queue when its writes touch this many bytes of pages.
+/// The thread commits the queue when it has this [size](QueueCost::size).
 const BATCH: u64 = 512 << 10;
-/// The most bytes of pages that queued writes touch. A page counts once for each write, so this bounds the memory, too.
+/// The largest size of the queue.
 const QUEUED_MAX: u64 = 2 << 20;
-/// Writes are queued only while the log can grow by this much. On fuller disks the cleaner or a checkpoint could take the last
-/// room before the queue's commit, and no removal gets past a queue that is stuck.
-const MARGIN: u64 = 16 << 20;
+/// The most log that is set aside for it. That fits one MTR.
+const LOG_MAX: u64 = 6 << 20;
 /// The longest time that a write waits for others.
 const WAIT_MAX: Duration = Duration::from_millis(10);
 /// The pause after a commit has failed.
@@ -70,11 +72,11 @@ pub(super) struct WriteQueue {
 #[derive(Default)]
 struct QueueState {
     writes: Vec<Arc<Written>>,
-    /// The bytes of the pages that they touch.
-    touched: u64,
+    /// Its `log` is set aside.
+    cost: QueueCost,
+    /// The blocks of the writes that no commit has taken yet.
+    touched: TouchedBlocks,
     is_open: bool,
-    /// The log had the [`MARGIN`] when a write was offered after the last commit.
-    has_margin: bool,
     /// The last commit has failed.
     is_stuck: bool,
     /// A write has come in the thread's last turn. Then it takes another one, so that a lone commit need not wake it.
@@ -88,27 +90,37 @@ impl WriteQueue {
         self.state.lock().is_open
     }
 
-    /// Takes a write that touches so many bytes of pages, if the queue and the log have room for it.
-    pub fn offer(&self, volume: &Volume, write: Written, touched: u64) -> bool {
+    /// Takes a write to some blocks, if the queue has room for it and its log can be set aside.
+    pub fn offer(&self, volume: &Volume, write: Written, blocks: Range<u64>) -> bool {
         let mut state = self.state.lock();
-        let touched = state.touched + touched;
-        // As much again is for the maps of the blocks, and for what the engine appends meanwhile.
-        if !state.is_open || state.is_stuck || touched > QUEUED_MAX || volume.allocated_room() < 2 * touched {
+        let added = state.touched.cost(write.file, blocks.clone(), write.bytes.len(), volume.page_size() as u64);
+        let cost = state.cost + added;
+        let fits = state.is_open && !state.is_stuck && cost.size() <= QUEUED_MAX && cost.log <= LOG_MAX;
+        if !fits || !volume.may_queue() || !volume.set_aside(added.log) {
             return false;
         }
-        state.has_margin = state.has_margin || volume.has_room_for(MARGIN);
-        if !state.has_margin || !volume.may_queue() {
-            return false;
-        }
+        state.touched.insert(write.file, blocks);
         state.writes.push(Arc::new(write));
-        state.touched = touched;
+        state.cost = cost;
         state.is_busy = true;
-        let must_wake = std::mem::take(&mut state.thread_sleeps) || touched >= BATCH;
+        let must_wake = std::mem::take(&mut state.thread_sleeps) || cost.size() >= BATCH;
         drop(state);
         if must_wake {
             self.wakes_thread.notify_one();
         }
         true
+    }
+
+    /// The end of the log, and the least length that the writes behind it give a file. The log may have the first of them.
+    pub fn len_behind(&self, volume: &Volume, file: u64) -> (Lsn, u64) {
+        let state = self.state.lock();
+        (volume.appended(), len_after(&state.writes, file, 0))
+    }
+
+    /// The mount ends. Writes that are left cannot be committed, and need no space.
+    pub fn end(&mut self, volume: &Volume) {
+        volume.release_set_aside(std::mem::take(self.state.get_mut()).cost.log);
+        volume.report(ConditionKind::MountStuck, None);
     }
 
     /// Waits until the queue is due. Returns false once it is closed.
@@ -120,7 +132,7 @@ impl WriteQueue {
         }
         state.is_busy = false;
         let pause = if state.is_stuck { TRY_AGAIN } else { WAIT_MAX };
-        let goes_on = |state: &mut QueueState| state.is_open && (state.is_stuck || state.touched < BATCH);
+        let goes_on = |state: &mut QueueState| state.is_open && (state.is_stuck || state.cost.size() < BATCH);
         self.wakes_thread.wait_while_for(&mut state, goes_on, pause);
         state.is_open
     }
@@ -146,19 +158,23 @@ impl FileSystem {
             return Ok(());
         }
         let _alone = self.queue.committing.lock();
-        let state = self.queue.state.lock();
-        let (writes, touched) = (state.writes.clone(), state.touched);
+        let mut state = self.queue.state.lock();
+        let writes = state.writes.clone();
+        let cost = state.cost;
+        state.touched = TouchedBlocks::default();
         drop(state);
         if writes.is_empty() {
             return Ok(());
         }
-        let appended = self.append(|edit| self.apply(edit, &writes));
+        let mut mtr = self.opened.again();
+        mtr.uses_set_aside();
+        let appended = self.append(&mtr, |edit| self.apply(edit, &writes));
         let mut state = self.queue.state.lock();
         let was_stuck = std::mem::replace(&mut state.is_stuck, appended.is_err());
-        state.has_margin = false;
         if appended.is_ok() {
             state.writes.drain(..writes.len());
-            state.touched -= touched;
+            state.cost = state.cost - cost;
+            self.store.volume().release_set_aside(cost.log);
         }
         drop(state);
         if was_stuck || appended.is_err() {

@@ -1,5 +1,7 @@
 //! The file system without the kernel.
 
+mod queue_tests;
+
 use super::error::CallError;
 use super::*;
 use crate::error::HistoryError;
@@ -182,14 +184,9 @@ fn until(holds: impl Fn() -> bool) {
 /// Opens the queue, and gives it room. Returns two empty files.
 fn with_queue(files: &FileSystem) -> [u64; 2] {
     let numbers = ["a", "b"].map(|name| files.make((TOP, name), FILE, &[]).unwrap().number);
-    let filler = files.make((TOP, "filler"), FILE, &[]).unwrap().number;
-    let round = std::cell::Cell::new(0);
-    until(|| {
-        round.set(round.get() % 200 + 1);
-        files.write_now(filler, 0, &vec![round.get(); 512 << 10], false).unwrap();
-        files.sync().unwrap();
-        files.store.volume().allocated_room() > 1 << 20
-    });
+    let volume = files.store.volume();
+    until(|| files.sync().is_ok() && volume.set_aside(1 << 20));
+    volume.release_set_aside(1 << 20);
     files.open_queue();
     numbers
 }
@@ -243,7 +240,7 @@ fn the_queue_is_bounded_and_leaves_out_a_file_that_is_gone() {
         files.write(a, at, b"x", false).unwrap();
         files.with_queued(None).unwrap().1.len()
     });
-    assert!((2..=128).contains(&lengths.max().unwrap()));
+    assert!((2..=256).contains(&lengths.max().unwrap()));
     files.unlink((TOP, "b")).unwrap();
     queue(&files, b, 0, b"gone");
     files.forget(b).unwrap();

@@ -6,17 +6,32 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl super::Volume {
-    /// The bytes that commits can append without a new allocation: four slots have them, within the limit of the log.
-    pub(crate) fn allocated_room(&self) -> u64 {
-        let append = self.handle.writer.front.lock();
-        let tail = append.tail();
-        let end = append.space().0.saturating_sub(reserved_room(tail)).min(append.limit().0);
-        end.saturating_sub(tail.0)
+    /// Keeps so many more bytes of allocated log from all appends but those of
+    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside). If four slots do not have them, it returns false, and asks
+    /// them for more. It waits for no disk.
+    pub(crate) fn set_aside(&self, bytes: u64) -> bool {
+        let w = &self.handle.writer;
+        let mut append = w.front.lock();
+        let headroom = reserved_room(append.tail());
+        let Err(wanted) = append.set_aside(bytes, headroom) else { return true };
+        let end = append.tail() + headroom + 2 * wanted;
+        drop(append);
+        w.replication.lock(w).offer_space(end, w.clock.now());
+        false
     }
 
-    /// False during a hand-over and from a close on: they have committed the queue for the last time.
+    /// Lets all appends have bytes again that were set aside.
+    pub(crate) fn release_set_aside(&self, bytes: u64) {
+        if self.is_here() {
+            self.handle.writer.front.release_set_aside(bytes);
+        }
+    }
+
+    /// False while a backup holds commits, during a hand-over, from a close on, and once the volume has ended.
     pub(crate) fn may_queue(&self) -> bool {
-        self.handle.leaving.load(Ordering::SeqCst) == 0
+        // In this order, because a hand-over has ended the volume before it stops counting.
+        let stays = self.handle.leaving.load(Ordering::SeqCst) == 0;
+        stays && self.takes_writes() && !self.handle.writer.backup.holds_commits()
     }
 
     /// Has a snapshot, a hand-over and a close call `commit` first.

@@ -229,9 +229,10 @@ impl Mtr {
         self
     }
 
-    /// A new MTR that fails like this one if the volume was rewound since this one began.
+    /// A new MTR that fails like this one if the volume was rewound since this one began, and may take the same space.
     pub(crate) fn again(&self) -> Mtr {
-        let content = MtrContent { timeline: self.content.timeline, ..MtrContent::default() };
+        let MtrContent { timeline, uses_set_aside, .. } = self.content;
+        let content = MtrContent { timeline, uses_set_aside, ..MtrContent::default() };
         Mtr { writer: self.writer.clone(), content, allocated: BTreeMap::new(), wrong: None }
     }
 
@@ -253,6 +254,17 @@ impl Mtr {
     /// See [`MtrContent::hands_over_images`].
     pub(crate) fn hands_over_images(&mut self) {
         self.content.hands_over_images = true;
+    }
+
+    /// See [`MtrContent::uses_set_aside`].
+    pub(crate) fn uses_set_aside(&mut self) {
+        self.content.uses_set_aside = true;
+    }
+
+    /// Fails if the volume takes no more commits, or was rewound after the MTR began.
+    pub(crate) fn check_running(&self) -> Result<(), WriteError> {
+        self.writer.check_open()?;
+        self.check_timeline()
     }
 
     /// The number of rewinds before it began.

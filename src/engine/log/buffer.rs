@@ -45,6 +45,8 @@ pub struct BufferState {
     space: Lsn,
     /// The end of the log that [`Headroom::limited`] appends must not pass.
     limit: Lsn,
+    /// Bytes below both that are left to appends with [`Headroom::uses_set_aside`].
+    set_aside: u64,
     /// Everything below is durable. The ring keeps what is above.
     vdl: Lsn,
     /// Nothing can be reserved any more.
@@ -87,6 +89,13 @@ pub struct Headroom {
     pub bytes: u64,
     /// Whether the volume's size limit holds for the MTR.
     pub limited: bool,
+    /// The MTR may take the space that was set aside.
+    pub uses_set_aside: bool,
+}
+
+impl Headroom {
+    /// It leaves only what was set aside.
+    pub const NONE: Headroom = Headroom { bytes: 0, limited: false, uses_set_aside: false };
 }
 
 /// Why nothing was reserved.
@@ -122,6 +131,7 @@ impl LogBuffer {
                 sealed: VecDeque::new(),
                 space: Lsn::NONE,
                 limit: Lsn::MAX,
+                set_aside: 0,
                 vdl: begin,
                 shut: false,
                 waiting: 0,
@@ -265,6 +275,11 @@ impl LogBuffer {
         self.state.lock().limit = limit;
     }
 
+    /// Undoes [`AppendGuard::set_aside`].
+    pub fn release_set_aside(&self, bytes: u64) {
+        self.state.lock().set_aside -= bytes;
+    }
+
     /// VDL has moved: the ring may reuse the frames below.
     pub fn set_vdl(&self, vdl: Lsn) {
         let mut state = self.state.lock();
@@ -331,9 +346,16 @@ impl AppendGuard<'_> {
         self.state.space
     }
 
-    /// The end of the log that [`Headroom::limited`] appends must not pass.
-    pub fn limit(&self) -> Lsn {
-        self.state.limit
+    /// Sets more bytes aside, if they lie within the limit and leave `headroom` of the allocated space. The error has all
+    /// bytes that would be set aside then.
+    pub fn set_aside(&mut self, bytes: u64, headroom: u64) -> Result<(), u64> {
+        let all = self.state.set_aside + bytes;
+        let end = self.state.tail + all;
+        if end > self.state.limit || end + headroom > self.state.space {
+            return Err(all);
+        }
+        self.state.set_aside = all;
+        Ok(())
     }
 
     pub fn vdl(&self) -> Lsn {
@@ -359,7 +381,7 @@ impl AppendGuard<'_> {
     /// [`AppendGuard::reserve_below`] without headroom.
     #[cfg(any(test, feature = "fuzzing"))]
     pub fn reserve(&mut self, lengths: &[u64]) -> Result<Reservation, ReserveError> {
-        self.reserve_below(lengths, Headroom { bytes: 0, limited: false })
+        self.reserve_below(lengths, Headroom::NONE)
     }
 
     /// Reserves the addresses of an MTR with records of these lengths, the last of which ends it. An error changes
@@ -413,10 +435,11 @@ impl AppendGuard<'_> {
         if end.ceil(block) - state.tail > format::MTR_MAX {
             return Err(ReserveError::TooLarge);
         }
-        if headroom.limited && end > state.limit {
+        let set_aside = if headroom.uses_set_aside { 0 } else { state.set_aside };
+        if headroom.limited && end + set_aside > state.limit {
             return Err(ReserveError::Full);
         }
-        let needed = end.ceil(block) + headroom.bytes;
+        let needed = end.ceil(block) + headroom.bytes + set_aside;
         if needed > state.space {
             return Err(ReserveError::Space(needed));
         }
@@ -594,7 +617,7 @@ mod tests {
         log.set_space(Lsn::MAX);
         // The size limit does not hold for appends that free space.
         let lengths = [record::encoded_len(1, true)];
-        let (user, cleaner) = (Headroom { bytes: 0, limited: true }, Headroom { bytes: 0, limited: false });
+        let (user, cleaner) = (Headroom { limited: true, ..Headroom::NONE }, Headroom::NONE);
         log.set_limit(tail);
         assert_eq!(log.lock().reserve_below(&lengths, user).err(), Some(ReserveError::Full));
         assert_eq!(log.tail(), tail);
@@ -608,6 +631,27 @@ mod tests {
         log.lock().shut();
         assert_eq!(append(&log, &[1]).err(), Some(ReserveError::Shut));
         assert_eq!(log.tail(), tail);
+    }
+
+    #[test]
+    fn space_that_is_set_aside_is_kept_from_all_other_appends() {
+        let log = LogBuffer::new(1, 1, BLOCK, Lsn(BLOCK));
+        let reserve = |headroom| {
+            let reserved = log.lock().reserve_below(&[record::encoded_len(1, true)], headroom);
+            reserved.map(|reservation| log.publish(reservation))
+        };
+        log.set_space(Lsn(9 * BLOCK));
+        assert_eq!(log.lock().set_aside(7 * BLOCK, 2 * BLOCK), Err(7 * BLOCK));
+        assert_eq!(log.lock().set_aside(7 * BLOCK, BLOCK), Ok(()));
+        assert_eq!(log.lock().set_aside(BLOCK, 0), Ok(()));
+        assert_eq!(reserve(Headroom::NONE), Err(ReserveError::Space(Lsn(10 * BLOCK))));
+        assert_eq!(reserve(Headroom { uses_set_aside: true, ..Headroom::NONE }), Ok(()));
+        log.release_set_aside(BLOCK);
+        assert_eq!(reserve(Headroom::NONE), Ok(()));
+        log.set_space(Lsn::MAX);
+        log.set_limit(log.tail() + 7 * BLOCK);
+        assert_eq!(log.lock().set_aside(1, 0), Err(7 * BLOCK + 1));
+        assert_eq!(reserve(Headroom { limited: true, ..Headroom::NONE }), Err(ReserveError::Full));
     }
 
     #[test]

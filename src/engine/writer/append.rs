@@ -55,8 +55,7 @@ impl Appender {
     /// [`Appender::send`], by a wait for the commit, or by the background thread
     /// within 20 ms.
     pub fn append(&self, w: &Writer, content: &MtrContent) -> Result<Lsn, WriteError> {
-        let makes_room = content.makes_room(w.geometry.page_size as usize);
-        self.append_with(w, makes_room, content.bytes() as u64, || self.prepare(w, content))
+        self.append_with(w, content, || self.prepare(w, content))
     }
 
     /// Begins to write what is appended.
@@ -74,10 +73,11 @@ impl Appender {
     fn append_with(
         &self,
         w: &Writer,
-        makes_room: bool,
-        bytes: u64,
+        content: &MtrContent,
         mut prepare: impl FnMut() -> Result<PreparedMtr, AppendError>,
     ) -> Result<Lsn, WriteError> {
+        let makes_room = content.makes_room(w.geometry.page_size as usize);
+        let bytes = content.bytes() as u64;
         let begun = w.clock.now();
         let deadline = begun.saturating_add(w.options.stall_max);
         let (mut requested_room, mut log_is_full) = (false, false);
@@ -91,7 +91,8 @@ impl Appender {
                 w.check_open()?;
                 continue;
             }
-            if w.backup.holds_commits() {
+            // A late backup holds only new writes, and not those that were answered before.
+            if w.backup.holds_commits() && (!content.uses_set_aside || w.backup.is_paused()) {
                 w.wait_for_progress(turn, Duration::from_millis(100));
                 w.check_open()?;
                 if w.clock.now() < deadline {

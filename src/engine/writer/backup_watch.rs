@@ -158,6 +158,11 @@ impl BackupWatch {
         self.gate.load(Ordering::Relaxed)
     }
 
+    /// Whether commits wait for the outcome of a promotion.
+    pub fn is_paused(&self) -> bool {
+        self.state.lock().note.as_ref().is_some_and(|note| note.is_paused)
+    }
+
     /// The error for a commit that has waited too long, or is not shipped in time.
     pub fn late(&self, otherwise: &str) -> RemoteError {
         let note = self.state.lock().note.clone().unwrap_or_default();

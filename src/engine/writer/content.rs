@@ -84,6 +84,8 @@ pub(crate) struct MtrContent {
     pub never_folds: bool,
     /// Each image is a whole allocation, and will be read soon. It is cached as it is, and logged without its zeros.
     pub hands_over_images: bool,
+    /// It has writes that were answered already, and space was set aside for them.
+    pub uses_set_aside: bool,
     /// How often the volume had been rewound when the MTR began.
     pub timeline: u64,
     /// See [`MtrContent::packed`]. It is kept while the MTR waits for space.

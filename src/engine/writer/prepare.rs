@@ -278,7 +278,11 @@ impl Appender {
             true if !content.wide && (!content.moved.is_empty() || exhausted) => TABLE_ROOM,
             true => TABLE_ROOM + (reserved_room(tail) - TABLE_ROOM).min(RELOCATION_ROOM),
         };
-        let leaves = Headroom { bytes, limited: !makes_room };
+        let leaves = match content.uses_set_aside {
+            // The headroom and the limit were checked when its space was set aside. Others may have used them since.
+            true => Headroom { uses_set_aside: true, ..Headroom::NONE },
+            false => Headroom { bytes, limited: !makes_room, uses_set_aside: false },
+        };
         let placed = self.place(w, &mut append, planned, (&heads, &steps), &map_now, leaves)?;
         drop(append);
         if content.moved.is_empty() {
@@ -385,8 +389,7 @@ impl Appender {
             .map(|(fields, payload)| PlannedRecord { fields, payload, packed: None, after: None, steps: 0 })
             .collect();
         let map = w.reads.pages.map();
-        let leaves = Headroom { bytes: 0, limited: false };
-        self.place(w, &mut append, planned, (&ByPage::default(), &ByPage::default()), &map, leaves)
+        self.place(w, &mut append, planned, (&ByPage::default(), &ByPage::default()), &map, Headroom::NONE)
     }
 
     /// Encodes and publishes the records. Returns the MTR's end.

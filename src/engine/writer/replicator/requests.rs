@@ -94,6 +94,12 @@ impl Replicator {
         self.space.want(end, urgent, &mut self.replicas, now)
     }
 
+    /// Space up to `end` would be of use, but nothing waits for it.
+    pub fn offer_space(&mut self, end: Lsn, now: Duration) {
+        self.space.offer(end, &mut self.replicas, now);
+        self.replicas.disk.submit();
+    }
+
     /// Fewer than four slots have space beyond what is allocated.
     pub fn is_short_of_space(&self) -> bool {
         self.replicas.quorum.live().minus(self.full()).len() < WRITE_QUORUM

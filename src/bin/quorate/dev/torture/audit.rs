@@ -38,10 +38,11 @@ impl TortureRound<'_> {
         duties.into_iter().filter_map(|duty| self.crew.line(duty)).collect()
     }
 
-    /// Keeps the clients from the lists, and waits for their last answers. They go on writing ballast.
+    /// Keeps the clients from the lists, and waits for their last answers and the end of the mount. They go on writing ballast.
     pub fn pause_clients(&mut self) -> Result<(), Halt> {
         self.board.ledger.lock().is_paused = true;
-        let is_quiet = |round: &Self| if round.crew.is_busy() { Err("a call has no answer".into()) } else { Ok(()) };
+        let is_busy = |round: &Self| round.crew.is_busy() || round.board.ledger.lock().is_mounted;
+        let is_quiet = |round: &Self| if is_busy(round) { Err("a call has no answer".into()) } else { Ok(()) };
         self.persist("the wait for the clients' answers", |round| Ok(is_quiet(round)))
     }
 

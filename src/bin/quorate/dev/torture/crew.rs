@@ -145,6 +145,9 @@ impl Launch {
         if !matches!(duty, Duty::Backup | Duty::Standby | Duty::SqlWriter(_)) {
             command.arg("--copy").arg(self.logs.join(format!("{}.copy", duty.name())));
         }
+        if duty.may_write() && self.features.mount {
+            command.arg("--mount").arg(self.logs.join(super::mount_client::MOUNT_POINT));
+        }
         if duty.may_write() && self.features.shipping == BackupPlace::InWriter {
             command.args(["--backup", &self.url]);
         }

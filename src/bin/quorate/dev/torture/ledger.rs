@@ -37,6 +37,10 @@ pub struct CallLedger {
     pub shipped: Duration,
     /// The clients begin no call that reads a list.
     pub is_paused: bool,
+    /// The mount's client is at work, so a node may have writes in its queue.
+    pub is_mounted: bool,
+    /// The reason why that client has last stopped.
+    pub mount_failure: String,
     /// The first damage that a node has met.
     pub damage: Option<String>,
     pub counts: CallCounts,
@@ -54,6 +58,8 @@ impl CallLedger {
             acknowledged: [0; LISTS],
             shipped: Duration::ZERO,
             is_paused: true,
+            is_mounted: false,
+            mount_failure: String::new(),
             damage: None,
             counts: CallCounts::default(),
             latencies: Vec::new(),

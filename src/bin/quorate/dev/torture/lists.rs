@@ -1,12 +1,14 @@
-//! The data of the torture test: lists of the ids of calls, kept in tables, in a file, and in SQLite.
+//! The data of the torture test: lists of the ids of calls, kept in tables, in a file, in SQLite, and in the mount's files.
 
+use super::mount_list;
 use crate::dev::random::Xorshift;
 use quorate::{ReadTxn, StoreError, Table, WriteTxn};
 
-pub const LISTS: usize = 6;
+pub const LISTS: usize = 7;
 /// The lists below this one lie in tables.
 pub const FILE_LIST: usize = 4;
 pub const SQL_LIST: usize = 5;
+pub const MOUNT_LIST: usize = 6;
 
 /// The length and the last id of each list in the tables.
 pub const ENDS: Table<u64, (u64, u64)> = Table::new("ends");
@@ -93,11 +95,12 @@ fn file_end(
     Ok(ListEnd { len: bytes as usize / ENTRY_BYTES, id: id_of(&entry) })
 }
 
-/// Makes the tables and the file.
+/// Makes the tables and the files.
 pub fn create(txn: &WriteTxn) -> Result<(), StoreError> {
     txn.table(ENDS)?;
     txn.table(ENTRIES)?;
     txn.table(BALLAST)?;
+    mount_list::create(txn)?;
     txn.file(FILE).map(drop)
 }
 
@@ -159,6 +162,10 @@ pub fn read_all(txn: &ReadTxn) -> Result<Result<Lists, String>, StoreError> {
     let mut bytes = vec![0; file.len() as usize];
     file.read_at(0, &mut bytes)?;
     lists[FILE_LIST] = bytes.chunks(ENTRY_BYTES).map(id_of).collect();
+    match mount_list::read(txn)? {
+        Ok(ids) => lists[MOUNT_LIST] = ids,
+        Err(what) => return Ok(Err(what)),
+    }
     for (list, end) in read_ends(txn, ListSet::STORE)? {
         if end != ListEnd::of(&lists[list]) {
             return Ok(Err(format!("the two tables disagree about the end of list {list}")));

@@ -12,6 +12,8 @@ mod grounds;
 mod history;
 mod ledger;
 mod lists;
+mod mount_client;
+mod mount_list;
 pub mod node;
 mod operations;
 mod plan;
@@ -177,6 +179,8 @@ fn repertoire(arguments: &TortureArguments) -> (Repertoire, Vec<String>) {
     let can_mount = grounds::own_mounts().inspect_err(|e| {
         untried.push(format!("full disks, which need root or user namespaces ({e})"));
     });
+    let fuse = mount_client::check_fuse(can_mount.is_ok());
+    untried.extend(fuse.as_ref().err().map(|lack| format!("the mount, which needs {lack}")));
     let can_encrypt = cfg!(feature = "encrypt");
     let can_sql = cfg!(feature = "sqlite");
     untried.extend((!can_encrypt).then(|| "keys, which need the feature `encrypt`".into()));
@@ -184,7 +188,10 @@ fn repertoire(arguments: &TortureArguments) -> (Repertoire, Vec<String>) {
     let faults = arguments.faults.clone().unwrap_or_else(|| InjectedFault::value_variants().to_vec());
     let mut operations = arguments.operations.clone().unwrap_or_else(|| Operation::value_variants().to_vec());
     operations.retain(|operation| can_encrypt || !matches!(operation, Operation::AddKey | Operation::ReplaceKey));
-    (Repertoire { faults, operations, can_encrypt, can_sql, can_mount: can_mount.is_ok() }, untried)
+    (
+        Repertoire { faults, operations, can_encrypt, can_sql, can_mount: can_mount.is_ok(), can_fuse: fuse.is_ok() },
+        untried,
+    )
 }
 
 impl TortureRun<'_> {

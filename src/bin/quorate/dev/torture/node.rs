@@ -1,5 +1,7 @@
 //! A process of the torture test that links the library as a user's program does. It takes calls on standard input.
 
+#[cfg(feature = "mount")]
+mod mount;
 #[cfg(feature = "sqlite")]
 mod sql;
 #[cfg(feature = "sqlite")]
@@ -45,6 +47,10 @@ pub struct NodeArguments {
     /// Keep a copy of a table in this file, by a watch
     #[arg(long)]
     copy: Option<PathBuf>,
+    /// Mount the files there when a call asks for it
+    #[cfg(feature = "mount")]
+    #[arg(long)]
+    mount: Option<PathBuf>,
     /// Only use SQLite, as a program with the loadable extension does
     #[cfg(feature = "sqlite")]
     #[arg(long)]
@@ -70,6 +76,8 @@ struct TortureNode {
     store: NodeStore,
     /// Set if the watch has reported something wrong. It is the answer to all later calls.
     watch_fault: OnceLock<String>,
+    #[cfg(feature = "mount")]
+    mount: mount::NodeMount,
     #[cfg(feature = "sqlite")]
     sql: sql::SqlList,
 }
@@ -99,6 +107,8 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
         sql: sql::SqlList::new(&store)?,
         store,
         watch_fault: OnceLock::new(),
+        #[cfg(feature = "mount")]
+        mount: mount::NodeMount::new(arguments.mount.clone()),
     };
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -178,6 +188,12 @@ impl TortureNode {
             }
             (CallKind::Read, _) => read(self.store.read()?),
             (CallKind::Audit, _) => self.audit(),
+            #[cfg(feature = "mount")]
+            (CallKind::Mount, _) => self.mount.mount(&self.store),
+            #[cfg(feature = "mount")]
+            (CallKind::Unmount, _) => Ok(self.mount.unmount()),
+            #[cfg(not(feature = "mount"))]
+            (CallKind::Mount | CallKind::Unmount, _) => Ok(NodeAnswer::Unknown("this build has no mount".into())),
             (CallKind::Clock(seconds), _) => {
                 quorate::shift_wall_clock(seconds);
                 Ok(NodeAnswer::Done { seen: Vec::new(), lsn: 0 })

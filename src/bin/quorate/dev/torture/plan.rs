@@ -72,6 +72,8 @@ pub struct RoundFeatures {
     pub heirs: bool,
     pub reader: bool,
     pub sql: bool,
+    /// The writer mounts its files, and queues the writes to them.
+    pub mount: bool,
     pub shipping: BackupPlace,
     pub standby: bool,
     /// The volume lies on file systems in memory, which the test can fill.
@@ -99,6 +101,7 @@ pub struct Repertoire {
     pub can_encrypt: bool,
     pub can_sql: bool,
     pub can_mount: bool,
+    pub can_fuse: bool,
 }
 
 /// The name of a fault or an operation on the command line.
@@ -164,6 +167,7 @@ impl RoundFeatures {
             heirs: of_four(3),
             reader: of_four(3),
             sql: of_four(3) && repertoire.can_sql,
+            mount: repertoire.can_fuse,
             shipping,
             standby: of_four(3) && shipping != BackupPlace::Off,
             small_disks: of_four(1) && repertoire.can_mount,
@@ -179,6 +183,7 @@ impl RoundFeatures {
             (self.heirs, "heirs"),
             (self.reader, "reader"),
             (self.sql, "SQLite"),
+            (self.mount, "mount"),
             (self.shipping == BackupPlace::InWriter, "backup in the writer"),
             (self.shipping == BackupPlace::Beside, "backup process"),
             (self.standby, "standby"),
@@ -205,6 +210,8 @@ impl RoundPlan {
                 features = RoundFeatures::draw(&mut random, repertoire);
             }
         }
+        // No fault and no operation needs the mount. It draws no number, so it changes nothing else of a plan.
+        features.mount &= !seed.is_multiple_of(4);
         let mut faults: Vec<InjectedFault> = repertoire.faults.iter().copied().filter(|m| m.fits(&features)).collect();
         let operations: Vec<Operation> =
             repertoire.operations.iter().copied().filter(|operation| operation.fits(&features)).collect();
@@ -255,7 +262,7 @@ mod tests {
     fn everything() -> Repertoire {
         let faults = InjectedFault::value_variants().to_vec();
         let operations = Operation::value_variants().to_vec();
-        Repertoire { faults, operations, can_encrypt: true, can_sql: true, can_mount: true }
+        Repertoire { faults, operations, can_encrypt: true, can_sql: true, can_mount: true, can_fuse: true }
     }
 
     #[test]
@@ -273,6 +280,14 @@ mod tests {
         }
         // Three slots are not combined with the five faults of disks.
         assert_eq!(pairs.len(), InjectedFault::value_variants().len() * Operation::value_variants().len() - 5);
+    }
+
+    #[test]
+    fn the_three_seeds_of_ci_together_have_every_feature() {
+        let names = |seed| RoundPlan::draw(seed, &everything()).features.names();
+        let all: BTreeSet<_> = (0..200).flat_map(names).collect();
+        assert!(all.contains("mount"));
+        assert_eq!(all, [1, 10, 20].into_iter().flat_map(names).collect());
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::clients::{ClientThreads, Switchboard};
 use super::crew::{Crew, Downtime, Duty, Launch, TiedChild};
 use super::faults::OngoingFault;
 use super::grounds::Grounds;
+use super::mount_client::{MOUNT_POINT, MountThread};
 use super::operations::PastMark;
 use super::plan::{BackupPlace, Episode, Jolt, RoundFeatures};
 use super::timeline::TimeLine;
@@ -133,6 +134,9 @@ impl<'t> TortureRound<'t> {
     ) -> Result<(), Halt> {
         let clients = ClientThreads::start(&self.board, self.random.next(), self.features().sql);
         let clients = clients.map_err(|e| CliError::new(format!("cannot start a thread: {e}")))?;
+        let at = self.grounds.file(MOUNT_POINT);
+        let mount = self.features().mount.then(|| MountThread::start(&self.board, at.clone(), self.random.next()));
+        let mount = mount.transpose().map_err(at_path(&at))?;
         self.settle()?;
         for episode in episodes {
             if !goes_on(episode)? {
@@ -158,7 +162,7 @@ impl<'t> TortureRound<'t> {
             self.restore()?;
         }
         self.audit()?;
-        drop(clients);
+        drop((clients, mount));
         self.finish()
     }
 

@@ -112,7 +112,7 @@ impl TortureRound<'_> {
             self.mark = Some(PastMark { end, lsn, time, next_id, was_encrypted: !self.keys.is_empty() });
         }
         self.resume_clients();
-        Ok(())
+        self.wait_for_mount()
     }
 
     /// Compares the six copies, which something has just called whole.

@@ -17,6 +17,9 @@ pub enum CallKind {
     Read,
     /// A read of all lists, whole.
     Audit,
+    /// The writer mounts its files.
+    Mount,
+    Unmount,
     /// Shifts the node's wall clock by this many seconds from the true time.
     Clock(i64),
 }
@@ -30,6 +33,8 @@ impl CallKind {
             CallKind::FreshRead => "fresh read",
             CallKind::Read => "read",
             CallKind::Audit => "audit",
+            CallKind::Mount => "mount",
+            CallKind::Unmount => "unmount",
             CallKind::Clock(_) => "clock",
         }
     }
@@ -60,9 +65,9 @@ impl NodeCall {
     }
 
     pub fn parse(line: &str) -> Option<(u64, NodeCall)> {
-        use CallKind::{Audit, Ballast, Clock, Commit, FreshRead, Read, Ship};
+        use CallKind::{Audit, Ballast, Clock, Commit, FreshRead, Mount, Read, Ship, Unmount};
         let (id, name, reads, appends, seconds): (u64, String, u8, u8, i64) = serde_json::from_str(line).ok()?;
-        let kinds = [Commit, Ship, Ballast, FreshRead, Read, Audit, Clock(seconds)];
+        let kinds = [Commit, Ship, Ballast, FreshRead, Read, Audit, Mount, Unmount, Clock(seconds)];
         let kind = kinds.into_iter().find(|kind| kind.name() == name)?;
         Some((id, NodeCall { kind, reads: ListSet(reads), appends: ListSet(appends) }))
     }
