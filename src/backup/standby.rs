@@ -143,6 +143,7 @@ impl Volume {
     /// errors of a bucket and of [`Volume::create`].
     pub fn follow(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Standby, BackupError> {
         let (at, signal) = (at.into(), Arc::<Signal>::default());
+        Volume::end_lingering(&at, options);
         let following = Following::start(&at, &Calls(bucket.clone()), options)?;
         signal.change(|state| enter(state, &following, None, None));
         let (own, own_options) = (signal.clone(), options.clone());

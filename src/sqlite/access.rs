@@ -7,8 +7,9 @@ use crate::lsn::Lsn;
 use crate::sqlite::database::{Database, check_no_journal, hide_wal, says_wal, spoil_counter};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;
+use crate::sqlite::overrun;
 use crate::sqlite::sending::{SendOutcome, UnsentChanges, WriterLine};
-use crate::sqlite::serving::{CHANGED, serve};
+use crate::sqlite::serving::CHANGED;
 use crate::sqlite::shared::SharedConnection;
 use crate::sqlite::transaction::FileVersion;
 use crate::store::Store;
@@ -121,7 +122,7 @@ impl JoinedDatabase {
         let store = match &mut self.sharing {
             Sharing::Member(member) => match member.writer() {
                 Err(StoreError::NotHere(_)) => None,
-                store => Some(store.inspect(serve)?),
+                store => Some(store?),
             },
             Sharing::Turns(connection) => connection.use_store(),
         };
@@ -149,10 +150,15 @@ impl JoinedDatabase {
     /// Takes the turn to write, and the writer's lock.
     fn begin_write(&mut self, writing: &mut Option<Database>) -> Result<c_int, SqliteError> {
         let Sharing::Turns(connection) = &mut self.sharing else { return Ok(ffi::SQLITE_OK) };
-        if !connection.begin_write(&self.path) {
+        if overrun::skips_attempt() || !connection.begin_write(&self.path) {
             return Ok(ffi::SQLITE_BUSY);
         }
-        self.lock_at_writer(writing, true)
+        let begun = Instant::now();
+        let locked = self.lock_at_writer(writing, true);
+        if locked.as_ref().map_or_else(SqliteError::code, |code| Some(*code)) == Some(ffi::SQLITE_BUSY) {
+            overrun::add(begun.elapsed());
+        }
+        locked
     }
 
     /// Takes the write lock, if the state that was read is still the database's newest one. That happens in the process

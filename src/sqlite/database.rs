@@ -7,6 +7,7 @@ use crate::error::WriteError;
 use crate::lsn::Lsn;
 use crate::sqlite::attached;
 use crate::sqlite::error::SqliteError;
+use crate::sqlite::process::{locked, volumes};
 use crate::sqlite::transaction::{self, DatabaseFile, FileVersion, Transaction};
 use crate::store::Store;
 use crate::store::error::StoreError;
@@ -26,16 +27,23 @@ const ROLLBACK: [u8; 2] = [1, 1];
 const CHANGE_COUNTER: Range<u64> = 24..40;
 
 /// The state that all connections to a database share.
-struct WriteLock {
+pub(super) struct WriteLock {
     is_taken: bool,
     /// The end of the last commit; the highest address while one is being appended.
     committed: Lsn,
 }
 
-/// The address of a store, and the number of a file.
-type DatabaseId = (usize, u64);
+/// The locks of databases, by the address of the store and the number of the file.
+pub(super) type WriteLocks = BTreeMap<(usize, u64), Weak<Mutex<WriteLock>>>;
 
-static LOCKS: Mutex<BTreeMap<DatabaseId, Weak<Mutex<WriteLock>>>> = Mutex::new(BTreeMap::new());
+/// The write lock of a database without changes. It does not keep the store open.
+pub(super) struct ParkedLock(Option<Arc<Mutex<WriteLock>>>);
+
+impl Drop for ParkedLock {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|lock| lock.lock().is_taken = false);
+    }
+}
 
 /// The changes of a database on their way to a commit, which those of others may share.
 pub(super) struct HeldCommit {
@@ -93,7 +101,7 @@ impl Database {
         }
         check_no_journal(&newest, path)?;
         let file = DatabaseFile::open(store, path)?;
-        let mut locks = LOCKS.lock();
+        let mut locks = locked(&volumes().write_locks);
         locks.retain(|_, lock| lock.strong_count() > 0);
         let known = locks.entry((Arc::as_ptr(&file.store.inner).addr(), file.number)).or_default();
         let new = || Arc::new(Mutex::new(WriteLock { is_taken: false, committed: Lsn::NONE }));
@@ -200,6 +208,20 @@ impl Database {
         }
         self.release();
         (self.level, self.is_aborted, self.is_acknowledged) = (self.level.min(level), false, false);
+        Ok(())
+    }
+
+    /// Keeps only the write lock, which the connection has.
+    pub fn park(mut self) -> ParkedLock {
+        self.level = ffi::SQLITE_LOCK_NONE;
+        ParkedLock(Some(self.write_lock.clone()))
+    }
+
+    /// Raises a shared lock to the parked one. It fails if the file is not as it was.
+    pub fn unpark(&mut self, mut parked: ParkedLock) -> Result<(), SqliteError> {
+        let is_stale = self.is_cache_stale;
+        parked.0.take_if(|lock| !is_stale && Arc::ptr_eq(lock, &self.write_lock)).ok_or(SqliteError::Replaced)?;
+        self.level = ffi::SQLITE_LOCK_RESERVED;
         Ok(())
     }
 

@@ -6,17 +6,14 @@ use crate::placement::Placement;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::ignored_uris;
+use crate::sqlite::process::{locked, volumes};
 use crate::sqlite::shared::{self, SharedConnection};
 use crate::sqlite::source::{Source, WeakSource};
 use crate::sqlite::vfs;
 use crate::store::Store;
 use libsqlite3_sys as ffi;
-use parking_lot::Mutex;
-use std::ffi::{c_int, c_void};
+use std::ffi::{OsString, c_int, c_void};
 use std::path::PathBuf;
-
-/// The members of connections that only read, by their directories.
-static STORES: Mutex<Vec<(Vec<PathBuf>, WeakSource)>> = Mutex::new(Vec::new());
 
 /// See [`register_by_uri`].
 static FIXED_OPTIONS: std::sync::OnceLock<Options> = std::sync::OnceLock::new();
@@ -42,9 +39,16 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
             uri_parameter: function(api, 189),
         }
     };
+    static HOOKS: std::sync::Once = std::sync::Once::new();
+    // SAFETY: the extension is never unloaded, so the function stays. Without the hooks an exit is like a kill.
+    let add_hooks = || unsafe {
+        libc::atexit(close_unused);
+        libc::pthread_atfork(Some(close_unused), None, None);
+    };
     host.answer(ffi::SQLITE_ERROR, || {
         vfs::register_by_uri(host)?;
         ignored_uris::refuse(host);
+        HOOKS.call_once(add_hooks);
         Ok(ffi::SQLITE_OK_LOAD_PERMANENTLY)
     })
 }
@@ -62,43 +66,56 @@ pub fn register_by_uri(options: &Options) -> Result<&'static str, SqliteError> {
 /// Closes the volumes that no transaction uses. At an exit that leaves them clean. A child gets no lock and no sleeping thread.
 extern "C" fn close_unused() {
     // A panic must not reach the C library. It is recorded, and the next open recovers.
-    drop(crate::condition::panics::caught(|| shared::close_unused(None)));
+    drop(crate::condition::panics::caught(shared::close_unused));
 }
 
-fn options([pack, stagger]: [Option<bool>; 2]) -> Options {
-    if let Some(fixed) = FIXED_OPTIONS.get() {
-        return fixed.clone();
+/// The choices of a URI and of the environment with which a volume is opened.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct OpenSettings {
+    pack: bool,
+    stagger: bool,
+    key: Option<OsString>,
+}
+
+impl OpenSettings {
+    fn of([pack, stagger]: [Option<bool>; 2]) -> OpenSettings {
+        let key = std::env::var_os("QUORATE_KEY_FILE").filter(|name| !name.is_empty());
+        // The length of a packed page would tell something of encrypted contents.
+        OpenSettings { pack: pack.unwrap_or(key.is_none()), stagger: stagger.unwrap_or(true), key }
     }
-    let key = std::env::var_os("QUORATE_KEY_FILE").filter(|name| !name.is_empty());
-    // The length of a packed page would tell something of encrypted contents.
-    let options = Options::default().pack(pack.unwrap_or(key.is_none())).stagger(stagger.unwrap_or(true));
-    #[cfg(feature = "encrypt")]
-    let options = options.keys(key.map(crate::Keys::named));
-    options
+
+    pub fn options(&self) -> Options {
+        if let Some(fixed) = FIXED_OPTIONS.get() {
+            return fixed.clone();
+        }
+        let options = Options::default().pack(self.pack).stagger(self.stagger);
+        #[cfg(feature = "encrypt")]
+        let options = options.keys(self.key.clone().map(crate::Keys::named));
+        options
+    }
 }
 
 /// A connection that may write the volume in these directories. The first one decides about `pack` and `stagger`.
-pub(super) fn connect(paths: &[PathBuf], switches: [Option<bool>; 2]) -> Result<SharedConnection, SqliteError> {
-    static HOOKS: std::sync::Once = std::sync::Once::new();
-    // SAFETY: the extension is never unloaded, so the function stays. Without the hooks an exit is like a kill.
-    HOOKS.call_once(|| unsafe {
-        libc::atexit(close_unused);
-        libc::pthread_atfork(Some(close_unused), None, None);
-    });
-    SharedConnection::open(paths, &options(switches))
+pub(super) fn connect(
+    paths: &[PathBuf],
+    switches: [Option<bool>; 2],
+    linger: Option<bool>,
+) -> Result<SharedConnection, SqliteError> {
+    let settings = OpenSettings::of(switches);
+    SharedConnection::open(paths, &settings, &settings.options(), linger)
 }
 
 /// The member for connections that only read. The last one leaves.
 pub(super) fn join(paths: Vec<PathBuf>, switches: [Option<bool>; 2]) -> Result<Source, SqliteError> {
-    let mut stores = STORES.lock();
-    stores.retain(|(_, store)| store.upgrade().is_some());
+    let mut stores = locked(&volumes().readers);
+    stores.retain(|(_, store)| store.is_open());
     let mut open = stores.iter().filter(|(at, _)| *at == paths).filter_map(|(_, store)| store.upgrade());
-    // A new connection joins again after a fork, and if the member is stuck. So it reads the key again.
+    // A new connection joins again if the member is stuck. So it reads the key again.
     let fits = |store: &Source| matches!(store, Source::Member(joined) if joined.read().is_ok());
     if let Some(store) = open.find(fits) {
         return Ok(store);
     }
-    let store = Source::Member(Store::join(Placement::new(paths.clone()), &options(switches))?);
+    let store = Source::Member(Store::join(Placement::new(paths.clone()), &OpenSettings::of(switches).options())?);
     stores.push((paths, WeakSource::of(&store)));
     Ok(store)
 }

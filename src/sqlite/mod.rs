@@ -27,9 +27,12 @@ mod error;
 mod extension;
 mod host;
 mod ignored_uris;
+mod lingering;
 mod message;
 mod methods;
 mod names;
+mod overrun;
+mod process;
 mod sending;
 mod serving;
 mod shared;
@@ -60,15 +63,19 @@ pub use extension::{init_extension, register_by_uri};
 /// # Errors
 /// [`SqliteError::Register`].
 pub fn register(store: &Store) -> Result<&'static str, SqliteError> {
-    serving::serve(store);
-    vfs::register_store(host::SqliteApi::LINKED, &Source::Store(store.clone()))
+    register_source(&Source::Store(store.clone()))
 }
 
 /// The same for a member. Its connections read on every member and stay valid through fail-overs. They write while the
-/// member is the writer, and get `SQLITE_READONLY` otherwise.
+/// member is the writer, and get `SQLITE_READONLY` otherwise. As the writer it commits for the loadable extension, too.
 ///
 /// # Errors
 /// [`SqliteError::Register`].
 pub fn register_member(member: &StoreMember) -> Result<&'static str, SqliteError> {
-    vfs::register_store(host::SqliteApi::LINKED, &Source::Member(member.clone()))
+    register_source(&Source::Member(member.clone()))
+}
+
+fn register_source(source: &Source) -> Result<&'static str, SqliteError> {
+    serving::serve(source);
+    vfs::register_store(host::SqliteApi::LINKED, source)
 }

@@ -4,15 +4,17 @@
 //! the first volume that a process names keep their paths as names, and those of later ones get a prefix with a number.
 
 use crate::sqlite::error::SqliteError;
-use parking_lot::Mutex;
+use arc_swap::ArcSwapOption;
 use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const MARK: &str = "quorate:";
 
 /// The directories of each volume that was named. A number is never given twice, so they stay until the process ends.
-static VOLUMES: Mutex<Vec<Vec<PathBuf>>> = Mutex::new(Vec::new());
+/// A forked child goes on with them, so they have no lock.
+static VOLUMES: ArcSwapOption<Vec<Vec<PathBuf>>> = ArcSwapOption::const_empty();
 
 /// The volume of a URI, or else of the environment: one directory, or three with commas between them.
 pub(super) fn directories(volume: Option<&CStr>) -> Result<Vec<PathBuf>, SqliteError> {
@@ -28,11 +30,16 @@ pub(super) fn directories(volume: Option<&CStr>) -> Result<Vec<PathBuf>, SqliteE
 /// The text before `path` in its full name.
 pub(super) fn prefix(volume: Option<Vec<PathBuf>>, path: &[u8]) -> String {
     let Some(volume) = volume else { return format!("{MARK}:") };
-    let mut volumes = VOLUMES.lock();
-    let number = volumes.iter().position(|known| *known == volume).unwrap_or_else(|| {
-        volumes.push(volume);
-        volumes.len() - 1
-    });
+    let number = loop {
+        let known = VOLUMES.load_full();
+        let mut all: Vec<Vec<PathBuf>> = match known.iter().find_map(|all| all.iter().position(|one| *one == volume)) {
+            Some(number) => break number,
+            None => known.as_deref().cloned().unwrap_or_default(),
+        };
+        all.push(volume.clone());
+        // If another thread was first, the next turn adds it.
+        VOLUMES.compare_and_swap(&known, Some(Arc::new(all)));
+    };
     if number == 0 && !path.starts_with(MARK.as_bytes()) { String::new() } else { format!("{MARK}{number}:") }
 }
 

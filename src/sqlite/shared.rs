@@ -11,32 +11,33 @@ use crate::error::OpenError;
 use crate::options::Options;
 use crate::placement::Placement;
 use crate::sqlite::error::SqliteError;
+use crate::sqlite::extension::OpenSettings;
+use crate::sqlite::lingering::LINGER;
+use crate::sqlite::overrun;
+use crate::sqlite::process::{locked, volumes};
 use crate::sqlite::serving::serve;
+use crate::sqlite::source::Source;
 use crate::sqlite::turns::{TurnFiles, TurnWait};
+use crate::store::Store;
 use crate::store::error::StoreError;
 use crate::store::member::StoreMember;
-use crate::store::{Store, WeakStore};
 use crate::volume::Volume;
 use crate::volume::requests::{LETS_GO, LetGo, ON_LET_GO, ask_to_let_go};
 use std::cell::Cell;
 use std::path::PathBuf;
 // Their waiters are in no table of the process, so a fork leaves nothing of them to the child.
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
-/// A volume that a process opens again and again stays open this long after its last connection.
-const LINGER: Duration = Duration::from_secs(2);
 /// A process with the turn waits this long for an open or a close of another one. Then the database is busy.
 const CHANGE_MAX: Duration = Duration::from_secs(1);
-/// The most volumes of which a process remembers that it has had them open.
-const KNOWN_MAX: usize = 64;
 
 pub(super) struct SharedStore {
     paths: Vec<PathBuf>,
+    settings: OpenSettings,
     options: Options,
     opener: Opener,
-    lingers: bool,
     files: TurnFiles,
     state: Mutex<SharedStoreState>,
     changed: Condvar,
@@ -51,53 +52,41 @@ struct SharedStoreState {
     users: usize,
     /// The threads in which the transactions have begun that share the turn, and their databases.
     writers: Vec<(ThreadId, String)>,
+    /// The volume stays open for [`LINGER`] after its last connection.
+    lingers: bool,
     idle_since: Option<Instant>,
     is_ended: bool,
 }
 
-/// The volumes of one process. A forked child appends its own, and touches none of its parent's.
-pub(super) struct ProcessVolumes {
-    opener: Opener,
-    open: Mutex<Vec<Arc<SharedStore>>>,
-    /// Held during an open. It has the directories that were opened before.
-    known: Mutex<Vec<Vec<PathBuf>>>,
-    /// The stores that take the transactions of other processes, by the names of their writers.
-    pub served: Mutex<Vec<(String, WeakStore)>>,
-    child: OnceLock<Box<ProcessVolumes>>,
-}
-
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-pub(super) fn volumes() -> &'static ProcessVolumes {
-    static FIRST: OnceLock<Box<ProcessVolumes>> = OnceLock::new();
-    let new = || {
-        let (open, known, served, child) = Default::default();
-        Box::new(ProcessVolumes { opener: Opener::new(), open, known, served, child })
-    };
-    let mut volumes = FIRST.get_or_init(new);
-    while !volumes.opener.is_here() {
-        volumes = volumes.child.get_or_init(new);
-    }
-    volumes
-}
-
-/// Closes the stores that no transaction uses, or only the one of this epoch. Returns whether none of them stays open.
-pub(super) fn close_unused(epoch: Option<u64>) -> bool {
+/// Closes the stores that no transaction uses.
+pub(super) fn close_unused() {
     let all = locked(&volumes().open).clone();
-    let stays = |shared: &&Arc<SharedStore>| {
+    for shared in all {
         let mut state = locked(&shared.state);
-        let is_meant = |store: &Store| epoch.is_none_or(|epoch| epoch == store.volume().epoch());
-        if !state.store.as_ref().is_some_and(is_meant) {
+        if state.users == 0 {
+            state.close_store(false);
+        }
+    }
+}
+
+/// See [`ON_LET_GO`]. An open draws 36 bits of its epoch, so that tells the volume, and also its copies apart.
+fn let_go(epoch: u64, only_if_idle: bool) -> bool {
+    let all = locked(&volumes().open).clone();
+    for shared in all {
+        let mut state = locked(&shared.state);
+        if state.store.as_ref().is_none_or(|store| store.volume().epoch() != epoch) {
+            continue;
+        }
+        if only_if_idle && state.connections == 0 {
+            shared.end(state);
+        } else if !only_if_idle && state.users == 0 {
+            state.close_store(true);
+        } else {
             return false;
         }
-        if state.users == 0 {
-            state.close_store(epoch.is_some());
-        }
-        state.store.is_some()
-    };
-    all.iter().filter(stays).count() == 0
+        break;
+    }
+    true
 }
 
 impl SharedStoreState {
@@ -118,6 +107,8 @@ impl SharedStoreState {
 /// A connection's hold on the volume.
 pub(super) struct SharedConnection {
     shared: Arc<SharedStore>,
+    /// The parameter of its URI.
+    linger: Option<bool>,
     is_user: bool,
     writer: Option<(ThreadId, String)>,
     wait: Option<TurnWait>,
@@ -130,6 +121,7 @@ thread_local! {
 
 /// The pause of SQLite's busy handler. It ends early if the thread waits for a turn, and that has come.
 pub(super) fn pause(most: Duration) {
+    let most = overrun::shorten(most);
     let refused = REFUSED.try_with(Cell::take).ok().flatten();
     let refused = refused.and_then(|(shared, wait)| Some((shared.upgrade()?, wait)));
     let Some((shared, wait)) = refused else { return std::thread::sleep(most) };
@@ -141,9 +133,8 @@ pub(super) fn pause(most: Duration) {
     }
 }
 
-/// Whether a volume that was opened with the options `open` may serve a URI that asks for these.
-fn is_alike(open: &Options, asked: &Options) -> bool {
-    (open.pack, open.stagger, open.keys.is_some()) == (asked.pack, asked.stagger, asked.keys.is_some())
+fn serve_store(store: &Store) {
+    serve(&Source::Store(store.clone()));
 }
 
 fn is_held_by_another(e: &StoreError) -> bool {
@@ -151,19 +142,24 @@ fn is_held_by_another(e: &StoreError) -> bool {
 }
 
 impl SharedStore {
-    fn open(paths: &[PathBuf], options: &Options, lingers: bool) -> Result<Arc<SharedStore>, SqliteError> {
+    fn open(
+        paths: &[PathBuf],
+        settings: &OpenSettings,
+        options: &Options,
+        lingers: bool,
+    ) -> Result<Arc<SharedStore>, SqliteError> {
         let (at, options) = (Placement::new(paths.to_vec()), options.clone().address(LETS_GO));
-        let mut state = SharedStoreState::default();
+        let mut state = SharedStoreState { lingers, ..SharedStoreState::default() };
         match Volume::open_unless_held(&at, &options).map_err(StoreError::from).and_then(Store::over) {
             Err(e) if is_held_by_another(&e) => state.member = Some(Store::join(at, &options)?),
-            store => state.store = Some(store.inspect(serve)?),
+            store => state.store = Some(store.inspect(serve_store)?),
         }
         Ok(Arc::new(SharedStore {
             files: TurnFiles::open(paths),
             paths: paths.to_vec(),
+            settings: settings.clone(),
             options,
             opener: Opener::new(),
-            lingers,
             state: Mutex::new(state),
             changed: Condvar::new(),
         }))
@@ -173,6 +169,8 @@ impl SharedStore {
         state.is_ended = true;
         state.member = None;
         state.close_store(false);
+        self.files.close();
+        locked(&volumes().past).close(&self.paths, Instant::now());
         drop(state);
         self.changed.notify_all();
         locked(&volumes().open).retain(|other| !Arc::ptr_eq(other, self));
@@ -205,47 +203,61 @@ impl SharedStore {
                     }
                     std::thread::sleep(Duration::from_millis(5));
                 }
-                result => return result.inspect(serve),
+                result => return result.inspect(serve_store),
             }
         }
     }
 }
 
 impl SharedConnection {
-    /// The first connection of a process decides about the options.
-    pub fn open(paths: &[PathBuf], options: &Options) -> Result<SharedConnection, SqliteError> {
-        ON_LET_GO.get_or_init(|| |epoch| close_unused(Some(epoch)));
-        let mut known = locked(&volumes().known);
+    /// The first connection of a process decides about the options. Each one can turn lingering off.
+    pub fn open(
+        paths: &[PathBuf],
+        settings: &OpenSettings,
+        options: &Options,
+        linger: Option<bool>,
+    ) -> Result<SharedConnection, SqliteError> {
+        ON_LET_GO.get_or_init(|| let_go);
+        let _alone = locked(&volumes().opening);
         let open = locked(&volumes().open).clone();
         for shared in open.iter().filter(|shared| shared.paths == paths) {
             let mut state = locked(&shared.state);
             let is_stuck = state.member.as_ref().is_some_and(|joined| joined.member().check_not_stuck().is_err());
             let is_usable = !state.is_ended && !is_stuck && shared.files.are_in_place();
-            if is_usable && (state.connections > 0 || is_alike(&shared.options, options)) {
-                return Ok(SharedConnection::of(shared, &mut state));
+            if is_usable && (state.connections > 0 || shared.settings == *settings) {
+                return Ok(SharedConnection::of(shared, &mut state, linger));
             }
             if state.connections == 0 {
                 shared.end(state);
             }
         }
-        let shared = SharedStore::open(paths, options, known.iter().any(|other| other == paths))?;
-        if !shared.lingers {
-            known.truncate(KNOWN_MAX - 1);
-            known.insert(0, paths.to_vec());
-        } else {
-            let own = shared.clone();
-            let started = start_thread("quorate-linger", 2 << 20, PATIENCE, move || own.end_when_idle());
-            started.map_err(|none| StoreError::NoThread(none.into()))?;
+        // This may be the place to which one of the others was moved.
+        for shared in open.iter().filter(|shared| shared.paths != paths) {
+            let state = locked(&shared.state);
+            if state.connections == 0 && !shared.files.are_in_place() {
+                shared.end(state);
+            }
         }
+        let is_frequent = locked(&volumes().past).open(paths, Instant::now());
+        let lingers = linger.unwrap_or(is_frequent);
+        let shared = SharedStore::open(paths, settings, options, lingers)?;
+        let connection = SharedConnection::of(&shared, &mut locked(&shared.state), linger);
         locked(&volumes().open).push(shared.clone());
-        Ok(SharedConnection::of(&shared, &mut locked(&shared.state)))
+        if lingers {
+            let own = shared.clone();
+            // Without the thread the last connection closes the volume.
+            let started = start_thread("quorate-linger", 2 << 20, PATIENCE, move || own.end_when_idle());
+            locked(&shared.state).lingers = started.is_ok();
+        }
+        Ok(connection)
     }
 
-    fn of(shared: &Arc<SharedStore>, state: &mut SharedStoreState) -> SharedConnection {
+    fn of(shared: &Arc<SharedStore>, state: &mut SharedStoreState, linger: Option<bool>) -> SharedConnection {
         state.connections += 1;
         state.idle_since = None;
+        state.lingers &= linger != Some(false);
         state.store.iter().for_each(|store| store.volume().end_at_a_loss(false));
-        SharedConnection { shared: shared.clone(), is_user: false, writer: None, wait: None }
+        SharedConnection { shared: shared.clone(), linger, is_user: false, writer: None, wait: None }
     }
 
     /// False in a forked child.
@@ -255,7 +267,7 @@ impl SharedConnection {
 
     /// A connection of this process to the same volume.
     pub fn again(&self) -> Result<SharedConnection, SqliteError> {
-        SharedConnection::open(&self.shared.paths, &self.shared.options)
+        SharedConnection::open(&self.shared.paths, &self.shared.settings, &self.shared.options, self.linger)
     }
 
     /// The store, if this process writes the volume. It stays open until [`end_use`](Self::end_use).
@@ -279,6 +291,9 @@ impl SharedConnection {
         let mut state = locked(&shared.state);
         if state.writers.iter().any(|(_, other)| other == path) {
             return false;
+        }
+        if state.writers.is_empty() {
+            shared.files.renew();
         }
         let wait = TurnWait::renewed(self.wait);
         self.wait.take().inspect(|before| shared.files.leave_queue(*before));
@@ -344,7 +359,7 @@ impl Drop for SharedConnection {
         let mut state = locked(&self.shared.state);
         state.connections -= 1;
         match state.connections {
-            0 if self.shared.lingers => {
+            0 if state.lingers => {
                 state.idle_since = Some(Instant::now());
                 // The program may remove the volume now, and then no slot must be made anew.
                 state.store.iter().for_each(|store| store.volume().end_at_a_loss(true));

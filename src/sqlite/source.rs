@@ -14,17 +14,18 @@ pub(super) enum Source {
     Member(StoreMember),
 }
 
+#[derive(Clone)]
 pub(super) enum WeakSource {
     Store(WeakStore),
     Member(Weak<JoinedStore>),
 }
 
 impl Source {
-    pub fn is(&self, other: &Source) -> bool {
-        match (self, other) {
-            (Source::Store(a), Source::Store(b)) => Arc::ptr_eq(&a.inner, &b.inner),
-            (Source::Member(a), Source::Member(b)) => Arc::ptr_eq(&a.0, &b.0),
-            _ => false,
+    /// The store, if this process writes it.
+    pub fn writer(self) -> Option<Store> {
+        match self {
+            Source::Store(store) => Some(store),
+            Source::Member(member) => member.writer().ok(),
         }
     }
 
@@ -45,6 +46,22 @@ impl WeakSource {
         match source {
             Source::Store(store) => WeakSource::Store(WeakStore::of(store)),
             Source::Member(member) => WeakSource::Member(Arc::downgrade(&member.0)),
+        }
+    }
+
+    pub fn is_open(&self) -> bool {
+        match self {
+            WeakSource::Store(store) => store.is_open(),
+            WeakSource::Member(member) => member.strong_count() > 0,
+        }
+    }
+
+    /// It takes no handle, so the caller never becomes the one that closes a store.
+    pub fn is(&self, other: &Source) -> bool {
+        match (self, other) {
+            (WeakSource::Store(own), Source::Store(other)) => own.is(other),
+            (WeakSource::Member(own), Source::Member(other)) => std::ptr::eq(own.as_ptr(), Arc::as_ptr(&other.0)),
+            _ => false,
         }
     }
 

@@ -409,3 +409,42 @@ proptest! {
         store.read().unwrap().verify().unwrap();
     }
 }
+
+/// A connection of the extension.
+fn share(dir: &tempfile::TempDir, linger: bool) -> access::Access {
+    let connection = extension::connect(&[dir.path().into()], [None; 2], Some(linger)).unwrap();
+    access::Access::share(connection, "file", true).unwrap()
+}
+
+#[test]
+fn a_sent_transaction_keeps_no_dropped_store_open_and_outlives_it() {
+    let (dir, store) = store();
+    register(&store).unwrap();
+    let mut sender = share(&dir, false);
+    for level in [libsqlite3_sys::SQLITE_LOCK_SHARED, libsqlite3_sys::SQLITE_LOCK_RESERVED] {
+        assert_eq!(sender.lock(level).unwrap(), libsqlite3_sys::SQLITE_OK);
+    }
+    sender.write_at(0, &[7; 512]).unwrap();
+    drop(store);
+    // The thread of the transaction has a handle for a moment in each second.
+    let open = || Store::open(dir.path(), &Options::default());
+    let store =
+        (0..20).find_map(|_| open().inspect_err(|_| std::thread::sleep(Duration::from_millis(100))).ok()).unwrap();
+    register(&store).unwrap();
+    sender.end_commit().unwrap();
+    assert_eq!(store.read().unwrap().file("file").unwrap().len(), 512);
+}
+
+#[test]
+fn a_volume_that_lingers_is_closed_for_an_open_or_an_heir_of_the_same_process() {
+    let (dir, store) = store();
+    store.close().unwrap();
+    drop(share(&dir, true));
+    Store::open(dir.path(), &Options::default()).unwrap().close().unwrap();
+    drop(share(&dir, false));
+
+    drop(share(&dir, true));
+    let heir = Store::join(dir.path(), &Options::default().heir(0)).unwrap();
+    assert!(!matches!(heir.member().writer(), Err(crate::members::NotHere::Elsewhere { .. })));
+    heir.wait_writer(Duration::from_secs(60)).unwrap();
+}

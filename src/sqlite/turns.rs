@@ -7,16 +7,19 @@
 //! The turn only keeps processes out of each other's way. The volume's claims decide which one can commit.
 
 use crate::engine::disk::haste::hurry;
+use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner;
 use crate::engine::disk::record_lock::{RangeLock, lock_in, set_for_process};
 use crate::engine::slot::placement::each_az;
+use crate::sqlite::process::locked;
 use rustix::fs::OFlags;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::SystemTime;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, SystemTime};
 
 const NAME: &str = "lock-sqlite";
 const TURN: Range<i64> = 0..1;
@@ -26,8 +29,43 @@ const SHIFT: u32 = 20;
 const LEASE: i64 = 150;
 /// The most tickets that one look reads.
 const TICKETS_MAX: usize = 256;
+/// A transaction looks for new AZs if the last look is this old.
+const RENEW_AFTER: Duration = Duration::from_secs(1);
 
-pub(super) struct TurnFiles(Vec<(PathBuf, File)>);
+pub(super) struct TurnFiles {
+    azs: [Option<PathBuf>; 3],
+    held: Mutex<HeldTurnFiles>,
+    /// Set while a thread is in an AZ, so that threads do not pile up on a disk that hangs.
+    are_visited: Arc<[AtomicBool; 3]>,
+}
+
+struct HeldTurnFiles {
+    files: [Option<(FileIdentity, File)>; 3],
+    renewed: Instant,
+    /// At one look no file was in its place, so the directories may have another volume by now.
+    were_displaced: bool,
+}
+
+/// The device and the number of a file. An open file keeps its number, so a new one has another.
+type FileIdentity = (u64, u64);
+
+fn identity(file: std::io::Result<Metadata>) -> Option<FileIdentity> {
+    file.ok().map(|file| (file.dev(), file.ino()))
+}
+
+/// Opens the file of an AZ, and makes it if it is missing.
+fn open_in(az: &Path) -> Option<(FileIdentity, File)> {
+    // Nothing may be made in a mount point without its disk.
+    (0..6).find(|slot| az.join(format!("slot-{slot}")).symlink_metadata().is_ok())?;
+    let path = az.join(NAME);
+    let mut options = File::options();
+    options.read(true).write(true).mode(0o600).custom_flags(OFlags::NOFOLLOW.bits() as i32);
+    let file = match options.clone().create_new(true).open(&path) {
+        Ok(file) => owner::inherit(&file, File::open(az).ok()?).map(|()| file),
+        Err(_) => options.open(&path),
+    };
+    file.ok().and_then(|file| Some((identity(file.metadata())?, file)))
+}
 
 /// The wait of one connection, in milliseconds of the wall clock.
 #[derive(Clone, Copy)]
@@ -63,42 +101,75 @@ impl TurnWait {
 }
 
 impl TurnFiles {
-    /// Opens the files, and makes them where they are missing. An AZ that is lost, hangs or cannot be written has none.
+    /// An AZ that is lost, hangs or cannot be written has no file.
     pub fn open(paths: &[PathBuf]) -> TurnFiles {
         let az = |i: usize| match paths {
             [one] => Some(one.join(format!("az-{i}"))),
             three => three.get(i).cloned(),
         };
-        let azs = [0, 1, 2].map(az);
-        let open = |az: &Path| {
-            // Nothing may be made in a mount point without its disk.
-            (0..6).find(|slot| az.join(format!("slot-{slot}")).symlink_metadata().is_ok())?;
-            let path = az.join(NAME);
-            let mut options = File::options();
-            options.read(true).write(true).mode(0o600).custom_flags(OFlags::NOFOLLOW.bits() as i32);
-            let file = match options.clone().create_new(true).open(&path) {
-                Ok(file) => owner::inherit(&file, File::open(az).ok()?).map(|()| file),
-                Err(_) => options.open(&path),
-            };
-            Some((path, file.ok()?))
+        let held = HeldTurnFiles { files: Default::default(), renewed: Instant::now(), were_displaced: false };
+        let files = TurnFiles { azs: [0, 1, 2].map(az), held: Mutex::new(held), are_visited: Arc::default() };
+        let opened = files.visit(|az, _| open_in(az));
+        locked(&files.held).files = opened.map(Option::flatten);
+        files
+    }
+
+    /// Calls `call` on the AZs that answer in time. It also learns whether the open file is the one in that AZ.
+    fn visit<T: Send + 'static>(&self, call: fn(&Path, bool) -> T) -> [Option<T>; 3] {
+        let known = locked(&self.held).files.each_ref().map(|file| file.as_ref().map(|(identity, _)| *identity));
+        let free =
+            [0, 1, 2].map(|i| self.azs[i].as_ref().filter(|_| !self.are_visited[i].swap(true, Ordering::SeqCst)));
+        let azs = self.azs.clone();
+        let are_visited = self.are_visited.clone();
+        let visit = move |az: &Path| {
+            let i = azs.iter().position(|other| other.as_deref() == Some(az))?;
+            let answer = call(az, known[i].is_some() && known[i] == identity(az.join(NAME).metadata()));
+            are_visited[i].store(false, Ordering::SeqCst);
+            Some(answer)
         };
-        let (files, _) = hurry(|| each_az(azs.each_ref().map(Option::as_ref), open));
-        TurnFiles(files.into_iter().flatten().flatten().collect())
+        hurry(|| each_az(free, visit)).0.map(Option::flatten)
+    }
+
+    /// Takes the files of AZs that were replaced or have come back. The process must not have the turn.
+    pub fn renew(&self) {
+        if locked(&self.held).renewed.elapsed() < RENEW_AFTER {
+            return;
+        }
+        // A file that is open already must not be opened and closed again, because that would end its locks.
+        let answers = self.visit(|az, is_in_place| (!is_in_place).then(|| open_in(az)));
+        let mut held = locked(&self.held);
+        held.renewed = Instant::now();
+        held.were_displaced |= answers.iter().all(|answer| matches!(answer, Some(Some(_))));
+        for (file, answer) in held.files.iter_mut().zip(answers) {
+            if let Some(old) = answer.flatten().and_then(|new| std::mem::replace(file, new)) {
+                // Closing it may hang with its disk.
+                drop(start_thread("quorate-az", 256 << 10, Duration::ZERO, move || drop(old)));
+            }
+        }
+    }
+
+    /// Closing a file ends the process's locks on it, so this must come before the process opens the files again.
+    pub fn close(&self) {
+        locked(&self.held).files = Default::default();
     }
 
     /// Whether every other process has one of these files, too.
     pub fn are_enough(&self) -> bool {
-        self.0.len() >= 2
+        locked(&self.held).files.iter().flatten().count() >= 2
     }
 
-    /// False once the volume was removed or moved away. An open file keeps its number, so a new one has another.
+    /// False once the volume was removed or moved away. A disk that hangs is not waited for.
     pub fn are_in_place(&self) -> bool {
-        let identity = |file: std::io::Result<std::fs::Metadata>| file.ok().map(|file| (file.dev(), file.ino()));
-        self.0.iter().any(|(path, file)| identity(path.metadata()) == identity(file.metadata()))
+        let were_displaced = locked(&self.held).were_displaced;
+        !were_displaced && self.visit(|_, is_in_place| is_in_place).contains(&Some(true))
+    }
+
+    fn all(&self, mut holds: impl FnMut(&File) -> bool) -> bool {
+        locked(&self.held).files.iter().flatten().all(|(_, file)| holds(file))
     }
 
     fn set(&self, kind: RangeLock, range: Range<i64>) -> bool {
-        self.0.iter().all(|(_, file)| set_for_process(file, kind, range.clone()))
+        self.all(|file| set_for_process(file, kind, range.clone()))
     }
 
     /// Takes the turn for this process, unless another one has it.
@@ -116,7 +187,7 @@ impl TurnFiles {
 
     /// Whether no other process has the turn.
     pub fn is_free(&self) -> bool {
-        self.0.iter().all(|(_, file)| lock_in(file, TURN).is_none())
+        self.all(|file| lock_in(file, TURN).is_none())
     }
 
     pub fn queue(&self, wait: TurnWait) {
@@ -130,7 +201,8 @@ impl TurnFiles {
 
     /// Whether another process has a ticket that is older than `wait`, and still counts.
     pub fn is_behind(&self, wait: TurnWait) -> bool {
-        let Some((_, file)) = self.0.first() else { return false };
+        let held = locked(&self.held);
+        let Some((_, file)) = held.files.iter().flatten().next() else { return false };
         let mut ranges = Vec::from_iter(std::iter::once(1 << SHIFT..wait.arrival << SHIFT));
         for _ in 0..2 * TICKETS_MAX {
             let Some(range) = ranges.pop() else { break };

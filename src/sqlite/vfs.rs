@@ -9,10 +9,12 @@ use crate::sqlite::extension;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
 use crate::sqlite::names;
+use crate::sqlite::process::{locked, volumes};
 use crate::sqlite::source::{Source, WeakSource};
+use arc_swap::{ArcSwap, ArcSwapOption};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_vfs};
-use parking_lot::Mutex;
 use std::ffi::{CStr, c_char, c_int};
+use std::sync::Arc;
 
 /// A longer rollback journal moves from memory to a temporary file, which is never synced. So does one that takes a
 /// sixteenth of the memory limit.
@@ -23,39 +25,41 @@ pub(super) struct Vfs {
     name: &'static str,
     pub host: SqliteApi,
     /// None in the extension, where URIs name the stores.
-    store: Option<Mutex<WeakSource>>,
+    store: Option<ArcSwap<WeakSource>>,
 }
 
-static REGISTERED: Mutex<Vec<&'static Vfs>> = Mutex::new(Vec::new());
+/// A forked child goes on with them, so they have no lock of their own.
+static REGISTERED: ArcSwapOption<Vec<&'static Vfs>> = ArcSwapOption::const_empty();
+
+fn registered() -> Vec<&'static Vfs> {
+    REGISTERED.load_full().as_deref().cloned().unwrap_or_default()
+}
 
 /// See [`register`](super::register).
 pub(super) fn register_store(host: SqliteApi, store: &Source) -> Result<&'static str, SqliteError> {
-    let mut registered = REGISTERED.lock();
+    let _alone = locked(&volumes().registering);
     let mut free = None;
-    for (name, place) in registered.iter().filter_map(|vfs| Some((vfs.name, vfs.store.as_ref()?))) {
-        match place.lock().upgrade() {
-            Some(other) if other.is(store) => return Ok(name),
-            Some(_) => (),
-            None => free = free.or(Some((name, place))),
+    for (name, place) in registered().into_iter().filter_map(|vfs| Some((vfs.name, vfs.store.as_ref()?))) {
+        let other = place.load_full();
+        if other.is(store) {
+            return Ok(name);
         }
+        free = free.or((!other.is_open()).then_some((name, place)));
     }
-    let Some((name, place)) = free else { return add(&mut registered, host, Some(WeakSource::of(store))) };
-    *place.lock() = WeakSource::of(store);
+    let Some((name, place)) = free else { return add(host, Some(WeakSource::of(store))) };
+    place.store(Arc::new(WeakSource::of(store)));
     Ok(name)
 }
 
 /// Registers the VFS of the extension, once in each SQLite of the process.
 pub(super) fn register_by_uri(host: SqliteApi) -> Result<(), SqliteError> {
-    let mut registered = REGISTERED.lock();
+    let _alone = locked(&volumes().registering);
     let has_it = |vfs: &&Vfs| std::ptr::fn_addr_eq(vfs.host.vfs_register, host.vfs_register);
-    if registered.iter().any(has_it) { Ok(()) } else { add(&mut registered, host, None).map(drop) }
+    if registered().iter().any(has_it) { Ok(()) } else { add(host, None).map(drop) }
 }
 
-fn add(
-    registered: &mut Vec<&'static Vfs>,
-    host: SqliteApi,
-    store: Option<WeakSource>,
-) -> Result<&'static str, SqliteError> {
+fn add(host: SqliteApi, store: Option<WeakSource>) -> Result<&'static str, SqliteError> {
+    let mut registered = registered();
     // SAFETY: the result is null or SQLite's own VFS, which is static.
     let unix = unsafe { (host.vfs_find)(c"unix".as_ptr()).as_ref() }.ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
     let c_name = if registered.is_empty() || store.is_none() {
@@ -63,7 +67,7 @@ fn add(
     } else {
         format!("quorate-{}\0", registered.len() + 1).leak()
     };
-    let (name, store) = (c_name.trim_end_matches('\0'), store.map(Mutex::new));
+    let (name, store) = (c_name.trim_end_matches('\0'), store.map(ArcSwap::from_pointee));
     let vfs: &Vfs = Box::leak(Box::new(Vfs { name, host, store }));
     // The functions that stay those of `unix` do not look at their VFS.
     let raw = sqlite3_vfs {
@@ -84,15 +88,16 @@ fn add(
         ffi::SQLITE_OK => registered.push(vfs),
         code => return Err(SqliteError::Register(code)),
     }
+    REGISTERED.store(Some(Arc::new(registered)));
     Ok(name)
 }
 
 impl Vfs {
-    /// `volume`, `pack`, `stagger` and `settled` are parameters of the database's URI.
+    /// `volume`, `pack`, `stagger`, `settled` and `linger` are parameters of the database's URI.
     fn open_database(
         &self,
         name: &CStr,
-        [volume, pack, stagger, settled]: [Option<&CStr>; 4],
+        [volume, pack, stagger, settled, linger]: [Option<&CStr>; 5],
         flags: c_int,
     ) -> Result<Access, SqliteError> {
         let name = name.to_str().map_err(|_| SqliteError::Name)?;
@@ -100,15 +105,16 @@ impl Vfs {
         let is_settled = switch("settled", settled)?.unwrap_or(false);
         let (store, path) = match &self.store {
             Some(store) => {
-                let store = store.lock().upgrade().ok_or(SqliteError::StoreClosed)?;
+                let store = store.load().upgrade().ok_or(SqliteError::StoreClosed)?;
                 volume.map_or(Ok(()), |volume| store.check_is_at(names::directories(Some(volume))?))?;
                 (store, name)
             }
             None => {
                 let switches = [switch("pack", pack)?, switch("stagger", stagger)?];
+                let linger = switch("linger", linger)?;
                 let (paths, path) = (names::directories(volume)?, names::path_in(name));
                 if flags & ffi::SQLITE_OPEN_READONLY == 0 {
-                    return Access::share(extension::connect(&paths, switches)?, path, may_create);
+                    return Access::share(extension::connect(&paths, switches, linger)?, path, may_create);
                 }
                 (extension::join(paths, switches)?, path)
             }
@@ -155,7 +161,7 @@ unsafe extern "C" fn open(
         }
         vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
-                let values = [c"volume", c"pack", c"stagger", c"settled"]
+                let values = [c"volume", c"pack", c"stagger", c"settled", c"linger"]
                     .map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
                 let values = values.map(|value| (!value.is_null()).then(|| CStr::from_ptr(value)));
                 SqliteFile::Database(Box::new(vfs.open_database(CStr::from_ptr(name), values, flags)?))

@@ -114,6 +114,7 @@ pub struct Store {
 }
 
 /// A handle that does not keep the store open.
+#[derive(Clone)]
 pub(crate) struct WeakStore(Weak<Handles>, Weak<Inner>);
 
 impl WeakStore {
@@ -124,6 +125,11 @@ impl WeakStore {
     #[cfg(feature = "sqlite")]
     pub fn is_open(&self) -> bool {
         self.0.strong_count() > 0
+    }
+
+    #[cfg(feature = "sqlite")]
+    pub fn is(&self, store: &Store) -> bool {
+        std::ptr::eq(self.0.as_ptr(), Arc::as_ptr(&store._handles))
     }
 
     pub fn upgrade(&self) -> Option<Store> {

@@ -61,8 +61,12 @@ impl Volume {
     /// Those of [`Volume::open_read_only`], and [`OpenError::Io`] for an heir that may not write.
     pub fn join(at: impl Into<Placement>, options: &Options) -> Result<Member, OpenError> {
         Volume::check_backup(options, options.keys.is_some())?;
+        let at = at.into();
+        if options.tier.is_some() {
+            Volume::end_lingering(&at, options);
+        }
         let publish = |opened| Volume::recorded(crate::audit::Action::TakenOver, opened).handle;
-        Ok(Member(Arc::new(Joined(Membership::join(at.into(), options, publish)?, Mutex::default()))))
+        Ok(Member(Arc::new(Joined(Membership::join(at, options, publish)?, Mutex::default()))))
     }
 
     /// Gives the volume to the heir with the lowest tier, and returns its epoch. Commits wait meanwhile, and then get

@@ -121,7 +121,9 @@ impl Volume {
         options: &Options,
         epoch: u64,
     ) -> Result<Vec<std::path::PathBuf>, OpenError> {
-        engine::recovery::choose::set_other_branches_aside(&at.into(), options, epoch)
+        let at = at.into();
+        Volume::end_lingering(&at, options);
+        engine::recovery::choose::set_other_branches_aside(&at, options, epoch)
     }
 
     /// Begins a mini-transaction.

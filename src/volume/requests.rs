@@ -8,7 +8,7 @@ use crate::engine::disk::haste::hurry;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::member_message::{decode_stuck, encode_stuck};
 use crate::engine::seal::keyring::Keyring;
-use crate::engine::slot::lock_holder::is_stopped;
+use crate::engine::slot::lock_holder::{LockText, is_stopped};
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::writer::open::OpenVolume;
@@ -43,8 +43,8 @@ pub(crate) const STOP_FOLLOWING: &str = "stop_following";
 
 /// The address of a writer that closes the volume on request, unless a transaction uses it.
 pub(crate) const LETS_GO: &str = "the SQLite extension";
-/// Closes this process's volume of an epoch, and returns whether it has.
-pub(crate) static ON_LET_GO: OnceLock<fn(u64) -> bool> = OnceLock::new();
+/// Closes this process's volume of an epoch, and returns whether it has. With true, only one that has no connection.
+pub(crate) static ON_LET_GO: OnceLock<fn(u64, bool) -> bool> = OnceLock::new();
 /// How long such a writer may take to close the volume.
 const LET_GO_MAX: Duration = Duration::from_secs(5);
 
@@ -58,16 +58,19 @@ pub(crate) enum LetGo {
     OtherProgram,
 }
 
+/// The epoch and the text of the highest lock that is held, and an AZ that has it.
+fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
+    let look = |az: &std::path::Path| locks::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
+    let found = hurry(|| each_az(azs.present(), look)).0.into_iter().flatten().flatten();
+    found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some()))
+}
+
 /// Asks the SQLite extension in another process to close the volume. If `is_patient`, it waits for a transaction, too.
 pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool) -> LetGo {
     let Ok(azs) = hurry(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else { return LetGo::Free };
     let (begun, most) = (Instant::now(), if is_patient { LET_GO_MAX } else { TURN / 2 });
     loop {
-        let look = |az: &std::path::Path| locks::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
-        let found = hurry(|| each_az(azs.present(), look)).0.into_iter().flatten().flatten();
-        let Some((epoch, text, az)) = found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some())) else {
-            return LetGo::Free;
-        };
+        let Some((epoch, text, az)) = highest_lock(&azs) else { return LetGo::Free };
         match text {
             Some(text) if text.address != LETS_GO => return LetGo::OtherProgram,
             None if begun.elapsed() >= TURN => return LetGo::OtherProgram,
@@ -102,6 +105,30 @@ pub(super) fn open_after_asking(at: &Placement, options: &Options) -> Result<Ope
             Err(OpenError::Locked { .. })
                 if begun.elapsed() < LET_GO_MAX && ask_to_let_go(at, options, true) == LetGo::Free => {}
             result => return result,
+        }
+    }
+}
+
+impl Volume {
+    /// Has the SQLite extension close the volume if it keeps it open without a connection, and waits for that.
+    #[doc(hidden)]
+    pub fn end_lingering(at: &Placement, options: &Options) {
+        let Ok(azs) = hurry(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else { return };
+        let Some((epoch, Some(text), _)) = highest_lock(&azs) else { return };
+        let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
+        let with_door = || azs.present().into_iter().flatten().find(|az| door::is_in(az, epoch));
+        let begun = Instant::now();
+        while text.address == LETS_GO
+            && begun.elapsed() < LET_GO_MAX
+            && hurry(|| locks::holder(&azs)).0.is_some_and(works)
+        {
+            // Without a door the process is opening the volume, or closing it.
+            if with_door()
+                .is_some_and(|az| door::ask(az, epoch, "let_go\nidle", TURN).is_ok() || door::is_in(az, epoch))
+            {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(2));
         }
     }
 }
@@ -201,10 +228,10 @@ pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String,
             let done = volume.reseal(Duration::from_micros(micros).min(TURN));
             done.map(|done| numbers(&[done.into()])).map_err(|e| e.to_string())
         }
-        ["let_go"] => {
+        ["let_go"] | ["let_go", "idle"] => {
             let epoch = volume.handle.writer.number;
             drop(volume);
-            Ok(numbers(&[ON_LET_GO.get().is_some_and(|let_go| let_go(epoch)).into()]))
+            Ok(numbers(&[ON_LET_GO.get().is_some_and(|let_go| let_go(epoch, words.len() > 1)).into()]))
         }
         ["metrics"] => Ok(volume.health().prometheus()),
         ["members"] => Ok(volume.health().members.iter().map(encode_member).collect()),

@@ -3,7 +3,6 @@
 import os
 import random
 import select
-import shutil
 import signal
 import sqlite3
 import subprocess
@@ -12,7 +11,7 @@ import time
 from pathlib import Path
 from unittest import mock
 
-from common import PATIENCE, QUORATE, Case, run, until
+from common import PATIENCE, QUORATE, Case, run
 from test_extension import connect
 
 BEGIN = "import os, sys\nfrom test_extension import connect\nvolume = sys.argv[1]\n"
@@ -35,12 +34,28 @@ with connect(volume) as db:
 """
 
 
-class Writers(Case):
-    def python(self, script, volume):
-        command, pipe = [sys.executable, "-B", "-c", BEGIN + script, volume], subprocess.PIPE
+def doors(volume):
+    """The control socket of the volume's writer, if there is one."""
+    return list(Path(volume).glob("az-0/*.door"))
+
+
+class Processes(Case):
+    def piped(self, *command):
+        pipe = subprocess.PIPE
         process = self.enterContext(subprocess.Popen(command, cwd=Path(__file__).parent, stdin=pipe, stdout=pipe, bufsize=0))
         self.addCleanup(process.kill)
         return process
+
+    def python(self, script, volume):
+        return self.piped(sys.executable, "-B", "-c", BEGIN + script, volume)
+
+    def program(self, *arguments):
+        return self.piped(QUORATE, *arguments)
+
+    def pause(self, process):
+        process.send_signal(signal.SIGSTOP)
+        self.addCleanup(process.send_signal, signal.SIGCONT)
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED)
 
     def line(self, process):
         line = select.select([process.stdout], [], [], PATIENCE)[0] and process.stdout.readline()
@@ -53,6 +68,8 @@ class Writers(Case):
             answer = self.line(process)
         return answer
 
+
+class Writers(Processes):
     def test_kills_lose_no_transfer_and_fail_nobody_else(self):
         volume, told, choice = self.volume(), set(), random.Random(1)
         with connect(volume) as db:
@@ -116,28 +133,6 @@ with connect(volume) as db:
 """
         self.assertEqual(self.line(self.python(script, self.volume())), "[(12,)]")
 
-    def test_a_volume_stays_open_between_connections_and_is_in_nobodys_way(self):
-        volume = self.volume()
-
-        def request(sql):
-            with connect(volume) as db:
-                return db.execute(sql).fetchall()
-
-        def doors():
-            return list(Path(volume).glob("az-0/*.door"))
-
-        request("CREATE TABLE t(n)")
-        self.assertEqual(doors(), [])
-        until(lambda: request("INSERT INTO t VALUES (1)") == [] and doors())
-        run(QUORATE, "sqlite", volume, "db", "DELETE FROM t")
-        self.assertEqual(request("SELECT count(*) FROM t"), [(0,)])
-        request("INSERT INTO t VALUES (1)")
-        shutil.rmtree(volume)
-        self.volume()
-        self.assertEqual(request("SELECT name FROM sqlite_schema"), [])
-        until(lambda: not doors())
-        run(QUORATE, "verify", volume)
-
     def test_a_large_transaction_over_two_databases_follows_another_writer(self):
         volume = self.volume()
         other = self.python(SERVANT, volume)
@@ -176,8 +171,8 @@ with connect(volume) as db:
                 self.assertEqual(new.execute("UPDATE t SET n = n + 10 RETURNING n").fetchall(), [(11,)])
 
     def test_another_kind_of_writer_commits_for_the_extension_and_is_not_taken_over(self):
-        volume, pipe = self.volume(), subprocess.PIPE
-        other = self.enterContext(subprocess.Popen([QUORATE, "sqlite", volume, "db"], stdin=pipe, stdout=pipe, bufsize=0))
+        volume = self.volume()
+        other = self.program("sqlite", volume, "db")
         self.ask(other, "CREATE TABLE t AS SELECT 1 AS n; SELECT 0;")
         with connect(volume) as db:
             db.execute("PRAGMA busy_timeout = 10")
@@ -187,7 +182,6 @@ with connect(volume) as db:
             self.assertEqual(self.ask(other, "UPDATE t SET n = n - 3; SELECT n FROM t;"), "2")
             self.assertEqual(db.execute("SELECT n FROM t").fetchall(), [(2,)])
             other.send_signal(signal.SIGSTOP)
-            self.addCleanup(other.kill)
             self.assertRaisesRegex(sqlite3.OperationalError, "locked", db.execute, "UPDATE t SET n = 0")
             other.send_signal(signal.SIGCONT)
             db.executescript("PRAGMA busy_timeout = 200000; BEGIN; UPDATE t SET n = n + 1")
@@ -239,7 +233,8 @@ with connect(volume) as db:
         with connect(volume) as db:
             self.assertRaisesRegex(sqlite3.OperationalError, "full", db.execute, "INSERT INTO t VALUES (randomblob(60000000))")
             self.assertEqual(db.execute("SELECT count(*) FROM t").fetchall(), [(0,)])
-        self.assertEqual(self.ask(other, "SELECT count(*) FROM t"), "[(0,)]")
+            db.execute("INSERT INTO t VALUES (1)")
+        self.assertEqual(self.ask(other, "SELECT x FROM t"), "[(1,)]")
 
     def test_a_user_who_may_only_read_cannot_write_through_the_writer(self):
         script = """

@@ -21,7 +21,8 @@ use cli_error::CliError;
 use commands::keys;
 use context::Context;
 use input::unsettled::StateChoice;
-use quorate::Event;
+use input::volume_path::VolumePath;
+use quorate::{Event, Volume};
 use std::process::ExitCode;
 
 /// The variable that stands for `--audit`.
@@ -125,5 +126,17 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
         }
         ctx.state = if cli.global.visible { StateChoice::Visible } else { StateChoice::Settled };
     }
+    // Commands that only watch the writer leave it as it is.
+    if !matches!(name, "info" | "top" | "metrics" | "who" | "members" | "hand-over" | "drill") {
+        named_volume(matches).inspect(|volume| Volume::end_lingering(&volume.0, &ctx.options));
+    }
     cli.command.run(ctx)
+}
+
+/// The argument VOLUME, if the command has one.
+fn named_volume(matches: &ArgMatches) -> Option<&VolumePath> {
+    match matches.subcommand() {
+        Some((_, inner)) => named_volume(inner),
+        None => matches.try_get_one("volume").ok().flatten(),
+    }
 }

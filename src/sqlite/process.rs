@@ -1,0 +1,58 @@
+//! The state that the connections of one process share.
+//!
+//! Another thread may hold any lock at a fork, and the child would wait for it for ever. So no lock of the VFS is a static:
+//! they are all here, and a child has its own.
+
+use crate::engine::disk::opener::Opener;
+use crate::sqlite::database::WriteLocks;
+use crate::sqlite::lingering::PastOpens;
+use crate::sqlite::shared::SharedStore;
+use crate::sqlite::source::WeakSource;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicUsize;
+// Their waiters are in no table of the process, so a fork leaves nothing of them to the child.
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+#[derive(Default)]
+pub(super) struct ProcessVolumes {
+    /// Held while a VFS is registered.
+    pub registering: Mutex<()>,
+    /// Held while the extension opens a volume that may be written.
+    pub opening: Mutex<()>,
+    pub open: Mutex<Vec<Arc<SharedStore>>>,
+    pub past: Mutex<PastOpens>,
+    /// The members of the extension's connections that only read, by their directories.
+    pub readers: Mutex<Vec<(Vec<PathBuf>, WeakSource)>>,
+    pub write_locks: Mutex<WriteLocks>,
+    /// The stores and members that take the transactions of other processes.
+    pub served: Mutex<Vec<WeakSource>>,
+    /// The number of those transactions.
+    pub transactions: AtomicUsize,
+}
+
+/// A forked child appends its own, and touches none of its parent's.
+struct ProcessGeneration {
+    opener: Opener,
+    volumes: ProcessVolumes,
+    child: OnceLock<Box<ProcessGeneration>>,
+}
+
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(super) fn volumes() -> &'static ProcessVolumes {
+    static FIRST: OnceLock<Box<ProcessGeneration>> = OnceLock::new();
+    let new = || {
+        Box::new(ProcessGeneration {
+            opener: Opener::new(),
+            volumes: ProcessVolumes::default(),
+            child: OnceLock::new(),
+        })
+    };
+    let mut generation = FIRST.get_or_init(new);
+    while !generation.opener.is_here() {
+        generation = generation.child.get_or_init(new);
+    }
+    &generation.volumes
+}
