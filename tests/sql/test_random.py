@@ -35,6 +35,9 @@ DIFFERENCES = [
 
 # Each run has two stored databases, and one that is an ordinary file on both sides.
 STORED, ORDINARY = ["main", "other"], "ordinary"
+DATABASES = [*STORED, ORDINARY]
+COLUMNS = "(id INTEGER PRIMARY KEY, a CHECK (a != 13), b)"
+# In the lists of choices a repeated one is more likely.
 SETTINGS = {
     "auto_vacuum": ["NONE", "FULL", "INCREMENTAL"],
     "cache_size": [1, 5, 50, -2000],
@@ -79,10 +82,8 @@ class Session:
         self.db.create_function("noise", 2, lambda seed, length: random.Random(seed).randbytes(length))
 
     def close(self):
-        if self.cursor:
-            self.cursor.close()
-        if self.db:
-            self.db.close()
+        for handle in filter(None, [self.cursor, self.db]):
+            handle.close()
         self.db = self.cursor = None
 
     def sql(self, sql):
@@ -202,13 +203,13 @@ class Run:
         first = self.connections[0]
         for twins in self.connections:
             twins.open()
-        for schema in [*STORED, ORDINARY]:
+        for schema in DATABASES:
             if schema != "main":
                 self.attach(first, schema)
             first.sql(f"PRAGMA {schema}.page_size = {self.pick(PAGE_SIZES)}")
             first.sql(f"PRAGMA {schema}.auto_vacuum = {self.pick(SETTINGS['auto_vacuum'])}")
             for table in ["t0", "t1"]:
-                first.sql(f"CREATE TABLE {schema}.{table}(id INTEGER PRIMARY KEY, a CHECK (a != 13), b)")
+                first.sql(f"CREATE TABLE {schema}.{table}{COLUMNS}")
             if self.overlap:
                 for side in [first.plain, first.stored] if schema == ORDINARY else [first.plain]:
                     assert side.do("sql", f"PRAGMA {schema}.journal_mode = WAL")[0][1] == [("wal",)]
@@ -229,11 +230,11 @@ class Run:
             step(twins)
         for twins in self.connections:
             twins.do("close")
-        for name in [*STORED, ORDINARY]:
+        for name in DATABASES:
             first.do("contents", name)
 
     def database(self, twins):
-        return self.pick(["main", "main", "main", *sorted(twins.attached) * 2, "temp"])
+        return self.pick([*["main"] * 3, *sorted(twins.attached) * 2, "temp"])
 
     def table(self, twins):
         return f"{self.database(twins)}.{self.pick(['t0', 't0', 't0', 't1', 't1', 't2'])}"
@@ -252,9 +253,7 @@ class Run:
         numbers = f"WITH RECURSIVE n(id) AS (SELECT {row} UNION ALL SELECT id + 1 FROM n LIMIT {rows})"
         insert = f"{numbers} INSERT {conflict} INTO {table}(id, a, b) SELECT id, id % 50 * {self.pick([1, 2, 2])}, {self.value()} FROM n"
         twins.sql(self.pick([
-            insert,
-            insert,
-            insert,
+            *[insert] * 3,
             f"INSERT {conflict} INTO {table}(id, a, b) SELECT id, a, b FROM {self.table(twins)} WHERE {some}",
             f"UPDATE {conflict} {table} SET a = a + 1, b = {self.value()} WHERE {some}",
             f"UPDATE {table} SET b = b WHERE id = {row} RETURNING id, a",
@@ -285,15 +284,14 @@ class Run:
     def transaction(self, twins):
         point = self.pick(["s0", "s1"])
         begin = ["BEGIN", "BEGIN", "BEGIN IMMEDIATE", "BEGIN EXCLUSIVE", f"SAVEPOINT {point}"]
-        end = ["COMMIT", "COMMIT", "COMMIT", "ROLLBACK", f"SAVEPOINT {point}", f"ROLLBACK TO {point}", f"RELEASE {point}"]
+        end = [*["COMMIT"] * 3, "ROLLBACK", f"SAVEPOINT {point}", f"ROLLBACK TO {point}", f"RELEASE {point}"]
         twins.sql(self.pick(end if twins.in_transaction else begin))
 
     def schema(self, twins):
         schema, table = self.table(twins).split(".")
-        create = f"CREATE TABLE {schema}.{table}(id INTEGER PRIMARY KEY, a CHECK (a != 13), b)"
+        create = f"CREATE TABLE {schema}.{table}{COLUMNS}"
         twins.sql(self.pick([
-            create,
-            create,
+            *[create] * 2,
             f"CREATE TABLE {schema}.t2(id PRIMARY KEY, a, b) WITHOUT ROWID",
             f"CREATE {self.pick(['', 'UNIQUE'])} INDEX {schema}.{table}_index ON {table}({self.pick('ab')})",
             f"CREATE TRIGGER {schema}.copy AFTER DELETE ON t0 BEGIN REPLACE INTO t1(id, a, b) VALUES (old.id, old.a, old.b); END",
@@ -347,7 +345,7 @@ class Run:
             self.reopen(twins)
         # A backup cannot change the page size of a file in WAL mode.
         if not (self.overlap or twins.in_transaction or twins.is_reading):
-            twins.do("backup", *self.random.sample([*STORED, ORDINARY], 2), self.pick([-1, 1, 20]))
+            twins.do("backup", *self.random.sample(DATABASES, 2), self.pick([-1, 1, 20]))
 
     def reopen(self, twins):
         twins.open(only_reads=twins.number > 1 and self.random.random() < 0.5)
