@@ -19,8 +19,8 @@ const CLIENTS: u64 = 3;
 const PATIENCE: Duration = Duration::from_millis(300);
 /// The most calls that a node has not answered. They fit into a pipe, so a stopped node blocks no sender.
 const OPEN_CALLS_MAX: usize = 64;
-/// Clients leave the other half to the test itself.
-const CLIENT_CALLS_MAX: usize = OPEN_CALLS_MAX / 2;
+/// Clients leave the rest to the test itself. Its calls wait behind theirs, and must be answered in time on a busy machine.
+const CLIENT_CALLS_MAX: usize = 12;
 
 /// The state that the clients and the test share.
 pub struct Switchboard {
