@@ -1,18 +1,15 @@
 //! A test of the exploration's own model: states are turned into real files, and the engine's functions must find and
 //! leave in them what the model does.
 
-use super::disk::{Disk, GroupId, GroupState};
+use super::disk::{Disk, GroupState};
+use super::files::{GEOMETRY, bytes_of, superblock, superblock_in};
 use super::moves::Move;
 use super::rules::{MoveLimits, Setting};
-use super::state::{BLOCK, CPL, Phase, ProcessState, SearchState, SharedState};
+use super::state::{BLOCK, Phase, ProcessState, SearchState, SharedState};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::group;
-use crate::engine::format::record::{self, Cpl, RecordFields};
-use crate::engine::format::superblock::{Durability, Geometry, PLACE, ScrubMark, Superblock};
+use crate::engine::format::superblock::PLACE;
 use crate::engine::format::tail_file;
-use crate::engine::quorum::epochs::EpochHistory;
-use crate::engine::quorum::vote::Join;
 use crate::engine::reader;
 use crate::engine::recovery::open;
 use crate::engine::slot::job::{self, Job, JobOutput};
@@ -20,19 +17,9 @@ use crate::engine::slot::read_around;
 use crate::engine::slot::rejoin;
 use crate::engine::slot::slot_files;
 use crate::fuzzing::memory::{FileImage, MemoryDir, Slots};
-use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use crate::lsn::{SLOTS, Slot, SlotSet};
 use std::collections::BTreeMap;
 use std::io;
-use uuid::Uuid;
-
-const GEOMETRY: Geometry = Geometry {
-    volume: Uuid::from_u128(1),
-    log: Uuid::from_u128(2),
-    page_size: 4096,
-    block_size: BLOCK as u32,
-    pg_size: format::EXTENT,
-};
 
 /// Six slots in memory, of which the ones in the set can be reached.
 struct Reach(Slots, SlotSet);
@@ -55,81 +42,27 @@ impl Fleet for Reach {
     }
 }
 
-/// The bytes of a group: a record, one that ends an MTR if the group has a CPL, and a filler.
-fn block(world: &SharedState, id: GroupId) -> Vec<u8> {
-    let (g, epoch, seed) = (world.group(id), world.epoch(id), GEOMETRY.seed());
-    let mut bytes = vec![0; BLOCK as usize];
-    group::encode_header(&mut bytes, seed, g.begin, epoch, BLOCK);
-    let mut put = |from: usize, to: usize, cpl: Option<Cpl>| {
-        record::encode(&mut bytes[from..to], seed, g.begin + from as u64, epoch, &RecordFields::filler(), cpl, &[]);
-    };
-    put(group::HEADER, 112, None);
-    put(112, CPL as usize, g.cpl.map(|_| Cpl { wall_us: 0, vdl: g.vdl }));
-    put(CPL as usize, BLOCK as usize, None);
-    bytes
-}
-
-fn superblocks(world: &SharedState, disk: &Disk, slot: Slot) -> Vec<(u64, Option<Superblock>)> {
-    let whole = |s: &super::disk::EpochFile| {
-        let number = world.number(s.by);
-        let history = world.openers[usize::from(s.by)].history.clone()?;
-        (!s.rotten).then(|| superblock(slot, number, history, s.join, s.clean))
-    };
-    disk.supers.iter().map(|s| (world.number(s.by), whole(s))).collect()
-}
-
-fn superblock(slot: Slot, number: u64, history: EpochHistory, join: Join, clean: Option<Lsn>) -> Superblock {
-    Superblock {
-        upstream: None,
-        format: format::VERSION,
-        geometry: GEOMETRY,
-        slot,
-        number,
-        version: 1,
-        incarnation: 1,
-        history,
-        join,
-        clean,
-        manifest: Lsn::NONE,
-        redo: Lsn::NONE,
-        durability: Durability::Dsync,
-        unfinished: false,
-        gaps: Vec::new(),
-        unchecked: Gap::NONE,
-        scrub: ScrubMark::default(),
-        mounts: [None; SLOTS],
-    }
-}
-
 /// A slot's files.
 fn files(world: &SharedState, disk: &Disk, slot: Slot) -> BTreeMap<FileName, FileImage> {
     let mut files = BTreeMap::new();
     let file = |bytes: Vec<u8>| FileImage { len: bytes.len() as u64, bytes };
+    let block = |held: GroupState| bytes_of(world, held, BLOCK as usize);
     for n in (0..32).filter(|n| disk.claims >> n & 1 == 1) {
         files.insert(FileName::Claim(n), FileImage::default());
     }
-    for (number, superblock) in superblocks(world, disk, slot) {
-        let place = superblock.map_or(vec![0; PLACE], |s| s.encode().unwrap());
-        files.insert(FileName::Epoch(number), file([&place[..], &place[..]].concat()));
+    for epoch in &disk.supers {
+        let place = superblock_in(world, epoch, slot).map_or(vec![0; PLACE], |s| s.encode().unwrap());
+        files.insert(FileName::Epoch(world.number(epoch.by)), file([&place[..], &place[..]].concat()));
     }
     for t in &disk.tails {
-        let groups: Vec<_> = t.groups.iter().map(|g| (world.group(*g).begin, block(world, *g))).collect();
+        let groups: Vec<_> = t.groups.iter().map(|g| (world.group(*g).begin, block(GroupState::Whole(*g)))).collect();
         files.insert(FileName::Tail(world.number(t.by)), file(tail_file::encode(GEOMETRY.volume, &groups)));
     }
     if disk.segment {
         files.insert(FileName::Segment(0), file(vec![0; BLOCK as usize]));
     }
-    for cell in &disk.log {
-        let bytes = match cell.visible() {
-            GroupState::Nothing => continue,
-            GroupState::Garbage => vec![0xA5; BLOCK as usize],
-            GroupState::Whole(g) => block(world, g),
-            GroupState::Torn(g) => {
-                let mut bytes = block(world, g);
-                bytes[group::HEADER + 8] ^= 1;
-                bytes
-            }
-        };
+    for cell in disk.log.iter().filter(|cell| cell.visible() != GroupState::Nothing) {
+        let bytes = block(cell.visible());
         let (name, offset) = FileName::segment_of(cell.at, GEOMETRY.pg_size);
         let all: &mut FileImage = files.entry(name).or_default();
         let end = offset as usize + bytes.len();
@@ -320,6 +253,7 @@ fn the_model_does_what_the_engine_does() {
         closes: 1,
         merges: 2,
         tidies: 2,
+        zeroings: 2,
         hurt: 3,
         ..MoveLimits::default()
     };

@@ -1,8 +1,10 @@
 //! One slot in a state of the exploration: its files by their meaning, and not by their bytes.
 
+use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::log_end::LogEnd;
 use crate::engine::quorum::vote::Join;
 use crate::explore::rules::{Rule, Setting};
+use crate::health::Gap;
 use crate::lsn::{Lsn, format};
 
 /// A group, by its index in [`World::groups`](super::state::World).
@@ -68,6 +70,8 @@ pub struct Disk {
     pub segment: bool,
     /// In the order of addresses.
     pub log: Vec<LogCell>,
+    /// The addresses that were zeroed. Where no group lies they read as zeros, and are no hole.
+    pub zeroed: Gaps,
     pub tails: Vec<TailFile>,
 }
 
@@ -151,7 +155,16 @@ impl Disk {
     }
 }
 
-/// A write of a dead process, or one that a power cut has met. It may land at any time, or never.
+/// A write of zeros to a segment.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct ZerosInFlight {
+    pub by: OpenerId,
+    pub range: Gap,
+    /// A successor had claimed the slot when it was sent.
+    pub was_claimed: bool,
+}
+
+/// A write of a dead process, one that a power cut has met, or zeros. It may land at any time, or never.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum LateWrite {
     /// The groups of one epoch in an address range of the segment.
@@ -162,6 +175,13 @@ pub enum LateWrite {
     },
     EpochFile(EpochFile),
     Tail(TailFile),
+    Zeros(ZerosInFlight),
+}
+
+impl LateWrite {
+    pub fn is_to_a_segment(&self) -> bool {
+        matches!(self, LateWrite::Groups { .. } | LateWrite::Zeros(_))
+    }
 }
 
 /// A slot, and the late writes to it.
@@ -171,6 +191,8 @@ pub struct SlotView {
     /// An image of the slot, taken earlier.
     pub old: Option<Box<Disk>>,
     pub late: Vec<LateWrite>,
-    /// The slot was damaged. The exploration has no repair, so it counts as bad from then on.
+    /// The stretches that superblocks list as its gaps, or as unchecked. Only a search with repairs lists any.
+    pub gaps: Gaps,
+    /// The slot was damaged. It counts as bad from then on.
     pub hurt: bool,
 }

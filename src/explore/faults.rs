@@ -1,6 +1,8 @@
 //! Faults: processes that die, power cuts, late writes, and slots that are replaced or damaged.
 
+use crate::engine::quorum::gaps::Gaps;
 use crate::explore::disk::{Disk, EpochFile, GroupState, LateWrite, TailFile};
+use crate::explore::opening::Upheld;
 use crate::explore::rules::Setting;
 use crate::explore::state::{ProcessState, SearchState};
 use crate::health::Away;
@@ -64,7 +66,7 @@ impl SearchState {
                     LateWrite::Tail(TailFile { by, groups, cached }) => {
                         groups.iter().for_each(|g| add(LateWrite::Tail(TailFile { by, groups: vec![*g], cached })));
                     }
-                    LateWrite::EpochFile(_) => add(whole),
+                    LateWrite::EpochFile(_) | LateWrite::Zeros(_) => add(whole),
                 }
             }
             for cell in &mut slot.disk.log {
@@ -89,9 +91,9 @@ impl SearchState {
     }
 
     /// A late write lands: in a cache, or, after a power cut, as what the disk has kept.
-    pub fn land(&mut self, slot: Slot, i: usize) {
+    pub fn land(&mut self, on: Slot, i: usize) -> Upheld {
         let (world, cut) = (self.world.clone(), self.cut);
-        let slot = self.slot_mut(slot);
+        let slot = self.slot_mut(on);
         match slot.late.remove(i) {
             LateWrite::Groups { by, from, to } => {
                 for g in world.groups_in(by, from, to) {
@@ -101,20 +103,29 @@ impl SearchState {
             }
             LateWrite::EpochFile(new) => slot.disk.put_super(new),
             LateWrite::Tail(TailFile { by, groups, .. }) => slot.disk.put_tail(by, &groups, !cut),
+            LateWrite::Zeros(zeros) => return self.land_zeros(on, zeros),
         }
+        Ok(())
     }
 
     /// A write that the power cut met has left garbage, even if the same bytes were there before. With `tells` it still
-    /// proves a VDL.
-    pub fn tear(&mut self, slot: Slot, i: usize, tells: bool) {
+    /// proves a VDL. Torn zeros leave garbage in their first block.
+    pub fn tear(&mut self, slot: Slot, i: usize, tells: bool) -> Upheld {
         let world = self.world.clone();
-        let slot = self.slot_mut(slot);
-        if let LateWrite::Groups { by, from, to } = slot.late.remove(i) {
-            for g in world.groups_in(by, from, to) {
-                let held = if tells { GroupState::Torn(g) } else { GroupState::Garbage };
-                slot.disk.put_stable(world.group(g).begin, held);
+        match self.slot_mut(slot).late.remove(i) {
+            LateWrite::Groups { by, from, to } => {
+                for g in world.groups_in(by, from, to) {
+                    let held = if tells { GroupState::Torn(g) } else { GroupState::Garbage };
+                    self.slot_mut(slot).disk.put_stable(world.group(g).begin, held);
+                }
             }
+            LateWrite::Zeros(zeros) => {
+                self.land_zeros(slot, zeros)?;
+                self.slot_mut(slot).disk.put_stable(zeros.range.from, GroupState::Garbage);
+            }
+            LateWrite::EpochFile(_) | LateWrite::Tail(_) => (),
         }
+        Ok(())
     }
 
     /// Another disk, or an old image, comes in the slot's place. A process that writes there notices it.
@@ -126,6 +137,7 @@ impl SearchState {
         for p in 0..self.processes.len() {
             if let Some(r) = self.running(p) {
                 r.writer.wrote(slot, Some(Away::Error));
+                r.writer.zeroed(slot, false);
                 r.writer.mark_unavailable(slot, Away::Absent);
                 r.verified[slot.index()] = None;
                 r.closing = r.closing.map(|(todo, done)| (todo.without(slot), done));
@@ -141,8 +153,16 @@ impl SearchState {
         let s = self.slot_mut(slot);
         s.hurt = true;
         s.disk.log.clear();
-        s.disk.segment = false;
-        s.late.retain(|late| !matches!(late, LateWrite::Groups { .. }));
+        (s.disk.segment, s.disk.zeroed) = (false, Gaps::default());
+        s.late.retain(|late| !late.is_to_a_segment());
+    }
+
+    /// The segments of the slot's old image replace its own. Its superblocks stay.
+    pub fn restore_segments(&mut self, slot: Slot) {
+        let Some(old) = self.slot_mut(slot).old.take() else { return };
+        self.lose_log(slot);
+        let disk = &mut self.slot_mut(slot).disk;
+        (disk.segment, disk.log, disk.zeroed) = (old.segment, old.log, old.zeroed);
     }
 
     /// Damages a group in the segment, or in a tail file.

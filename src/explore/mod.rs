@@ -6,14 +6,13 @@
 //! told. States that differ only in the names of slots count once.
 //!
 //! Decisions are made by the engine's own code: cursors, fence checks, votes, the log's end, settled addresses, epochs,
-//! outcomes. The I/O around them is a model: the survey and scan of an open (`survey`, `opening`), the driving of a
-//! writer, and its workers' jobs (`writing`). With the feature `fuzzing` a test turns states into files, and compares
-//! the model with the engine, file by file. Another test breaks 19 rules, one at a time, and the search must notice
-//! each.
+//! outcomes, where to zero, and the gaps that an open lists. The I/O around them is a model: the survey and scan of an
+//! open (`survey`, `opening`), the driving of a writer, and its workers' jobs (`writing`, `zeroing`, `repairing`). With
+//! the feature `fuzzing` a test turns states into files, and compares the model with the engine, file by file. Other
+//! tests break rules and switch on seeded bugs, one at a time, and the search must notice each.
 //!
-//! Not in the model: clocks, space, checkpoints, page contents, repair, groups of more than a block, reads that are not
-//! at one moment, claims that land late, and damage to one copy of a superblock alone. A damaged slot stays bad,
-//! because there is no repair.
+//! Not in the model: clocks, space, checkpoints, page contents, scrubs, reads that are not at one moment, claims that
+//! land late, and damage to one copy of a superblock alone. A damaged slot stays bad, even after a repair.
 //!
 //! The scenarios whose names begin with "bucket" search another model, that of who owns a backup (`ownership`).
 
@@ -22,10 +21,12 @@ mod branches;
 mod bytes;
 mod disk;
 mod faults;
+mod files;
 mod ledger;
 mod moves;
 mod opening;
 mod ownership;
+mod repairing;
 mod rules;
 mod scenarios;
 mod search;
@@ -35,6 +36,7 @@ mod tell;
 #[cfg(test)]
 mod tests;
 mod writing;
+mod zeroing;
 
 use rules::Setting;
 use search::{End, SearchLimits};

@@ -7,6 +7,7 @@ use crate::explore::opening::Upheld;
 use crate::explore::rules::{Rule, Setting};
 use crate::explore::state::{OpeningProcess, Phase, ProcessState, SearchState, WritingProcess};
 use crate::explore::writing::MtrPart;
+use crate::explore::zeroing::ZeroedRange;
 use crate::health::Away;
 use crate::lsn::{SLOTS, Slot, SlotSet};
 use std::sync::Arc;
@@ -16,6 +17,8 @@ use std::sync::Arc;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Move {
     Append(u8, MtrPart),
+    /// In lockstep: appends an MTR, writes it to all slots, and acknowledges it.
+    Commit(u8),
     /// Submits a write and completes it at once.
     Write(u8, Slot),
     Submit(u8, Slot),
@@ -29,7 +32,11 @@ pub enum Move {
     BeginRejoin(u8, Slot),
     EndRejoin(u8, Slot),
     ForgetWrite(u8, Slot),
+    Zero(u8, Slot, ZeroedRange),
+    Repair(u8, Slot),
     Close(u8),
+    /// In lockstep: all steps of a close.
+    CloseAtOnce(u8),
     MarkClean(u8, Slot),
     Merge(u8, Slot),
     RemoveOldEpochs(u8, Slot),
@@ -49,6 +56,7 @@ pub enum Move {
     Blank(Slot),
     TakeImage(Slot),
     RestoreImage(Slot),
+    RestoreSegments(Slot),
     BackUp,
     PutBack(SlotSet),
     Damage(Slot, u8),
@@ -59,7 +67,8 @@ impl SearchState {
     /// Makes the move. An error is a broken promise.
     pub fn apply(&mut self, m: Move, setting: &Setting) -> Upheld {
         match m {
-            Move::Append(p, piece) => self.append(p.into(), piece),
+            Move::Append(p, piece) => self.append(p.into(), piece, setting),
+            Move::Commit(p) => return self.commit(p.into(), setting),
             Move::Write(p, s) => {
                 self.submit(p.into(), s);
                 self.complete(p.into(), s);
@@ -92,9 +101,22 @@ impl SearchState {
             }
             Move::EndRejoin(p, s) => self.rejoined(p.into(), s),
             Move::ForgetWrite(p, s) => self.forget_write(p.into(), s),
+            Move::Zero(p, s, range) => {
+                self.used.zeroings += 1;
+                return self.begin_zeroing(p.into(), s, range, setting);
+            }
+            Move::Repair(p, s) => {
+                self.used.repairs += 1;
+                self.repair(p.into(), s);
+            }
             Move::Close(p) => {
                 self.used.closes += 1;
                 self.close(p.into());
+            }
+            Move::CloseAtOnce(p) => {
+                self.apply(Move::Close(p), setting)?;
+                Slot::ALL.into_iter().for_each(|s| self.mark(p.into(), s));
+                self.end_process(p.into(), setting);
             }
             Move::MarkClean(p, s) => self.mark(p.into(), s),
             Move::Merge(p, s) => {
@@ -131,8 +153,8 @@ impl SearchState {
                 self.used.cuts += 1;
                 self.power_cut();
             }
-            Move::LandLate(s, i) => self.land(s, i.into()),
-            Move::TearLate(s, i, tells) => self.tear(s, i.into(), tells),
+            Move::LandLate(s, i) => return self.land(s, i.into()),
+            Move::TearLate(s, i, tells) => return self.tear(s, i.into(), tells),
             Move::LoseLog(s) => {
                 self.used.losses += 1;
                 self.lose_log(s);
@@ -151,6 +173,7 @@ impl SearchState {
                     self.replace(s, *old);
                 }
             }
+            Move::RestoreSegments(s) => self.restore_segments(s),
             Move::BackUp => {
                 self.used.copies += 1;
                 self.back_up();
@@ -220,6 +243,7 @@ impl SearchState {
         }
         match r.half {
             Some(_) => out.push(Move::Append(p, MtrPart::Last)),
+            None if self.world.mtrs.len() < b.mtrs && b.lockstep => out.push(Move::Commit(p)),
             None if self.world.mtrs.len() < b.mtrs => {
                 out.push(Move::Append(p, MtrPart::Whole));
                 if b.halves {
@@ -272,7 +296,7 @@ impl SearchState {
         }
         self.background_moves(p, r, first, setting, out);
         if self.used.closes < b.closes && self.may_close(r, setting) {
-            out.push(Move::Close(p));
+            out.push(if b.lockstep { Move::CloseAtOnce(p) } else { Move::Close(p) });
         }
     }
 
@@ -293,7 +317,7 @@ impl SearchState {
         let alone = self.alive() == 1 && self.judge(own, None, setting) == FenceCheck::Clear;
         for &s in first.iter().filter(|s| r.writer.away(**s).is_none()) {
             let disk = &self.slot(s).disk;
-            let drained = !self.slot(s).late.iter().any(|l| matches!(l, LateWrite::Groups { .. }));
+            let drained = !self.slot(s).late.iter().any(LateWrite::is_to_a_segment);
             let unmerged = !disk.tails.is_empty() || disk.log.iter().any(|c| c.at >= r.unused.0 && c.at < r.unused.1);
             let may_merge = alone && (drained || setting.breaks(Rule::MergeWhenDrained));
             if self.used.merges < b.merges && unmerged && may_merge {
@@ -302,6 +326,13 @@ impl SearchState {
             let old = |s: &EpochFile| self.world.number(s.by) < r.previous;
             if self.used.tidies < b.tidies && disk.supers.iter().any(old) {
                 out.push(Move::RemoveOldEpochs(p, s));
+            }
+            if self.used.zeroings < b.zeroings {
+                let allowed = ZeroedRange::ALL.into_iter().filter(|range| self.may_zero(r, s, *range, setting));
+                out.extend(allowed.map(|range| Move::Zero(p, s, range)));
+            }
+            if self.used.repairs < b.repairs && self.may_repair(r, s, setting) {
+                out.push(Move::Repair(p, s));
             }
         }
     }
@@ -329,7 +360,7 @@ impl SearchState {
             Phase::Claim | Phase::Tail | Phase::Decide => {
                 let (b, u) = (&setting.bounds, &self.used);
                 let watched = self.alive() > 1 || b.zombies && (u.opens < b.opens || u.reads < b.reads);
-                if !watched && u.fails >= b.fails {
+                if b.whole_phases || !watched && u.fails >= b.fails {
                     return self.steps_of_opener(p, o.todo, classes, setting, out);
                 }
                 let is_first = |s: &Slot| !classes[..s.index()].contains(&classes[s.index()]);
@@ -359,7 +390,7 @@ impl SearchState {
         let (b, u, slot) = (&setting.bounds, &self.used, self.slot(s));
         for (i, late) in slot.late.iter().enumerate() {
             out.push(Move::LandLate(s, i as u8));
-            if self.cut && matches!(late, LateWrite::Groups { .. }) {
+            if self.cut && late.is_to_a_segment() {
                 out.push(Move::TearLate(s, i as u8, false));
                 if b.torn {
                     out.push(Move::TearLate(s, i as u8, true));
@@ -375,11 +406,13 @@ impl SearchState {
         if u.blanks < b.blanks && slot.disk != Disk::default() {
             out.push(Move::Blank(s));
         }
-        if u.stales < b.stales && slot.old.is_none() {
+        if u.stales < b.stales && slot.old.is_none() && slot.gaps.is_empty() {
             out.push(Move::TakeImage(s));
         }
-        if slot.old.as_ref().is_some_and(|old| **old != slot.disk) {
-            out.push(Move::RestoreImage(s));
+        match &slot.old {
+            Some(old) if !b.only_segments && **old != slot.disk => out.push(Move::RestoreImage(s)),
+            Some(old) if self.alive() == 0 && old.log != slot.disk.log => out.push(Move::RestoreSegments(s)),
+            _ => (),
         }
         if u.rots < b.rots {
             let log = slot.disk.log.iter().map(|c| matches!(c.visible(), GroupState::Whole(_)));
@@ -428,7 +461,8 @@ impl SearchState {
         if !may_open && !may_read {
             return;
         }
-        for reach in all_sets().filter(|s| is_representative(*s, SlotSet::ALL, classes)) {
+        let sets = all_sets().filter(|s| !b.lockstep || *s == SlotSet::ALL);
+        for reach in sets.filter(|s| is_representative(*s, SlotSet::ALL, classes)) {
             let ours = self.ours(reach).len();
             let usable = ours + self.blank(reach).len();
             if may_open && usable >= WRITE_QUORUM && (b.beyond || b.restores > 0 || self.promised(reach, WRITE_QUORUM))

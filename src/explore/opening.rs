@@ -197,6 +197,9 @@ impl SearchState {
             return Err(format!("S1: two writers in epoch {number}"));
         }
         let history = found.history.succeed(ruling.end, number, ruling.next_begin);
+        if setting.bounds.repairs > 0 {
+            self.list_gaps(reach, &found)?;
+        }
         let ours = self.ours(reach);
         let Some(o) = self.opening(p) else { return Ok(()) };
         o.took = o.took.and(ours);

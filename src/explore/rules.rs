@@ -1,5 +1,8 @@
 //! How often each thing may happen in a search, and the protocol's rules that a test can break.
 
+use crate::explore::state::BLOCK;
+use crate::lsn::{Lsn, format};
+
 /// The events that may happen in a search, and how often.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MoveLimits {
@@ -28,6 +31,8 @@ pub struct MoveLimits {
     pub blanks: u8,
     /// Slots that are replaced by an old image.
     pub stales: u8,
+    /// Only the segments of such an image are put back, while no process runs. It was taken of a slot without gaps.
+    pub only_segments: bool,
     /// Copies of all slots.
     pub copies: u8,
     /// Sets of slots that change places with their copies. From then on two slots may be bad for the history in work,
@@ -44,10 +49,19 @@ pub struct MoveLimits {
     pub merges: u8,
     /// Slots whose old superblocks are removed.
     pub tidies: u8,
+    /// Ranges that are zeroed ahead of the log, each on one slot.
+    pub zeroings: u8,
+    /// Slots whose gaps are repaired. If there may be any, openers list gaps, and no slot may rejoin.
+    pub repairs: u8,
+    /// For a longer log: each group fills a frame. A commit, a zeroing and a close take one move each, and all slots are in
+    /// reach.
+    pub lockstep: bool,
     /// Slots that may be damaged at once.
     pub hurt: usize,
     /// Openers may come while a writer lives, which is then overtaken.
     pub zombies: bool,
+    /// An opener takes each step on all slots at once, also beside another process.
+    pub whole_phases: bool,
     /// A fence check and a rejoin take two moves: reading the slots, and reporting the result to the writer.
     pub split: bool,
     /// There may be more faults than the promises cover. Then an open may be refused, but data may not be lost
@@ -111,5 +125,10 @@ pub struct Setting {
 impl Setting {
     pub fn breaks(&self, rule: Rule) -> bool {
         self.broken == Some(rule)
+    }
+
+    /// The end of a group that begins at `begin`.
+    pub fn group_end(&self, begin: Lsn) -> Lsn {
+        if self.bounds.lockstep { begin.floor(format::FRAME) + format::FRAME } else { begin + BLOCK }
     }
 }

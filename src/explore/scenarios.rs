@@ -86,6 +86,62 @@ pub fn all(size: Size) -> Vec<Scenario> {
             "clean ends",
             MoveLimits { closes: n(1, 2), opens: 2, kills: 1, flight: full, leaves: 1, zombies: full, ..b },
         ),
+        s(
+            "zeroing and power cuts",
+            MoveLimits {
+                zeroings: n(1, 2),
+                cuts: 1,
+                merges: 1,
+                opens: n(1, 2),
+                kills: n(1, 2),
+                reads: n(0, 1),
+                flight: full,
+                ..b
+            },
+        ),
+        s(
+            "zeroing and closes",
+            MoveLimits {
+                zeroings: n(1, 2),
+                closes: 1,
+                leaves: 1,
+                rejoins: 1,
+                opens: n(1, 2),
+                kills: n(0, 1),
+                reads: n(0, 1),
+                ..b
+            },
+        ),
+        s(
+            "zeroing by zombies",
+            MoveLimits {
+                zeroings: n(1, 2),
+                zombies: true,
+                whole_phases: !full,
+                repairs: n(1, 2),
+                opens: 1,
+                kills: n(0, 1),
+                reads: 0,
+                mtrs: n(1, 2).into(),
+                ..b
+            },
+        ),
+        s(
+            "zeroing, older segments",
+            MoveLimits {
+                zeroings: n(1, 3),
+                lockstep: true,
+                stales: 1,
+                only_segments: true,
+                hurt: 1,
+                repairs: n(1, 2),
+                mtrs: n(4, 6).into(),
+                closes: n(2, 3),
+                kills: n(0, 2),
+                reads: 0,
+                ..b
+            },
+        ),
         s("copies put back", MoveLimits { copies: 1, restores: 1, mtrs: n(2, 4).into(), opens: n(2, 3), ..b }),
         s(
             "copies put back, lower numbers",

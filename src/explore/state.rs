@@ -9,9 +9,9 @@ use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
-/// A group takes one block.
+/// A group takes one block, except in lockstep.
 pub const BLOCK: u64 = 4096;
-/// The end of a group's last record, counted from its begin. It is no multiple of the block size, as real ends are.
+/// The end of a group's last record, counted from its last block. It is no multiple of the block size, as real ends are.
 pub const CPL: u64 = 200;
 
 /// A process that has opened the volume, or tries to.
@@ -184,6 +184,8 @@ pub struct MoveCounts {
     pub closes: u8,
     pub merges: u8,
     pub tidies: u8,
+    pub zeroings: u8,
+    pub repairs: u8,
 }
 
 #[derive(Clone, Debug)]

@@ -7,6 +7,7 @@ use super::search::{End, SearchLimits, SearchResult, search};
 use super::state::SearchState;
 use super::tell::tell;
 use super::writing::MtrPart::Whole;
+use super::zeroing::ZeroedRange;
 use crate::lsn::{Slot, SlotSet};
 
 fn set(names: &str) -> SlotSet {
@@ -47,6 +48,9 @@ fn broken_rules() -> Vec<BrokenRule> {
     let in_flight = vec![Append(0, Whole), Submit(0, Slot(0)), Kill(0)];
     let mut merging = half_written.clone();
     merging.extend([Open(set("ABCD")), Steps(0, set("ABCD")), Read(0), Steps(0, set("ABCD")), Steps(0, set("ABCD"))]);
+    // Zeros are on their way to where x is, and the merge puts x.
+    let mut zeroed = vec![Zero(0, Slot(1), ZeroedRange::Near), Append(0, Whole), Write(0, Slot(0)), Kill(0)];
+    zeroed.extend([Open(set("ABCD")), Steps(0, set("ABCD")), Read(0)]);
     // C110: x is on all slots, which are copied. A successor commits on all; A to D and their copies change places, and y is
     // acknowledged there.
     let commit = |on: &str| -> Vec<Move> {
@@ -95,6 +99,7 @@ fn broken_rules() -> Vec<BrokenRule> {
             marked,
         ),
         (Rule::MergeWhenDrained, "A1", MoveLimits { reads: 1, merges: 1, ..cut }, merging),
+        (Rule::MergeWhenDrained, "W", MoveLimits { zeroings: 1, merges: 1, ..b }, zeroed),
         (
             Rule::HistoriesAreCompared,
             "S2",
@@ -134,6 +139,31 @@ fn a_broken_rule_is_found() {
         }
     }
     assert!(missed.is_empty(), "{missed:#?}");
+}
+
+/// The scenarios of a small search find these bugs of the engine, with no moves given.
+#[cfg(quorate_bugs)]
+#[test]
+fn seeded_bugs_of_zeroing_are_found() {
+    use crate::bugs::{Bug, with};
+    let scenarios = super::scenarios::all(Size::Small);
+    for (bug, name, what) in [
+        (Bug::WriteUnderZeroing, "zeroing and power cuts", "W"),
+        (Bug::ZeroBeyondReach, "zeroing by zombies", "W"),
+        (Bug::CleanUnderZeroing, "zeroing and closes", "W"),
+        (Bug::ZeroUnderClaim, "zeroing by zombies", "W"),
+        (Bug::ZerosUnseen, "zeroing, older segments", "L1"),
+        (Bug::LossUnseen, "zeroing, older segments", "L1"),
+    ] {
+        let begun = std::time::Instant::now();
+        let scenario = scenarios.iter().find(|scenario| scenario.name == name).unwrap();
+        let setting = Setting { bounds: scenario.bounds, ..Setting::default() };
+        let found = with(bug, || run(&setting, &[], scenario.states));
+        println!("{bug:?}: {} states, depth {}, {:.1?}", found.states, found.depth, begun.elapsed());
+        let (path, why) = found.broken.unwrap_or_else(|| panic!("{bug:?} is not found"));
+        println!("    {}\n    => {why}", with(bug, || tell(&path, &setting)).join("\n    "));
+        assert!(why.starts_with(what), "{bug:?}: {why}");
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::explore::state::{
     BLOCK, CPL, LoggedGroup, OpenerState, ProcessState, SearchState, SeenOutcome, SharedState, TrackedMtr,
     WritingProcess,
 };
-use crate::health::Away;
+use crate::health::{Away, Gap};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 
 /// A part of an MTR that is appended as a group of its own.
@@ -29,10 +29,11 @@ pub enum MtrPart {
 }
 
 impl SearchState {
-    pub fn append(&mut self, p: usize, piece: MtrPart) {
+    pub fn append(&mut self, p: usize, piece: MtrPart, setting: &Setting) {
         let Some(r) = self.running(p) else { return };
         let (by, begin, vdl) = (r.by, r.writer.sealed_end(), r.writer.vdl());
-        let (end, cpl) = (begin + BLOCK, (piece != MtrPart::First).then_some(begin + CPL));
+        let end = setting.group_end(begin);
+        let cpl = (piece != MtrPart::First).then_some(Lsn(end.0 - BLOCK + CPL));
         r.writer.seal(SealedGroup { begin, end, cpl });
         let first = r.half.take().unwrap_or(begin);
         if piece == MtrPart::First {
@@ -49,6 +50,16 @@ impl SearchState {
             let seen = if late { SeenOutcome::Absent } else { SeenOutcome::Unseen };
             world.mtrs.push(TrackedMtr { by, begin: first, end, acked: false, seen });
         }
+    }
+
+    /// Appends an MTR, writes it to all slots, and acknowledges it.
+    pub fn commit(&mut self, p: usize, setting: &Setting) -> Upheld {
+        self.append(p, MtrPart::Whole, setting);
+        for slot in Slot::ALL {
+            self.submit(p, slot);
+            self.complete(p, slot);
+        }
+        self.fence_check(p, false, false, setting)
     }
 
     pub fn submit(&mut self, p: usize, slot: Slot) {
@@ -225,6 +236,7 @@ impl SearchState {
         }
         disk.tails.clear();
         disk.log.retain(|c| c.at < unused.0 || c.at >= unused.1);
+        disk.zeroed.remove(Gap { from: unused.0, to: unused.1 });
     }
 
     /// Removes claims and superblocks below the decision that the open found.
