@@ -58,7 +58,7 @@ pub struct AzHealth {
     pub volatile: bool,
 }
 
-/// How log writes are made durable: io_uring and threads both write with `RWF_DSYNC`.
+/// How log writes are made durable: with `RWF_DSYNC`, or by a flush that the slots of one ext4 share.
 pub(crate) const DURABILITY: &str = "dsync";
 
 /// The process that has a volume open for writing.
@@ -169,7 +169,7 @@ pub struct Health {
     pub pg_size: u64,
     /// How log writes are done: `io_uring` or `threads`.
     pub io: &'static str,
-    /// How log writes are made durable: `dsync`, each write by itself.
+    /// How log writes are made durable: `dsync`. A write counts once it is flushed, and slots on one ext4 may share the flush.
     pub durability: &'static str,
     /// Bytes of memory that the log ring, the page cache, the overlay and the write buffers take now.
     pub memory_bytes: u64,

@@ -15,7 +15,7 @@ pub enum DifferenceKind {
     Damaged,
     /// It verifies, but most other slots hold something else.
     Differs,
-    /// There is nothing in its place.
+    /// There is nothing in its place, or only a part of it.
     Missing,
 }
 
@@ -48,6 +48,9 @@ pub struct Difference {
     pub page: Option<PageId>,
     /// The details, in words.
     pub what: String,
+    /// It is one of the last writes of a process that has not closed the volume, and is missing. A running writer or the next
+    /// open for writing completes it.
+    pub unfinished: bool,
 }
 
 /// The result of [`Reader::verify`](crate::Reader::verify).
@@ -87,6 +90,7 @@ impl Verification {
         let last = self.differences.iter_mut().rev().take(12).find(|l| l.slot == d.slot);
         if let Some(last) = last.filter(|l| (l.kind, l.end, &l.file) == (d.kind, d.lsn, &d.file) && !d.lsn.is_none()) {
             last.end = d.end;
+            last.unfinished &= d.unfinished;
         } else if self.differences.len() < LISTED {
             self.differences.push(d);
         } else {

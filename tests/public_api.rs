@@ -263,6 +263,7 @@ fn a_reader_sees_the_log_and_its_damage() {
         lsn: Lsn,
         page: Option<PageId>,
         slot: Slot,
+        unfinished: bool,
         what: String,
     );
     assert!(!found.is_clean() && difference.slot == Slot(2) && difference.kind == DifferenceKind::Damaged, "{found:?}");

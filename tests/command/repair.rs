@@ -79,6 +79,56 @@ fn assert_clean(at: &Path) {
 }
 
 #[test]
+fn verify_tells_the_unfinished_writes_of_a_killed_writer_from_damage() {
+    let dir = common::dir();
+    let (live, at) = (common::dir(), dir.path());
+    let volume = Volume::create(common::make_azs(live.path()), &options().idle_after(MOST * 10)).unwrap();
+    let groups = [1, 2, 3].map(|seed| {
+        let mut random = common::Random(seed);
+        let begin = volume.health().tail.0.next_multiple_of(4096);
+        common::patch(&volume, PageId::ROOT, 0, &[(); 1200].map(|()| random.below(256) as u8));
+        begin
+    });
+    until("six copies", || volume.health().slots.iter().all(|slot| slot.scl >= Some(volume.health().vdl)));
+    common::copy(live.path(), at);
+    let v = &named(at);
+    let segment = |number: u8| slot(at, number).join("seg-00000000");
+    let writable = |file: PathBuf| fs::File::options().write(true).open(file).unwrap();
+    let erase =
+        |number: u8, from: u64, len: usize| writable(segment(number)).write_all_at(&vec![0; len], from).unwrap();
+    let superblock = |number: u8| {
+        let files = fs::read_dir(slot(at, number)).unwrap().map(|entry| entry.unwrap().path());
+        files.filter(|file| file.file_name().unwrap().to_str().unwrap().starts_with("epoch-")).max().unwrap()
+    };
+    // One slot lags, a power cut has torn the last write of another, and a third has one copy of its superblock.
+    erase(5, groups[1], 8192);
+    erase(4, groups[2] + 512, 512);
+    writable(superblock(0)).set_len(16 << 10).unwrap();
+    let unfinished = run(&["verify", v]);
+    let verdict = "NOT OK: the last writes of a process that did not close the volume are unfinished on slots 0, 4, 5, and no \
+                   copy is damaged: `quorate repair` or the next open for writing completes them\n";
+    assert!(unfinished.code == 1 && unfinished.out.starts_with(verdict), "{}", unfinished.out);
+    assert_eq!(unfinished.out.matches(": missing: ").count(), 3, "{}", unfinished.out);
+    assert!(!run(&["info", v, "--check"]).out.contains("copies_damaged"));
+
+    // Wrong bytes are damage, also in the last writes.
+    for (file, offset) in [(segment(3), groups[0] + 600), (superblock(1), (16 << 10) + 60)] {
+        flip(&file, offset);
+        let damaged = run(&["verify", v]);
+        assert!(damaged.out.contains("4 differences") && damaged.out.contains(": damaged: "), "{}", damaged.out);
+        flip(&file, offset);
+    }
+    // Nor is a write unfinished that the slot's later ones have followed.
+    erase(3, groups[0], 4096);
+    fails(&["verify", v], 1, &["4 differences"]);
+
+    let reopened = open(at);
+    assert!(reopened.wait_repaired(MOST));
+    reopened.close().unwrap();
+    ok(&["verify", v]);
+}
+
+#[test]
 #[ignore = "long: .ci/tests runs it"]
 fn repair_and_scrub_make_verify_clean_again() {
     let dir = common::dir();

@@ -28,9 +28,7 @@ fn the_command_reads_and_merges_the_journal_of_a_killed_writer() {
     println!("{}", ok(&["info", v]));
     // The kill may have left two slots without the last commit.
     let verified = run(&["verify", v]);
-    let lacking = verified.err.lines().chain(verified.out.lines()).filter(|line| line.starts_with("slot "));
-    let only_lags = lacking.map(|line| line.ends_with("it was never written there")).reduce(|a, b| a && b);
-    assert!(verified.code == 0 || only_lags == Some(true), "{} {}", verified.out, verified.err);
+    assert!(verified.code == 0 || verified.err.contains("no copy is damaged"), "{} {}", verified.out, verified.err);
     assert!(has_journal(newest(&killed)));
 
     let file = dir.path().join("notes.jsonl");

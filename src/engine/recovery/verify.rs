@@ -3,7 +3,7 @@
 //!
 //! The settled part of all epochs is compared. Addresses between two epochs hold nothing that counts. A copy is
 //! `damaged` if something else is there in its place, `missing` if nothing is, and `differs` if it verifies but most
-//! other copies are different.
+//! other copies are different. A write that a kill or a power cut has left unfinished is missing, and not damaged.
 
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::disk::{Fleet, SlotDir};
@@ -12,11 +12,13 @@ use crate::engine::format::group;
 use crate::engine::format::record::{self, RecordKind};
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::page::log_reader::ReadFaults;
+use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::recovery::recover::Recovered;
-use crate::engine::recovery::walk::{BadCopy, Walk};
+use crate::engine::recovery::walk::{BadCopy, Walk, WholeCopy};
 use crate::engine::slot::read_around;
 use crate::error::{ReadError, SlotFault, SlotFaults};
+use crate::health::Gap;
 use crate::lsn::{Lsn, PageId, Slot, SlotSet, format};
 use crate::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification};
 use std::io;
@@ -25,6 +27,8 @@ use std::time::Duration;
 
 /// Delay after which a bad copy is read again, because a running writer may be writing it just now.
 const RECHECK_DELAY: Duration = Duration::from_millis(100);
+/// The unit in which a write reaches the disk or does not.
+const SECTOR: usize = 512;
 
 /// Verifies the newest superblocks, and the log up to `settled`.
 pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verification {
@@ -35,7 +39,9 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         }
     }
     let slots = recovered.survey.ours();
-    verify_superblocks(fleet, slots, recovered.choice.decision.number, &mut found);
+    // The slots of a standby or a restore are not written as a writer's are.
+    let is_unclosed = !recovered.clean && recovered.survey.upstream().is_none();
+    verify_superblocks(fleet, slots, recovered.choice.decision.number, is_unclosed, &mut found);
     let mut walk = Walk::new(fleet, recovered.survey.geometry, slots);
     let mut comparison = GroupComparison {
         walk: &mut walk,
@@ -45,9 +51,12 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         pg_size: recovered.survey.geometry.pg_size,
         may_wait: true,
         is_in_hole: false,
+        last_writes: if is_unclosed { last_writes(recovered) } else { Gap::NONE },
+        lagging: SlotSet::NONE,
     };
     for entry in &recovered.kept() {
         let mut at = entry.begin;
+        comparison.lagging = SlotSet::NONE;
         while at < entry.end.min(settled) {
             at = comparison.compare_group(*entry, at, &mut found);
         }
@@ -55,37 +64,44 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
     found
 }
 
+/// The stretch that the next writer compares on all slots, if this one does not close the volume (I33).
+fn last_writes(recovered: &Recovered) -> Gap {
+    let own = Gap { from: recovered.named.1.max(recovered.history.last().begin), to: Lsn::MAX };
+    recovered.survey.newest_superblock().map_or(own, |newest| newest.unchecked.hull(own))
+}
+
+/// Whether `found` is what a write of `whole` into empty space may leave: each sector is right, zeros, or not there.
+fn is_part_of(found: &[u8], whole: &[u8]) -> bool {
+    let mut sectors = found.chunks(SECTOR).zip(whole.chunks(SECTOR));
+    sectors.all(|(found, right)| right.starts_with(found) || found.iter().all(|byte| *byte == 0))
+}
+
 /// A deviation of a whole file; or of the whole slot, if `file` is empty.
 fn whole_file(slot: Slot, file: String, kind: DifferenceKind, what: String) -> Difference {
-    Difference { slot, file, lsn: Lsn::NONE, end: Lsn::NONE, kind, page: None, what }
+    Difference { slot, file, lsn: Lsn::NONE, end: Lsn::NONE, kind, page: None, what, unfinished: false }
 }
 
 /// Checks on each slot the newest decision, in both copies of its superblock, and the claim.
-fn verify_superblocks<F: Fleet>(fleet: &F, slots: SlotSet, number: u64, found: &mut Verification) {
-    let check = move |_: Slot, dir: &dyn SlotDir| {
-        let wrong = superblock_faults(dir, number)?;
+fn verify_superblocks<F: Fleet>(fleet: &F, slots: SlotSet, number: u64, is_unclosed: bool, found: &mut Verification) {
+    let check = move |slot: Slot, dir: &dyn SlotDir| {
+        let wrong = superblock_faults(slot, dir, number, is_unclosed)?;
         if wrong.is_empty() {
             Ok(wrong)
         } else {
             std::thread::sleep(RECHECK_DELAY);
-            superblock_faults(dir, number)
+            superblock_faults(slot, dir, number, is_unclosed)
         }
     };
-    let answers = fleet.each(slots, check);
-    for slot in slots.iter() {
-        let wrong = match &answers[slot.index()] {
-            Some(Ok(wrong)) => wrong.clone(),
-            Some(Err(e)) => vec![(FileName::Epoch(number), DifferenceKind::Missing, e.to_string())],
-            None => Vec::new(),
+    for (slot, answer) in Slot::ALL.into_iter().zip(fleet.each(slots, check)) {
+        let unread = |e: io::Error| {
+            vec![whole_file(slot, FileName::Epoch(number).to_string(), DifferenceKind::Missing, e.to_string())]
         };
-        for (name, kind, what) in wrong {
-            found.add(whole_file(slot, name.to_string(), kind, what));
-        }
+        answer.into_iter().flat_map(|wrong| wrong.unwrap_or_else(unread)).for_each(|wrong| found.add(wrong));
     }
 }
 
 /// Checks the decision and the claim of epoch `number` on one slot, and returns the faults.
-fn superblock_faults(dir: &dyn SlotDir, number: u64) -> io::Result<Vec<(FileName, DifferenceKind, String)>> {
+fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bool) -> io::Result<Vec<Difference>> {
     let mut wrong = Vec::new();
     let names = dir.list()?;
     let (epoch, claim) = (FileName::Epoch(number), FileName::Claim(number));
@@ -93,17 +109,33 @@ fn superblock_faults(dir: &dyn SlotDir, number: u64) -> io::Result<Vec<(FileName
     if names.iter().any(|n| matches!(n, FileName::Claim(n) | FileName::Epoch(n) if *n > number)) {
         return Ok(wrong);
     }
-    if !names.contains(&claim) {
-        wrong.push((claim, DifferenceKind::Missing, "the slot has no claim of the newest epoch".into()));
+    let missing = |name: FileName, what: String, unfinished: bool| Difference {
+        unfinished,
+        ..whole_file(slot, name.to_string(), DifferenceKind::Missing, what)
+    };
+    // An opener claims before it writes its superblock. A slot without the claim has not taken part.
+    let has_claim = names.contains(&claim);
+    if !has_claim {
+        wrong.push(missing(claim, "the slot has no claim of the newest epoch".into(), false));
     }
     if !names.contains(&epoch) {
-        wrong.push((epoch, DifferenceKind::Missing, "the slot has no superblock of the newest epoch".into()));
+        wrong.push(missing(epoch, "the slot has no superblock of the newest epoch".into(), is_unclosed && has_claim));
         return Ok(wrong);
     }
     let bytes = read_around::read_around(dir, epoch, 0, 2 * superblock::PLACE)?;
-    for (copy, at) in [(1, 0), (2, superblock::PLACE)] {
-        if let Err(fault) = Superblock::decode(bytes.get(at..).unwrap_or_default()) {
-            wrong.push((epoch, DifferenceKind::Damaged, format!("copy {copy} of two: {fault}")));
+    let (first, second) = bytes.split_at(bytes.len().min(superblock::PLACE));
+    for (copy, own, other) in [(1, first, second), (2, second, first)] {
+        let Err(fault) = Superblock::decode(own) else { continue };
+        let is_empty = own.iter().all(|byte| *byte == 0);
+        if is_unclosed && (is_empty || Superblock::decode(other).is_ok() && is_part_of(own, other)) {
+            wrong.push(missing(epoch, format!("copy {copy} of two: its write was not finished"), true));
+        } else {
+            wrong.push(whole_file(
+                slot,
+                epoch.to_string(),
+                DifferenceKind::Damaged,
+                format!("copy {copy} of two: {fault}"),
+            ));
         }
     }
     Ok(wrong)
@@ -120,6 +152,10 @@ struct GroupComparison<'w, 'a, F> {
     may_wait: bool,
     /// No slot had the group before, although it was read twice.
     is_in_hole: bool,
+    /// The stretch in which writes may be unfinished.
+    last_writes: Gap,
+    /// The slots on which the last groups of this epoch were taken for unfinished writes.
+    lagging: SlotSet,
 }
 
 impl<F: Fleet> GroupComparison<'_, '_, F> {
@@ -151,13 +187,29 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             found.groups += 1;
             let _ = group::verify(best, at, self.seed, |_| found.records += 1);
         }
+        let is_last_write = whole.len() >= WRITE_QUORUM && (self.last_writes.from..self.last_writes.to).contains(&at);
         for (slot, copy) in &copies {
+            // A slot is written in order, so only its end can be unfinished. Tail files are an opener's.
+            if self.lagging.contains(*slot) && matches!(copy, Ok(WholeCopy { name: FileName::Segment(_), .. })) {
+                self.lagging = self.lagging.without(*slot);
+                let earlier = found.differences.iter_mut().filter(|d| d.slot == *slot && d.lsn >= entry.begin);
+                earlier.for_each(|d| d.unfinished = false);
+            }
+            let is_part = || self.walk.bytes_from(*slot, at).zip(best).is_some_and(|(own, best)| is_part_of(own, best));
+            let unfinished = copy.is_err() && is_last_write && is_part();
+            if unfinished {
+                self.lagging.insert(*slot);
+            }
             let (kind, name, from, what) = match copy {
                 Ok(whole) if Some(&*whole.bytes) == best => continue,
                 Ok(whole) => {
                     let same = whole.bytes.iter().zip(best.unwrap_or_default()).take_while(|(a, b)| a == b).count();
                     let what = "it verifies, but other slots have different bytes".to_string();
                     (DifferenceKind::Differs, whole.name, at + same as u64, what)
+                }
+                Err(BadCopy { damaged: true, .. }) if unfinished => {
+                    let what = "only a part of it was written there".to_string();
+                    (DifferenceKind::Missing, FileName::segment_of(at, self.pg_size).0, at, what)
                 }
                 Err(BadCopy { damaged, at: from, what, .. }) => {
                     let kind = if *damaged { DifferenceKind::Damaged } else { DifferenceKind::Missing };
@@ -171,7 +223,7 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             {
                 (lsn, page) = record;
             }
-            found.add(Difference { slot: *slot, file: name.to_string(), lsn, end, kind, page, what });
+            found.add(Difference { slot: *slot, file: name.to_string(), lsn, end, kind, page, what, unfinished });
         }
         end
     }

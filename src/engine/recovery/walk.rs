@@ -113,6 +113,16 @@ impl<'a, F: Fleet> Walk<'a, F> {
         self.frames[slot.index()] = None;
     }
 
+    /// The bytes of the slot's segment from `at` to the end of its frame or of the file. None if they were not read.
+    pub fn bytes_from(&self, slot: Slot, at: Lsn) -> Option<&[u8]> {
+        match &self.frames[slot.index()] {
+            Some((base, Ok(Some(frame)))) if *base == at.floor(format::FRAME) => {
+                Some(frame.get((at - *base) as usize..).unwrap_or_default())
+            }
+            _ => None,
+        }
+    }
+
     /// The slot's copy of the group of `epoch` at `at`. The frame must have been loaded.
     pub fn copy(&self, slot: Slot, at: Lsn, epoch: u64) -> Result<WholeCopy<'_>, BadCopy> {
         let in_segment = self.in_segment(slot, at, epoch);

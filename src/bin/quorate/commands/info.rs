@@ -91,7 +91,8 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
         line("shared device", shared)?;
     }
     line("repair", render_repair(health.whole(), &health.repair))?;
-    line("durability", format!("{}: each log write is durable by itself", health.durability))?;
+    let flushes = "a log write counts once it is flushed; slots on one ext4 may share the flush";
+    line("durability", format!("{}: {flushes}", health.durability))?;
     line(
         "io_uring",
         check_io_uring().map_or_else(|why| format!("not available: {why}; threads are used"), String::from),

@@ -83,12 +83,13 @@ pub fn record(ctx: &Context, reader: &Reader, health: &Health, kind: ConditionKi
     }
 }
 
-/// Whether only a scrub mends a difference. A writer sees to superblocks, to slots that are away, and to known gaps.
+/// Whether only a scrub mends a difference. A writer sees to superblocks, to slots that are away, to unfinished writes, and to
+/// known gaps.
 fn is_news(d: &Difference, health: &Health) -> bool {
     let slot = &health.slots[usize::from(d.slot.0)];
     let overlaps = |gap: &Gap| gap.from < d.end && d.lsn < gap.to;
     let is_known = slot.fault.is_some() || slot.gaps.iter().chain([&health.repair.unchecked]).any(overlaps);
-    !is_known && d.lsn.0 > 0 && !lacked_descriptor(&d.what)
+    !is_known && !d.unfinished && d.lsn.0 > 0 && !lacked_descriptor(&d.what)
 }
 
 /// Whether a difference is log that a restore or a standby has still to fetch.
@@ -158,6 +159,18 @@ fn error(verification: &Verification, health: &Health) -> CliError {
         [one] => format!(" on slot {one}"),
         many => format!(" on slots {}", many.join(", ")),
     };
+    if verification.differences.iter().filter(|d| d.unfinished).count() as u64 == total {
+        let (whose, next) = match health.holder {
+            Some(_) => ("the running writer", "run this again, and `quorate info` if a slot stays behind"),
+            None => (
+                "a process that did not close the volume",
+                "`quorate repair` or the next open for writing completes them",
+            ),
+        };
+        return CliError::new(format!(
+            "the last writes of {whose} are unfinished{place}, and no copy is damaged: {next}"
+        ));
+    }
     let hint = format!("nothing was changed: {mend}, and replace a disk on which this comes back");
     CliError::new(format!("{}{unlisted}{place}; {hint}", render::count(total, "difference")))
 }
@@ -174,7 +187,7 @@ fn kind(d: &Difference) -> String {
 fn facts(v: &Verification) -> Value {
     let difference = |d: &Difference| {
         json!({ "slot": d.slot.0, "file": d.file, "lsn": d.lsn.0, "end": d.end.0, "kind": kind(d),
-            "page": d.page.map(|p| p.0), "what": d.what })
+            "page": d.page.map(|p| p.0), "what": d.what, "unfinished": d.unfinished })
     };
     let unreadable = v.unreadable.iter().map(|(page, e)| json!({ "page": page.0, "what": e.to_string() }));
     json!({
