@@ -3,6 +3,7 @@
 
 mod checks;
 mod contents;
+mod coverage;
 mod disks;
 mod image;
 mod jobs;

@@ -10,6 +10,8 @@ pub const SEGMENT: u64 = 64 << 20;
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     Small(u64),
+    /// Small commits of the first client, one at a time.
+    Lone(u64),
     /// One commit in eight is large.
     Mixed(u64),
     /// Large commits up to shortly before the segment's end, so that the next step crosses it.
@@ -19,8 +21,10 @@ pub enum Step {
     Compact,
     Reopen,
 }
-use Step::{Compact, FillSegment, Mixed, Pause, Reopen, Small};
+use Step::{Compact, FillSegment, Lone, Mixed, Pause, Reopen, Small};
 
+/// Each run begins so. The second burst outlasts the space that was zeroed beside the first, and goes on in that of the pause.
+pub const FIRST: &[Step] = &[Lone(200), Pause(400), Lone(270)];
 /// After a cut, and in the short form of the tests.
 pub const BRIEF: &[Step] = &[Small(30), Pause(250), Mixed(16), Reopen, Small(20)];
 /// The long burst outlasts the space that the pause before it has zeroed. The one after it fits.
@@ -72,9 +76,14 @@ impl Plan {
             stagger: seed % 4 == 1,
             pack: seed % 7 >= 4,
             key: cfg!(feature = "encrypt") && seed % 8 >= 6,
-            io_uring: seed % 6 != 4,
+            io_uring: seed % 9 != 3,
             zero_ahead: seed % 9 != 7,
         }
+    }
+
+    /// Whether the slots of one ext4 share flushes, where the kernel allows io_uring.
+    pub fn shares_flushes(&self) -> bool {
+        self.zero_ahead && self.io_uring
     }
 
     pub fn options(&self) -> Options {

@@ -1,5 +1,6 @@
 //! A recorded run, and the cuts that can be made of it. Pure.
 
+use super::coverage::CommitFacts;
 use super::image::Image;
 use super::plan::CLIENTS_MAX;
 use super::random;
@@ -63,10 +64,21 @@ impl Recording {
                 _ => within(long[0], long[1]),
             }
         };
-        let risk = |moment: &usize| -> usize {
-            (0..self.before.images.len()).map(|disk| at_risk(&self.events[..*moment], disk)).sum()
+        (0..[8, 2, 1, 2][turn as usize % 4]).map(draw).max_by_key(|moment| self.risk(*moment)).unwrap()
+    }
+
+    /// By turns: directly after the acknowledgement of one of these commits; at any moment before the next one.
+    pub fn moment_after(&self, commits: &[&CommitFacts], turn: u64, seed: u64) -> usize {
+        let mut random = random(seed);
+        let draw = |_| {
+            let moments = &commits[random.below(commits.len() as u64) as usize].moments;
+            moments.start + if turn.is_multiple_of(2) { 0 } else { random.below(moments.len() as u64) as usize }
         };
-        (0..[8, 2, 1, 2][turn as usize % 4]).map(draw).max_by_key(risk).unwrap()
+        (0..[8, 2][turn as usize % 2]).map(draw).max_by_key(|moment| self.risk(*moment)).unwrap()
+    }
+
+    fn risk(&self, moment: usize) -> usize {
+        (0..self.before.images.len()).map(|disk| at_risk(&self.events[..moment], disk)).sum()
     }
 
     /// The power fails for all disks at once.

@@ -1,5 +1,6 @@
 //! A series of recorded runs on one kind of file system: their cuts, the checks of each, and the report.
 
+use super::coverage::{self, CommitFacts};
 use super::plan::Plan;
 use super::recording::{Cut, Recording};
 use super::survival::Odds;
@@ -26,6 +27,13 @@ fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
+fn has_io_uring() -> bool {
+    #[cfg(feature = "io-uring")]
+    return io_uring::IoUring::new(1).is_ok();
+    #[cfg(not(feature = "io-uring"))]
+    false
+}
+
 #[derive(Default)]
 struct Series {
     kind: &'static str,
@@ -36,6 +44,10 @@ struct Series {
     commits: u64,
     missing: u64,
     torn: u64,
+    /// Cuts that follow a lone commit with a shared flush, one into space that a pause has zeroed, and one with both.
+    after_shared: u64,
+    after_pause: u64,
+    after_both: u64,
 }
 
 impl Series {
@@ -57,8 +69,27 @@ impl Series {
         (recording, commits)
     }
 
+    /// On ext4 three cuts of four follow a lone commit that has shared a flush in space that a pause has zeroed.
+    fn moment(&mut self, recording: &Recording, seed: u64) -> usize {
+        let commits = coverage::lone_commits(&recording.events);
+        let has_both = |commit: &&CommitFacts| commit.shares_a_flush && commit.is_in_space_of_a_pause;
+        let with_both: Vec<_> = commits.iter().filter(has_both).collect();
+        let turn = self.cuts + self.seed % 4;
+        let moment = match turn % 4 {
+            _ if self.kind != "ext4" || with_both.is_empty() => recording.moment(turn, seed),
+            3 => recording.moment(turn / 4, seed),
+            _ => recording.moment_after(&with_both, turn, seed),
+        };
+        if let Some(last) = commits.iter().find(|commit| commit.moments.contains(&moment)) {
+            self.after_shared += u64::from(last.shares_a_flush);
+            self.after_pause += u64::from(last.is_in_space_of_a_pause);
+            self.after_both += u64::from(has_both(&last));
+        }
+        moment
+    }
+
     fn cut_and_check(&mut self, recording: &Recording, random: &mut Random) -> Cut {
-        let moment = recording.moment(self.cuts + self.seed % 4, random.below(u64::MAX));
+        let moment = self.moment(recording, random.below(u64::MAX));
         let odds = odds(random.below(u64::MAX));
         let cut = recording.cut(moment, odds, random.below(u64::MAX));
         for job in ["three slots", "all slots"] {
@@ -91,13 +122,18 @@ impl Series {
             self.second_cuts += cuts / 3;
         }
         let (flushes, bytes) = recording.costs();
+        let lone = coverage::lone_commits(&recording.events);
         println!(
-            "{}, {job} of seed {} ({plan}): {cuts} cuts in {} s; {commits} commits, each with {:.1} flushes and {} KB",
+            "{}, {job} of seed {} ({plan}): {cuts} cuts in {} s; {commits} commits, each with {:.1} flushes and {} KB; \
+             {} lone, {} of them with a shared flush, {} in space of a pause",
             self.kind,
             self.seed,
             began.elapsed().as_secs(),
             flushes as f64 / commits as f64,
             bytes / commits / 1000,
+            lone.len(),
+            lone.iter().filter(|commit| commit.shares_a_flush).count(),
+            lone.iter().filter(|commit| commit.is_in_space_of_a_pause).count(),
         );
     }
 }
@@ -105,7 +141,10 @@ impl Series {
 /// Ends at the first loss.
 pub fn run(kind: &'static str) {
     let cuts = setting("QUORATE_POWER_CUTS").unwrap_or(common::cases(2, 120)).max(1);
-    let seed = setting("QUORATE_POWER_SEED").unwrap_or_else(|| Random::seeded().below(1 << 30));
+    // On one disk a slow write mostly keeps one of the six from the shared flush.
+    let shares_often = |seed: &u64| Plan::of(*seed).shares_flushes() && Plan::of(*seed).disks == 3;
+    let sharing = || (Random::seeded().below(1 << 30)..).find(shares_often).unwrap();
+    let seed = setting("QUORATE_POWER_SEED").unwrap_or_else(sharing);
     let blank = blank(kind, 3);
     let mut series = Series { kind, seed, ..Series::default() };
     let job = if cuts < CUTS_A_RUN_MIN { "brief run" } else { "whole run" };
@@ -113,9 +152,16 @@ pub fn run(kind: &'static str) {
         series.run(job, &blank, (cuts / 10).clamp(CUTS_A_RUN_MIN, CUTS_A_RUN_MAX).min(cuts - series.cuts));
         series.seed += 1;
     }
-    let Series { second_cuts, commits, missing, torn, .. } = series;
+    let Series { second_cuts, commits, missing, torn, after_shared, after_pause, after_both, .. } = series;
     println!(
         "{kind}: {cuts} cuts ({second_cuts} of them second ones), {commits} commits acknowledged, {missing} writes dropped, \
-         {torn} torn, no loss"
+         {torn} torn, no loss; {after_shared} cuts after a lone commit with a shared flush, {after_pause} after one into \
+         space that a pause had zeroed, {after_both} after one with both"
     );
+    if kind == "ext4" && cuts > 1 && Plan::of(seed).shares_flushes() && has_io_uring() {
+        assert!(
+            after_both > 0,
+            "QUORATE_POWER_SEED={seed}: no cut has met a shared flush in space that a pause had zeroed"
+        );
+    }
 }

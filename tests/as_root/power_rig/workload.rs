@@ -2,7 +2,7 @@
 
 use super::Outcome;
 use super::contents::{Contents, whole_commits};
-use super::plan::{Plan, SEGMENT, Step};
+use super::plan::{FIRST, Plan, SEGMENT, Step};
 use super::server::Witness;
 use crate::common::PATIENCE;
 use quorate::Volume;
@@ -40,6 +40,11 @@ impl Client<'_> {
     fn take(&mut self, step: Step, contents: &Contents) -> Outcome {
         match step {
             Step::Small(count) => drop(self.commit(contents, count, |_| false)?),
+            // The last commit of each call is waited for.
+            Step::Lone(count) if self.number == 0 => {
+                (0..count).try_for_each(|_| self.commit(contents, 1, |_| false).map(drop))?
+            }
+            Step::Lone(_) => (),
             Step::Mixed(count) => drop(self.commit(contents, count, |n| n.is_multiple_of(8))?),
             Step::FillSegment => while self.commit(contents, 1, |_| true)? % SEGMENT < SEGMENT - (768 << 10) {},
             Step::Pause(millis) => std::thread::sleep(Duration::from_millis(millis)),
@@ -72,7 +77,7 @@ pub fn run(at: &Path, plan: &Plan, steps: &[Step]) -> Outcome {
         |number: usize| Client { number, commits: found[number], in_flight: plan.in_flight, witness: &witness };
     let mut clients: Vec<Client> = (0..plan.clients).map(client).collect();
     clients.iter().for_each(|client| witness.acknowledged(client.number, client.commits));
-    for step in steps {
+    for step in FIRST.iter().chain(steps) {
         if let Step::Reopen = step {
             contents.close()?;
             contents = open()?;
