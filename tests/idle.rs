@@ -52,6 +52,10 @@ fn an_idle_volume_sleeps() {
     println!("{kib} KiB resident, without the program's code");
     assert!(kib < 4 << 10, "{kib} KiB resident");
     let volumes = [volume, create("threads", false)];
+    // Enough log that the pause zeroes space ahead of it.
+    for volume in &volumes {
+        (0..140u32).for_each(|i| common::patch(volume, PageId::ROOT, i * 8, &i.to_be_bytes()));
+    }
     let _follower = Volume::join(common::placement(&dir.path().join("threads")), &Options::default()).unwrap();
     let io = volumes.each_ref().map(|volume| volume.health().io);
 
@@ -67,6 +71,10 @@ fn an_idle_volume_sleeps() {
     }
     println!("asleep after {:?}", since.duration_since(begun));
     for (volume, io) in volumes.into_iter().zip(io) {
+        // The log, the zeros below it, as many in the pause, those ahead of commits, and superblocks.
+        let health = volume.health();
+        let most = 3 * health.tail.0 + (1 << 20);
+        assert!(health.slots.iter().all(|slot| slot.bytes_written <= most), "{most}: {:?}", health.slots);
         let begun = Instant::now();
         common::patch(&volume, PageId::ROOT, 0, &[7; 4]);
         println!("a commit of an idle volume: {:?}", begun.elapsed());

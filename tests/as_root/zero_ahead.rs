@@ -2,7 +2,7 @@
 
 use crate::common::{self, Mount};
 use crate::members::until;
-use quorate::{Options, PageId, Placement, Volume};
+use quorate::{Options, PageId, Placement, Volume, WriteError};
 use std::time::Duration;
 
 /// Small commits, a few milliseconds apart, so that the log grows slowly.
@@ -73,4 +73,47 @@ fn space_is_zeroed_ahead_on_xfs() {
 #[ignore = "needs root: mounts file systems"]
 fn nothing_is_zeroed_on_btrfs() {
     on("btrfs", false);
+}
+
+/// Adds pages in bursts with pauses until the disks are full, and then frees some. Returns the number of pages, and how many
+/// there were at the first pause in which a slot was called full.
+fn pages_that_fit(zero: bool) -> (usize, usize) {
+    let dir = common::dir();
+    let disks = [0, 1, 2].map(|n| Mount::new(dir.path(), &format!("disk-{n}"), 24));
+    let azs = disks.each_ref().map(|disk| disk.path.join("az"));
+    azs.iter().for_each(|az| std::fs::create_dir(az).unwrap());
+    let options = Options::default().zero_ahead(zero).idle_after(common::PATIENCE).stall_max(common::PATIENCE);
+    let volume = Volume::create(azs, &options).unwrap();
+    let (mut pages, mut first_full) = (Vec::new(), usize::MAX);
+    loop {
+        let mut mtr = volume.begin();
+        let page = mtr.alloc().unwrap();
+        mtr.put(page, vec![7; volume.page_size()]);
+        match mtr.commit() {
+            Err(WriteError::OutOfSpace { .. }) => break,
+            commit => commit.unwrap().wait().unwrap(),
+        }
+        pages.push(page);
+        if pages.len().is_multiple_of(20) {
+            std::thread::sleep(Duration::from_millis(40));
+            if volume.health().slots.iter().any(|slot| slot.full) {
+                first_full = first_full.min(pages.len());
+            }
+        }
+    }
+    let mut mtr = volume.begin();
+    for page in &pages[..100] {
+        mtr.free(*page);
+    }
+    mtr.commit().unwrap().wait().unwrap();
+    (pages.len(), first_full.min(pages.len()))
+}
+
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn zeroing_takes_no_room_from_commits_and_makes_no_disk_full_earlier() {
+    let (with, without) = (pages_that_fit(true), pages_that_fit(false));
+    println!("{with:?} with zeroing, {without:?} without");
+    // The two slots of a disk race for its last steps of 256 KiB, each for 13 pages.
+    assert!(with.0 + 40 >= without.0 && with.1 + 60 >= without.1, "{with:?}, {without:?}");
 }

@@ -15,6 +15,7 @@ mod strays;
 mod streams;
 mod tap;
 mod transport;
+mod zeroing;
 
 use crate::common::{self, PATIENCE};
 use quorate::backup::{Archive, Backup, BackupError};

@@ -11,6 +11,7 @@ use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
 /// The disk of a volume that is open for writing.
@@ -111,6 +112,10 @@ impl WriterDisk for RealDisk {
 
     fn watch_again(&mut self, slot: Slot) {
         self.watch.add(slot);
+    }
+
+    fn free_bytes(&self, slot: Slot) -> Option<u64> {
+        Some(self.workers.dir(slot).meter.disk_free.load(Ordering::Relaxed)).filter(|free| *free > 0)
     }
 
     fn limits(&self) -> Option<&ProcessLimits> {

@@ -38,6 +38,10 @@ pub(crate) trait WriterDisk: Send {
     }
     /// The slots' claims were read since the last `Unsure` of [`WriterDisk::fence_check`], and show no successor.
     fn claims_read(&mut self) {}
+    /// The free bytes of the slot's file system after its last allocation, if they are known.
+    fn free_bytes(&self, _slot: Slot) -> Option<u64> {
+        None
+    }
     /// The limits of the process that the disk has met.
     fn limits(&self) -> Option<&ProcessLimits> {
         None

@@ -228,3 +228,21 @@ fn a_pause_zeroes_as_far_ahead_as_small_commits_have_come_and_then_nothing() {
     let bytes = burst();
     assert!(ahead().iter().zip(after_pause).all(|(now, before)| now + bytes <= before + (16 << 10)), "{:?}", ahead());
 }
+
+#[test]
+fn a_pause_takes_no_space_from_a_disk_that_is_nearly_full() {
+    for (free, takes) in [(63 << 20, false), (64 << 20, true)] {
+        let testbed = Testbed::zeroing();
+        let w = testbed.create().unwrap();
+        w.report_free(free);
+        for n in 0..300 {
+            w.append(&[(1, n as u8), (2, n as u8)]).unwrap();
+            w.land_on("ABCDEF").unwrap();
+            w.tick(15).unwrap();
+        }
+        let space = || w.shared.replicator().quorum().space();
+        let before = space();
+        (0..3).for_each(|_| w.tick(20).unwrap());
+        assert_eq!(space() > before, takes, "{before}, then {} at {}", space(), w.shared.front.tail());
+    }
+}

@@ -297,6 +297,10 @@ impl WriterDisk for TestbedDisk {
         })
     }
 
+    fn free_bytes(&self, _: Slot) -> Option<u64> {
+        self.testbed.process_io(self.process, |h| h.free_bytes)
+    }
+
     fn submit(&mut self) {}
 
     fn reap(&mut self, done: &mut Vec<Completion>) {

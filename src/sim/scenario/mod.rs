@@ -166,6 +166,8 @@ struct ProcessIo {
     held_answers: Vec<Completion>,
     /// Slots whose workers are paused.
     paused: SlotSet,
+    /// The free bytes that each of its disks reports.
+    free_bytes: Option<u64>,
 }
 
 /// The slots' files, and which processes live.
@@ -337,6 +339,7 @@ impl Testbed {
             jobs: Vec::new(),
             fence_slots: SlotSet::ALL,
             holds_fence_checks: false,
+            free_bytes: None,
             fence_checks_by_workers: false,
             held_answers: Vec::new(),
             paused: SlotSet::NONE,

@@ -243,6 +243,11 @@ impl ScriptedWriter {
         self.shared.pump();
     }
 
+    /// Its disks report so many free bytes from now on.
+    pub fn report_free(&self, bytes: u64) {
+        self.testbed.process_io(self.process, |h| h.free_bytes = Some(bytes));
+    }
+
     /// Holds the answers to fence checks back.
     pub fn hold_fence_checks(&self) {
         self.testbed.process_io(self.process, |h| h.holds_fence_checks = true);

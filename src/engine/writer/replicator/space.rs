@@ -15,6 +15,8 @@ const ALLOCATION_MIN: u64 = SPACE_LEAST;
 pub const ALLOCATION_MAX: u64 = format::EXTENT;
 /// The largest step of a writer that has written less than that.
 const YOUNG_STEP: u64 = 4 << 20;
+/// Space that is only of use is not taken from a disk with less free.
+const SPARED: u64 = 64 << 20;
 /// A close gives back no less than this.
 const GIVEN_BACK_LEAST: u64 = 1 << 20;
 /// The step is doubled if the space that it gave is used up within this time.
@@ -109,13 +111,18 @@ impl SpaceAhead {
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
     }
 
-    /// Space up to `end` would be of use. The slots get it if none of their disks has been short of space. They get it
-    /// in small steps, so that no slot takes the last of a quota from the others.
+    /// Space up to `end` would be of use. The slots get it if none of their disks is short of space: after a kill
+    /// the next writer could not use it. They get it in small steps, so that no slot takes the last of a quota from the
+    /// others.
     pub fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
         let tail = replicas.log.tail();
         let most = (tail + ALLOCATION_MAX).min(replicas.quorum.space() + YOUNG_STEP);
         let end = end.min(most).ceil(ALLOCATION_MIN).min(reach(tail));
-        if end > self.target && replicas.which(|replica| replica.allocation == ALLOCATION_MAX) == SlotSet::ALL {
+        let has_room = |slot: Slot| {
+            replicas[slot].allocation == ALLOCATION_MAX
+                && replicas.disk.free_bytes(slot).is_none_or(|free| free >= SPARED)
+        };
+        if end > self.target && Slot::ALL.into_iter().all(has_room) {
             self.target = end;
             self.extend(replicas, now);
         }
