@@ -102,7 +102,8 @@ fn may_be_split(len: usize) -> bool {
     (WRITE_MAX - rustix::param::page_size() + 1..WRITE_MAX).contains(&len)
 }
 
-/// Answers a request with the value of a call, or with its error.
+/// Answers a request with the value of a call, or with its error. Only the call may wait: before and after it the thread
+/// counts as one that listens.
 macro_rules! answer {
     ($fuse:ident, $reply:ident, $call:expr) => {
         answer!($fuse, $reply, $call, () => $reply.ok())
@@ -143,12 +144,6 @@ impl Fuse {
         })
     }
 
-    /// The attributes of an inode to which the kernel gets a reference.
-    fn referenced(&self, inode: Inode) -> FileAttr {
-        *self.references.lock().entry(inode.number).or_default() += 1;
-        attr(inode)
-    }
-
     fn drop_references(&self, number: u64, count: u64) {
         // Held to the end. Otherwise the file could be opened and removed in between, and would go while it is open.
         let mut references = self.references.lock();
@@ -162,14 +157,17 @@ impl Fuse {
         }
     }
 
-    /// Runs a call that finds or makes a name.
+    /// Runs a call that finds or makes a name, and counts the kernel's reference to its inode.
     fn by_name(
         &self,
         (directory, name): (INodeNo, &OsStr),
         call: impl FnOnce(Name<'_>) -> Result<Inode, CallError>,
-    ) -> Result<Inode, CallError> {
+    ) -> Result<FileAttr, CallError> {
         let name = named(directory, name)?;
-        call(name).inspect(|inode| self.cache.named(name.0, name.1, inode.number))
+        let inode = call(name)?;
+        self.cache.named(name.0, name.1, inode.number);
+        *self.references.lock().entry(inode.number).or_default() += 1;
+        Ok(attr(inode))
     }
 
     fn entry(
@@ -178,7 +176,7 @@ impl Fuse {
         name: (INodeNo, &OsStr),
         call: impl FnOnce(Name<'_>) -> Result<Inode, CallError>,
     ) {
-        answer!(self, reply, self.by_name(name, call), inode => reply.entry(&TTL, &self.referenced(inode), Generation(0)));
+        answer!(self, reply, self.by_name(name, call), found => reply.entry(&TTL, &found, Generation(0)));
     }
 
     /// Fills the answer with the entries from a position on. The first two are `.` and `..`.
@@ -246,12 +244,14 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn lookup(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        match name.as_bytes() {
-            b"PG_VERSION" => self.postgres.call_once(|| self.notices.tell(Notice::PostgreSql)),
-            b"ibdata1" => self.mariadb.call_once(|| self.notices.tell(Notice::MariaDb)),
-            _ => (),
-        }
-        self.entry(reply, (directory, name), |name| self.files.look_up(name));
+        self.entry(reply, (directory, name), |name| {
+            match name.1 {
+                "PG_VERSION" => self.postgres.call_once(|| self.notices.tell(Notice::PostgreSql)),
+                "ibdata1" => self.mariadb.call_once(|| self.notices.tell(Notice::MariaDb)),
+                _ => (),
+            }
+            self.files.look_up(name)
+        });
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, count: u64) {
@@ -330,9 +330,9 @@ impl fuser::Filesystem for Fuse {
         reply: ReplyCreate,
     ) {
         let make = |name: Name<'_>| self.files.make(name, [mode, by.uid, by.gid, 0], &[]);
-        answer!(self, reply, self.by_name((at, name), make), inode => {
-            let (handle, flags) = self.cache.open(inode.number, flags);
-            reply.created(&TTL, &self.referenced(inode), Generation(0), FileHandle(handle), flags);
+        answer!(self, reply, self.by_name((at, name), make), made => {
+            let (handle, flags) = self.cache.open(number(made.ino), flags);
+            reply.created(&TTL, &made, Generation(0), FileHandle(handle), flags);
         });
     }
 
@@ -462,10 +462,13 @@ impl fuser::Filesystem for Fuse {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        if handle.0 != DIRECT && self.cache.release(number(inode), handle.0) {
-            self.notices.tell(Notice::PartOfPage);
-        }
-        answer!(self, reply, self.files.close(number(inode)));
+        let call = || {
+            if handle.0 != DIRECT && self.cache.release(number(inode), handle.0) {
+                self.notices.tell(Notice::PartOfPage);
+            }
+            self.files.close(number(inode))
+        };
+        answer!(self, reply, call());
     }
 
     fn fsync(&self, _: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
