@@ -78,8 +78,8 @@ impl FileSystem {
         number: u64,
         change: impl Fn(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
     ) -> Result<(), CallError> {
-        self.commit_queue()?;
-        Ok(self.append(&self.opened, |edit| file::change(&self.catalogue, edit, number, &change))?)
+        let append = || self.append(&self.opened, |edit| file::change(&self.catalogue, edit, number, &change));
+        Ok(self.behind_queue(append)?)
     }
 
     pub(super) fn append(

@@ -118,9 +118,8 @@ impl FileSystem {
 
     /// Runs a transaction, and does not wait until it is durable.
     pub(super) fn update<R>(&self, call: impl Fn(&WriteTxn) -> Result<R, CallError>) -> Result<R, CallError> {
-        self.commit_queue()?;
         let mut refused = None;
-        let done = self.store.update(|txn| {
+        let mut transaction = |txn: &WriteTxn| {
             self.check_running()?;
             call(txn).map_err(|e| match e {
                 CallError::Store(e) => e,
@@ -129,7 +128,8 @@ impl FileSystem {
                     StoreError::Other(e.into())
                 }
             })
-        });
+        };
+        let done = self.behind_queue(|| self.store.update(|txn| transaction(txn)));
         done.map(|(result, _)| result).map_err(|e| refused.map_or(e.into(), CallError::Refused))
     }
 

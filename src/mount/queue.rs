@@ -9,6 +9,7 @@ use crate::lsn::Lsn;
 use crate::mount::error::{MountNotices, Notice};
 use crate::mount::file_system::FileSystem;
 use crate::mount::queue_cost::{QueueCost, TouchedBlocks};
+use crate::store::commit::is_full;
 use crate::store::edit::Edit;
 use crate::store::error::StoreError;
 use crate::store::file;
@@ -150,6 +151,19 @@ impl FileSystem {
         let state = self.queue.state.lock();
         let writes = state.writes.iter().filter(|write| only.is_none_or(|file| write.file == file));
         Ok((self.newest()?, writes.cloned().collect()))
+    }
+
+    /// Makes a commit after that of the queue. Writes that were queued in between may have set aside the last space, and
+    /// more than they need. So a commit that finds none is tried once more behind them.
+    pub(super) fn behind_queue<R>(&self, mut commit: impl FnMut() -> Result<R, StoreError>) -> Result<R, StoreError> {
+        self.commit_queue()?;
+        match commit() {
+            Err(e) if is_full(&e) && !self.queue.state.lock().writes.is_empty() => {
+                self.commit_queue()?;
+                commit()
+            }
+            done => done,
+        }
     }
 
     /// Appends all writes that were answered.

@@ -346,6 +346,13 @@ impl AppendGuard<'_> {
         self.state.space
     }
 
+    /// The bytes that an append must leave because they are set aside. If they were lost with a slot, appends that free
+    /// space take what is left: nothing else could bring them back.
+    pub fn kept_from(&self, is_limited: bool) -> u64 {
+        let is_there = self.state.tail + self.state.set_aside <= self.state.space;
+        if is_limited || is_there { self.state.set_aside } else { 0 }
+    }
+
     /// Sets more bytes aside, if they lie within the limit and leave `headroom` of the allocated space. The error has all
     /// bytes that would be set aside then.
     pub fn set_aside(&mut self, bytes: u64, headroom: u64) -> Result<(), u64> {
@@ -435,7 +442,7 @@ impl AppendGuard<'_> {
         if end.ceil(block) - state.tail > format::MTR_MAX {
             return Err(ReserveError::TooLarge);
         }
-        let set_aside = if headroom.uses_set_aside { 0 } else { state.set_aside };
+        let set_aside = if headroom.uses_set_aside { 0 } else { self.kept_from(headroom.limited) };
         if headroom.limited && end + set_aside > state.limit {
             return Err(ReserveError::Full);
         }
@@ -648,6 +655,10 @@ mod tests {
         assert_eq!(reserve(Headroom { uses_set_aside: true, ..Headroom::NONE }), Ok(()));
         log.release_set_aside(BLOCK);
         assert_eq!(reserve(Headroom::NONE), Ok(()));
+        // A slot is lost, and the next one has less.
+        log.set_space(log.tail() + 2 * BLOCK);
+        assert!(matches!(reserve(Headroom { limited: true, ..Headroom::NONE }), Err(ReserveError::Space(_))));
+        assert_eq!(reserve(Headroom::NONE), Ok(()), "the cleaner can still make room");
         log.set_space(Lsn::MAX);
         log.set_limit(log.tail() + 7 * BLOCK);
         assert_eq!(log.lock().set_aside(1, 0), Err(7 * BLOCK + 1));

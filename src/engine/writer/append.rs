@@ -162,7 +162,7 @@ impl Appender {
                     if !std::mem::replace(&mut counted_wait, true) {
                         self.space_waits.fetch_add(1, Ordering::Relaxed);
                     }
-                    if !w.replication.lock(w).want_space(end, makes_room, w.clock.now()) {
+                    if !w.replication.lock(w).want_space(end, makes_room || content.uses_set_aside, w.clock.now()) {
                         if !std::mem::replace(&mut requested_room, true) {
                             w.cleaner.request_room(w);
                         }

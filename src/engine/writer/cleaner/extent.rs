@@ -302,11 +302,10 @@ impl Cleaner {
                 return Fits::Worthless;
             }
         }
-        let (tail, space) = {
-            let front = w.front.lock();
-            (front.tail(), front.space())
-        };
-        let end = tail + needs + more + TABLE_ROOM;
+        let front = w.front.lock();
+        let end = front.tail() + needs + more + TABLE_ROOM + front.kept_from(false);
+        let space = front.space();
+        drop(front);
         match end <= space {
             true => Fits::Yes,
             false if w.replication.lock(w).want_space(end, r.requested, now) => Fits::Later,
