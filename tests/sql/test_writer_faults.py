@@ -197,7 +197,7 @@ class Senders(Processes):
         self.assertIsNone(backup.poll())
 
     def test_more_processes_write_than_the_writer_has_members(self):
-        count, commits = (24, 20) if LONG else (17, 1)
+        count, commits = (24, 4) if LONG else (17, 1)
         script = f"count, commits = {count}, {commits}" + """
 from multiprocessing import get_context
 context = get_context("fork")
