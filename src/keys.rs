@@ -127,7 +127,7 @@ impl KeyProvider for Timed {
 pub enum KeyError {
     /// The volume is encrypted, and no key was given.
     #[error(
-        "the volume is encrypted: give one of the keys {needed:?} (`--key`, or `Options::keys` with the feature `encrypt`)"
+        "the volume is encrypted: give one of the keys {needed:?} (`--key`, QUORATE_KEY_FILE, or `Options::keys` with the feature `encrypt`)"
     )]
     Missing {
         /// The ids of the keys that open it.

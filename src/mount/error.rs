@@ -38,14 +38,24 @@ pub enum MountError {
         /// The reason.
         source: io::Error,
     },
-    /// The mount did not end.
-    #[error("unmounting {}: {source}; stop the programs that use its files", path.printable())]
+    /// The mount did not end, or was detached while it was in use.
+    #[error("unmounting {}: {}", path.printable(), describe_unmount(source))]
     Unmount {
         /// The mount point.
         path: PathBuf,
         /// The reason.
         source: io::Error,
     },
+}
+
+/// The unmount is lazy, so "busy" comes only after the directory was detached.
+fn describe_unmount(source: &io::Error) -> String {
+    match source.kind() {
+        io::ErrorKind::ResourceBusy => "it is detached, and all writes that were answered until then are durable; \
+                                        programs still use its files, and get errors once the volume is closed"
+            .into(),
+        _ => format!("{source}; stop the programs that use its files"),
+    }
 }
 
 /// Something that the operator of a mount should know.

@@ -356,8 +356,14 @@ impl Access {
     }
 
     /// A database that this process writes in turns with others.
-    pub fn share(connection: SharedConnection, path: &str, may_create: bool) -> Result<Access, SqliteError> {
+    pub fn share(
+        connection: SharedConnection,
+        path: &str,
+        may_create: bool,
+        is_settled: bool,
+    ) -> Result<Access, SqliteError> {
         let mut joined = JoinedDatabase::new(Sharing::Turns(connection), path, may_create);
+        joined.is_settled = is_settled;
         let mut writing = None;
         joined.begin(&mut writing)?;
         if writing.is_none() {
@@ -388,7 +394,7 @@ impl Access {
         if joined.level > ffi::SQLITE_LOCK_NONE {
             return Err(StoreError::from(crate::error::ReadError::Forked).into());
         }
-        let mut own = Access::share(connection.again()?, &joined.path, joined.may_create)?;
+        let mut own = Access::share(connection.again()?, &joined.path, joined.may_create, joined.is_settled)?;
         if let Some(own) = &mut own.joined {
             (own.is_cache_stale, own.opened) = (true, joined.opened);
         }

@@ -60,7 +60,9 @@ pub enum SqliteError {
     #[error("the file of the database was replaced while this connection had it locked: close it and open it again")]
     Replaced,
     /// A member that is not the writer has tried to write.
-    #[error("another process writes the volume, so this one can only read: send the statement there")]
+    #[error(
+        "another process writes the volume, so this one can only read: run the statement in that process, or stop it if it takes none, as a mount"
+    )]
     NotWriter,
     /// The transaction was meant for the process that writes the volume, and was not committed.
     #[error("the volume's writer has not committed the transaction: {why}")]

@@ -29,18 +29,27 @@ impl SqliteApi {
 
     /// Writes a warning to SQLite's error log.
     pub fn warn(&self, text: &str) {
+        self.tell(ffi::SQLITE_WARNING, text);
+    }
+
+    /// Most drivers cannot read SQLite's error log, so `QUORATE_LOG=1` copies its lines to standard error.
+    fn tell(&self, code: c_int, text: &str) {
+        if std::env::var_os("QUORATE_LOG").is_some_and(|value| !value.is_empty() && value != "0") {
+            let line = format!("quorate: {text}\n");
+            // SAFETY: the line has this length. Unlike `eprintln` the call takes no lock, which a fork may leave held.
+            unsafe { libc::write(libc::STDERR_FILENO, line.as_ptr().cast(), line.len()) };
+        }
         let text = CString::new(text).unwrap_or_default();
         // SAFETY: the format takes one string, and both end with a zero.
-        unsafe { (self.log)(ffi::SQLITE_WARNING, c"quorate: %s".as_ptr(), text.as_ptr()) };
+        unsafe { (self.log)(code, c"quorate: %s".as_ptr(), text.as_ptr()) };
     }
 
     /// The result code of `call`. It is `failed` after a panic, or after an error that has no code of its own.
     pub fn answer(&self, failed: c_int, call: impl FnOnce() -> Result<c_int, SqliteError>) -> c_int {
         let panicked = |why: String| Err(StoreError::Other(why.into()).into());
         panics::caught(call).unwrap_or_else(panicked).unwrap_or_else(|e| {
-            let (code, text) = (e.code().unwrap_or(failed), CString::new(printable(&e)).unwrap_or_default());
-            // SAFETY: the format takes one string, and both end with a zero.
-            unsafe { (self.log)(code, c"quorate: %s".as_ptr(), text.as_ptr()) };
+            let code = e.code().unwrap_or(failed);
+            self.tell(code, &printable(&e));
             e.keep();
             code
         })

@@ -154,6 +154,13 @@ impl SharedStore {
             Err(e) if is_held_by_another(&e) => state.member = Some(Store::join(at, &options)?),
             store => state.store = Some(store.inspect(serve_store)?),
         }
+        // Record locks belong to the process, so two sets of the same files would end each other's turns. Connections
+        // that are left on an earlier one go on as those of a process that cannot open the files.
+        let earlier = locked(&volumes().open).clone();
+        for other in earlier.iter().filter(|other| other.paths == paths) {
+            let _no_renewal = locked(&other.state);
+            other.files.close();
+        }
         Ok(Arc::new(SharedStore {
             files: TurnFiles::open(paths),
             paths: paths.to_vec(),

@@ -413,7 +413,7 @@ proptest! {
 /// A connection of the extension.
 fn share(dir: &tempfile::TempDir, linger: bool) -> access::Access {
     let connection = extension::connect(&[dir.path().into()], [None; 2], Some(linger)).unwrap();
-    access::Access::share(connection, "file", true).unwrap()
+    access::Access::share(connection, "file", true, false).unwrap()
 }
 
 #[test]

@@ -44,6 +44,7 @@ struct HeldTurnFiles {
     renewed: Instant,
     /// At one look no file was in its place, so the directories may have another volume by now.
     were_displaced: bool,
+    is_closed: bool,
 }
 
 /// The device and the number of a file. An open file keeps its number, so a new one has another.
@@ -107,7 +108,12 @@ impl TurnFiles {
             [one] => Some(one.join(format!("az-{i}"))),
             three => three.get(i).cloned(),
         };
-        let held = HeldTurnFiles { files: Default::default(), renewed: Instant::now(), were_displaced: false };
+        let held = HeldTurnFiles {
+            files: Default::default(),
+            renewed: Instant::now(),
+            were_displaced: false,
+            is_closed: false,
+        };
         let files = TurnFiles { azs: [0, 1, 2].map(az), held: Mutex::new(held), are_visited: Arc::default() };
         let opened = files.visit(|az, _| open_in(az));
         locked(&files.held).files = opened.map(Option::flatten);
@@ -132,7 +138,8 @@ impl TurnFiles {
 
     /// Takes the files of AZs that were replaced or have come back. The process must not have the turn.
     pub fn renew(&self) {
-        if locked(&self.held).renewed.elapsed() < RENEW_AFTER {
+        let is_due = |held: &HeldTurnFiles| !held.is_closed && held.renewed.elapsed() >= RENEW_AFTER;
+        if !is_due(&locked(&self.held)) {
             return;
         }
         // A file that is open already must not be opened and closed again, because that would end its locks.
@@ -148,9 +155,10 @@ impl TurnFiles {
         }
     }
 
-    /// Closing a file ends the process's locks on it, so this must come before the process opens the files again.
+    /// Gives the files up for good. That ends the process's locks on them, so it must come before it opens them again.
     pub fn close(&self) {
-        locked(&self.held).files = Default::default();
+        let mut held = locked(&self.held);
+        (held.files, held.is_closed) = (Default::default(), true);
     }
 
     /// Whether every other process has one of these files, too.

@@ -114,7 +114,7 @@ impl Vfs {
                 let linger = switch("linger", linger)?;
                 let (paths, path) = (names::directories(volume)?, names::path_in(name));
                 if flags & ffi::SQLITE_OPEN_READONLY == 0 {
-                    return Access::share(extension::connect(&paths, switches, linger)?, path, may_create);
+                    return Access::share(extension::connect(&paths, switches, linger)?, path, may_create, is_settled);
                 }
                 (extension::join(paths, switches)?, path)
             }

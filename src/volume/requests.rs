@@ -118,15 +118,14 @@ impl Volume {
         let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
         let with_door = || azs.present().into_iter().flatten().find(|az| door::is_in(az, epoch));
         let begun = Instant::now();
-        while text.address == LETS_GO
-            && begun.elapsed() < LET_GO_MAX
-            && hurry(|| locks::holder(&azs)).0.is_some_and(works)
-        {
-            // Without a door the process is opening the volume, or closing it.
-            if with_door()
-                .is_some_and(|az| door::ask(az, epoch, "let_go\nidle", TURN).is_ok() || door::is_in(az, epoch))
-            {
-                return;
+        // Without a door the process is opening the volume or closing it, or will never have one.
+        let mut most = TURN;
+        while text.address == LETS_GO && begun.elapsed() < most && hurry(|| locks::holder(&azs)).0.is_some_and(works) {
+            if let Some(az) = with_door() {
+                if door::ask(az, epoch, "let_go\nidle", TURN).is_ok() || door::is_in(az, epoch) {
+                    return;
+                }
+                most = LET_GO_MAX;
             }
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -386,6 +385,14 @@ impl RunningWriter {
     pub fn address(&self) -> String {
         let lock = self.azs.iter().filter_map(|az| locks::highest_in(az)).find(|lock| lock.0 == self.holder.epoch);
         lock.and_then(|(_, text)| text).map(|text| text.address).unwrap_or_default()
+    }
+
+    /// Whether it holds the lock, and will never take a request.
+    #[doc(hidden)]
+    pub fn refuses_requests(&self) -> bool {
+        let mut locks = self.azs.iter().filter_map(|az| locks::highest_in(az));
+        self.holder.inherited
+            || locks.any(|(epoch, text)| epoch == self.holder.epoch && text.is_some_and(|text| !text.door))
     }
 
     /// See [`Health::members`].

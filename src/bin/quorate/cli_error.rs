@@ -22,6 +22,18 @@ pub struct CliError {
     pub is_of_key: bool,
     /// For `--json`. None if the error is one of the command itself.
     pub kind: Option<ErrorKind>,
+    pub second_try: SecondTry,
+}
+
+/// Whether work may succeed at a second try, because it has met a writer that was opening or closing the volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SecondTry {
+    /// Nothing was done.
+    Safe,
+    /// It may have been done, or a part of it.
+    MayRepeat,
+    /// The error has another cause.
+    Useless,
 }
 
 impl CliError {
@@ -53,7 +65,13 @@ impl CliError {
 
     /// The command was understood, and could not be carried out.
     pub fn new(message: impl Display) -> CliError {
-        CliError { exit_status: 1, message: message.to_string(), is_of_key: false, kind: None }
+        CliError {
+            exit_status: 1,
+            message: message.to_string(),
+            is_of_key: false,
+            kind: None,
+            second_try: SecondTry::Useless,
+        }
     }
 }
 
@@ -67,10 +85,26 @@ macro_rules! from_library_errors {
         })*
     };
 }
-from_library_errors!(AskError, ReadError, WriteError, HistoryError, ReplaceError, StoreError);
+from_library_errors!(ReadError, WriteError, HistoryError, ReplaceError, StoreError);
 from_library_errors!(quorate::FollowError, quorate::NotHere);
 #[cfg(feature = "mount")]
 from_library_errors!(quorate::mount::MountError);
+
+impl From<AskError> for CliError {
+    fn from(e: AskError) -> CliError {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, InvalidData};
+        let second_try = match &e {
+            AskError::NoDoor { .. } | AskError::Opening { .. } => SecondTry::Safe,
+            AskError::Refused { why, .. } if why.starts_with("the volume is closed") => SecondTry::Safe,
+            // The writer has hung up.
+            AskError::Io { source, .. } if matches!(source.kind(), BrokenPipe | ConnectionReset | InvalidData) => {
+                SecondTry::MayRepeat
+            }
+            _ => SecondTry::Useless,
+        };
+        CliError { second_try, ..CliError::of_library(e) }
+    }
+}
 
 /// Whether another key, or none, would open the volume.
 pub fn is_of_key(e: &OpenError) -> bool {
@@ -81,6 +115,9 @@ impl From<OpenError> for CliError {
     fn from(e: OpenError) -> CliError {
         match e {
             OpenError::Diverged { .. } => CliError::with_local_times(e),
+            OpenError::Locked { .. } | OpenError::Outbid { .. } => {
+                CliError { second_try: SecondTry::Safe, ..CliError::of_library(e) }
+            }
             _ => CliError { is_of_key: is_of_key(&e), ..CliError::of_library(e) },
         }
     }

@@ -1,6 +1,6 @@
 //! The context of every command: it opens volumes and prints results as the global options say.
 
-use crate::cli_error::CliError;
+use crate::cli_error::{CliError, SecondTry};
 use crate::commands::repair::branches;
 use crate::input::misnamed;
 use crate::input::unsettled::{self, StateChoice};
@@ -17,6 +17,9 @@ use std::time::{Duration, Instant};
 
 /// How long a command waits at least for slots that lack something.
 const COPIES_MIN: Duration = Duration::from_secs(10);
+/// After a change of the writer has failed a command, it tries again for this time, and [`TRIES_MIN`] times in all.
+pub const CHANGE_MAX: Duration = Duration::from_secs(5);
+const TRIES_MIN: u32 = 5;
 
 /// The global options of one call of the command.
 #[derive(Clone)]
@@ -151,15 +154,41 @@ impl Context {
     pub fn with_any_writer<R>(
         &self,
         path: &VolumePath,
-        here: impl FnOnce(&Volume) -> Result<R, CliError>,
-        there: impl FnOnce(&RunningWriter) -> Result<R, CliError>,
+        here: impl Fn(&Volume) -> Result<R, CliError>,
+        there: impl Fn(&RunningWriter) -> Result<R, CliError>,
     ) -> Result<R, CliError> {
-        let reader = self.open_reader(path)?;
-        let running = reader.running_writer().map(|writer| (writer, reader.health()));
-        drop(reader);
-        match running {
-            Some((writer, health)) => there(&writer).inspect(|_| copies::warn_of_missing(&health)),
-            None => self.with_writer(path, here),
+        self.across_writers(path, SecondTry::Safe, || {
+            let reader = self.open_reader(path)?;
+            let running = reader.running_writer().map(|writer| (writer, reader.health()));
+            drop(reader);
+            match running {
+                Some((writer, health)) => there(&writer).inspect(|_| copies::warn_of_missing(&health)),
+                None => self.with_writer(path, &here),
+            }
+        })
+    }
+
+    /// Runs `attempt` again while it meets writers that come and go, as the workers of a web server do. `riskiest` is the
+    /// last kind of second try that it can bear.
+    pub fn across_writers<R>(
+        &self,
+        path: &VolumePath,
+        riskiest: SecondTry,
+        mut attempt: impl FnMut() -> Result<R, CliError>,
+    ) -> Result<R, CliError> {
+        let is_refused = || matches!(self.running_writer(path), Ok(Some(writer)) if writer.refuses_requests());
+        let (mut first_failure, mut tries) = (None, 0);
+        loop {
+            let error = match attempt() {
+                Err(e) if e.second_try <= riskiest => e,
+                result => return result,
+            };
+            tries += 1;
+            let is_late = first_failure.get_or_insert_with(Instant::now).elapsed() >= CHANGE_MAX;
+            if is_late && tries >= TRIES_MIN || is_refused() {
+                return Err(error);
+            }
+            std::thread::sleep(Duration::from_millis(20));
         }
     }
 

@@ -8,10 +8,10 @@ pub mod replace;
 pub mod upkeep;
 pub mod verify;
 
-use crate::cli_error::CliError;
+use crate::cli_error::{CliError, SecondTry};
 use crate::commands::info;
 use crate::commands::info::check;
-use crate::context::{Context, close, warn};
+use crate::context::{CHANGE_MAX, Context, close, warn};
 use crate::help::examples;
 use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
@@ -103,16 +103,32 @@ pub struct RepairArguments {
 pub fn repair(ctx: &Context, arguments: &RepairArguments) -> Result<(), CliError> {
     let RepairArguments { volume: ref path, ref upstream, wait, timeout } = *arguments;
     upstream.iter().try_for_each(|url| set_upstream(ctx, path, url))?;
-    if let Some(writer) = ctx.running_writer(path)? {
-        let start = Instant::now();
-        // A process that takes no requests repairs by itself, and compares everything once a week.
-        if wait && writer.scrub().is_ok() {
-            let (health, repaired) = wait_until_repaired(ctx, &Elsewhere { ctx, path, writer }, "repair", timeout)?;
-            end_scrub(ctx, path, &health, repaired)?;
+    let start = Instant::now();
+    let left = || timeout.saturating_sub(start.elapsed());
+    let mut unheard_since = None;
+    ctx.across_writers(path, SecondTry::MayRepeat, || {
+        let Some(writer) = ctx.running_writer(path)? else { return scrub_and_repair(ctx, path, "repair", left()) };
+        match wait.then(|| writer.scrub().map_err(CliError::from)) {
+            Some(Ok(())) => {
+                unheard_since = None;
+                let (health, repaired) = wait_until_repaired(ctx, &Elsewhere { ctx, path, writer }, "repair", left())?;
+                // The next writer begins the scrub anew.
+                if let Some(closed) = check_takes_writes(&health).err().filter(|e| e.second_try != SecondTry::Useless) {
+                    return Err(closed);
+                }
+                end_scrub(ctx, path, &health, repaired)?;
+            }
+            Some(Err(e)) if e.second_try != SecondTry::Useless && !writer.refuses_requests() => {
+                let is_early = unheard_since.get_or_insert_with(Instant::now).elapsed() < CHANGE_MAX / 2;
+                if is_early {
+                    return Err(e);
+                }
+            }
+            // A process that takes no requests repairs by itself, and compares everything once a week.
+            _ => (),
         }
-        return watch_writer(ctx, path, wait, timeout.saturating_sub(start.elapsed()), None);
-    }
-    scrub_and_repair(ctx, path, "repair", timeout)
+        watch_writer(ctx, path, wait, left(), None)
+    })
 }
 
 /// `quorate repair --upstream`: tells the volume's writer, or else the volume, where its bucket is now.
@@ -141,11 +157,13 @@ pub struct ScrubArguments {
 /// `quorate scrub`: compares all copies now, in the process that has the volume open for writing, or else in this one.
 pub fn scrub(ctx: &Context, arguments: &ScrubArguments) -> Result<(), CliError> {
     let ScrubArguments { volume: path } = arguments;
-    let Some(writer) = ctx.running_writer(path)? else {
-        return scrub_and_repair(ctx, path, "scrub", Duration::MAX);
-    };
-    writer.scrub()?;
-    finish(ctx, path, &Elsewhere { ctx, path, writer }, &Mutex::default(), "scrub", Duration::MAX)
+    ctx.across_writers(path, SecondTry::MayRepeat, || {
+        let Some(writer) = ctx.running_writer(path)? else {
+            return scrub_and_repair(ctx, path, "scrub", Duration::MAX);
+        };
+        writer.scrub()?;
+        finish(ctx, path, &Elsewhere { ctx, path, writer }, &Mutex::default(), "scrub", Duration::MAX)
+    })
 }
 
 fn scrub_and_repair(

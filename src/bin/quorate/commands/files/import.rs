@@ -1,7 +1,7 @@
 //! The command `import`: stores files in a volume.
 
 use crate::cli_error::{CliError, at_path};
-use crate::context::Context;
+use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::VOLUME;
@@ -16,6 +16,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::stdin;
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// The name of standard input and standard output on the command line.
@@ -66,9 +67,36 @@ pub fn run(ctx: &Context, arguments: &ImportArguments) -> Result<(), CliError> {
         }
         let file = open(path)?;
         let is_regular = file.metadata().map_err(at_path(path))?.is_file();
+        if let Some(journal) = is_regular.then(|| sqlite_journal(&file, path)).flatten() {
+            let [journal, path] = [journal.display(), path.display()];
+            warn(format!(
+                "{path} is a SQLite database that may be incomplete without {journal}: \
+                 `quorate sqlite VOLUME NAME --import {path}` stores all of its commits"
+            ));
+        }
         inputs.push(ImportedFile { open: (!is_regular).then_some(file), path, name });
     }
     ctx.with_writer(volume, |volume| store_all(ctx, volume, inputs))
+}
+
+/// The write-ahead log or the hot journal beside a SQLite database.
+fn sqlite_journal(file: &File, path: &Path) -> Option<PathBuf> {
+    let mut magic = [0; 16];
+    file.read_exact_at(&mut magic, 0).ok().filter(|()| magic == *b"SQLite format 3\0")?;
+    let path = path.canonicalize().ok()?;
+    let beside = |end: &str| {
+        let mut name = path.clone().into_os_string();
+        name.push(end);
+        PathBuf::from(name)
+    };
+    // A journal that is done with is empty, or begins with zeros.
+    let has_changes = |journal: &PathBuf| {
+        let mut first = [0];
+        journal.is_file()
+            && File::open(journal).and_then(|file| file.read_exact_at(&mut first, 0)).is_ok()
+            && first != [0]
+    };
+    ["-wal", "-journal"].map(beside).into_iter().find(has_changes)
 }
 
 fn default_name(path: &Path) -> Result<String, CliError> {

@@ -5,7 +5,7 @@ use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Condition, ConditionKind, Severity};
+use quorate::{Condition, ConditionKind, Health, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const OLD_AFTER: Duration = Duration::from_secs(1);
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let conditions = match ctx.open_reader(path) {
-        Ok(reader) => reader.health().conditions,
+        Ok(reader) => conditions_of(reader.health()),
         Err(e) => vec![unreadable(&e.message, e.is_of_key)],
     };
     let worst = conditions.iter().map(|condition| condition.severity).max();
@@ -30,6 +30,21 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         Some(Severity::Warning) => Err(CliError::printed(1)),
         Some(_) => Err(CliError::printed(2)),
     }
+}
+
+fn conditions_of(mut health: Health) -> Vec<Condition> {
+    let hint = mkdir_hint(&health);
+    let name = ConditionKind::SlotUnavailable.name();
+    for condition in health.conditions.iter_mut().filter(|condition| condition.name == name) {
+        condition.action += &hint;
+    }
+    health.conditions
+}
+
+/// The end of an advice to repair. It is empty unless the directory of an AZ is missing.
+pub fn mkdir_hint(health: &Health) -> String {
+    let missing = health.azs.iter().filter(|az| !az.present);
+    missing.map(|az| format!("; if {0} was deleted, first run `mkdir {0}`", az.path.display())).collect()
 }
 
 /// The condition of a volume whose open has failed.

@@ -1,6 +1,6 @@
 //! The command `compact`: reclaims all dead space of the log now, without waiting until it is a fifth.
 
-use crate::cli_error::CliError;
+use crate::cli_error::{CliError, SecondTry};
 use crate::commands::repair::upkeep::{Elsewhere, Upkeep};
 use crate::context::{Context, warn};
 use crate::help::examples;
@@ -32,6 +32,10 @@ pub struct CompactArguments {
 
 pub fn run(ctx: &Context, arguments: &CompactArguments) -> Result<(), CliError> {
     let CompactArguments { volume: ref path, timeout } = *arguments;
+    ctx.across_writers(path, SecondTry::MayRepeat, || with_present_writer(ctx, path, timeout))
+}
+
+fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> Result<(), CliError> {
     let Some(writer) = ctx.running_writer(path)? else {
         return ctx.with_writer(path, |volume| match Store::existing(volume.clone())? {
             // An open store frees its unused pages first.
@@ -104,7 +108,10 @@ pub fn compact(ctx: &Context, volume: &dyn Upkeep, timeout: Duration) -> Result<
 pub fn check_takes_writes(health: &Health) -> Result<(), CliError> {
     match &health.ended {
         None => Ok(()),
-        Some(why) => Err(CliError::new(format!("the volume takes no more writes: {why}; run this again"))),
+        Some(why) => Err(CliError {
+            second_try: if why == "the volume was closed" { SecondTry::MayRepeat } else { SecondTry::Useless },
+            ..CliError::new(format!("the volume takes no more writes: {why}; run this again"))
+        }),
     }
 }
 

@@ -2,6 +2,7 @@
 //! tables and files. It changes no copy. Damage that it finds becomes a condition.
 
 use crate::cli_error::CliError;
+use crate::commands::info::check::mkdir_hint;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::shared::VOLUME;
@@ -58,8 +59,17 @@ pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
             Some(e) => ctx.print_text(format_args!("NOT OK: {}", e.message))?,
         }
         print_as_text(ctx, path, &verification, &health)?;
+        if error.is_some() && has_one_output() {
+            return Err(CliError::printed(1));
+        }
     }
     error.map_or(Ok(()), Err)
+}
+
+/// Whether results and errors go to the same place, where the error would repeat the verdict.
+fn has_one_output() -> bool {
+    let files = (rustix::fs::fstat(std::io::stdout()), rustix::fs::fstat(std::io::stderr()));
+    matches!(files, (Ok(out), Ok(err)) if (out.st_dev, out.st_ino) == (err.st_dev, err.st_ino))
 }
 
 /// Adds to the error that a page which cannot be read stops all tables.
@@ -171,7 +181,8 @@ fn error(verification: &Verification, health: &Health) -> CliError {
             "the last writes of {whose} are unfinished{place}, and no copy is damaged: {next}"
         ));
     }
-    let hint = format!("nothing was changed: {mend}, and replace a disk on which this comes back");
+    let hint =
+        format!("nothing was changed: {mend}, and replace a disk on which this comes back{}", mkdir_hint(health));
     CliError::new(format!("{}{unlisted}{place}; {hint}", render::count(total, "difference")))
 }
 

@@ -21,6 +21,14 @@ pub fn wait_for(answer: &Receiver<NodeAnswer>) -> NodeAnswer {
     answer.recv_timeout(ANSWER_MAX).unwrap_or_else(|_| NodeAnswer::Unknown("the node does not answer".into()))
 }
 
+/// Returns the address of the commit.
+fn commit_ballast(line: &NodeLine) -> Result<u64, String> {
+    match wait_for(&line.probe(CallKind::Ballast)) {
+        NodeAnswer::Done { lsn, .. } => Ok(lsn),
+        other => Err(other.failure().into()),
+    }
+}
+
 fn read_lists(line: &NodeLine) -> TortureAttempt<Lists> {
     match line.probe(CallKind::Audit).recv_timeout(RECOVERY_MAX) {
         Ok(NodeAnswer::Audited(lists)) => Ok(Ok(lists)),
@@ -56,10 +64,12 @@ impl TortureRound<'_> {
             let mut why = "no node runs".to_string();
             for line in round.writers() {
                 // A commit that is acknowledged decides all earlier ones.
-                match wait_for(&line.probe(CallKind::Ballast)) {
-                    NodeAnswer::Done { lsn, .. } => return Ok(read_lists(&line)?.map(|lists| (lists, lsn))),
-                    other => why = other.failure().into(),
+                if let Err(failure) = commit_ballast(&line) {
+                    why = failure;
+                    continue;
                 }
+                // The commit of a SQL writer that was killed can land until the lists are read.
+                return Ok(read_lists(&line)?.and_then(|lists| Ok((lists, commit_ballast(&line)?))));
             }
             Ok(Err(why))
         })

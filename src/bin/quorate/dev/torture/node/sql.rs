@@ -40,6 +40,12 @@ fn end(db: &Connection) -> Result<ListEnd, CliError> {
     Ok(ListEnd { len: number(0) as usize, id: number(1) })
 }
 
+/// Whether the list begins with the one that has this end.
+pub fn has(db: &Connection, end: ListEnd) -> Result<bool, CliError> {
+    let found = rows(db, &format!("SELECT 1 FROM list WHERE place = {} AND id = {}", end.len, end.id))?;
+    Ok(end.len == 0 || !found.is_empty())
+}
+
 pub fn failure(error: CliError) -> NodeAnswer {
     match error.message.contains("malformed") || error.message.contains("not a database") {
         true => NodeAnswer::Damaged(error.message),
@@ -81,7 +87,9 @@ impl SqlList {
     }
 
     fn with(&self, work: impl FnOnce(&Connection) -> Result<NodeAnswer, CliError>) -> NodeAnswer {
-        let db = match CONNECTION.take().map_or_else(|| Connection::open(DATABASE, self.vfs), Ok) {
+        // A member's read may be old, but must show nothing that the next writer discards.
+        let open = || Connection::open(DATABASE, &format!("{}&settled=1", self.vfs));
+        let db = match CONNECTION.take().map_or_else(open, Ok) {
             Ok(db) => db,
             Err(e) => return failure(e),
         };

@@ -52,5 +52,14 @@ fn work(kept: &mut Option<Connection>, parameters: &str, id: u64, call: NodeCall
         None => Connection::open(DATABASE, parameters)?,
     };
     db.execute(b"PRAGMA busy_timeout = 200", |_| Ok(()))?;
-    sql::work(kept.insert(db), id, call)
+    let answer = sql::work(kept.insert(db), id, call)?;
+    // A read shows unsettled commits, which the next writer may discard. Without them it may lack acknowledged ones.
+    if let NodeAnswer::Done { seen, .. } = &answer
+        && let [(_, end)] = seen[..]
+        && call.appends.is_empty()
+        && !sql::has(&Connection::open(DATABASE, &format!("{parameters}&settled=1"))?, end)?
+    {
+        return Ok(NodeAnswer::Refused("the last entry is not settled".into()));
+    }
+    Ok(answer)
 }
