@@ -48,8 +48,8 @@ pub struct Difference {
     pub page: Option<PageId>,
     /// The details, in words.
     pub what: String,
-    /// It is one of the last writes of a process that has not closed the volume, and is missing. A running writer or the next
-    /// open for writing completes it.
+    /// It is one of the last writes of a process that has not closed the volume, and is missing. The next open for writing
+    /// completes it. If that process still runs, the write is late or the slot has lost it.
     pub unfinished: bool,
 }
 

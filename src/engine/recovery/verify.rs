@@ -29,6 +29,8 @@ use std::time::Duration;
 const RECHECK_DELAY: Duration = Duration::from_millis(100);
 /// The unit in which a write reaches the disk or does not.
 const SECTOR: usize = 512;
+/// Said of a last write of which some sectors are missing.
+const TORN: &str = "only a part of it was written there";
 
 /// Verifies the newest superblocks, and the log up to `settled`.
 pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verification {
@@ -193,7 +195,7 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             if self.lagging.contains(*slot) && matches!(copy, Ok(WholeCopy { name: FileName::Segment(_), .. })) {
                 self.lagging = self.lagging.without(*slot);
                 let earlier = found.differences.iter_mut().filter(|d| d.slot == *slot && d.lsn >= entry.begin);
-                earlier.for_each(|d| d.unfinished = false);
+                earlier.for_each(mark_finished);
             }
             let is_part = || self.walk.bytes_from(*slot, at).zip(best).is_some_and(|(own, best)| is_part_of(own, best));
             let unfinished = copy.is_err() && is_last_write && is_part();
@@ -208,8 +210,7 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                     (DifferenceKind::Differs, whole.name, at + same as u64, what)
                 }
                 Err(BadCopy { damaged: true, .. }) if unfinished => {
-                    let what = "only a part of it was written there".to_string();
-                    (DifferenceKind::Missing, FileName::segment_of(at, self.pg_size).0, at, what)
+                    (DifferenceKind::Missing, FileName::segment_of(at, self.pg_size).0, at, TORN.to_string())
                 }
                 Err(BadCopy { damaged, at: from, what, .. }) => {
                     let kind = if *damaged { DifferenceKind::Damaged } else { DifferenceKind::Missing };
@@ -226,6 +227,15 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             found.add(Difference { slot: *slot, file: name.to_string(), lsn, end, kind, page, what, unfinished });
         }
         end
+    }
+}
+
+/// Whole log follows the difference on its slot. So a write that looked torn is damaged.
+fn mark_finished(difference: &mut Difference) {
+    difference.unfinished = false;
+    if difference.what == TORN {
+        difference.kind = DifferenceKind::Damaged;
+        difference.what = "a part of it is zeros".into();
     }
 }
 

@@ -99,7 +99,12 @@ fn is_news(d: &Difference, health: &Health) -> bool {
     let slot = &health.slots[usize::from(d.slot.0)];
     let overlaps = |gap: &Gap| gap.from < d.end && d.lsn < gap.to;
     let is_known = slot.fault.is_some() || slot.gaps.iter().chain([&health.repair.unchecked]).any(overlaps);
-    !is_known && !d.unfinished && d.lsn.0 > 0 && !lacked_descriptor(&d.what)
+    !is_known && !is_left_unfinished(d, health) && d.lsn.0 > 0 && !lacked_descriptor(&d.what)
+}
+
+/// Whether the next open completes a write. A running writer may take it for done, and then the slot has lost it.
+fn is_left_unfinished(d: &Difference, health: &Health) -> bool {
+    d.unfinished && health.holder.is_none()
 }
 
 /// Whether a difference is log that a restore or a standby has still to fetch.
@@ -169,16 +174,10 @@ fn error(verification: &Verification, health: &Health) -> CliError {
         [one] => format!(" on slot {one}"),
         many => format!(" on slots {}", many.join(", ")),
     };
-    if verification.differences.iter().filter(|d| d.unfinished).count() as u64 == total {
-        let (whose, next) = match health.holder {
-            Some(_) => ("the running writer", "run this again, and `quorate info` if a slot stays behind"),
-            None => (
-                "a process that did not close the volume",
-                "`quorate repair` or the next open for writing completes them",
-            ),
-        };
+    if verification.differences.iter().filter(|d| is_left_unfinished(d, health)).count() as u64 == total {
         return CliError::new(format!(
-            "the last writes of {whose} are unfinished{place}, and no copy is damaged: {next}"
+            "the last writes of a process that did not close the volume are unfinished{place}, and no copy is damaged: \
+             `quorate repair` or the next open for writing completes them"
         ));
     }
     let hint =
