@@ -47,6 +47,8 @@ pub struct BufferState {
     limit: Lsn,
     /// Bytes below both that are left to appends with [`Headroom::uses_set_aside`].
     set_aside: u64,
+    /// `space` has fallen since bytes were last set aside.
+    has_shrunk: bool,
     /// Everything below is durable. The ring keeps what is above.
     vdl: Lsn,
     /// Nothing can be reserved any more.
@@ -132,6 +134,7 @@ impl LogBuffer {
                 space: Lsn::NONE,
                 limit: Lsn::MAX,
                 set_aside: 0,
+                has_shrunk: false,
                 vdl: begin,
                 shut: false,
                 waiting: 0,
@@ -267,7 +270,9 @@ impl LogBuffer {
 
     /// Four slots have allocated the space below `space`: appends may use it.
     pub fn set_space(&self, space: Lsn) {
-        self.state.lock().space = space;
+        let mut state = self.state.lock();
+        state.has_shrunk |= space < state.space;
+        state.space = space;
     }
 
     /// Sets the end that the log must not pass, except by appends that free space or close the volume.
@@ -349,8 +354,9 @@ impl AppendGuard<'_> {
     /// The bytes that an append must leave because they are set aside. If they were lost with a slot, appends that free
     /// space take what is left: nothing else could bring them back.
     pub fn kept_from(&self, is_limited: bool) -> u64 {
-        let is_there = self.state.tail + self.state.set_aside <= self.state.space;
-        if is_limited || is_there { self.state.set_aside } else { 0 }
+        // The sum alone does not tell: it counts a commit of the queue twice until that has released its bytes.
+        let are_lost = self.state.has_shrunk && self.state.tail + self.state.set_aside > self.state.space;
+        if are_lost && !is_limited { 0 } else { self.state.set_aside }
     }
 
     /// Sets more bytes aside, if they lie within the limit and leave `headroom` of the allocated space. The error has all
@@ -362,6 +368,7 @@ impl AppendGuard<'_> {
             return Err(all);
         }
         self.state.set_aside = all;
+        self.state.has_shrunk = false;
         Ok(())
     }
 
@@ -653,6 +660,7 @@ mod tests {
         assert_eq!(log.lock().set_aside(BLOCK, 0), Ok(()));
         assert_eq!(reserve(Headroom::NONE), Err(ReserveError::Space(Lsn(10 * BLOCK))));
         assert_eq!(reserve(Headroom { uses_set_aside: true, ..Headroom::NONE }), Ok(()));
+        assert!(matches!(reserve(Headroom::NONE), Err(ReserveError::Space(_))), "the rest is still set aside");
         log.release_set_aside(BLOCK);
         assert_eq!(reserve(Headroom::NONE), Ok(()));
         // A slot is lost, and the next one has less.
