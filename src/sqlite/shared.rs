@@ -72,9 +72,12 @@ pub(super) fn close_unused() {
 /// See [`ON_LET_GO`]. An open draws 36 bits of its epoch, so that tells the volume, and also its copies apart.
 fn let_go(epoch: u64, only_if_idle: bool) -> bool {
     let all = locked(&volumes().open).clone();
-    for shared in all {
+    let is_asked = |state: &SharedStoreState| state.store.as_ref().is_some_and(|store| store.volume().epoch() == epoch);
+    // The one that asks may be another of these, and holds its lock meanwhile.
+    let known = all.iter().find(|shared| shared.state.try_lock().is_ok_and(|state| is_asked(&state)));
+    for shared in known.into_iter().chain(&all) {
         let mut state = locked(&shared.state);
-        if state.store.as_ref().is_none_or(|store| store.volume().epoch() != epoch) {
+        if !is_asked(&state) {
             continue;
         }
         if only_if_idle && state.connections == 0 {
