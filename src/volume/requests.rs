@@ -178,7 +178,7 @@ impl Volume {
 
 /// Answers a request. The handle does not keep the volume open.
 pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String, String> {
-    let Some(handle) = volume.upgrade() else { return Err("the volume is closed".into()) };
+    let Some(handle) = volume.upgrade() else { return Err("the volume is closed: open it again".into()) };
     let volume = Volume { handle };
     let words: Vec<&str> = request.split('\n').collect();
     match words[..] {

@@ -32,7 +32,13 @@ pub struct CompactArguments {
 
 pub fn run(ctx: &Context, arguments: &CompactArguments) -> Result<(), CliError> {
     let CompactArguments { volume: ref path, timeout } = *arguments;
-    ctx.across_writers(path, SecondTry::MayRepeat, || with_present_writer(ctx, path, timeout))
+    let begun = Instant::now();
+    let mut tries = 0;
+    ctx.across_writers(path, SecondTry::MayRepeat, || {
+        tries += 1;
+        let left = if tries == 1 { timeout } else { timeout.saturating_sub(begun.elapsed()) };
+        with_present_writer(ctx, path, left)
+    })
 }
 
 fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> Result<(), CliError> {
