@@ -111,13 +111,13 @@ mod as_root {
     use rustix::mount::{MountFlags, UnmountFlags};
     use std::io::Write;
 
-    /// A small file system in memory.
+    /// A small file system in memory. The queue gets space ahead only from a disk with 64 MiB free.
     struct SmallDisk(PathBuf);
 
     impl SmallDisk {
         fn new(at: PathBuf) -> SmallDisk {
             std::fs::create_dir(&at).unwrap();
-            rustix::mount::mount("tmpfs", &at, "tmpfs", MountFlags::empty(), c"size=32m").unwrap();
+            rustix::mount::mount("tmpfs", &at, "tmpfs", MountFlags::empty(), c"size=80m").unwrap();
             std::fs::create_dir(at.join("az")).unwrap();
             SmallDisk(at)
         }
