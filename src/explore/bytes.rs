@@ -51,6 +51,7 @@ fn files(world: &SharedState, disk: &Disk, slot: Slot) -> BTreeMap<FileName, Fil
         files.insert(FileName::Claim(n), FileImage::default());
     }
     for epoch in &disk.supers {
+        // Only a history too long for a superblock fails, and a search has a few epochs.
         let place = superblock_in(world, epoch, slot).map_or(vec![0; PLACE], |s| s.encode().unwrap());
         files.insert(FileName::Epoch(world.number(epoch.by)), file([&place[..], &place[..]].concat()));
     }
