@@ -46,9 +46,10 @@ unsafe extern "C" fn check<const AT: usize>(
     // SAFETY: SQLite passes a name that ends with a zero.
     let text = unsafe { CStr::from_ptr(name) }.to_string_lossy();
     if names_this_vfs(&text) {
-        let text = printable(text);
+        // Other parameters may be secrets of the driver.
+        let name = printable(text.split('?').next().unwrap_or_default());
         host.warn(&format!(
-            "{text} was taken for an ordinary file: turn URIs on in the driver, and begin with `file:`"
+            "{name}?… was taken for an ordinary file: turn URIs on in the driver, and begin with `file:`"
         ));
         return ffi::SQLITE_CANTOPEN;
     }

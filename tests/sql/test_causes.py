@@ -35,6 +35,13 @@ class Causes(Processes):
             said = run(*command, status=1, cwd=Path(__file__).parent, env={**os.environ, "QUORATE_LOG": value})
             self.assertEqual('quorate: the URI has pack="banana"' in said, value == "1", said)
 
+    def test_an_ignored_uri_is_printed_without_its_parameters(self):
+        ignored = "connect(volume); import sqlite3; sqlite3.connect('app.db?vfs=quorate&password=secret')"
+        command = [sys.executable, "-B", "-c", BEGIN + ignored, self.volume()]
+        said = run(*command, status=1, cwd=Path(__file__).parent, env={**os.environ, "QUORATE_LOG": "1"})
+        self.assertIn("quorate: app.db?… was taken for an ordinary file", said)
+        self.assertNotIn("secret", said)
+
     def test_import_warns_of_changes_beside_a_database(self):
         volume, file = self.volume(), self.dir / "w.db"
         with closing(sqlite3.connect(file, isolation_level=None)) as db:

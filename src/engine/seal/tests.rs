@@ -12,6 +12,16 @@ fn keys() -> Keys {
     Keys::secret(Secret::new(&[1; 32]))
 }
 
+#[test]
+fn a_key_in_the_place_of_its_name_is_not_repeated() {
+    let key = "5f".repeat(32);
+    for name in [key.clone(), format!("{key}\n"), format!("env:{key}"), format!("passphrase:{key}")] {
+        let message = Keys::named(name).ids().unwrap_err().to_string();
+        assert!(!message.contains("5f5f") && message.contains("looks like a key"), "{message}");
+    }
+    assert!(Keys::named("missing.key").ids().unwrap_err().to_string().contains("missing.key"));
+}
+
 /// The first vectors of RFC 8452, appendix C.2.
 #[test]
 fn each_library_gives_the_vectors_of_the_standard() {

@@ -29,7 +29,7 @@ impl Keys {
     /// The key in an environment variable, as 64 hexadecimal digits. Core dumps and child processes have the environment.
     pub fn env(name: &str) -> Keys {
         let variable = name.to_string();
-        Keys::from(format!("${name}"), move || {
+        Keys::from(without_key(format!("${name}")), move || {
             RawKey::parse(&std::env::var_os(&variable).ok_or("the variable is not set")?.into_vec())
         })
     }
@@ -81,11 +81,18 @@ impl Keys {
 
     fn in_file(path: PathBuf, parse: fn(&[u8]) -> LoadedProvider) -> Keys {
         let piped = OnceLock::new();
-        Keys::from(path.display().to_string(), move || {
+        Keys::from(without_key(path.display().to_string()), move || {
             let load = || parse(read(&path).map_err(|e| format!("{e}; check the file"))?.bytes());
             if path.metadata().is_ok_and(|file| !file.is_file()) { piped.get_or_init(load).clone() } else { load() }
         })
     }
+}
+
+/// A name for messages. The user may have given the key itself in the place of its file or variable.
+fn without_key(name: String) -> String {
+    let digits = name.trim().trim_start_matches('$');
+    let is_key = digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if is_key { "(a name that looks like a key itself)".into() } else { name }
 }
 
 /// Reads a file without a copy in ordinary memory.
