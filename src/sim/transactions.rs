@@ -837,6 +837,12 @@ fn transactions_are_serializable_and_outlive_faults() {
     }
 }
 
+/// The writer is killed while it reads a journal, so all six reads of a page fail.
+#[test]
+fn a_journal_that_no_slot_can_read_for_now_is_not_lost() {
+    assert!(play(49, 1500, Duration::ZERO).0.counts["journals found by a new writer"] > 0);
+}
+
 /// Each write buffer hashes its keys with another seed. A slow closure reserves its tables after its first conflict.
 #[test]
 fn a_run_depends_on_no_hash_and_no_real_time() {

@@ -278,6 +278,7 @@ fn find<'a>(e: &'a (dyn Error + 'static)) -> Option<Own<'a>> {
             StoreError::Open(_) => Some(Own::Open),
             StoreError::Close(_) => Some(Own::Close),
             StoreError::History(e) => find(e),
+            StoreError::JournalLost(e) => find(&**e),
             _ => None,
         };
     }

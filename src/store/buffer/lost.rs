@@ -1,5 +1,6 @@
 //! Journals of which pages are lost. Nothing tells which keys such a page had, so no user's table can be trusted.
 
+use crate::error_kind::ErrorKind;
 use crate::lsn::PageId;
 use crate::store::Inner;
 use crate::store::buffer::index::WriteBuffer;
@@ -20,9 +21,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The number of the next buffer that lacks entries. Buffers of one journal have the same entries, and no journal has this one.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1 << 63);
 
-/// The error for users, if a journal could not be read for this reason.
+/// The error for users, if a journal could not be read for this reason. A page is not lost while no slot can be read at all:
+/// the next try may succeed.
 pub(crate) fn of_journal(e: StoreError) -> StoreError {
-    if is_damage(&e) { StoreError::JournalLost(Box::new(e)) } else { e }
+    if e.kind() == ErrorKind::Damaged { StoreError::JournalLost(Box::new(e)) } else { e }
 }
 
 /// The pages of a journal that its list pages name.
@@ -100,7 +102,7 @@ impl ReadTxn {
         let pages = self.snapshot();
         let Some(catalogue) = pages.catalogue()? else { return Ok(ReadTxn { snapshot: pages.clone() }) };
         match pages.layers() {
-            Err(StoreError::JournalLost(_)) => (),
+            Err(e) if is_damage(&e) => (),
             whole => return whole.map(|_| ReadTxn { snapshot: pages.clone() }),
         }
         let layers = catalogue.journals(pages)?.into_iter().map(|journal| readable_layer(pages, journal, &mut lost));
@@ -136,5 +138,21 @@ impl Inner {
         drop(mtr.commit().map_err(of_commit)?);
         self.free_soon();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::{ReadError, SlotFault, SlotFaults};
+    use crate::lsn::{Lsn, Slot};
+
+    #[test]
+    fn only_damage_makes_a_journal_lost() {
+        for (fault, is_lost) in [(SlotFault::NoCopy, true), (SlotFault::Missing, false)] {
+            let slots = SlotFaults(vec![(Slot(0), fault)]);
+            let error = of_journal(ReadError::Lost { page: PageId::ROOT, lsn: Lsn(9), slots }.into());
+            assert_eq!(matches!(error, StoreError::JournalLost(_)), is_lost, "{error}");
+        }
     }
 }
