@@ -1,7 +1,7 @@
 //! Files in a volume, exit statuses, kills and damage.
 
 use super::interface::check_keys;
-use super::{command, fails, json, ok, ran, run, text};
+use super::{command, fails, json, ok, run, text};
 use crate::common;
 use quorate::{Options, Volume};
 use std::io::{BufRead, BufReader};
@@ -443,7 +443,7 @@ fn a_closed_pipe_ends_the_command_quietly() {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     assert!(lines.next().is_some());
     drop(lines);
-    let ended = ran(child.wait_with_output().unwrap());
+    let ended = super::ran(child.wait_with_output().unwrap());
     assert_eq!((ended.code, ended.err.as_str()), (141, ""));
 }
 
