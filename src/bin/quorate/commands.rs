@@ -10,6 +10,7 @@ pub mod keys;
 pub mod mount;
 pub mod processes;
 pub mod repair;
+pub mod serve;
 pub mod server;
 pub mod sqlite;
 pub mod tables;

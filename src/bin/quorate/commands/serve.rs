@@ -1,0 +1,10 @@
+//! The command `serve`: a database server behind endpoints, with replicas and fail-over.
+
+#[cfg(feature = "serve")]
+mod endpoint;
+
+#[cfg(feature = "serve")]
+mod replica;
+
+#[cfg(feature = "serve")]
+mod status;

@@ -1,0 +1,1 @@
+//! The addresses to which clients connect.
