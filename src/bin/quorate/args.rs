@@ -5,6 +5,7 @@ use crate::commands::files::import;
 use crate::commands::history::clone;
 use crate::commands::info::log;
 use crate::commands::repair::{branches, compact, moving, replace, verify};
+use crate::commands::settings;
 use crate::commands::tables::load;
 use crate::commands::{
     backup, create, demo, files, history, info, keys, mount, processes, repair, server, sqlite, tables,
@@ -17,7 +18,7 @@ use std::path::PathBuf;
 
 /// The commands by task, as the help, the man page and the reference page list them.
 pub const GROUPS: &[(&str, &[&str])] = &[
-    ("Start", &["demo", "create", "completions", "man"]),
+    ("Start", &["demo", "create", "settings", "completions", "man"]),
     ("Tables", &["tables", "get", "put", "delete", "scan", "load", "dump", "drop"]),
     ("Files", &["ls", "import", "export", "rm", "mount"]),
     ("SQL databases", &["sqlite", "postgres", "mariadb"]),
@@ -109,6 +110,9 @@ pub struct Global {
     /// Allow directories that do not survive a restart, such as those on a tmpfs
     #[arg(long, global = true)]
     pub allow_volatile: bool,
+    /// Destroy data or history although the volume has deletion protection
+    #[arg(long, global = true)]
+    pub destroy: bool,
     /// Shift this process's wall clock, for `torture`
     #[arg(long, global = true, hide = true, value_name = "SECONDS", default_value_t = 0)]
     pub clock_shift: i64,
@@ -118,6 +122,7 @@ pub struct Global {
 pub enum CliCommand {
     Demo(demo::DemoArguments),
     Create(create::CreateArguments),
+    Settings(settings::SettingsArguments),
     Import(import::ImportArguments),
     Ls(files::LsArguments),
     Export(files::ExportArguments),
@@ -211,6 +216,7 @@ impl CliCommand {
         match self {
             CliCommand::Demo(arguments) => demo::run(&ctx, &arguments),
             CliCommand::Create(arguments) => create::run(&ctx, &arguments),
+            CliCommand::Settings(arguments) => settings::run(&ctx, &arguments),
             CliCommand::Import(arguments) => import::run(&ctx, &arguments),
             CliCommand::Ls(arguments) => files::ls(&ctx, &arguments),
             CliCommand::Export(arguments) => files::export(&ctx, &arguments),

@@ -40,6 +40,8 @@ pub struct Context {
     pub packs: bool,
     /// Whether `options` stagger the writes of small commits.
     pub staggers: bool,
+    /// Deletion protection does not hold the command back.
+    pub destroys: bool,
     /// The audit trail in `options`.
     pub audit: Option<quorate::backup::Audit>,
     /// The branch that is read, by the beginning of its name.
@@ -58,6 +60,7 @@ impl Context {
             key_files: Vec::new(),
             packs: false,
             staggers: false,
+            destroys: false,
             audit: None,
             branch: None,
         }

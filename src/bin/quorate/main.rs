@@ -18,7 +18,8 @@ use args::{Cli, CliCommand};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 use cli_error::CliError;
-use commands::keys;
+use commands::protection::{self, Harm, Protection};
+use commands::{keys, settings};
 use context::Context;
 use input::unsettled::StateChoice;
 use input::volume_path::VolumePath;
@@ -94,6 +95,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     quorate::shift_wall_clock(cli.global.clock_shift);
     let ctx = Context::new(cli.global.json, cli.global.threads, cli.global.allow_volatile);
     let mut ctx = ctx.with_branch(cli.global.branch.clone());
+    ctx.destroys = cli.global.destroy;
     ctx.key_files = cli.global.key_files;
     if ctx.key_files.is_empty() {
         ctx.key_files.extend(std::env::var_os(keys::VARIABLE).filter(|name| !name.is_empty()).map(Into::into));
@@ -127,10 +129,17 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
         ctx.state = if cli.global.visible { StateChoice::Visible } else { StateChoice::Settled };
     }
     // Commands that only watch the writer leave it as it is.
-    if !matches!(name, "info" | "top" | "metrics" | "who" | "members" | "hand-over" | "drill") {
-        named_volume(matches).inspect(|volume| Volume::end_lingering(&volume.0, &ctx.options));
+    let only_watches = matches!(name, "info" | "top" | "metrics" | "who" | "members" | "hand-over" | "drill");
+    let Some(volume) = named_volume(matches).filter(|_| !only_watches) else { return cli.command.run(ctx) };
+    if let Harm::Always(loss) = protection::harm(&cli.command) {
+        Protection::read(&ctx, volume)?.check(loss)?;
     }
-    cli.command.run(ctx)
+    Volume::end_lingering(&volume.0, &ctx.options);
+    if cli.command.only_reads() {
+        return cli.command.run(ctx);
+    }
+    // Any writer may have filled a new slot.
+    cli.command.run(ctx.clone()).inspect(|()| settings::mend(&ctx, volume))
 }
 
 /// The argument VOLUME, if the command has one.

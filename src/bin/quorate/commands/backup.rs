@@ -6,6 +6,8 @@ pub mod standby;
 pub use archive::{of_url, view};
 
 use crate::cli_error::CliError;
+use crate::commands::protection::Protection;
+use crate::commands::settings::{self, Setting};
 use crate::context::{Context, note, warn};
 use crate::help::examples;
 use crate::input::parse;
@@ -140,6 +142,14 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
         BucketCommand::Backup { what: BackupCommand::Stop { volume } } => {
             // A volume that is not there gets the usual error.
             ctx.open_reader(&volume)?;
+            if settings::read(ctx, &volume)?.get(Setting::Backup).is_some() {
+                let name = volume.to_argument();
+                return Err(CliError::new(format!(
+                    "the volume's settings name a backup, which `serve` would start again: first run `quorate settings \
+                     {} backup=`",
+                    name.display()
+                )));
+            }
             let had = backup::stop(volume.0, &ctx.options)?;
             ctx.print(json!({ "stopped": had }), if had { "the backup has ended" } else { "the volume has no backup" })
         }
@@ -193,6 +203,11 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     let backup = Backup::to(bucket.clone()).rpo(*rpo).late(late).hold(*hold).drill(*drill);
     let backup = keep.iter().fold(backup, |backup, keep| backup.keep(*keep));
     let backup = backup.plain(*plain).adopt(*adopt).anew(*anew);
+    if *adopt || *anew || keep.is_some() {
+        let protection = Protection::read(ctx, volume)?;
+        protection.check_if(|| Ok(*adopt || *anew), "begin a new history in the bucket")?;
+        protection.check_if(|| keeps_more(ctx, &bucket, *keep), "prune the backup to a shorter time")?;
+    }
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
     if let Some(other) = ctx.open_reader(volume)?.health().backup.filter(|other| other.bucket != bucket.name()) {
         warn(format!("the volume keeps log for one bucket, so the backup in {} may get a gap", other.bucket));
@@ -207,6 +222,14 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
+}
+
+/// Whether the bucket has a backup that keeps its states for longer than `keep`.
+fn keeps_more(ctx: &Context, bucket: &Bucket, keep: Option<Duration>) -> Result<bool, CliError> {
+    match backup::Archive::open(bucket.clone(), &ctx.options) {
+        Err(backup::BackupError::Remote(quorate::RemoteError::NoBackup { .. })) => Ok(false),
+        archive => Ok(archive.map(|_| keep.is_some())?),
+    }
 }
 
 /// Whether a volume with a key has plain pages that the bucket has not got yet. The backup itself tells of errors.

@@ -1,6 +1,7 @@
 //! The command `create`: makes a new volume in empty directories.
 
-use crate::cli_error::{CliError, is_of_key};
+use crate::cli_error::{CliError, at_path, is_of_key};
+use crate::commands::settings::{self, Setting};
 use crate::context::{Context, close, warn};
 use crate::help::examples;
 use crate::input::shared::{VOLUME, WINDOW_BYTES};
@@ -11,23 +12,51 @@ use quorate::{OpenError, Volume};
 use serde_json::json;
 use std::time::Duration;
 
+/// A choice of the window and the settings.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum VolumeTemplate {
+    /// Insist on three disks; a window of 1d, and deletion protection
+    Production,
+    /// Any disks; a window of 1h, and `serve` sleeps after 5m without connections
+    Dev,
+}
+
+impl VolumeTemplate {
+    fn window(self) -> Duration {
+        match self {
+            VolumeTemplate::Production => Duration::from_hours(24),
+            VolumeTemplate::Dev => Duration::from_hours(1),
+        }
+    }
+
+    fn setting(self) -> (Setting, &'static str) {
+        match self {
+            VolumeTemplate::Production => (Setting::Protection, "on"),
+            VolumeTemplate::Dev => (Setting::SleepAfter, "5m"),
+        }
+    }
+}
+
 /// Make a new volume in one directory or in three
 ///
 /// The directories must be empty. A single directory is made if it is missing.
 #[derive(clap::Args)]
-#[command(after_help = examples(&["quorate create db", "quorate create /disk-a/db,/disk-b/db,/disk-c/db --window 2h"]))]
+#[command(after_help = examples(&["quorate create db", "quorate create /disk-a/db,/disk-b/db,/disk-c/db --template production", "quorate create db --window 2h"]))]
 pub struct CreateArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
+    /// Choose the window and the settings for a purpose
+    #[arg(long, value_enum)]
+    template: Option<VolumeTemplate>,
     /// The size of a page: a power of two from 4KiB to 64KiB
     #[arg(long, value_name = "SIZE", default_value = "16KiB", value_parser = parse::page_size)]
     page_size: u32,
     /// The size of a protection group, the part of the log that one file holds: a multiple of 64MiB, up to 1024GiB
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::pg_size)]
     pg_size: u64,
-    /// How long past states are kept (the history window): 90s, 2h30m, 7d, or off
-    #[arg(long, value_name = "TIME", default_value = "off", value_parser = parse::window)]
-    window: Duration,
+    /// How long past states are kept (the history window): 90s, 2h30m, 7d, or off [default: the template's, or off]
+    #[arg(long, value_name = "TIME", value_parser = parse::window)]
+    window: Option<Duration>,
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size, help = WINDOW_BYTES)]
     window_bytes: u64,
 }
@@ -48,7 +77,18 @@ fn explain(ctx: &Context, path: &VolumePath, e: OpenError) -> CliError {
 
 /// `quorate create`: makes the volume, and warns if AZs share a disk.
 pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
-    let CreateArguments { volume: ref path, page_size, pg_size, window, window_bytes } = *arguments;
+    let CreateArguments { volume: ref path, template, page_size, pg_size, window, window_bytes } = *arguments;
+    let window = window.or(template.map(VolumeTemplate::window)).unwrap_or_default();
+    let is_production = template == Some(VolumeTemplate::Production);
+    if is_production && path.0.is_single() {
+        return Err(CliError::usage(
+            "a production volume needs three directories on three disks: name them with commas, as in \
+             /disk-a/db,/disk-b/db,/disk-c/db",
+        ));
+    }
+    if is_production && (window.is_zero() || window_bytes == 0) {
+        return Err(CliError::usage("a production volume has a history window: give it a time and some bytes"));
+    }
     let mut options = ctx.options.clone().page_size(page_size).pg_size(pg_size);
     if !window.is_zero() {
         options = options.window(window, window_bytes);
@@ -57,6 +97,11 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     let volume = volume.map_err(|e| explain(ctx, path, e))?;
     let health = volume.health();
     close(volume);
+    if let Some(shared) = render::shared_device(&health.shared_devices).filter(|_| is_production) {
+        // Only an open volume tells which disks lie below its directories.
+        path.slots().iter().try_for_each(|slot| std::fs::remove_dir_all(slot).map_err(at_path(slot)))?;
+        return Err(CliError::new(format!("{shared}: a production volume needs three disks, so none was created")));
+    }
     if path.0.is_single() {
         warn(
             "all six copies are in one directory, so on one disk, which is one failure domain: name three directories on three disks",
@@ -65,6 +110,16 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
         warn(format!("{shared}: put them on different disks"));
     }
     let facts = json!({ "created": health.volume.to_string(), "page_size": page_size, "pg_size": pg_size });
-    let page_size = render::bytes(u64::from(page_size));
-    ctx.print(facts, format_args!("created volume {} with pages of {page_size}", health.volume))
+    let mut text = format!("created volume {} with pages of {}", health.volume, render::bytes(u64::from(page_size)));
+    if let Some((setting, value)) = template.map(VolumeTemplate::setting) {
+        let change = format!("{}={value}", setting.name());
+        settings::change(ctx, path, |settings| settings.set(setting, value)).map_err(|mut e| {
+            e.message += &format!("; the volume is there, and `quorate settings VOLUME {change}` completes it");
+            e
+        })?;
+        let window =
+            if window.is_zero() { "no window".into() } else { format!("a window of {}", render::duration(window)) };
+        text += &format!(", {window}, and the setting {change}");
+    }
+    ctx.print(facts, text)
 }

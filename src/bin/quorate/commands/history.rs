@@ -5,6 +5,7 @@ pub mod clone;
 
 use crate::cli_error::CliError;
 use crate::commands::backup;
+use crate::commands::protection::Protection;
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::past_state::Found;
@@ -109,6 +110,11 @@ pub struct WindowArguments {
 /// `quorate window`: sets how far back states are kept.
 pub fn set_window(ctx: &Context, arguments: &WindowArguments) -> Result<(), CliError> {
     let WindowArguments { volume: ref path, time, bytes } = *arguments;
+    let is_smaller = || {
+        let old = ctx.open_reader(path)?.health().history;
+        Ok(old.window.is_some_and(|window| time < window || bytes < old.window_bytes))
+    };
+    Protection::read(ctx, path)?.check_if(is_smaller, "lower the time or the bytes of the history window")?;
     ctx.with_any_writer(path, |volume| Ok(volume.set_window(time, bytes)?), |w| Ok(w.set_window(time, bytes)?))?;
     let facts = json!({ "window_seconds": time.as_secs(), "window_bytes": bytes });
     if time.is_zero() {
@@ -178,6 +184,7 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
         return RestoreOutcome { lsn: moment.lsn.0, time: moment.time, clock: moment.clock, undo: None }
             .print(ctx, &description);
     }
+    Protection::read(ctx, path)?.check("discard the changes since that state")?;
     let here = |volume: &Volume| {
         let Found { point, description, .. } = past_state::find(volume, to)?;
         Ok((volume.backtrack(point)?, description))

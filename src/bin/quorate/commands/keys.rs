@@ -3,6 +3,7 @@
 mod lock_out;
 
 use crate::cli_error::{CliError, at_path};
+use crate::commands::protection::Protection;
 use crate::context::{Context, note};
 use crate::help::examples;
 use crate::input::shared::{SOURCE, VOLUME};
@@ -90,6 +91,10 @@ pub fn run(mut ctx: Context, what: KeyCommand) -> Result<(), CliError> {
 fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -> Result<(), CliError> {
     let keys = named(names)?.ok_or_else(|| CliError::usage("name a key"))?;
     let before = keyless.open_reader(path)?.health();
+    if let Some(sealing) = &before.sealing {
+        let is_removed = || Ok(!lock_out::removed(sealing, &keys.ids().map_err(CliError::new)?).is_empty());
+        Protection::read(&keyless, path)?.check_if(is_removed, "remove a key")?;
+    }
     let mut ctx = keyless.clone();
     if before.sealing.is_some() {
         ctx.options = given;

@@ -5,6 +5,7 @@ pub mod stored;
 pub mod text;
 
 use crate::cli_error::{CliError, not_printed};
+use crate::commands::protection::Protection;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::misnamed::quoted;
@@ -230,8 +231,13 @@ pub struct PutArguments {
 /// `quorate put`: writes an entry, and makes the table if there is none.
 pub fn put(ctx: &Context, arguments: &PutArguments) -> Result<(), CliError> {
     let PutArguments { volume: path, table, key, value } = arguments;
+    let protection = Protection::read(ctx, path)?;
     with_tables(ctx, path, |store| {
         let any = AnyTable::find(store.read()?.tables()?, table);
+        if let Some(any) = &any {
+            let is_there = || Ok(store.read()?.table(any.table())?.contains(&any.key(key)?[..])?);
+            protection.check_if(is_there, format_args!("overwrite the entry {key:?}"))?;
+        }
         let any = any.unwrap_or_else(|| AnyTable::new(table, [TEXT.into(), TEXT.into()]));
         let stored = any.value.store(Field::Text(value.into())).map_err(CliError::usage)?;
         store.insert(any.table(), &any.key(key)?[..], &stored[..])?.wait()?;

@@ -2,6 +2,8 @@
 
 use super::{URL, bucket};
 use crate::cli_error::CliError;
+use crate::commands::protection::Protection;
+use crate::commands::settings;
 use crate::context::{Context, close, note, warn};
 use crate::help::examples;
 use crate::input::parse;
@@ -43,6 +45,12 @@ pub struct FollowArguments {
 pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError> {
     let FollowArguments { volume, from, once, poll, poll_max } = arguments;
     let (options, bucket) = (ctx.options.clone().poll(*poll, poll_max.unwrap_or(*poll)), bucket(from)?);
+    // New directories have no settings. A volume that cannot be read here cannot follow either.
+    if let Ok(health) = settings::health(ctx, volume)
+        && !health.upstream.is_some_and(|upstream| upstream.follows)
+    {
+        Protection::read(ctx, volume)?.check("make it a standby, and discard the commits that the bucket lacks")?;
+    }
     let is_stopped = signals::stop_flag()?;
     let standby = Volume::in_new_directory(&volume.0, || Volume::follow(volume.0.clone(), bucket.clone(), &options))?;
     let (mut told, lsn) = (StandbyHealth::default(), standby.health().lsn);

@@ -1,6 +1,7 @@
 //! The command `import`: stores files in a volume.
 
 use crate::cli_error::{CliError, at_path};
+use crate::commands::protection::Protection;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::parse;
@@ -76,7 +77,13 @@ pub fn run(ctx: &Context, arguments: &ImportArguments) -> Result<(), CliError> {
         }
         inputs.push(ImportedFile { open: (!is_regular).then_some(file), path, name });
     }
-    ctx.with_writer(volume, |volume| store_all(ctx, volume, inputs))
+    let protection = Protection::read(ctx, volume)?;
+    ctx.with_writer(volume, |volume| {
+        for ImportedFile { name, .. } in &inputs {
+            protection.check_if(|| store::has(volume.view(), name), format_args!("replace the file {name:?}"))?;
+        }
+        store_all(ctx, volume, inputs)
+    })
 }
 
 /// The write-ahead log or the hot journal beside a SQLite database.

@@ -48,14 +48,18 @@ fn name(member: &MemberInfo) -> String {
     format!("the {role} in process {}{address}", member.pid)
 }
 
+/// The ids of the keys that may not be among the `new` ones. All passphrases have one id.
+pub fn removed<'a>(old: &'a Sealing, new: &[String]) -> Vec<&'a String> {
+    old.keys.iter().map(|(id, _)| id).filter(|id| *id == "passphrase" || !new.contains(id)).collect()
+}
+
 /// Names the backup and the other users that no writer can list, if a key no longer counts.
 pub fn warn_of_others(before: &Health, after: &Sealing) {
     let lacking = match &before.sealing {
         None => "without a key".into(),
         Some(sealing) => {
-            // All passphrases have one id.
-            let is_kept = |id: &String| id != "passphrase" && after.keys.iter().any(|(new, _)| new == id);
-            let removed: Vec<&String> = sealing.keys.iter().map(|(id, _)| id).filter(|id| !is_kept(id)).collect();
+            let new: Vec<String> = after.keys.iter().map(|(id, _)| id.clone()).collect();
+            let removed = removed(sealing, &new);
             if removed.is_empty() {
                 return;
             }

@@ -7,6 +7,7 @@
 use crate::cli_error::{CliError, at_path};
 use crate::commands::repair;
 use crate::commands::repair::upkeep::{Elsewhere, Upkeep};
+use crate::commands::settings;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::misnamed::quoted;
@@ -120,6 +121,8 @@ fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf; 3], writer: &dyn U
             if fs::read_dir(&place).is_ok_and(|mut files| files.next().is_some()) {
                 continue;
             }
+            // A slot is given up only while the others have the settings.
+            settings::change(ctx, path, |_| Ok(()))?;
             ctx.open_reader(path)?.replace(Slot(slot as u8), &place)?;
             wait_until_whole(ctx, path, writer)?;
             ctx.print(

@@ -1,7 +1,7 @@
 //! The command `replace`: moves a slot to another directory, with or without a running writer.
 
 use crate::cli_error::CliError;
-use crate::commands::repair;
+use crate::commands::{repair, settings};
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::parse;
@@ -43,6 +43,8 @@ pub struct ReplaceArguments {
 /// writer, or else by the next process that opens the volume for writing. With `wait` that is this one.
 pub fn run(ctx: &Context, arguments: &ReplaceArguments) -> Result<(), CliError> {
     let ReplaceArguments { volume: ref path, slot, ref directory, wait, timeout } = *arguments;
+    // Slots that were replaced before may have been filled by a program that knows no settings.
+    settings::mend(ctx, path);
     let reader = ctx.open_reader(path)?;
     let writer = reader.health().holder;
     let old = reader.replace(Slot(slot), directory)?;

@@ -4,6 +4,7 @@ use super::SqliteArguments;
 use super::connection::{self, Connection, RowValue};
 use crate::cli_error::{CliError, at_path};
 use crate::commands::files;
+use crate::commands::protection::Protection;
 use crate::context::{Context, note, warn};
 use crate::input::unsettled::StateChoice;
 use crate::input::volume_path::VolumePath;
@@ -59,6 +60,10 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             .map_or_else(|| read_statements(ctx, &db, is_typed), |sql| execute(ctx, &db, sql.as_bytes()));
     }
     with_tables(ctx, volume, |store| {
+        if source.is_some() {
+            let is_there = || crate::store::has(store.volume().view(), database);
+            Protection::read(ctx, volume)?.check_if(is_there, format_args!("replace the database {database:?}"))?;
+        }
         let vfs = quorate::sqlite::register(store).map_err(CliError::new)?;
         let db = Connection::open(database, vfs)?;
         match (source, sql) {

@@ -2,6 +2,7 @@
 
 use crate::cli_error::CliError;
 use crate::commands::files::import::{self, STDIO};
+use crate::commands::protection::Protection;
 use crate::commands::tables::text::{TextEntries, TextEntry};
 use crate::commands::tables::{AnyTable, TEXT};
 use crate::context::{Context, note, warn};
@@ -61,6 +62,7 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
         is_file.then(|| TextEntries::new(&name, import::open(file).ok()?, encoding).ok()).flatten()
     };
     let mut entries = TextEntries::new(&name, import::open(file)?, encoding)?;
+    let protection = Protection::read(ctx, path)?;
     with_tables(ctx, path, |store| {
         let begun = Instant::now();
         let any = AnyTable::find(store.read()?.tables()?, table);
@@ -74,8 +76,20 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
                  and `{other_value}`: load it into another table"
             )));
         }
+        let before = (protection.forbids && any.is_some()).then(|| store.read()).transpose()?;
         let any = any.unwrap_or_else(|| AnyTable::new(table, types.unwrap_or([TEXT.into(), TEXT.into()])));
-        let count = match write(store, &any, &mut entries)? {
+        let old = before.as_ref().map(|txn| txn.table(any.table())).transpose()?;
+        let admit = |key: &[u8]| match &old {
+            Some(old) if old.contains(key)? => {
+                protection.check(format!("overwrite the entry {}", any.readable_key(key)))
+            }
+            _ => Ok(()),
+        };
+        let outcome = write(store, &any, &mut entries, admit)?;
+        // The old state would keep the space that is given back below.
+        drop(old);
+        drop(before);
+        let count = match outcome {
             LoadOutcome::All(count) => count,
             LoadOutcome::Repeated(key) => return Err(explain_repeated(&any, &key, &name, again())),
         };
@@ -125,13 +139,19 @@ fn stored(any: &AnyTable, most: usize, entry: TextEntry) -> Result<(Vec<u8>, Vec
     Ok((key, any.value.store(entry.value)?))
 }
 
-/// Writes the entries in one transaction.
-fn write(store: &Store, any: &AnyTable, entries: &mut TextEntries<File>) -> Result<LoadOutcome, CliError> {
+/// Writes the entries in one transaction, if `admit` takes each key.
+fn write(
+    store: &Store,
+    any: &AnyTable,
+    entries: &mut TextEntries<File>,
+    admit: impl Fn(&[u8]) -> Result<(), CliError>,
+) -> Result<LoadOutcome, CliError> {
     let (mut count, mut failure) = (0, None);
     let all = std::iter::from_fn(|| {
         let entry = entries.next()?.and_then(|entry| {
             let line = entry.line;
-            stored(any, store.key_max(), entry).map_err(|what| entries.error(line, &what))
+            let (key, value) = stored(any, store.key_max(), entry).map_err(|what| entries.error(line, &what))?;
+            admit(&key).map(|()| (key, value))
         });
         count += 1;
         entry.map_err(|e| failure = Some(e)).ok()

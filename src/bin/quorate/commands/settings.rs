@@ -1,0 +1,82 @@
+//! The command `settings`, and the settings that live with a volume.
+
+mod copies;
+mod record;
+pub mod values;
+#[cfg(feature = "serve")]
+mod watcher;
+
+pub use copies::{change, health, mend, read};
+pub use values::{Setting, Settings};
+#[cfg(feature = "serve")]
+pub use watcher::{SettingsWatch, watch};
+
+use crate::cli_error::CliError;
+use crate::commands::protection::Protection;
+use crate::context::{Context, note};
+use crate::help::examples;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use serde_json::{Map, Value};
+
+/// Show or change the settings that are kept with the volume
+///
+/// It needs no key, and also works while the volume is in use. Without a change it lists all settings with their
+/// meanings. A rewind leaves the settings as they are. A clone, a restored volume and a standby begin without any.
+#[derive(clap::Args)]
+#[command(after_help = examples(&[
+    "quorate settings db",
+    "quorate settings db engine=postgres readers=1..5 metrics=127.0.0.1:9187",
+    "quorate settings db sleep-after=",
+]))]
+pub struct SettingsArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The changes, which are made all or none. `NAME=` removes a setting
+    #[arg(value_name = "NAME=VALUE")]
+    changes: Vec<String>,
+}
+
+pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError> {
+    let SettingsArguments { volume: path, changes } = arguments;
+    if changes.is_empty() {
+        return print(ctx, &read(ctx, path)?, Setting::ALL);
+    }
+    let changes = changes.iter().map(|text| split(text)).collect::<Result<Vec<_>, _>>()?;
+    let named: Vec<Setting> = changes.iter().map(|(setting, _)| *setting).collect();
+    let health = health(ctx, path)?;
+    let settings = change(ctx, path, |settings| {
+        let before = settings.clone();
+        for (setting, text) in &changes {
+            if text.is_empty() { settings.unset(*setting) } else { settings.set(*setting, text)? }
+        }
+        let loss = before.loss_by(settings, health.backup.is_some());
+        loss.map_or(Ok(()), |loss| Protection::of(ctx, path, &before).check(loss))
+    })?;
+    if health.holder.is_some() {
+        for setting in named.iter().filter(|setting| !setting.is_live()) {
+            note(format!("a running `quorate serve` takes {} at its next start", setting.name()));
+        }
+    }
+    print(ctx, &settings, &named)
+}
+
+fn split(change: &str) -> Result<(Setting, &str), CliError> {
+    let Some((name, text)) = change.split_once('=') else {
+        return Err(CliError::usage(format!("{change}: write NAME=VALUE to set a setting, or NAME= to remove it")));
+    };
+    let setting = Setting::ALL.iter().find(|setting| setting.name() == name).ok_or_else(|| {
+        let names: Vec<&str> = Setting::ALL.iter().map(|setting| setting.name()).collect();
+        CliError::usage(format!("there is no setting {name:?}; there are: {}", names.join(", ")))
+    })?;
+    Ok((*setting, text))
+}
+
+fn print(ctx: &Context, settings: &Settings, shown: &[Setting]) -> Result<(), CliError> {
+    let facts: Map<String, Value> =
+        shown.iter().map(|s| (s.name().replace('-', "_"), settings.get(*s).into())).collect();
+    let line = |setting: &Setting| {
+        format!("{:<17}{:<24}  {}", setting.name(), settings.get(*setting).unwrap_or("-"), setting.meaning())
+    };
+    ctx.print_lines(facts.into(), shown.iter().map(line))
+}

@@ -1,0 +1,238 @@
+//! The names of the settings, and the values that each takes.
+
+use crate::cli_error::CliError;
+use crate::input::parse;
+use quorate::backup::Bucket;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// The most bytes of a value.
+const VALUE_BYTES_MAX: usize = 1024;
+const READERS_MAX: usize = 15;
+
+/// Checks a value, and returns the text to store.
+type ValueCheck = fn(&str) -> Result<String, String>;
+
+macro_rules! table {
+    ($($setting:ident, $name:literal, $check:expr, $meaning:literal;)*) => {
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum Setting {
+            $($setting,)*
+        }
+
+        impl Setting {
+            pub const ALL: &[Setting] = &[$(Setting::$setting),*];
+
+            fn row(self) -> (&'static str, ValueCheck, &'static str) {
+                match self {
+                    $(Setting::$setting => ($name, $check, $meaning),)*
+                }
+            }
+        }
+    };
+}
+
+table! {
+    Protection, "protection", switch, "on: commands that destroy data or history need --destroy";
+    Engine, "engine", |text| one_of(text, &["postgres", "mariadb", "mysql"]), "the server that `serve` runs";
+    Listen, "listen", ip_address, "the IP address of the endpoints";
+    Port, "port", port, "the port of the writer endpoint";
+    ReaderPort, "reader-port", port, "the port of the reader endpoint";
+    Readers, "readers", |text| kept(text, readers), "the number of replicas, or a range such as 1..5";
+    SleepAfter, "sleep-after", |text| kept(text, parse::window), "the servers stop after this time without connections";
+    Connections, "max-connections", count, "the most connections to the endpoints";
+    User, "user", parse::name, "the account as which root runs the server";
+    Bindir, "bindir", whole_path, "the directory of the server's programs";
+    TlsCert, "tls-cert", whole_path, "the file of the endpoints' certificate";
+    TlsKey, "tls-key", whole_path, "the file of that certificate's private key";
+    Backup, "backup", bucket, "the bucket to which `serve` ships the log";
+    BackupRpo, "backup-rpo", |text| kept(text, parse::rpo), "each commit is in the bucket within this time";
+    BackupKeep, "backup-keep", |text| kept(text, parse::time), "every state of this time can be restored";
+    BackupPlain, "backup-plain", switch, "on: pages that are not encrypted may leave this machine";
+    Metrics, "metrics", socket_address, "the address of the metrics and the status page";
+}
+
+impl Setting {
+    pub fn name(self) -> &'static str {
+        self.row().0
+    }
+
+    pub fn meaning(self) -> &'static str {
+        self.row().2
+    }
+
+    /// Whether a running `serve` follows a change.
+    pub fn is_live(self) -> bool {
+        use Setting::{Backup, BackupKeep, BackupPlain, BackupRpo, Metrics, Protection, Readers, SleepAfter};
+        matches!(self, Protection | Readers | SleepAfter | Backup | BackupRpo | BackupKeep | BackupPlain | Metrics)
+    }
+}
+
+/// The values by their names. Names that only a later release knows are kept.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Settings(pub(super) BTreeMap<String, String>);
+
+impl Settings {
+    pub fn get(&self, setting: Setting) -> Option<&str> {
+        self.0.get(setting.name()).map(String::as_str)
+    }
+
+    pub fn set(&mut self, setting: Setting, text: &str) -> Result<(), CliError> {
+        let (name, check, _) = setting.row();
+        let value = check(text).map_err(|why| CliError::usage(format!("{name}: {why}")))?;
+        if value.len() > VALUE_BYTES_MAX || value.contains(char::is_control) {
+            return Err(CliError::usage(format!(
+                "{name}: a value has at most {VALUE_BYTES_MAX} bytes, and no control characters"
+            )));
+        }
+        self.0.insert(name.into(), value);
+        Ok(())
+    }
+
+    pub fn unset(&mut self, setting: Setting) {
+        self.0.remove(setting.name());
+    }
+
+    pub fn is_on(&self, setting: Setting) -> bool {
+        self.get(setting).is_some_and(|text| text != "off")
+    }
+
+    /// None if it is not set, or `off`.
+    pub fn time(&self, setting: Setting) -> Option<Duration> {
+        parse::time(self.get(setting)?).ok()
+    }
+
+    #[cfg(feature = "serve")]
+    pub fn parsed<T: std::str::FromStr>(&self, setting: Setting) -> Option<T> {
+        self.get(setting)?.parse().ok()
+    }
+
+    #[cfg(feature = "serve")]
+    pub fn readers(&self) -> Option<RangeInclusive<usize>> {
+        readers(self.get(Setting::Readers)?).ok()
+    }
+
+    /// What a change to `new` does that deletion protection forbids.
+    pub fn loss_by(&self, new: &Settings, has_backup: bool) -> Option<&'static str> {
+        if self.is_on(Setting::Protection) && !new.is_on(Setting::Protection) {
+            return Some("switch the protection off");
+        }
+        match [self, new].map(|settings| settings.time(Setting::BackupKeep)) {
+            [Some(old), Some(new)] if new < old => Some("prune the backup to a shorter time"),
+            // The bucket may be out of reach, and only it knows the time of the last run.
+            [None, Some(_)] if has_backup => Some("prune the backup, if it keeps more than that now"),
+            _ => None,
+        }
+    }
+}
+
+/// A number of replicas, or a range of them with both ends.
+pub fn readers(text: &str) -> Result<RangeInclusive<usize>, String> {
+    let (least, most) = text.split_once("..").unwrap_or((text, text));
+    match (least.parse(), most.parse()) {
+        (Ok(least), Ok(most)) if least <= most && most <= READERS_MAX => Ok(least..=most),
+        _ => Err(format!("{text}: write a number from 0 to {READERS_MAX}, or a range of them such as 1..5")),
+    }
+}
+
+/// The text as it is, if `parse` takes it.
+fn kept<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<String, String> {
+    parse(text).map(|_| text.into())
+}
+
+fn one_of(text: &str, words: &[&str]) -> Result<String, String> {
+    words.contains(&text).then(|| text.into()).ok_or_else(|| format!("{text}: write {}", words.join(" or ")))
+}
+
+fn switch(text: &str) -> Result<String, String> {
+    one_of(text, &["on", "off"])
+}
+
+fn port(text: &str) -> Result<String, String> {
+    let port = text.parse::<std::num::NonZeroU16>();
+    port.map(|port| port.to_string()).map_err(|_| format!("{text}: write a number from 1 to 65535"))
+}
+
+fn count(text: &str) -> Result<String, String> {
+    let count = text.parse::<std::num::NonZeroU32>();
+    count.map(|count| count.to_string()).map_err(|_| format!("{text}: write a whole number above 0"))
+}
+
+fn ip_address(text: &str) -> Result<String, String> {
+    let address = text.parse::<IpAddr>();
+    address.map(|address| address.to_string()).map_err(|_| format!("{text}: write an IP address, such as 127.0.0.1"))
+}
+
+fn socket_address(text: &str) -> Result<String, String> {
+    let address = text.parse::<SocketAddr>().ok().filter(|address| address.port() != 0);
+    let refuse = || format!("{text}: write an IP address and a port, such as 127.0.0.1:9187");
+    address.map(|address| address.to_string()).ok_or_else(refuse)
+}
+
+/// The next reader may have another working directory.
+fn whole_path(text: &str) -> Result<String, String> {
+    let path = std::path::absolute(text).map_err(|e| format!("{text}: {e}"))?;
+    path.into_os_string().into_string().map_err(|_| format!("{text}: the path is no UTF-8; name a link to it"))
+}
+
+/// A URL with credentials is refused.
+fn bucket(text: &str) -> Result<String, String> {
+    Bucket::url(text).map(|bucket| bucket.name().into()).map_err(|e| e.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Setting::{Backup, BackupKeep, Bindir, Engine, Listen, Metrics, Port, Protection, Readers, SleepAfter, User};
+
+    fn settings(values: &[(Setting, &str)]) -> Settings {
+        let mut settings = Settings::default();
+        values.iter().for_each(|(setting, text)| settings.set(*setting, text).unwrap());
+        settings
+    }
+
+    #[test]
+    fn a_value_is_checked_before_it_is_kept() {
+        let cases: [(Setting, &[&str], &[&str]); 10] = [
+            (Protection, &["on", "off"], &["yes", "ON"]),
+            (Engine, &["postgres", "mysql"], &["oracle"]),
+            (Port, &["1", "65535"], &["0", "65536", "-1"]),
+            (Listen, &["0.0.0.0", "::1"], &["localhost", "127.0.0.1:5"]),
+            (Metrics, &["127.0.0.1:9187", "[::1]:80"], &["9187", "127.0.0.1:0"]),
+            (Readers, &["0", "15", "1..5", "2..2"], &["16", "5..1", "1..", "1..16", "1...5"]),
+            (SleepAfter, &["5m", "off"], &["5", "0s"]),
+            (User, &["postgres"], &["a\nprotection=off"]),
+            (Bindir, &["/usr/bin"], &["/a\nb", &"/long".repeat(300)]),
+            (Backup, &["file:///backup/db"], &["/backup", "s3://id:secret@bucket/db", "ssh://me:secret@host/db"]),
+        ];
+        for (setting, good, bad) in cases {
+            good.iter().for_each(|text| assert_eq!(settings(&[(setting, text)]).get(setting), Some(*text)));
+            for text in bad {
+                let message = Settings::default().set(setting, text).unwrap_err().message;
+                assert!(message.starts_with(setting.name()) && !message.contains("secret"), "{message}");
+            }
+        }
+        assert!(settings(&[(Bindir, "bin")]).get(Bindir).unwrap().starts_with('/'));
+    }
+
+    #[test]
+    fn less_protection_and_a_shorter_backup_are_losses() {
+        let on = (Protection, "on");
+        let week = (BackupKeep, "7d");
+        let cases: [(&[_], &[_], bool, bool); 8] = [
+            (&[on], &[], false, true),
+            (&[on], &[(Protection, "off")], false, true),
+            (&[], &[on], true, false),
+            (&[week], &[(BackupKeep, "6d")], false, true),
+            (&[week], &[(BackupKeep, "8d")], true, false),
+            (&[week], &[], true, false),
+            (&[], &[week], true, true),
+            (&[], &[week], false, false),
+        ];
+        for (old, new, has_backup, is_loss) in cases {
+            assert_eq!(settings(old).loss_by(&settings(new), has_backup).is_some(), is_loss, "{old:?} to {new:?}");
+        }
+    }
+}
