@@ -83,7 +83,7 @@ impl Mount {
         files.quota.measure(store.volume());
         let mut config = Config::default();
         config.mount_options = vec![
-            MountOption::FSName("quorate".into()),
+            MountOption::FSName(source(store)),
             MountOption::DefaultPermissions,
             MountOption::NoAtime,
             MountOption::NoDev,
@@ -151,6 +151,31 @@ impl std::fmt::Debug for Mount {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Mount").field("path", &self.path).finish_non_exhaustive()
     }
+}
+
+/// The name under which `df` and the table of mounts list a mount of this store: `quorate-` and 16 hexadecimal digits.
+///
+/// It is the same in each process that opens the volume at the same place. So a new writer can find the mounts of earlier
+/// ones. A copy of the volume's directories gets another name.
+#[must_use]
+pub fn source(store: &Store) -> String {
+    let health = store.volume().health();
+    let mut place = crc32fast::Hasher::new();
+    place.update(health.volume.as_bytes());
+    for az in &health.azs {
+        // Links are not followed, because a disk may hang.
+        let path = std::path::absolute(&az.path).unwrap_or_else(|_| az.path.clone());
+        let mut plain = PathBuf::new();
+        for part in &path {
+            if part == ".." {
+                plain.pop();
+            } else {
+                plain.push(part);
+            }
+        }
+        place.update(plain.as_os_str().as_encoded_bytes());
+    }
+    format!("quorate-{:08x}{:08x}", health.volume.as_fields().0, place.finalize())
 }
 
 /// The directory without links. It must be empty, so that the mount hides nothing, least of all the volume.

@@ -1,7 +1,8 @@
 //! Signals for this process, and for its children.
 
 use crate::cli_error::CliError;
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::io::Errno;
+use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::os::unix::process::CommandExt;
@@ -19,10 +20,21 @@ pub fn stop_signals(more: &[i32]) -> Result<Signals, CliError> {
 }
 
 /// The child gets no Ctrl-C, and is killed if this process dies.
-#[allow(unsafe_code, reason = "only the child itself can ask for a signal at its parent's death")]
 pub fn tie(command: &mut Command) -> &mut Command {
-    // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
-    unsafe { command.process_group(0).pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?)) }
+    tie_with(command, Signal::KILL)
+}
+
+/// The child gets no Ctrl-C, and gets `signal` when the thread that has started it ends.
+#[allow(unsafe_code, reason = "only the child itself can ask for a signal at its parent's death")]
+pub fn tie_with(command: &mut Command, signal: Signal) -> &mut Command {
+    let parent = getpid();
+    let ask = move || {
+        set_parent_process_death_signal(Some(signal))?;
+        // The parent may have died before that.
+        if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
+    };
+    // SAFETY: the closure makes two system calls, and neither allocates nor takes a lock.
+    unsafe { command.process_group(0).pre_exec(ask) }
 }
 
 /// Starts a process in the group of `leader` that kills the group when this process dies. [`tie`] alone would leave the

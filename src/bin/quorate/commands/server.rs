@@ -1,13 +1,34 @@
-//! The commands `postgres` and `mariadb`. A build without the feature `mount` has only their help and arguments.
+//! The life of one database server, and the commands `postgres` and `mariadb`. A build without the feature `mount` has
+//! only their help and arguments.
 
 #[cfg(feature = "mount")]
-mod account;
+pub mod account;
 #[cfg(feature = "mount")]
 mod buffers;
 #[cfg(feature = "mount")]
-mod kinds;
+pub mod child;
 #[cfg(feature = "mount")]
-mod outside;
+mod copies;
+#[cfg(feature = "mount")]
+pub mod kinds;
+#[cfg(feature = "mount")]
+pub mod launch;
+#[cfg(feature = "mount")]
+pub mod leftovers;
+#[cfg(feature = "mount")]
+pub mod options;
+#[cfg(feature = "mount")]
+pub mod outside;
+#[cfg(feature = "mount")]
+pub mod process;
+#[cfg(feature = "mount")]
+pub mod programs;
+#[cfg(feature = "mount")]
+pub mod records;
+#[cfg(feature = "mount")]
+mod settings;
+#[cfg(feature = "mount")]
+pub mod site;
 #[cfg(feature = "mount")]
 mod supervisor;
 
@@ -15,6 +36,14 @@ use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{CACHE, VOLUME};
 use crate::input::volume_path::VolumePath;
+
+/// A kind of database server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Engine {
+    Postgres,
+    Mariadb,
+    Mysql,
+}
 
 #[derive(clap::Subcommand)]
 pub enum ServerCommand {
@@ -51,6 +80,9 @@ pub struct ServerArguments {
     /// The account as which root runs the server [default: postgres, or mysql]
     #[arg(long)]
     user: Option<String>,
+    /// The directory of the server's programs [default: the first in PATH that fits the files, else the distribution's]
+    #[arg(long, value_name = "DIR")]
+    bindir: Option<std::path::PathBuf>,
     #[arg(long, value_name = "SIZE", value_parser = parse::size, help = CACHE)]
     cache: Option<u64>,
     /// More options for the server, such as `-- -c shared_buffers=4GB`

@@ -87,12 +87,7 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
         // It frees what earlier writers have left. Without the key there is none.
         let store = quorate::Store::existing(volume.clone()).ok().flatten();
         #[cfg(feature = "mount")]
-        let mount = match &arguments.mount {
-            Some(at) => {
-                Some(quorate::mount::Mount::new(&quorate::Store::over(volume.clone())?, at, note)?.queue_writes()?)
-            }
-            None => None,
-        };
+        let mount = arguments.mount.as_deref().map(|at| mount(&volume, at)).transpose()?;
         let epoch = volume.sync().id().epoch;
         ctx.print(
             json!({ "role": "writer", "epoch": epoch }),
@@ -120,6 +115,22 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
             return Ok(());
         }
     }
+}
+
+/// Mounts the files, after it has ended the mounts of earlier writers and the database servers on them.
+#[cfg(feature = "mount")]
+fn mount(volume: &Volume, at: &Path) -> Result<quorate::mount::Mount, CliError> {
+    use crate::commands::server::{child, leftovers};
+    let store = quorate::Store::over(volume.clone())?;
+    let mut locks = leftovers::end_mounts_of(&store)?;
+    let state = store.read()?;
+    locks.retain(|lock| state.file(&lock.to_string_lossy()).is_ok());
+    drop(state);
+    let mount = quorate::mount::Mount::new(&store, at, note)?.queue_writes()?;
+    for lock in locks {
+        child::output(Command::new("rm").args(["-f", "--"]).arg(at.join(lock)))?;
+    }
+    Ok(mount)
 }
 
 /// Runs the command. Returns true if it has ended only because another process writes now.

@@ -1,32 +1,45 @@
 //! The account as which a server runs. The servers refuse to run as root.
 
-use super::supervisor::output;
+use super::child::output;
 use crate::cli_error::CliError;
-use rustix::process::{getegid, geteuid};
+use crate::signals::tie_with;
+use rustix::process::{Signal, getegid, geteuid};
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// A user and a group.
+/// A user and its groups.
+#[derive(Clone)]
 pub struct Account {
-    uid: u32,
-    gid: u32,
+    pub uid: u32,
+    pub gid: u32,
+    /// All groups that a child takes. None if it keeps the user and the groups of this process.
+    groups: Option<Vec<u32>>,
 }
 
 impl Account {
     /// Root takes the account that is named, or else the server's usual one. Other users have only their own.
     pub fn choose(named: Option<&str>, usual: &str) -> Result<Account, CliError> {
         let me = geteuid();
+        let own = Account { uid: me.as_raw(), gid: getegid().as_raw(), groups: None };
         if named.is_none() && !me.is_root() {
-            return Ok(Account { uid: me.as_raw(), gid: getegid().as_raw() });
+            return Ok(own);
         }
         let name = named.unwrap_or(usual);
-        let id = |which| output(Command::new("id").args([which, "--", name])).ok()?.parse().ok();
-        match id("-u").zip(id("-g")) {
-            None => Err(CliError::new(format!("there is no account {name:?}: name one for the server with --user"))),
-            Some((0, _)) => Err(CliError::usage("the server does not run as root: name another account with --user")),
-            Some((uid, gid)) if me.is_root() || uid == me.as_raw() => Ok(Account { uid, gid }),
-            Some(_) => Err(CliError::usage(format!("only root can run the server as {name}: leave --user out"))),
+        let ids = |which| -> Option<Vec<u32>> {
+            output(Command::new("id").args([which, "--", name])).ok()?.split(' ').map(|id| id.parse().ok()).collect()
+        };
+        match (ids("-u").as_deref(), ids("-g").as_deref(), ids("-G")) {
+            (Some([0]), ..) => {
+                Err(CliError::usage("the server does not run as root: name another account with --user"))
+            }
+            (Some(&[uid]), Some(&[gid]), groups @ Some(_)) if me.is_root() => Ok(Account { uid, gid, groups }),
+            (Some(&[uid]), ..) if uid == own.uid => Ok(own),
+            (Some(_), ..) => Err(CliError::usage(format!("only root can run the server as {name}: leave --user out"))),
+            (None, ..) => {
+                Err(CliError::new(format!("there is no account {name:?}: name one for the server with --user")))
+            }
         }
     }
 
@@ -35,11 +48,32 @@ impl Account {
         format!("{}:{}", self.uid, self.gid)
     }
 
-    /// A program that runs as this account. It gets no Ctrl-C, and is killed if this process dies: its files are gone
-    /// then.
+    /// A program that runs as this account. It gets no Ctrl-C, and is killed if the thread that starts it ends: the files
+    /// of a mount are gone with this process.
     pub fn command(&self, program: &Path) -> Command {
+        self.command_ended_by(program, Signal::KILL)
+    }
+
+    /// The same with another signal.
+    pub fn command_ended_by(&self, program: &Path, signal: Signal) -> Command {
         let mut command = Command::new(program);
-        crate::signals::tie(&mut command).uid(self.uid).gid(self.gid).current_dir("/").stdin(Stdio::null());
+        // First, because a change of the user clears the signal.
+        self.take_in(&mut command);
+        tie_with(&mut command, signal).current_dir("/").stdin(Stdio::null());
         command
+    }
+
+    #[allow(unsafe_code, reason = "`Command::uid` drops all groups but one")]
+    fn take_in(&self, command: &mut Command) {
+        let Account { uid, gid, groups: Some(groups) } = self.clone() else { return };
+        let change = move || {
+            // SAFETY: the pointer and the length are those of one vector, which the call only reads.
+            let failed = unsafe {
+                libc::setgroups(groups.len(), groups.as_ptr()) != 0 || libc::setgid(gid) != 0 || libc::setuid(uid) != 0
+            };
+            if failed { Err(io::Error::last_os_error()) } else { Ok(()) }
+        };
+        // SAFETY: the closure makes three system calls, and does not allocate. `Command::uid` makes the same ones there.
+        unsafe { command.pre_exec(change) };
     }
 }

@@ -1,14 +1,24 @@
 //! The programs and settings of each server.
 
-use crate::cli_error::CliError;
-use quorate::Store;
+pub use super::Engine;
 use rustix::process::Signal;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+impl Engine {
+    pub fn kind(self) -> &'static ServerKind {
+        match self {
+            Engine::Postgres => &POSTGRES,
+            Engine::Mariadb => &MARIADB,
+            Engine::Mysql => &MYSQL,
+        }
+    }
+}
 
 /// A database server. In its options `DATA` stands for its directory, and `PORT` for its port.
 pub struct ServerKind {
+    pub engine: Engine,
     pub name: &'static str,
-    package: &'static str,
+    pub package: &'static str,
     /// The directory among the stored files.
     pub directory: &'static str,
     pub user: &'static str,
@@ -19,15 +29,20 @@ pub struct ServerKind {
     /// A file of settings among them, and a line that is added to it. Users can change it there.
     pub setting: Option<(&'static str, &'static str)>,
     pub server: &'static str,
+    /// The options that say where it runs.
     pub options: &'static str,
+    /// The settings that suit a mount. The user's options and stored settings outrank them.
+    pub defaults: &'static str,
     /// The option that makes transactions read-only.
     pub read_only: &'static str,
-    /// The program that succeeds once the server answers, and its options.
-    pub ping: (&'static str, &'static str),
-    /// The options that keep a clone away from the origin's archive and replication. They outrank the user's.
-    pub in_clone: &'static [&'static str],
-    /// The options that keep a clone away from files that its stored settings name. The user's outrank them.
-    pub clone_defaults: &'static [&'static str],
+    /// The program that succeeds once the server answers on a socket. PostgreSQL says so in its lock file.
+    pub ping: Option<&'static str>,
+    /// The options that keep a copy away from the origin's replication.
+    pub in_copy: &'static [&'static str],
+    /// More such options for a temporary copy.
+    pub in_temporary: &'static [&'static str],
+    /// The options that keep a temporary copy away from files that its stored settings name. The user's outrank them.
+    pub temporary_defaults: &'static [&'static str],
     /// The settings that may name a place where it writes, each with the setting that switches it off. `-C` tells them.
     pub writing_settings: &'static [(&'static str, Option<&'static str>)],
     /// At its start the server deletes the temporary files of all servers in its `--tmpdir`.
@@ -36,9 +51,12 @@ pub struct ServerKind {
     pub locks: &'static [&'static str],
     /// The signal for a clean shutdown that does not wait for clients.
     pub stop: Signal,
+    /// The signal that ends the server and all its sessions at once.
+    pub abort: Signal,
 }
 
 pub const POSTGRES: ServerKind = ServerKind {
+    engine: Engine::Postgres,
     name: "PostgreSQL",
     package: "postgresql",
     directory: "postgres",
@@ -51,29 +69,38 @@ pub const POSTGRES: ServerKind = ServerKind {
     setting: Some(("postgresql.conf", "shared_buffers = 512MB")),
     server: "postgres",
     // A configuration file that was copied in may name another directory.
-    options: "-D DATA -c data_directory=DATA -p PORT -h 127.0.0.1 -c unix_socket_directories= -c full_page_writes=off \
-              -c wal_sync_method=fdatasync -c wal_init_zero=off -c wal_recycle=off",
-    in_clone: &[
-        "--archive_mode=off",
-        "--max_logical_replication_workers=0",
+    options: "-D DATA --data_directory=DATA --port=PORT --listen_addresses=127.0.0.1 --unix_socket_directories=",
+    defaults: "--full_page_writes=off --wal_sync_method=fdatasync --wal_init_zero=off --wal_recycle=off",
+    in_copy: &[
+        "--primary_conninfo=",
+        "--primary_slot_name=",
+        // A recovery to a target needs a command.
+        "--restore_command=false",
         "--archive_cleanup_command=",
         "--recovery_end_command=",
-        "--primary_slot_name=",
+        "--max_logical_replication_workers=0",
+        // Commits would wait for the origin's standbys.
+        "--synchronous_standby_names=",
     ],
-    clone_defaults: &["--log_directory=log", "--log_filename=postgresql.log", "--external_pid_file=clone.pid"],
+    in_temporary: &["--archive_mode=off", "--hot_standby=on"],
+    temporary_defaults: &["--log_directory=log", "--log_filename=postgresql.log", "--external_pid_file=clone.pid"],
     writing_settings: &[
         ("archive_command", Some("archive_mode")),
+        ("archive_library", Some("archive_mode")),
         ("log_directory", Some("logging_collector")),
         ("external_pid_file", None),
     ],
     sweeps_tmpdir: false,
     read_only: "--default_transaction_read_only=on",
-    ping: ("pg_isready", "-h 127.0.0.1 -p PORT -U postgres"),
+    ping: None,
     locks: &["postmaster.pid"],
     stop: Signal::INT,
+    // After SIGKILL its sessions would stay, and wait for each other's locks.
+    abort: Signal::QUIT,
 };
 
 pub const MARIADB: ServerKind = ServerKind {
+    engine: Engine::Mariadb,
     name: "MariaDB",
     package: "mariadb-server",
     directory: "mariadb",
@@ -88,42 +115,45 @@ pub const MARIADB: ServerKind = ServerKind {
     setting: None,
     server: "mariadbd",
     options: "--no-defaults --datadir=DATA --port=PORT --bind-address=127.0.0.1 --socket=DATA/mariadb.sock \
-              --pid-file=DATA/mariadb.pid --character-set-server=utf8mb4 --innodb-doublewrite=0 \
-              --innodb-flush-method=O_DSYNC --innodb-flush-neighbors=0 --innodb-use-native-aio=0",
-    in_clone: &["--skip-slave-start"],
-    clone_defaults: &[],
+              --pid-file=DATA/mariadb.pid",
+    defaults: "--character-set-server=utf8mb4 --innodb-doublewrite=0 --innodb-flush-method=O_DSYNC \
+               --innodb-flush-neighbors=0 --innodb-use-native-aio=0",
+    in_copy: &["--skip-slave-start", "--rpl-semi-sync-master-enabled=OFF"],
+    in_temporary: &["--loose-wsrep-on=OFF"],
+    temporary_defaults: &[],
     writing_settings: &[],
     sweeps_tmpdir: true,
     read_only: "--transaction-read-only",
-    ping: ("mariadb-admin", "--no-defaults --socket=DATA/mariadb.sock --connect-timeout=3 --user=root ping"),
+    ping: Some("mariadb-admin"),
     locks: &["mariadb.pid", "mariadb.sock"],
     stop: Signal::TERM,
+    abort: Signal::KILL,
+};
+
+pub const MYSQL: ServerKind = ServerKind {
+    engine: Engine::Mysql,
+    name: "MySQL",
+    package: "mysql-server",
+    directory: "mysql",
+    create: (
+        "mysqld",
+        "--no-defaults --initialize-insecure --datadir=DATA --innodb-doublewrite=OFF --innodb-use-native-aio=0",
+    ),
+    server: "mysqld",
+    // With `--no-defaults` it would ignore `SET PERSIST`.
+    options: "--defaults-file=/dev/null --datadir=DATA --port=PORT --bind-address=127.0.0.1 --socket=DATA/mysql.sock \
+              --pid-file=DATA/mysql.pid --loose-mysqlx=OFF",
+    defaults: "--innodb-doublewrite=OFF --innodb-flush-method=O_DSYNC --innodb-use-native-aio=0",
+    in_copy: &["--skip-replica-start", "--loose-group-replication-start-on-boot=OFF"],
+    // Persisted settings outrank all options.
+    in_temporary: &["--persisted-globals-load=OFF"],
+    ping: Some("mysqladmin"),
+    locks: &["mysql.pid", "mysql.sock", "mysql.sock.lock"],
+    ..MARIADB
 };
 
 /// The options as arguments.
 pub fn arguments(options: &str, data: &Path, port: u16) -> impl Iterator<Item = String> {
-    let (data, port) = (data.display().to_string(), port.to_string());
-    options.split(' ').map(move |word| word.replace("PORT", &port).replace("DATA", &data))
-}
-
-impl ServerKind {
-    /// The major version of PostgreSQL that the stored files need.
-    pub fn version(&self, store: &Store) -> Option<String> {
-        let file = store.read().ok()?.file(&format!("{}/PG_VERSION", self.directory)).ok()?;
-        Some(std::io::read_to_string(file).ok()?.trim().parse::<u32>().ok()?.to_string())
-    }
-
-    /// Finds a program in PATH, or where distributions keep it. Of several PostgreSQLs it takes `version`, or the newest.
-    pub fn find(&self, program: &str, version: Option<&str>) -> Result<PathBuf, CliError> {
-        let of = |version| [format!("/usr/lib/postgresql/{version}/bin"), format!("/usr/pgsql-{version}/bin")];
-        let needed = version.map(String::from).into_iter().flat_map(of).map(PathBuf::from);
-        let versions = (12..40).rev().map(|version| version.to_string());
-        let usual = versions.flat_map(of).chain(["/usr/sbin".into(), "/usr/libexec".into()]).map(PathBuf::from);
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let directories =
-            needed.chain(std::env::split_paths(&path).filter(|directory| directory.is_absolute())).chain(usual);
-        directories.map(|directory| directory.join(program)).find(|file| file.is_file()).ok_or_else(|| {
-            CliError::new(format!("{program} was not found: install the package {}, or add it to PATH", self.package))
-        })
-    }
+    let data = data.display().to_string();
+    options.split(' ').map(move |word| word.replace("PORT", &port.to_string()).replace("DATA", &data))
 }

@@ -1,6 +1,7 @@
 //! Keeps a server on a clone away from files outside of its volume, which the origin's server may use.
 
-use super::supervisor::output;
+use super::child::output;
+use super::options::{ServerOption, parse};
 use crate::cli_error::CliError;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ pub struct NamedPath {
 }
 
 impl NamedPath {
-    fn is_read_only(&self) -> bool {
+    pub fn is_read_only(&self) -> bool {
         SHARED_OPTIONS.split(' ').any(|start| self.option.starts_with(start))
     }
 
@@ -36,26 +37,13 @@ impl NamedPath {
 
 /// All such paths. Options go by their values, because servers take many spellings of a name.
 pub fn named_paths(options: &[impl AsRef<OsStr>]) -> Vec<NamedPath> {
-    let mut found = Vec::new();
-    let mut before = String::new();
-    for word in options.iter().map(|word| word.as_ref().to_string_lossy()) {
-        let is_short = word.starts_with('-') && !word.starts_with("--");
-        let (name, value) = match word.split_once('=') {
-            Some((name, value)) => (name.strip_prefix("-c").unwrap_or(name), value),
-            None if is_short => word.split_at_checked(2).unwrap_or((&word, "")),
-            None if word.starts_with('-') => (&*word, ""),
-            None => (&*before, &*word),
-        };
-        let name = name.trim_start_matches('-').to_lowercase().replace('_', "-");
-        before = match name.trim_start_matches("loose-") {
-            "t" => "tmpdir".into(),
-            "k" => "unix-socket-directories".into(),
-            name => name.into(),
-        };
-        let paths = value.split([';', ':', ',']).map(|part| Path::new(part.trim())).filter(|path| leaves(path));
-        found.extend(paths.map(|path| NamedPath { option: before.clone(), path: path.components().collect() }));
-    }
-    found
+    let paths_of = |option: &ServerOption| {
+        let paths = option.value.split([';', ':', ',']).map(|part| Path::new(part.trim())).filter(|path| leaves(path));
+        paths
+            .map(|path| NamedPath { option: option.name.clone(), path: path.components().collect() })
+            .collect::<Vec<_>>()
+    };
+    parse(options).iter().flat_map(paths_of).collect()
 }
 
 /// The places outside that these settings name. A command that is given a file's name stands for the place that it writes.
@@ -63,7 +51,11 @@ pub fn stored_paths(settings: &[(&str, Option<&str>)], value_of: impl Fn(&str) -
     let is_on = |switch: Option<&str>| switch.is_none_or(|switch| value_of(switch).is_some_and(|value| value != "off"));
     let place = |&(name, switch): &(&str, Option<&str>)| {
         let value = is_on(switch).then(|| value_of(name))??;
-        let is_outside = if name.ends_with("command") { value.contains('%') } else { leaves(Path::new(&value)) };
+        let is_outside = match name {
+            "archive_command" => value.contains('%'),
+            "archive_library" => !value.is_empty(),
+            _ => leaves(Path::new(&value)),
+        };
         // The name keeps its `_`, so it is none of the shared options.
         is_outside.then(|| NamedPath { option: name.into(), path: Path::new(&value).components().collect() })
     };

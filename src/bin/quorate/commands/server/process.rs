@@ -1,0 +1,179 @@
+//! Starts a server, tells when it is ready, and ends it.
+
+use super::child::output;
+use super::launch::{Launch, TemporaryFiles};
+use super::leftovers::end_servers;
+use super::settings::DefaultsFile;
+use super::{options, records};
+use crate::cli_error::{CliError, at_path};
+use crate::context::warn;
+use parking_lot::Mutex;
+use quorate::Store;
+use rustix::process::{Pid, Signal, kill_process};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus};
+use std::sync::Arc;
+
+/// A server that can be started, again and again. Drop it and its processes before their mount.
+#[derive(Clone)]
+pub struct Prepared(Arc<Shared>);
+
+struct Shared {
+    launch: Launch,
+    store: Store,
+    data: PathBuf,
+    arguments: Vec<OsString>,
+    /// The program that succeeds once the server answers.
+    ping: Option<PathBuf>,
+    /// Options that are stored once the server has become ready with them.
+    to_remember: Mutex<Option<Vec<OsString>>>,
+    defaults: Option<DefaultsFile>,
+    _tmpdir: Option<TemporaryFiles>,
+}
+
+impl Prepared {
+    pub(super) fn new(
+        launch: Launch,
+        store: &Store,
+        data: PathBuf,
+        arguments: Vec<OsString>,
+        to_remember: Option<Vec<OsString>>,
+        (defaults, tmpdir): (Option<DefaultsFile>, Option<TemporaryFiles>),
+    ) -> Result<Prepared, CliError> {
+        let ping = launch.kind.ping.map(|program| launch.programs.path(program)).transpose()?;
+        let to_remember = Mutex::new(to_remember);
+        let store = store.clone();
+        Ok(Prepared(Arc::new(Shared { launch, store, data, arguments, ping, to_remember, defaults, _tmpdir: tmpdir })))
+    }
+
+    /// The server's directory.
+    pub fn data(&self) -> &Path {
+        &self.0.data
+    }
+
+    /// The server's program with all of its options. It is ended when the thread that starts it ends.
+    pub fn command(&self) -> Command {
+        let Launch { kind, account, programs, environment, .. } = &self.0.launch;
+        let mut command = account.command_ended_by(programs.server(), kind.abort);
+        command.args(&self.0.arguments);
+        for (name, value) in environment {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        command
+    }
+
+    /// Ends the sessions that a dead server has left on these files, and removes its lock files. In a copy they name the
+    /// origin's server.
+    pub fn clear(&self) -> Result<(), CliError> {
+        end_servers(&self.0.data)?;
+        let locks = self.0.launch.kind.locks.iter().map(|lock| self.0.data.join(lock));
+        output(Command::new("rm").arg("-f").args(locks)).map(drop)
+    }
+
+    /// Starts the server. It is ended when this thread ends.
+    pub fn start(&self) -> Result<Process, CliError> {
+        let old_lock = self.lock_file()?;
+        self.clear()?;
+        let child = self.command().spawn().map_err(at_path(self.0.launch.programs.server()))?;
+        Ok(Process { prepared: self.clone(), child, old_lock, was_ready: false })
+    }
+
+    fn lock_file(&self) -> Result<Option<Vec<u8>>, CliError> {
+        records::stored(&self.0.store, self.0.launch.kind, "postmaster.pid")
+    }
+}
+
+/// A running server. Dropping it kills it.
+pub struct Process {
+    prepared: Prepared,
+    child: Child,
+    /// The lock file of the PostgreSQL before it, which the store may show for a moment more.
+    old_lock: Option<Vec<u8>>,
+    was_ready: bool,
+}
+
+impl Process {
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// How the server has ended, if it has. It does not wait.
+    pub fn ended(&mut self) -> Result<Option<ExitStatus>, CliError> {
+        self.child.try_wait().map_err(at_path(self.prepared.0.launch.programs.server()))
+    }
+
+    /// Whether the server has begun to take connections. It waits for 3 s at most.
+    pub fn is_ready(&mut self) -> bool {
+        if !self.was_ready && self.answers() {
+            self.was_ready = true;
+            let Shared { launch, data, to_remember, .. } = &*self.prepared.0;
+            if let Some(options) = to_remember.lock().take() {
+                let remembered = records::remember_options(&launch.account, data, &options);
+                remembered.unwrap_or_else(|e| warn(format!("the server's options are not remembered: {}", e.message)));
+            }
+        }
+        self.was_ready
+    }
+
+    fn answers(&self) -> bool {
+        let Shared { launch, arguments, ping, data, .. } = &*self.prepared.0;
+        let Some(ping) = ping else {
+            // If the store cannot be read, the server ends.
+            let lock = self.prepared.lock_file().ok().filter(|lock| *lock != self.old_lock).flatten();
+            let status = lock.as_deref().and_then(|text| text.split(|byte| *byte == b'\n').nth(7));
+            return matches!(status.map(<[u8]>::trim_ascii), Some(b"ready" | b"standby"));
+        };
+        // It also succeeds if the login is refused.
+        let mut ping = launch.account.command(ping);
+        let socket = data.join(options::value_of(arguments, "socket").unwrap_or_default());
+        ping.args(["--no-defaults", "--protocol=socket", "--connect-timeout=3", "--user=root", "--socket"]);
+        output(ping.arg(socket).arg("ping")).is_ok()
+    }
+
+    /// Asks for a clean shutdown, and does not wait. A server that is not ready yet is aborted: it has nothing to save, and
+    /// MariaDB can hang if it is asked too early.
+    pub fn stop(&mut self) -> Result<(), CliError> {
+        let kind = self.prepared.0.launch.kind;
+        self.signal(if self.was_ready { kind.stop } else { kind.abort })
+    }
+
+    /// Makes the server read its settings again. One that is not ready yet could die of the signal, and gets none.
+    pub fn reload(&mut self) -> Result<(), CliError> {
+        self.prepared.0.defaults.iter().for_each(DefaultsFile::warn_if_changed);
+        if self.was_ready { self.signal(Signal::HUP) } else { Ok(()) }
+    }
+
+    /// Kills the server and its sessions, and waits for their end.
+    pub fn kill(&mut self) -> Result<(), CliError> {
+        self.signal(Signal::KILL)?;
+        end_servers(&self.prepared.0.data)?;
+        self.child.wait().map_err(at_path(self.prepared.0.launch.programs.server()))?;
+        // It may have started one more session meanwhile.
+        end_servers(&self.prepared.0.data)
+    }
+
+    fn signal(&mut self, signal: Signal) -> Result<(), CliError> {
+        if self.ended()?.is_some() {
+            return Ok(());
+        }
+        let name = self.prepared.0.launch.kind.name;
+        let sent = kill_process(Pid::from_child(&self.child), signal);
+        sent.map_err(|e| CliError::new(format!("cannot send a signal to {name}: {e}")))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill().unwrap_or_else(|e| warn(e.message));
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.defaults.iter().for_each(DefaultsFile::warn_if_changed);
+    }
+}
