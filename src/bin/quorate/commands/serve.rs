@@ -2,6 +2,7 @@
 
 #[cfg(feature = "serve")]
 mod endpoint;
+mod endpoint_arguments;
 
 #[cfg(feature = "serve")]
 mod replica;

@@ -1,0 +1,98 @@
+//! Accepts connections, within a bound, and gives each a task.
+
+use super::config::SPARE_CONNECTIONS;
+use super::routes::EndpointKind;
+use super::visit::ClientVisit;
+use super::{Proxy, mysql, postgres, sockets};
+use crate::commands::server::kinds::Engine;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::JoinSet;
+
+/// The pause after `accept` has failed. The kernel has no event for a descriptor that becomes free.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The time that clients get at the end to read their errors.
+const CLOSE_TIME: Duration = Duration::from_secs(1);
+
+/// Serves the listeners until the sender of `stopped` is dropped.
+pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TcpListener)>, stopped: oneshot::Receiver<()>) {
+    let seat_count = proxy.config.max_connections + SPARE_CONNECTIONS;
+    let seats = Arc::new(Semaphore::new(seat_count as usize));
+    let mut acceptors = JoinSet::new();
+    for (endpoint, listener) in listeners {
+        acceptors.spawn(listen(proxy.clone(), endpoint, listener, seats.clone()));
+    }
+    // Nothing is ever sent.
+    let _ = stopped.await;
+    acceptors.shutdown().await;
+    proxy.steer(|state| {
+        state.routes.close();
+        state.enders.clear();
+        true
+    });
+    // What is left after that time closes with the runtime.
+    let _ = tokio::time::timeout(CLOSE_TIME, seats.acquire_many(seat_count)).await;
+}
+
+/// While all seats are taken, new connections wait in the kernel.
+async fn listen(proxy: Arc<Proxy>, endpoint: EndpointKind, listener: TcpListener, seats: Arc<Semaphore>) {
+    while let Ok(seat) = seats.clone().acquire_owned().await {
+        match accept(&proxy, endpoint, &listener).await {
+            Ok((client, visit)) => {
+                tokio::spawn(async move {
+                    serve(visit, client).await;
+                    drop(seat);
+                });
+            }
+            Err(e) if e.kind() == ErrorKind::ConnectionAborted => (),
+            Err(e) => {
+                let hint = if e.raw_os_error() == Some(libc::EMFILE) { "; raise `ulimit -n`" } else { "" };
+                proxy.warn(format!("new connections wait, because they cannot be accepted: {e}{hint}"));
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Accepts and counts under the lock, so that no connection slips in after a pause has begun.
+async fn accept(
+    proxy: &Arc<Proxy>,
+    endpoint: EndpointKind,
+    listener: &TcpListener,
+) -> io::Result<(TcpStream, ClientVisit)> {
+    let mut changes = proxy.changes.subscribe();
+    loop {
+        let next = std::future::poll_fn(|context| {
+            proxy.count(|state| {
+                let accepted = if state.is_paused { Poll::Pending } else { listener.poll_accept(context) };
+                accepted.map_ok(|(client, mut peer)| {
+                    peer.set_ip(peer.ip().to_canonical());
+                    let number = state.routes.arrive(endpoint, peer.ip());
+                    (client, ClientVisit::new(proxy.clone(), number, endpoint, peer))
+                })
+            })
+        });
+        tokio::select! {
+            accepted = next => return accepted,
+            _ = changes.changed() => (),
+        }
+    }
+}
+
+async fn serve(visit: ClientVisit, client: TcpStream) {
+    if let Err(e) = sockets::tune(&client) {
+        return visit.proxy.warn(format!("the connection of {} cannot be set up: {e}", visit.peer));
+    }
+    // The boxes keep the state of a login out of the memory of a session.
+    let session = match visit.proxy.config.engine {
+        Engine::Postgres => Box::pin(postgres::open(&visit, client)).await,
+        Engine::Mariadb | Engine::Mysql => Box::pin(mysql::open(&visit, client)).await,
+    };
+    if let Some(session) = session {
+        visit.relay(session).await;
+    }
+}

@@ -1,0 +1,178 @@
+//! The beginning of a connection to PostgreSQL.
+//!
+//! On the writer endpoint TLS passes through to the server. The reader endpoint ends TLS itself, because it must see
+//! cancel requests, and begins it again towards the server. The server has the same certificate, so channel binding
+//! holds. Both endpoints end TLS to send an error: clients do not show one that comes before the handshake.
+
+use super::postgres_packets::{self as packets, FirstAnswer, FirstPacket, SSL_REQUEST, TLS_HANDSHAKE};
+use super::refusal::LoginRefusal;
+use super::routes::{Destination, EndpointKind, REPLICA_PAUSE};
+use super::sockets::{Wire, send};
+use super::visit::{ClientVisit, JoinedSession, ReachedServer, ServerAnswer};
+use std::io;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// How a client begins.
+enum ClientOpening {
+    /// It waits for `answer`, and then begins TLS. With direct TLS it waits for nothing.
+    Tls {
+        answer: &'static [u8],
+    },
+    Packet(FirstPacket, Vec<u8>),
+}
+
+/// Leads a client to a server. Returns none if the connection is over.
+pub async fn open(visit: &ClientVisit, mut client: TcpStream) -> Option<JoinedSession> {
+    let answer = match visit.in_time(read_opening(&mut client)).await {
+        Ok(ClientOpening::Tls { answer }) => answer,
+        Ok(ClientOpening::Packet(FirstPacket::Startup, _)) if !visit.is_local() => {
+            return follow(visit, Box::new(client), Err(LoginRefusal::NoTls), false).await;
+        }
+        Ok(ClientOpening::Packet(kind, packet)) => {
+            return follow(visit, Box::new(client), Ok((kind, packet)), false).await;
+        }
+        Err(refusal) => return follow(visit, Box::new(client), Err(refusal), false).await,
+    };
+    let mut refusal = None;
+    if visit.endpoint == EndpointKind::Writer {
+        match visit.reach(&client, |destination| pass_tls(visit, destination, answer)).await {
+            Ok(server) => return Some(JoinedSession { client: Box::new(client), server }),
+            Err(LoginRefusal::Gone) => return None,
+            Err(cause) => refusal = Some(cause),
+        }
+    }
+    // A handshake that fails sends its own alert.
+    let handshake = async {
+        send(&mut client, answer).await?;
+        Ok(visit.proxy.certificate.accept(client).await?)
+    };
+    let mut client = visit.in_time(handshake).await.ok()?;
+    let request = match (visit.in_time(read_packet(&mut client)).await, refusal) {
+        (Ok((FirstPacket::Startup, _)), Some(refusal)) => Err(refusal),
+        (request, _) => request,
+    };
+    follow(visit, Box::new(client), request, true).await
+}
+
+/// Does what a packet asks for, or tells the client why not.
+async fn follow(
+    visit: &ClientVisit,
+    mut client: Box<dyn Wire>,
+    request: Result<(FirstPacket, Vec<u8>), LoginRefusal>,
+    has_tls: bool,
+) -> Option<JoinedSession> {
+    let reached: Result<ReachedServer, LoginRefusal> = match request {
+        Ok((FirstPacket::Cancel, packet)) => {
+            cancel(visit, &packet).await;
+            // The client only waits for the end of the connection.
+            let _ = timeout(REPLICA_PAUSE, client.shutdown()).await;
+            return None;
+        }
+        Ok((FirstPacket::Startup, packet)) => {
+            visit.reach(client.socket(), |destination| start(visit, destination, &packet, has_tls)).await
+        }
+        Ok((FirstPacket::Tls | FirstPacket::GssEncryption, _)) => Err(LoginRefusal::BadPacket),
+        Err(refusal) => Err(refusal),
+    };
+    match reached {
+        Ok(server) => Some(JoinedSession { client, server }),
+        Err(refusal) => {
+            visit.refuse(&mut *client, &refusal, &packets::error(&refusal)).await;
+            None
+        }
+    }
+}
+
+async fn read_opening(client: &mut TcpStream) -> Result<ClientOpening, LoginRefusal> {
+    let mut first = [0];
+    client.peek(&mut first).await?;
+    if first == [TLS_HANDSHAKE] {
+        return Ok(ClientOpening::Tls { answer: b"" });
+    }
+    let mut request = read_packet(client).await?;
+    if request.0 == FirstPacket::GssEncryption {
+        send(client, b"N").await?;
+        request = read_packet(client).await?;
+    }
+    Ok(match request {
+        (FirstPacket::Tls, _) => ClientOpening::Tls { answer: b"S" },
+        (kind, packet) => ClientOpening::Packet(kind, packet),
+    })
+}
+
+/// Reads no byte beyond the packet, so nothing that came in the clear can count as encrypted.
+async fn read_packet(client: &mut dyn Wire) -> Result<(FirstPacket, Vec<u8>), LoginRefusal> {
+    let mut head = [0; 8];
+    client.read_exact(&mut head).await?;
+    let (kind, len) = packets::first_packet(head)?;
+    let mut packet = head.to_vec();
+    packet.resize(len, 0);
+    client.read_exact(&mut packet[head.len()..]).await?;
+    Ok((kind, packet))
+}
+
+/// Makes a server ready for the client's own handshake.
+async fn pass_tls(visit: &ClientVisit, destination: Destination, answer: &[u8]) -> io::Result<ServerAnswer> {
+    // A server that recovers from a crash says so only inside of TLS. So it is asked first, as `pg_isready` asks.
+    if destination.doubt.is_some() {
+        start(visit, destination, &packets::startup("postgres"), true).await?;
+    }
+    Ok((Box::new(ask_for_tls(visit, destination.port).await?), answer.to_vec()))
+}
+
+async fn ask_for_tls(visit: &ClientVisit, port: u16) -> io::Result<TcpStream> {
+    let mut server = visit.connect(port).await?;
+    send(&mut server, &SSL_REQUEST).await?;
+    match server.read_u8().await? {
+        b'S' => Ok(server),
+        _ => Err(io::Error::other("it does not begin TLS")),
+    }
+}
+
+/// Sends the startup packet, and fails if the server's answer is a reason to wait or to try another.
+async fn start(
+    visit: &ClientVisit,
+    destination: Destination,
+    packet: &[u8],
+    has_tls: bool,
+) -> io::Result<ServerAnswer> {
+    let mut server: Box<dyn Wire> = if has_tls {
+        Box::new(visit.proxy.certificate.connect(ask_for_tls(visit, destination.port).await?).await?)
+    } else {
+        Box::new(visit.connect(destination.port).await?)
+    };
+    send(&mut server, packet).await?;
+    let mut answer = Vec::with_capacity(512);
+    loop {
+        if server.read_buf(&mut answer).await? == 0 {
+            return Err(io::Error::other("it has closed the connection"));
+        }
+        match packets::first_answer(&answer) {
+            FirstAnswer::Incomplete => (),
+            FirstAnswer::NotReady => return Err(io::Error::other("it is starting or stopping")),
+            FirstAnswer::Full if destination.is_replica => return Err(io::Error::other("it has too many clients")),
+            FirstAnswer::Full | FirstAnswer::ForClient => return Ok((server, answer)),
+        }
+    }
+}
+
+/// Sends a cancel request to each server that has sessions of this endpoint. It names a process and its secret key, so
+/// only one server acts on it.
+async fn cancel(visit: &ClientVisit, packet: &[u8]) {
+    let ports = visit.proxy.state.lock().routes.ports_in_use(visit.endpoint);
+    let mut deliveries = tokio::task::JoinSet::new();
+    for port in ports {
+        let packet = packet.to_vec();
+        let source = (visit.proxy.source)(visit.peer.ip());
+        deliveries.spawn(timeout(REPLICA_PAUSE, async move {
+            let mut server = super::sockets::connect(source, port).await?;
+            send(&mut server, &packet).await?;
+            // The server closes when it has acted. Until then the client must not send its next query.
+            server.read(&mut [0]).await
+        }));
+    }
+    // The protocol has no answer to a cancel request, not even for a failure.
+    while deliveries.join_next().await.is_some() {}
+}

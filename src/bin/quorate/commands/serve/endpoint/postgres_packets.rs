@@ -1,0 +1,88 @@
+//! The first packets of PostgreSQL's protocol. No I/O.
+
+use super::refusal::LoginRefusal;
+
+pub const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+/// The first byte of a TLS handshake. No length of a packet begins so.
+pub const TLS_HANDSHAKE: u8 = 0x16;
+/// The server takes no longer first packet.
+const PACKET_MAX: usize = 10_004;
+/// A longer message in a server's first answer is not looked into.
+const MESSAGE_MAX: usize = 30_000;
+
+/// What a client's first packet asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FirstPacket {
+    Tls,
+    GssEncryption,
+    Cancel,
+    Startup,
+}
+
+/// What a server's first answer says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FirstAnswer {
+    Incomplete,
+    /// It starts, recovers or stops.
+    NotReady,
+    /// It has too many clients.
+    Full,
+    /// The login goes on, or has failed for a cause that the client must see.
+    ForClient,
+}
+
+/// The kind and the whole length of a packet that begins with these bytes.
+pub fn first_packet(head: [u8; 8]) -> Result<(FirstPacket, usize), LoginRefusal> {
+    let [l0, l1, l2, l3, a0, a1, b0, b1] = head;
+    let len = u32::from_be_bytes([l0, l1, l2, l3]) as usize;
+    let kind = match (u16::from_be_bytes([a0, a1]), u16::from_be_bytes([b0, b1]), len) {
+        (1234, 5679, 8) => FirstPacket::Tls,
+        (1234, 5680, 8) => FirstPacket::GssEncryption,
+        // A key has 4 bytes, and up to 256 from protocol 3.2 on.
+        (1234, 5678, 16..=268) => FirstPacket::Cancel,
+        (3, _, 9..=PACKET_MAX) => FirstPacket::Startup,
+        _ => return Err(LoginRefusal::BadPacket),
+    };
+    Ok((kind, len))
+}
+
+/// Judges the bytes that a server has sent after the startup packet.
+pub fn first_answer(bytes: &[u8]) -> FirstAnswer {
+    let mut rest = bytes;
+    // The server may first tell which version of the protocol it has.
+    for kinds in [&b"vE"[..], b"E"] {
+        let Some((&kind, after)) = rest.split_first() else { return FirstAnswer::Incomplete };
+        if !kinds.contains(&kind) {
+            break;
+        }
+        let Some(len) = after.first_chunk() else { return FirstAnswer::Incomplete };
+        let len = u32::from_be_bytes(*len) as usize;
+        if !(4..=MESSAGE_MAX).contains(&len) {
+            break;
+        }
+        let Some((message, after)) = after.split_at_checked(len) else { return FirstAnswer::Incomplete };
+        if kind == b'E' {
+            return match message[4..].split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"C")) {
+                Some(b"57P01" | b"57P02" | b"57P03") => FirstAnswer::NotReady,
+                Some(b"53300") => FirstAnswer::Full,
+                _ => FirstAnswer::ForClient,
+            };
+        }
+        rest = after;
+    }
+    FirstAnswer::ForClient
+}
+
+/// A startup packet of protocol 3.0.
+pub fn startup(user: &str) -> Vec<u8> {
+    with_length(format!("\0\x03\0\0user\0{user}\0\0").as_bytes())
+}
+
+pub fn error(refusal: &LoginRefusal) -> Vec<u8> {
+    let fields = format!("SFATAL\0VFATAL\0C{}\0M{refusal}\0\0", refusal.sqlstate());
+    [&b"E"[..], &with_length(fields.as_bytes())].concat()
+}
+
+fn with_length(body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u32 + 4).to_be_bytes(), body].concat()
+}

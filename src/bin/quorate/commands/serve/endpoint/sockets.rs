@@ -1,0 +1,167 @@
+//! The options of sockets, and the copying of bytes between two of them.
+
+use rustix::net::sockopt;
+use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
+use std::os::fd::{AsFd, AsRawFd};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// The connections that may wait in the kernel for each listener. `net.core.somaxconn` can lower it.
+const BACKLOG: i32 = 4096;
+/// A client that has vanished is noticed after two minutes.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEPALIVE_COUNT: u32 = 6;
+/// Each direction of a session has a buffer. It grows when a read fills it.
+const BUFFER_MIN: usize = 4 << 10;
+const BUFFER_MAX: usize = 64 << 10;
+
+/// A connection, with or without TLS.
+pub trait Wire: AsyncRead + AsyncWrite + Unpin + Send {
+    fn socket(&self) -> &TcpStream;
+}
+
+impl Wire for TcpStream {
+    fn socket(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl Wire for tokio_rustls::TlsStream<TcpStream> {
+    fn socket(&self) -> &TcpStream {
+        self.get_ref().0
+    }
+}
+
+/// Who has ended a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClosedBy {
+    Client,
+    Server,
+}
+
+/// Gives a listener to the current runtime.
+pub fn adopt(listener: std::net::TcpListener) -> io::Result<TcpListener> {
+    rustix::net::listen(&listener, BACKLOG)?;
+    listener.set_nonblocking(true)?;
+    TcpListener::from_std(listener)
+}
+
+/// Sets the options of a client's connection.
+pub fn tune(client: &TcpStream) -> io::Result<()> {
+    client.set_nodelay(true)?;
+    sockopt::set_tcp_keepidle(client, KEEPALIVE_IDLE)?;
+    sockopt::set_tcp_keepintvl(client, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepcnt(client, KEEPALIVE_COUNT)?;
+    Ok(sockopt::set_socket_keepalive(client, true)?)
+}
+
+/// Connects to a server on 127.0.0.1.
+pub async fn connect(source: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    if source != Ipv4Addr::LOCALHOST {
+        choose_port_late(&socket)?;
+        socket.bind((source, 0).into())?;
+    }
+    let server = socket.connect((Ipv4Addr::LOCALHOST, port).into()).await?;
+    // If nothing listens on the port, the kernel may choose the same one as the source, and join the socket to itself.
+    if server.local_addr()? == server.peer_addr()? {
+        sockopt::set_socket_linger(&server, Some(Duration::ZERO))?;
+        return Err(ErrorKind::ConnectionRefused.into());
+    }
+    server.set_nodelay(true)?;
+    Ok(server)
+}
+
+/// A port that `bind` chooses stays taken for a minute after its connection, so short connections would use up all.
+#[allow(unsafe_code, reason = "rustix does not have this option")]
+fn choose_port_late(socket: &TcpSocket) -> io::Result<()> {
+    let on: libc::c_int = 1;
+    let value = std::ptr::from_ref(&on).cast();
+    let len = size_of_val(&on) as libc::socklen_t;
+    // SAFETY: The descriptor is open, and `value` points to `len` bytes that outlive the call.
+    let status =
+        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_IP, libc::IP_BIND_ADDRESS_NO_PORT, value, len) };
+    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Returns when the peer has closed its side, and reads nothing. If that cannot be watched, it never returns.
+pub async fn hang_up(socket: &TcpStream) {
+    if watch_for_hang_up(socket).await.is_err() {
+        std::future::pending().await
+    }
+}
+
+async fn watch_for_hang_up(socket: &TcpStream) -> io::Result<()> {
+    // A second descriptor has its own readiness. It can forget bytes that have come, and the first one still knows them.
+    let copy = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+    while !copy.ready(Interest::READABLE).await?.is_read_closed() {
+        let _ = copy.try_io(Interest::READABLE, || Err::<(), _>(ErrorKind::WouldBlock.into()));
+    }
+    Ok(())
+}
+
+pub async fn send(to: &mut (impl AsyncWrite + Unpin + ?Sized), bytes: &[u8]) -> io::Result<()> {
+    to.write_all(bytes).await?;
+    to.flush().await
+}
+
+/// Sends, and reads until the peer closes. Closing over unread bytes resets a connection, which can lose what was sent.
+pub async fn send_last(to: &mut dyn Wire, bytes: &[u8]) -> io::Result<()> {
+    send(to, bytes).await?;
+    to.shutdown().await?;
+    while to.read(&mut [0; 512]).await? > 0 {}
+    Ok(())
+}
+
+/// Sends the client `answer`, and copies in both directions until the server closes or the client's connection fails.
+/// A client that closes only its own side still gets the server's answers.
+pub async fn relay(client: Box<dyn Wire>, server: Box<dyn Wire>, answer: &[u8]) -> ClosedBy {
+    let (mut from_client, mut to_client) = tokio::io::split(client);
+    let (mut from_server, mut to_server) = tokio::io::split(server);
+    let mut requests = std::pin::pin!(copy(&mut from_client, &mut to_server));
+    let mut answers = std::pin::pin!(async {
+        match send(&mut to_client, answer).await {
+            Ok(()) => copy(&mut from_server, &mut to_client).await,
+            Err(_) => CopyEnd::WriteFailed,
+        }
+    });
+    tokio::select! {
+        biased;
+        end = &mut requests => {
+            if end != CopyEnd::ReadFailed {
+                answers.await;
+            }
+            if end == CopyEnd::WriteFailed { ClosedBy::Server } else { ClosedBy::Client }
+        }
+        end = &mut answers => if end == CopyEnd::WriteFailed { ClosedBy::Client } else { ClosedBy::Server },
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CopyEnd {
+    Closed,
+    ReadFailed,
+    WriteFailed,
+}
+
+/// A message costs one read and one write: after a short read the runtime waits for the next event without a call.
+async fn copy(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + Unpin)) -> CopyEnd {
+    let mut buffer = vec![0; BUFFER_MIN];
+    loop {
+        let Ok(len) = from.read(&mut buffer).await else { return CopyEnd::ReadFailed };
+        if len == 0 {
+            // If the other side has gone, too, its own direction tells of that.
+            let _ = to.shutdown().await;
+            return CopyEnd::Closed;
+        }
+        if send(to, &buffer[..len]).await.is_err() {
+            return CopyEnd::WriteFailed;
+        }
+        if len == buffer.len() {
+            buffer.resize(BUFFER_MAX.min(4 * len), 0);
+        }
+    }
+}
