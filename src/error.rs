@@ -14,6 +14,9 @@ pub(crate) const NO_WRITES: &str = "the volume takes no more writes: ";
 /// Begins the reason for that, if it is another writer.
 pub(crate) const TAKEN_OVER: &str = "another process has taken over";
 
+/// Refuses the backup of a fork.
+pub(crate) const NO_BACKUP_OF_FORK: &str = "a fork cannot be backed up: clone it into a volume of its own first";
+
 /// Why a slot takes no part in an open, or what is wrong with its copy of a record.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -148,6 +151,14 @@ pub enum OpenError {
     /// A clone was begun there, and did not finish. The directory holds no usable volume.
     #[error("{path}: holds a clone or restore that was not finished, so it is no copy: run the same clone again, or the same restore, which begins anew, or delete it", path = .0.printable())]
     UnfinishedClone(PathBuf),
+    /// The directories hold a fork whose parent does not give the state that it began with.
+    #[error("{path}: holds a fork, and {why}", path = path.printable())]
+    Fork {
+        /// The fork's first directory.
+        path: PathBuf,
+        /// The cause, and what to do.
+        why: String,
+    },
     /// The file system cannot keep the promises.
     #[error("{path}: {kind} is refused: {why}", path = path.printable())]
     FileSystem {
@@ -314,6 +325,9 @@ pub enum ReadError {
         "the state at LSN {0} is gone: its transaction or view was too old or held too much (`Options::view_max`), or another process freed the log that it needs; begin a new transaction or view"
     )]
     ReadPointGone(Lsn),
+    /// The state that a fork began with cannot be read any more.
+    #[error("the state that this fork began with is gone: its parent was closed, or did not hold it; make a new fork")]
+    ParentGone,
     /// The member cannot follow the log, so its last state may not be the newest.
     #[error(transparent)]
     Stuck(Box<crate::members::Stuck>),
@@ -555,6 +569,9 @@ pub enum ReplaceError {
         /// The other slots that are live.
         live: Vec<Slot>,
     },
+    /// Named forks lie in the AZ's directory, and would be left behind.
+    #[error("{path}: has named forks, which are not moved; remove them, or clone them into volumes of their own", path = .0.printable())]
+    HasForks(PathBuf),
     /// Another call is replacing the slot.
     #[error("another call is replacing slot {0}; wait for it, and check the slot's directory")]
     Busy(Slot),
@@ -706,6 +723,9 @@ pub enum HistoryError {
     /// The volume has as many snapshots as it can have.
     #[error("there are {0} snapshots already: delete one first")]
     TooMany(usize),
+    /// The volume keeps too many states for another fork.
+    #[error("there are {0} forks and snapshots already: close or remove one first")]
+    TooManyForks(usize),
     /// Only the view kept this state, and a part of it was freed meanwhile.
     #[error(
         "the view's state at LSN {0} was partly freed: to go back to a state later, take a snapshot or set a history window"
@@ -739,4 +759,42 @@ impl HistoryError {
     pub(crate) fn after_begin(self) -> HistoryError {
         if let HistoryError::Write(e) = self { HistoryError::Late(e.to_string()) } else { self }
     }
+}
+
+/// Why a fork was not made or removed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ForkError {
+    /// The text cannot name a fork.
+    #[error(
+        "{0:?} cannot name a fork: a name has 1 to 64 letters, digits, `.`, `_` and `-`, and begins with a letter or digit"
+    )]
+    Name(String),
+    /// A fork has that name.
+    #[error("the fork {0:?} exists already: remove it first, or choose another name")]
+    Exists(String),
+    /// No fork has that name.
+    #[error("there is no fork {0:?}: `quorate forks` lists them")]
+    Missing(String),
+    /// A process has the fork open, for writing or for reading.
+    #[error("the fork {0:?} is in use: close it, or stop the process that has it open")]
+    InUse(String),
+    /// The fork has named forks of its own.
+    #[error("the fork {0:?} has forks of its own: remove them first")]
+    HasForks(String),
+    /// A temporary volume or a scratch fork has no place for a named fork.
+    #[error("the volume has no directories for a named fork: make a scratch fork")]
+    NoDirectories,
+    /// The state cannot be found, held or released.
+    #[error(transparent)]
+    History(#[from] HistoryError),
+    /// The fork cannot be created, or its parent cannot be opened.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The new fork's files could not be completed.
+    #[error(transparent)]
+    Close(#[from] CloseError),
+    /// The parent's writer did not do it.
+    #[error(transparent)]
+    Ask(#[from] AskError),
 }

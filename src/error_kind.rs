@@ -3,8 +3,8 @@
 #[cfg(feature = "backup")]
 use crate::backup::{BackupError, TokenError};
 use crate::error::{
-    AskError, CloseError, HistoryError, NO_WRITES, OpenError, ReadError, ReplaceError, SlotFault, SlotFaults,
-    SuperFault, TAKEN_OVER, WriteError,
+    AskError, CloseError, ForkError, HistoryError, NO_WRITES, OpenError, ReadError, ReplaceError, SlotFault,
+    SlotFaults, SuperFault, TAKEN_OVER, WriteError,
 };
 use crate::keys::KeyError;
 use crate::members::{FollowError, HandOverError, NotHere, Stuck, StuckKind};
@@ -129,7 +129,7 @@ fn wrapped_by<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e (dyn Error + '
 
 fn of_this_crate(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
     return_kind_of!(error: StoreError, OpenError, ReadError, WriteError, CloseError, HistoryError);
-    return_kind_of!(error: ReplaceError, AskError, SlotFault, SuperFault, KeyError, RemoteError);
+    return_kind_of!(error: ReplaceError, AskError, SlotFault, SuperFault, KeyError, RemoteError, ForkError);
     return_kind_of!(error: DecodeError, EncodeError, NotHere, Stuck, FollowError, HandOverError);
     #[cfg(feature = "backup")]
     return_kind_of!(error: BackupError, TokenError);
@@ -201,6 +201,7 @@ impl StoreError {
             Self::Read(e) => e.kind(),
             Self::Write(e) => e.kind(),
             Self::History(e) => e.kind(),
+            Self::Fork(e) => e.kind(),
             Self::Decode(e) => e.kind(),
             Self::Encode(e) => e.kind(),
             Self::NotHere(e) => e.kind(),
@@ -261,7 +262,7 @@ impl OpenError {
             Self::OutOfAddresses(_) | Self::OutOfSpace(_) => Full,
             Self::Diverged(_) | Self::UnknownEpoch { .. } => Damaged,
             Self::Missing(_) | Self::NoVolume(_) => NotFound,
-            Self::LockInherited { .. } | Self::NotMounted { .. } => Unavailable,
+            Self::LockInherited { .. } | Self::NotMounted { .. } | Self::Fork { .. } => Unavailable,
             Self::Options(_)
             | Self::Placement(_)
             | Self::NotADirectory(_)
@@ -327,7 +328,7 @@ impl ReadError {
             Self::OtherVolume => Invalid,
             Self::Corrupt { .. } => Damaged,
             Self::NoSuchPage(_) => NotFound,
-            Self::Forked | Self::Closed => Reopen,
+            Self::Forked | Self::Closed | Self::ParentGone => Reopen,
         }
     }
 }
@@ -377,10 +378,25 @@ impl HistoryError {
             Self::Create(e) => e.kind(),
             Self::Key(e) => e.kind(),
             Self::Busy => Retry,
-            Self::TooMany(_) => Full,
+            Self::TooMany(_) | Self::TooManyForks(_) => Full,
             Self::Late(_) => OutcomeUnknown,
             Self::Mounted(_) | Self::Exists(_) | Self::Name(_) | Self::OtherVolume => Invalid,
             Self::NotKept { .. } | Self::NotYet { .. } | Self::NoSuchSnapshot(_) | Self::GivenBack(_) => NotFound,
+        }
+    }
+}
+
+impl ForkError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::History(e) => e.kind(),
+            Self::Open(e) => e.kind(),
+            Self::Ask(e) => e.kind(),
+            Self::Close(_) => Unavailable,
+            Self::Missing(_) => NotFound,
+            Self::InUse(_) => Retry,
+            Self::Name(_) | Self::Exists(_) | Self::HasForks(_) | Self::NoDirectories => Invalid,
         }
     }
 }
@@ -404,6 +420,7 @@ impl ReplaceError {
             | Self::FileSystem { .. }
             | Self::Alignment { .. }
             | Self::NotThere { .. }
+            | Self::HasForks(_)
             | Self::Simulated => Invalid,
         }
     }

@@ -494,6 +494,19 @@ impl Options {
         }
     }
 
+    /// These options without those that concern only the parent of a new fork.
+    pub(crate) fn of_fork(&self) -> Options {
+        Options {
+            backup: None,
+            upstream: None,
+            audit: None,
+            branch: None,
+            rescue: false,
+            caretaker: false,
+            ..self.clone()
+        }
+    }
+
     /// The most extents that the log may hold.
     pub(crate) fn extents_max(&self) -> u64 {
         (self.max_bytes / format::EXTENT).min(format::EXTENTS_MAX)

@@ -1,6 +1,12 @@
 //! The directories of a volume, as the user names them.
 
+use crate::error::ForkError;
 use std::path::{Path, PathBuf};
+
+/// The directory in an AZ that has the AZs of the named forks.
+pub(crate) const FORKS: &str = "forks";
+/// The most bytes of a fork's name.
+const FORK_NAME_MAX: usize = 64;
 
 /// The directories of a volume: one path, or three.
 ///
@@ -27,6 +33,22 @@ impl Placement {
     /// The paths as they were given.
     pub fn paths(&self) -> &[PathBuf] {
         &self.paths
+    }
+
+    /// The directories of this volume's named fork. Every call that opens a volume takes them.
+    ///
+    /// # Errors
+    /// [`ForkError::Name`]. Whether the fork exists is not checked.
+    pub fn fork(&self, name: &str) -> Result<Placement, ForkError> {
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        if !is_plain || name.len() > FORK_NAME_MAX || !name.starts_with(|first: char| first.is_ascii_alphanumeric()) {
+            return Err(ForkError::Name(name.into()));
+        }
+        let azs = match &self.paths[..] {
+            [one] => ["az-0", "az-1", "az-2"].map(|az| one.join(az)).into(),
+            _ => self.paths.clone(),
+        };
+        Ok(Placement::new(azs.into_iter().map(|az: PathBuf| az.join(FORKS).join(name))))
     }
 
     /// There is one path.

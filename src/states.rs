@@ -119,6 +119,23 @@ pub struct Snapshot {
     pub held: u64,
 }
 
+/// A fork of a volume: see [`Volume::forks`](crate::Volume::forks).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Fork {
+    /// None for a scratch fork.
+    pub name: Option<String>,
+    /// The parent's state that it began with.
+    pub lsn: Lsn,
+    /// The time of that state, by the wall clock.
+    pub time: SystemTime,
+    /// Bytes of the parent's log, in one copy, that it has kept from being reclaimed: see [`Snapshot::held`].
+    pub held: u64,
+    /// The bytes that all copies of its own writes take on the disks. 0 if its directories are missing, as they are after a
+    /// restore. None for a scratch fork, whose own [`health`](crate::Volume::health) tells them.
+    pub device_bytes: Option<u64>,
+}
+
 /// A checkpoint from which past states can be made.
 #[doc(alias = "RestoreBase")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

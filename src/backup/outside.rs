@@ -86,6 +86,10 @@ fn ship_up_to(
 ) -> Outcome<Lsn> {
     let options = Options { tier: None, backup: None, ..options.clone() }.cache_bytes(8 << 20);
     let member = Membership::join(at.clone(), &options, |opened| Volume::from(opened).into_handle())?;
+    if member.follower.reads.pages.reader.geometry().is_fork {
+        member.leave()?;
+        return Err(crate::error::OpenError::Options(crate::error::NO_BACKUP_OF_FORK.into()).into());
+    }
     let shipped = azs_of(&at, &options).and_then(|azs| {
         member.wait_until(least, SEEN_MAX)?;
         // A running writer soon proves its last commits. Otherwise `check_settled` reports them.

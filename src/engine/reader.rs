@@ -2,6 +2,8 @@
 //! six slots. Opening and reading are done by the rooms below; this file decides what of the log is settled, and
 //! reports health.
 
+pub(crate) mod parent;
+
 use crate::bugs::seeded_bug;
 use crate::condition::facts::Facts;
 use crate::condition::{ConditionKind, in_order, panics};
@@ -146,7 +148,9 @@ pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, 
     let missing = missing(&*workers, &recovered, recovered.survey.ours());
     workers.finish_open();
     let dirs = recovered.survey.own_dirs(&*workers);
+    let base = parent::base_of(&recovered.survey.geometry, &azs, &recovered.survey.vault, options)?;
     let mut volume = ReadOnlyVolume::new(recovered, settled, dirs, ReaderSlots::Real { workers, azs }, options)?;
+    volume.reads.base.store(base);
     volume.note_missing(missing);
     volume.is_rescue = is_rescue;
     Ok(volume)

@@ -268,6 +268,7 @@ fn superblock(version: u64, join: Join) -> Superblock {
             page_size: 16 << 10,
             block_size: 4096,
             pg_size: 10 << 30,
+            is_fork: false,
         },
         slot: Slot(3),
         number: 7,

@@ -22,6 +22,7 @@ pub const GEOMETRY: Geometry = Geometry {
     page_size: 4096,
     block_size: BLOCK as u32,
     pg_size: format::EXTENT,
+    is_fork: false,
 };
 
 /// The bytes of a group: a record, one that ends an MTR if the group has a CPL, and a filler. If the group is longer than

@@ -45,7 +45,7 @@ impl Alone {
         let alone = Alone { slots: Arc::default(), options };
         let id = uuid::Uuid::from_u128(7);
         let Options { page_size, pg_size, .. } = alone.options;
-        let geometry = Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size };
+        let geometry = Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size, is_fork: false };
         let opened = open::create(&*alone.slots, geometry, Durability::Dsync).unwrap();
         let (handle, _) = alone.stand_up(opened);
         handle.make_root().unwrap();

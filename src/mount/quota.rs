@@ -81,7 +81,7 @@ impl RoomWatch {
         });
         let slots: Vec<_> = slots.collect();
         let taken = health.space.allocated.max(health.device_bytes / slots.len().max(1) as u64);
-        let on_disks = if volume.is_temporary() { u64::MAX } else { taken + room(&slots) };
+        let on_disks = if volume.is_in_memory() { u64::MAX } else { taken + room(&slots) };
         let log = on_disks.min(health.log_bytes_max);
         let past = health.history.held_by_window + health.history.held_by_snapshots;
         // The log grows to 1.35 times the pages with their deltas.
@@ -128,7 +128,8 @@ impl RoomWatch {
 impl Quota {
     pub fn new(volume: &Volume) -> Result<Quota, StoreError> {
         let (state, gained) = (volume.newest(), volume.pages_gained());
-        let watch = Arc::new(RoomWatch { at_open: state.page_count()? as i64 - gained, wanted: Mutex::new(0) });
+        let watch =
+            Arc::new(RoomWatch { at_open: state.state().own_page_count()? as i64 - gained, wanted: Mutex::new(0) });
         // Simulated disks cannot be measured.
         let granted = AtomicU64::new(if volume.is_driven() { u64::MAX } else { 0 });
         Ok(Quota { watch, granted, thread: Mutex::new(None) })

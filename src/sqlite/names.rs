@@ -3,7 +3,10 @@
 //! SQLite's shared cache takes two databases of one VFS for the same if their full names are equal. So the databases of
 //! the first volume that a process names keep their paths as names, and those of later ones get a prefix with a number.
 
+use crate::error::ForkError;
+use crate::placement::Placement;
 use crate::sqlite::error::SqliteError;
+use crate::store::error::StoreError;
 use arc_swap::ArcSwapOption;
 use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
@@ -16,15 +19,20 @@ const MARK: &str = "quorate:";
 /// A forked child goes on with them, so they have no lock.
 static VOLUMES: ArcSwapOption<Vec<Vec<PathBuf>>> = ArcSwapOption::const_empty();
 
-/// The volume of a URI, or else of the environment: one directory, or three with commas between them.
-pub(super) fn directories(volume: Option<&CStr>) -> Result<Vec<PathBuf>, SqliteError> {
+/// The volume of a URI, or else of the environment: one directory, or three with commas between them. With `fork`
+/// they are those of its named fork.
+pub(super) fn directories(volume: Option<&CStr>, fork: Option<&CStr>) -> Result<Vec<PathBuf>, SqliteError> {
     let volume = volume.map(|volume| OsStr::from_bytes(volume.to_bytes()).to_owned());
     let volume = volume.or_else(|| std::env::var_os("QUORATE_VOLUME")).ok_or(SqliteError::NoVolume)?;
     let is_one = Path::new(&volume).is_dir();
     let paths = volume.as_bytes().split(|byte| *byte == b',' && !is_one).map(|path| Path::new(OsStr::from_bytes(path)));
     // The directory of a lost disk has no canonical path.
     let full = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.into());
-    Ok(paths.map(full).collect())
+    let Some(fork) = fork.map(CStr::to_string_lossy) else { return Ok(paths.map(full).collect()) };
+    let refuse = |e| SqliteError::Store(StoreError::Fork(Box::new(e)));
+    let paths = Placement::new(paths.map(full)).fork(&fork).map_err(refuse)?.paths().to_vec();
+    let may_exist = paths.iter().any(|az| !matches!(az.try_exists(), Ok(false)));
+    if may_exist { Ok(paths) } else { Err(refuse(ForkError::Missing(fork.into()))) }
 }
 
 /// The text before `path` in its full name.

@@ -93,11 +93,11 @@ fn add(host: SqliteApi, store: Option<WeakSource>) -> Result<&'static str, Sqlit
 }
 
 impl Vfs {
-    /// `volume`, `pack`, `stagger`, `settled` and `linger` are parameters of the database's URI.
+    /// `volume`, `fork`, `pack`, `stagger`, `settled` and `linger` are parameters of the database's URI.
     fn open_database(
         &self,
         name: &CStr,
-        [volume, pack, stagger, settled, linger]: [Option<&CStr>; 5],
+        [volume, fork, pack, stagger, settled, linger]: [Option<&CStr>; 6],
         flags: c_int,
     ) -> Result<Access, SqliteError> {
         let name = name.to_str().map_err(|_| SqliteError::Name)?;
@@ -106,13 +106,13 @@ impl Vfs {
         let (store, path) = match &self.store {
             Some(store) => {
                 let store = store.load().upgrade().ok_or(SqliteError::StoreClosed)?;
-                volume.map_or(Ok(()), |volume| store.check_is_at(names::directories(Some(volume))?))?;
+                volume.or(fork).map_or(Ok(()), |_| store.check_is_at(names::directories(volume, fork)?))?;
                 (store, name)
             }
             None => {
                 let switches = [switch("pack", pack)?, switch("stagger", stagger)?];
                 let linger = switch("linger", linger)?;
-                let (paths, path) = (names::directories(volume)?, names::path_in(name));
+                let (paths, path) = (names::directories(volume, fork)?, names::path_in(name));
                 if flags & ffi::SQLITE_OPEN_READONLY == 0 {
                     return Access::share(extension::connect(&paths, switches, linger)?, path, may_create, is_settled);
                 }
@@ -161,7 +161,7 @@ unsafe extern "C" fn open(
         }
         vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
-                let values = [c"volume", c"pack", c"stagger", c"settled", c"linger"]
+                let values = [c"volume", c"fork", c"pack", c"stagger", c"settled", c"linger"]
                     .map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
                 let values = values.map(|value| (!value.is_null()).then(|| CStr::from_ptr(value)));
                 SqliteFile::Database(Box::new(vfs.open_database(CStr::from_ptr(name), values, flags)?))
@@ -215,10 +215,10 @@ unsafe extern "C" fn full_pathname(raw: *mut sqlite3_vfs, name: *const c_char, r
         let mut full = Vec::new();
         let path = CStr::from_ptr(name).to_bytes_with_nul();
         if vfs.store.is_none() {
-            let volume = (vfs.host.uri_parameter)(name, c"volume".as_ptr());
-            let volume = (!volume.is_null()).then(|| CStr::from_ptr(volume));
+            let values = [c"volume", c"fork"].map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
+            let [volume, fork] = values.map(|value| (!value.is_null()).then(|| CStr::from_ptr(value)));
             // Without a volume the open fails, and tells why.
-            full = names::prefix(names::directories(volume).ok(), path).into_bytes();
+            full = names::prefix(names::directories(volume, fork).ok(), path).into_bytes();
         }
         full.extend(path);
         if full.len() > room as usize {

@@ -23,6 +23,9 @@ pub enum StoreError {
     /// The past state cannot be read.
     #[error(transparent)]
     History(#[from] HistoryError),
+    /// A fork could not be made.
+    #[error(transparent)]
+    Fork(Box<crate::error::ForkError>),
     /// A page does not hold what should be there, although its checksum is right: another program has written it, or
     /// this one has a bug.
     #[error("page {page} is damaged: {what}; go back to a state before that, or load the table anew from a dump")]

@@ -65,13 +65,7 @@ impl View {
     fn options_of_clone(&self, options: &Options) -> Result<Options, KeyError> {
         let vault = &self.state().reads().pages.reader.vault;
         vault.check_key()?;
-        let mut keys = options.keys.clone();
-        if let (None, Some(list)) = (&keys, vault.list()) {
-            // The handle may have been given keys that the volume no longer has.
-            let mut own = vault.user_keys.lock().clone().map_or_else(Vec::new, |keys| keys.0);
-            own.retain(|key| list.unwrap(Some(&Keys(vec![key.clone()]))).is_ok());
-            keys = Some((!own.is_empty()).then_some(Keys(own)).ok_or(KeyError::Missing { needed: list.ids() })?);
-        }
+        let keys = if options.keys.is_some() { options.keys.clone() } else { vault.fitting_keys()? };
         Ok(Options { page_size: self.page_size() as u32, keys, backup: None, ..options.clone() })
     }
 

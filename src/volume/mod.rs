@@ -3,6 +3,7 @@
 pub(crate) mod clone;
 pub(crate) mod commit;
 pub(crate) mod feed;
+mod forks;
 pub(crate) mod history;
 pub(crate) mod member;
 mod mounted;
@@ -168,8 +169,8 @@ impl Volume {
     }
 
     /// The slots are in memory.
-    pub(crate) fn is_temporary(&self) -> bool {
-        self.handle.is_temporary()
+    pub(crate) fn is_in_memory(&self) -> bool {
+        self.handle.is_temporary() && self.handle.scratch_directories().is_empty()
     }
 
     /// The volume is simulated, and has no threads.
@@ -342,7 +343,8 @@ impl Volume {
     /// # Ok(()) }
     /// ```
     pub fn compact(&self, most: std::time::Duration) -> bool {
-        self.handle.writer.compact(most)
+        let is_released = self.handle.release_ended_forks(most).is_ok();
+        self.handle.writer.compact(most) && is_released
     }
 
     /// Makes `keys` the volume's only user keys, beside commits. That adds, removes or rotates keys, or encrypts a plain

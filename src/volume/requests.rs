@@ -3,6 +3,7 @@
 //!
 //! A request is the name of a method of [`Volume`] and its arguments, one a line. An answer is one line with numbers.
 
+use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::disk::door;
 use crate::engine::disk::haste::hurry;
 use crate::engine::format::backup_note::BackupNote;
@@ -213,7 +214,17 @@ pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String,
                 None => Ok(numbers(&[0])),
             }
         }
+        ["hold_fork", fork, kind, at] => {
+            let fork = ForkPin::decode(fork).ok_or("the request names no fork")?;
+            let at = (kind != "newest").then(|| decode_point(kind, at)).transpose()?;
+            volume.hold_fork(fork, at).map(|()| String::new()).map_err(|e| e.to_string())
+        }
+        ["release_fork", id] => {
+            let id = id.parse().map_err(|_| "the request names no fork")?;
+            volume.handle.release_fork(id).map(|()| String::new()).map_err(|e| e.to_string())
+        }
         ["rekey", message] => {
+            volume.handle.writer.check_keys_may_change().map_err(|e| e.to_string())?;
             let (writer, message) =
                 (&volume.handle.writer, message.split(' ').flat_map(str::parse).collect::<Vec<u8>>());
             let ring = Keyring::from_message(writer.geometry.log, &message, writer.vault().ring().as_deref());
@@ -482,6 +493,16 @@ impl RunningWriter {
         let request: Vec<&str> = ["share_to", kind, &at].into_iter().chain(paths.iter().map(String::as_str)).collect();
         let [lsn] = self.ask_numbers(&request)?;
         Ok((lsn > 0).then_some(Lsn(lsn)))
+    }
+
+    /// Has the process pin a past state for a fork, or the newest one.
+    pub(super) fn hold_fork(&self, fork: &ForkPin, at: Option<Point>) -> Result<(), AskError> {
+        let (kind, at) = at.map_or(("newest", "-".into()), encode_point);
+        self.ask(&["hold_fork", &fork.encode(), kind, &at]).map(drop)
+    }
+
+    pub(super) fn release_fork(&self, id: uuid::Uuid) -> Result<(), AskError> {
+        self.ask(&["release_fork", &id.to_string()]).map(drop)
     }
 
     /// See [`Volume::rekey`]. The reader must have been opened with a present key. The new keys stay in this process.

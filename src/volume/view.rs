@@ -61,7 +61,7 @@ impl View {
     /// Whether this state's version of the page is in the cache. The page is not read, but a node of the page table may
     /// be.
     pub fn is_cached(&self, page: PageId) -> bool {
-        self.state.head(page).is_some_and(|head| self.state.reads().pages.is_cached(head.lsn))
+        self.state.is_cached(page)
     }
 
     /// The state's address: the view shows the log below it.

@@ -8,7 +8,7 @@ use crate::commands::repair::{branches, compact, moving, replace, verify};
 use crate::commands::settings;
 use crate::commands::tables::load;
 use crate::commands::{
-    backup, create, demo, files, history, info, keys, mount, processes, repair, server, sqlite, tables,
+    backup, create, demo, files, forks, history, info, keys, mount, processes, repair, server, sqlite, tables,
 };
 use crate::context::Context;
 use crate::dev::{bench, torture};
@@ -28,6 +28,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
         "Snapshots and past states",
         &["snapshot", "snapshots", "forget", "window", "history", "diff", "backtrack", "clone"],
     ),
+    ("Forks", &["fork", "forks"]),
     ("Backups and standbys", &["backup", "restore", "follow", "switch", "promote"]),
     ("Fail-over between processes", &["run", "who", "members", "hand-over", "drill"]),
     ("Encryption", &["key", "reseal"]),
@@ -101,6 +102,9 @@ pub struct Global {
     /// Read a diverged branch, named by a prefix: see `branches`
     #[arg(long, global = true, value_name = "BRANCH")]
     pub branch: Option<String>,
+    /// Work on this named fork of VOLUME: see `fork`
+    #[arg(long, global = true, value_name = "NAME")]
+    pub fork: Option<String>,
     /// Read all of the log, also changes that the next writer may discard [default: if they may have been acknowledged]
     #[arg(long, global = true)]
     pub visible: bool,
@@ -145,6 +149,8 @@ pub enum CliCommand {
     Window(history::WindowArguments),
     Backtrack(history::BacktrackArguments),
     Clone(clone::CloneArguments),
+    Fork(forks::ForkArguments),
+    Forks(forks::ForksArguments),
     Diff(history::DiffArguments),
     History(history::HistoryArguments),
     Info(info::InfoArguments),
@@ -201,6 +207,7 @@ impl CliCommand {
                 | Log(_)
                 | History(_)
                 | Snapshots(_)
+                | CliCommand::Forks(_)
                 | Diff(_)
                 | Clone(_)
                 | Tables(_)
@@ -238,6 +245,8 @@ impl CliCommand {
             CliCommand::Window(arguments) => history::set_window(&ctx, &arguments),
             CliCommand::Backtrack(arguments) => history::backtrack(&ctx, &arguments),
             CliCommand::Clone(arguments) => clone::run(&ctx, &arguments),
+            CliCommand::Fork(arguments) => forks::fork(&ctx, &arguments),
+            CliCommand::Forks(arguments) => forks::list(&ctx, &arguments),
             CliCommand::Diff(arguments) => history::diff(&ctx, &arguments),
             CliCommand::History(arguments) => history::history(&ctx, &arguments),
             CliCommand::Info(arguments) => info::run(&ctx, &arguments),

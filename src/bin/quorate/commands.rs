@@ -4,6 +4,7 @@ pub mod backup;
 pub mod create;
 pub mod demo;
 pub mod files;
+pub mod forks;
 pub mod history;
 pub mod info;
 pub mod keys;

@@ -36,7 +36,7 @@ fn main() -> ExitCode {
         context::print_json_to_stderr();
     }
     let result = match help::parser().try_get_matches() {
-        Ok(matches) => run(&matches),
+        Ok(matches) => with_fork(matches).and_then(|matches| run(&matches)),
         // Help and version are "errors" that go to stdout.
         Err(e) if !e.use_stderr() => {
             let _ = e.print();
@@ -84,6 +84,16 @@ fn usage_error(e: &clap::Error) -> CliError {
         _ => message.to_string(),
     };
     CliError::usage(format!("{message}; see `{command} --help`"))
+}
+
+/// With `--fork`, reads the command line again, so that VOLUME stands for the directories of the fork.
+fn with_fork(matches: ArgMatches) -> Result<ArgMatches, CliError> {
+    let Some(name) = matches.get_one::<String>("fork") else { return Ok(matches) };
+    if named_volume(&matches).is_none() || matches!(matches.subcommand_name(), Some("create" | "follow" | "move")) {
+        return Err(CliError::usage("--fork is for commands that open a volume; `quorate fork` makes a fork"));
+    }
+    let parsed = commands::forks::naming_fork(help::parser(), name).try_get_matches();
+    parsed.map_err(|e| std::error::Error::source(&e).map_or_else(|| usage_error(&e), CliError::new))
 }
 
 fn run(matches: &ArgMatches) -> Result<(), CliError> {

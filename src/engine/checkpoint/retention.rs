@@ -66,7 +66,7 @@ pub struct RestoreBase {
     pub highest_stamp: u64,
 }
 
-/// A state that is kept whatever the window is: a snapshot, or the state before a rewind.
+/// A state that is kept whatever the window is: a snapshot, the state before a rewind, or that of a fork.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pin {
     /// The snapshot's name; empty for a state before a rewind.
@@ -125,7 +125,7 @@ impl Retention {
     }
 
     pub fn snapshot(&self, name: &str) -> Option<&Pin> {
-        self.pins.iter().find(|p| p.name == name && !p.is_undo())
+        self.pins.iter().find(|p| p.name == name && p.is_snapshot())
     }
 
     /// Where the states of a base end: where those of the next one begin, or `Lsn::MAX` for the newest.

@@ -396,7 +396,10 @@ impl FileDir {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             let same_az = slot(&path).is_some_and(|s| Some(s / 2) == slot(&self.path).map(|s| s / 2));
-            if !same_az && name != "lost+found" && (!is_beside_slots(name) || path.is_dir()) {
+            if !same_az
+                && !["lost+found", crate::placement::FORKS].contains(&name)
+                && (!is_beside_slots(name) || path.is_dir())
+            {
                 let what =
                     format!("{} exists but the slot's directory does not: is the right disk mounted?", path.display());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));

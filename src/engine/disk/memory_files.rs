@@ -1,6 +1,6 @@
 //! A slot's directory in the memory of this process, for temporary volumes.
 
-use crate::engine::disk::SlotDir;
+use crate::engine::disk::{SlotDir, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::lsn::format::BLOCK_MIN;
 use parking_lot::RwLock;
@@ -26,14 +26,12 @@ struct SparseFile {
     held: u64,
 }
 
-impl MemoryFiles {
-    /// The bytes of memory that the files' contents take.
-    pub fn bytes(&self) -> u64 {
+impl TemporaryDir for MemoryFiles {
+    fn bytes(&self) -> u64 {
         self.0.read().values().map(|file| file.held).sum()
     }
 
-    /// Removes all files.
-    pub fn clear(&self) {
+    fn clear(&self) {
         self.0.write().clear();
     }
 }

@@ -24,6 +24,7 @@ pub(crate) mod read_rings;
 pub(crate) mod record_lock;
 pub(crate) mod shared_memory;
 pub(crate) mod timed_reads;
+pub(crate) mod unnamed_files;
 pub(crate) mod watch;
 pub(crate) mod work_end;
 
@@ -181,6 +182,20 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Opens the directory again before its next use, because another one may be in the slot's place. Does what
     /// [`SlotDir::read_anew`] does, too.
     fn reopen(&self) {}
+}
+
+/// A slot that ends with its process.
+pub(crate) trait TemporaryDir: SlotDir {
+    /// The bytes that the files' contents take.
+    fn bytes(&self) -> u64;
+
+    /// Removes all files.
+    fn clear(&self);
+
+    /// A directory of the file system that has the files. None if they are in memory.
+    fn directory(&self) -> Option<&std::path::Path> {
+        None
+    }
 }
 
 /// Several slots' directories. A call runs on all of them side by side and has a time limit, so that a slot that hangs

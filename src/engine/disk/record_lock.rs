@@ -36,6 +36,17 @@ pub(crate) fn is_free(file: &File) -> io::Result<bool> {
     call(file, libc::F_OFD_GETLK, libc::F_WRLCK).map(|kind| kind == libc::F_UNLCK)
 }
 
+/// Takes a lock on one byte that other open files may have as well. The file may be a directory.
+pub(crate) fn share_byte(file: &File, byte: i64) -> io::Result<()> {
+    call_on(file, libc::F_OFD_SETLK, libc::F_RDLCK, byte, 1).map(drop)
+}
+
+/// Whether no other open file of it has a lock on the byte.
+pub(crate) fn is_byte_free(file: &File, byte: i64) -> io::Result<bool> {
+    call_on(file, libc::F_OFD_GETLK, libc::F_WRLCK, byte, 1)
+        .map(|found| libc::c_int::from(found.l_type) == libc::F_UNLCK)
+}
+
 /// The kinds of a lock on a range of a file.
 #[cfg(feature = "sqlite")]
 #[derive(Clone, Copy)]

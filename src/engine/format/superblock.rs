@@ -77,7 +77,9 @@ impl Superblock {
             magic: MAGIC,
             format: U32::new(self.format),
             incompatible: U64::new(
-                if self.unfinished { UNFINISHED_CLONE } else { 0 } | if self.is_standby() { STANDBY } else { 0 },
+                if self.unfinished { UNFINISHED_CLONE } else { 0 }
+                    | if self.is_standby() { STANDBY } else { 0 }
+                    | if g.is_fork { FORK } else { 0 },
             ),
             version: U64::new(self.version),
             volume: g.volume.into_bytes(),
@@ -141,7 +143,7 @@ impl Superblock {
         if !(1..=format::VERSION).contains(&raw.format.get()) {
             return Err(SuperFault::Version(raw.format.get()));
         }
-        let unknown = raw.incompatible.get() & !(UNFINISHED_CLONE | STANDBY);
+        let unknown = raw.incompatible.get() & !(UNFINISHED_CLONE | STANDBY | FORK);
         if unknown != 0 {
             return Err(SuperFault::Features(unknown));
         }
@@ -162,6 +164,7 @@ impl Superblock {
             page_size: raw.page_size.get(),
             block_size: raw.block_size.get(),
             pg_size: raw.pg_size.get(),
+            is_fork: raw.incompatible.get() & FORK != 0,
         };
         let numbers = [raw.number, raw.version, raw.incarnation, raw.join_at, raw.clean_end, raw.manifest, raw.redo];
         let marks = [raw.unchecked_from, raw.unchecked_to, raw.scrub_at, raw.scrub_begun];
@@ -245,6 +248,8 @@ pub struct Geometry {
     pub page_size: u32,
     pub block_size: u32,
     pub pg_size: u64,
+    /// Pages without a record are those of another volume.
+    pub is_fork: bool,
 }
 
 impl Geometry {
@@ -327,6 +332,8 @@ const MAGIC: [u8; 8] = *b"QUORSUPR";
 const UNFINISHED_CLONE: u64 = 1 << 3;
 /// The incompatible feature of a volume that follows a bucket.
 const STANDBY: u64 = 1 << 1;
+/// The incompatible feature of a fork.
+const FORK: u64 = 1 << 4;
 /// The upstream stands behind the longest lists of epochs and gaps.
 const UPSTREAM_AT: usize = 14_848;
 /// The most epoch entries of a superblock. A checkpoint is forced long before that.
@@ -434,6 +441,7 @@ mod tests {
                 page_size: 16 << 10,
                 block_size: 4096,
                 pg_size: 10 << 30,
+                is_fork: false,
             },
             slot: Slot(3),
             number: 7,

@@ -19,6 +19,7 @@ use crate::engine::member::failure::{FollowFailure, PASSING};
 use crate::engine::member::link::Link;
 use crate::engine::member::supervisor::Supervisor;
 use crate::engine::page::views::{ReadPoint, SharedStructure};
+use crate::engine::reader::parent::base_of;
 use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::open::{fence_check, recover};
 use crate::engine::slot::placement::Azs;
@@ -112,6 +113,7 @@ impl Membership {
             FollowError::Read(e) => e.into(),
             other => refusal(other.to_string()),
         })?;
+        follower.reads.base.store(base_of(&follower.reads.pages.reader.geometry(), &azs, &workers.vault, &options)?);
         if options.tier.is_some() {
             directories::check_writable(&azs)?;
         }

@@ -522,7 +522,14 @@ mod tests {
     /// the record at `bad` is damaged. Returns the offsets that each call has read, and the bad copies that were met.
     fn read(steps: ChainSteps, bad: Option<u64>) -> (Vec<Vec<u64>>, Vec<Lsn>) {
         let id = uuid::Uuid::from_u128(5);
-        let geometry = Geometry { volume: id, log: id, page_size: PAGE as u32, block_size: 4096, pg_size: 64 << 20 };
+        let geometry = Geometry {
+            volume: id,
+            log: id,
+            page_size: PAGE as u32,
+            block_size: 4096,
+            pg_size: 64 << 20,
+            is_fork: false,
+        };
         let (mut bytes, mut want) = (vec![0; 1 << 20], vec![1; PAGE]);
         for (i, at) in CHAIN.into_iter().enumerate() {
             let payload = if i == 0 { want.clone() } else { vec![i as u8 + 1; if i == 3 { 2000 } else { 100 }] };

@@ -6,6 +6,7 @@
 pub(crate) mod cache;
 pub(crate) mod cached;
 pub(crate) mod entry_cache;
+pub(crate) mod fork_base;
 pub(crate) mod log_reader;
 mod log_window;
 pub(crate) mod newest_freed;

@@ -6,12 +6,14 @@
 use crate::engine::checkpoint::page_table;
 use crate::engine::disk::opener::Opener;
 use crate::engine::page::cache::{PREFETCH_MAX, PageHead, PageIndex, Pages};
+use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::log_window::LogWindow;
 use crate::engine::page::read_ahead::ReadAhead;
 use crate::error::ReadError;
 use crate::lsn::{Lsn, PageId};
 use crate::members::Stuck;
 use crate::page::Page;
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +33,8 @@ pub(crate) struct Pinned {
     since: Duration,
     /// None once the view is revoked.
     map: Mutex<Option<Arc<PageIndex>>>,
+    /// It is among the [`OpenViews`].
+    is_listed: bool,
 }
 
 /// Memory that the readers of the structure in the pages keep beside the cache.
@@ -50,6 +54,8 @@ pub(crate) struct Reads {
     /// The error of views without an index, while the member that reads here is stuck.
     pub stuck: Mutex<Option<Stuck>>,
     pub structure: Mutex<Option<Arc<dyn SharedStructure>>>,
+    /// In a fork: the state that it began with.
+    pub base: ArcSwapOption<ForkBase>,
     opener: Opener,
     ahead: Arc<ReadAhead>,
 }
@@ -70,6 +76,7 @@ impl Reads {
             closed: AtomicBool::new(false),
             stuck: Mutex::new(None),
             structure: Mutex::new(None),
+            base: ArcSwapOption::empty(),
             opener: Opener::new(),
             ahead: Arc::default(),
         }
@@ -107,7 +114,7 @@ impl Reads {
     /// The page's newest version below `at`.
     pub fn read(&self, page: PageId, at: impl Fn() -> Lsn) -> Result<Page, ReadError> {
         let read = || {
-            let head = self.pages.newest(page, &at)?.ok_or(ReadError::NoSuchPage(page))?;
+            let Some(head) = self.pages.newest(page, &at)? else { return self.read_newest_inherited(page, &at) };
             let (bytes, lsn) = self.pages.known_version(page, head)?;
             Ok(Page::new(page, lsn, bytes))
         };
@@ -122,6 +129,17 @@ impl Reads {
         read().map_err(|e| with_read_point(e, at()))
     }
 
+    #[cold]
+    fn read_newest_inherited(&self, page: PageId, at: &dyn Fn() -> Lsn) -> Result<Page, ReadError> {
+        self.read_inherited(page, &|marks| self.read(marks, at))
+    }
+
+    /// A state that a pin of the retention keeps. It is no open view: it holds nothing itself, and is never revoked.
+    pub fn kept_state(self: &Arc<Self>, map: PageIndex, lsn: Lsn) -> ReadPoint {
+        let map = Mutex::new(Some(Arc::new(map)));
+        ReadPoint(Arc::new(Pinned { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false }))
+    }
+
     /// Pins the state below `lsn`. `since` is the time now by the volume's clock.
     pub fn view_at(self: &Arc<Self>, lsn: Lsn, since: Duration) -> ReadPoint {
         self.view_of(self.pages.map(), lsn, since)
@@ -130,7 +148,7 @@ impl Reads {
     /// Pins the state below `lsn` of the given index.
     pub fn view_of(self: &Arc<Self>, map: Arc<PageIndex>, lsn: Lsn, since: Duration) -> ReadPoint {
         let is_here = self.is_here();
-        let pinned = Arc::new(Pinned { reads: self.clone(), lsn, since, map: Mutex::new(Some(map)) });
+        let pinned = Arc::new(Pinned { reads: self.clone(), lsn, since, map: Mutex::new(Some(map)), is_listed: true });
         if is_here {
             self.views.lock().add(&pinned);
         }
@@ -139,7 +157,13 @@ impl Reads {
 
     /// A view whose reads fail, because the member is stuck.
     pub fn refusing_view(self: &Arc<Self>, stuck: Stuck) -> ReadPoint {
-        let pinned = Pinned { reads: self.clone(), lsn: stuck.seen, since: Duration::ZERO, map: Mutex::new(None) };
+        let pinned = Pinned {
+            reads: self.clone(),
+            lsn: stuck.seen,
+            since: Duration::ZERO,
+            map: Mutex::new(None),
+            is_listed: false,
+        };
         *self.stuck.lock() = Some(stuck);
         ReadPoint(Arc::new(pinned))
     }
@@ -229,16 +253,15 @@ impl ReadPoint {
         let read = || {
             let head = pages.head(&map, page, || self.0.lsn)?;
             self.check_not_revoked()?;
-            let head = head.ok_or(ReadError::NoSuchPage(page))?;
+            let Some(head) = head else { return self.0.reads.read_inherited(page, &|marks| self.read(marks)) };
             let (bytes, lsn) = pages.known_version(page, head)?;
             Ok(Page::new(page, lsn, bytes))
         };
         read().map_err(|e| with_read_point(e, self.0.lsn))
     }
 
-    /// Reads pages that were written one after the other, each in many small parts. It reads their part of the log once, in
-    /// place of each record, and caches nothing.
-    pub fn read_in_order<E: From<ReadError>>(
+    /// [`ReadPoint::read_in_order`] for pages of the volume's own log.
+    pub(super) fn read_own_in_order<E: From<ReadError>>(
         &self,
         ids: &[PageId],
         mut each: impl FnMut(PageId, &[u8]) -> Result<(), E>,
@@ -262,11 +285,18 @@ impl ReadPoint {
         self.0.reads.pages.head(&*self.map().ok()?, page, || self.0.lsn).ok()?
     }
 
+    /// The page's newest record in the volume's own log.
+    pub(super) fn own_head(&self, page: PageId) -> Result<Option<PageHead>, ReadError> {
+        let head = self.0.reads.pages.head(&*self.map()?, page, || self.0.lsn)?;
+        self.check_not_revoked().map(|()| head)
+    }
+
     /// See [`View::prefetch`](crate::View::prefetch).
     pub fn prefetch(&self, pages: &[PageId]) {
         for some in pages.chunks(PREFETCH_MAX) {
             self.0.reads.pages.prefetch(some.iter().filter_map(|page| Some((*page, self.head(*page)?))));
         }
+        self.prefetch_inherited(pages);
     }
 
     /// See [`View::start_prefetch`](crate::View::start_prefetch).
@@ -303,9 +333,9 @@ impl ReadPoint {
         self.check_not_revoked().map(|()| changed)
     }
 
-    /// The number of pages in this state. The manifest counts those in the leaves of the page table, so only leaves with
-    /// later changes are read.
-    pub fn page_count(&self) -> Result<u64, ReadError> {
+    /// The number of pages that the volume's own log has in this state. The manifest counts those in the leaves of the page
+    /// table, so only leaves with later changes are read.
+    pub fn own_page_count(&self) -> Result<u64, ReadError> {
         let map = self.map()?;
         let (pages, changed, pending) = (&self.0.reads.pages, self.changed(&map)?, &map.root.pending);
         let numbers = changed.keys().map(|page| page.0 / page_table::FANOUT).chain(pending.leaves(0, u64::MAX));
@@ -330,9 +360,9 @@ impl ReadPoint {
         Ok(count)
     }
 
-    /// Calls `each` with the ids of all pages in this state, in order. It reads one node of the page table at a time,
-    /// so the memory that it takes is bounded by the size of the layers.
-    pub fn each_page(&self, mut each: impl FnMut(PageId) -> Result<(), ReadError>) -> Result<(), ReadError> {
+    /// Calls `each` with the ids of these pages, in order. It reads one node of the page table at a time, so the memory
+    /// that it takes is bounded by the size of the layers.
+    pub(super) fn each_own_page(&self, mut each: impl FnMut(PageId) -> Result<(), ReadError>) -> Result<(), ReadError> {
         let map = self.map()?;
         let pages = &self.0.reads.pages;
         let mut changed = self.changed(&map)?.into_iter().peekable();
@@ -408,7 +438,7 @@ impl ReadPoint {
 
 impl Drop for Pinned {
     fn drop(&mut self) {
-        if self.reads.is_here() && self.map.lock().take().is_some() {
+        if self.is_listed && self.reads.is_here() && self.map.lock().take().is_some() {
             self.reads.views.lock().remove(self.lsn);
         }
     }

@@ -280,8 +280,12 @@ mod tests {
     fn openers_that_die_after_their_decision_leave_a_bounded_number_of_files() {
         let (slots, id) = (Slots::default(), uuid::Uuid::from_u128(7));
         let Options { page_size, pg_size, .. } = Options::default();
-        create(&slots, Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size }, Durability::Dsync)
-            .unwrap();
+        create(
+            &slots,
+            Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size, is_fork: false },
+            Durability::Dsync,
+        )
+        .unwrap();
         for _ in 0..12 {
             open(&slots, |_| Ok(())).unwrap();
             for dir in &slots.0 {

@@ -209,7 +209,7 @@ impl Line {
     fn of(mut rest: &[u8]) -> Option<Line> {
         let (volume, log, [page, block, pg_size]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
         let (page_size, block_size) = (page.try_into().ok()?, block.try_into().ok()?);
-        let geometry = Geometry { volume, log, page_size, block_size, pg_size };
+        let geometry = Geometry { volume, log, page_size, block_size, pg_size, is_fork: false };
         let [term, promoted, horizon, pruned, begun, spans, branches] = take_numbers(&mut rest)?;
         let span = |[term, from, to]: [u64; 3]| Span { term, from: Lsn(from), to: Lsn(to) };
         let spans: Vec<Span> = (0..spans).map(|_| take_numbers(&mut rest).map(span)).collect::<Option<_>>()?;

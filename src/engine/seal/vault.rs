@@ -63,6 +63,29 @@ impl Vault {
         self.ring().map(|ring| ring.list.clone()).or_else(|| self.locked.get().cloned())
     }
 
+    /// Those of this handle's user keys that open the volume. None on a plain volume.
+    pub fn fitting_keys(&self) -> Result<Option<Keys>, KeyError> {
+        self.check_key()?;
+        let Some(list) = self.list() else { return Ok(None) };
+        // The handle may have been given keys that the volume no longer has.
+        let mut own = self.user_keys.lock().clone().map_or_else(Vec::new, |keys| keys.0);
+        own.retain(|key| list.unwrap(Some(&Keys(vec![key.clone()]))).is_ok());
+        if own.is_empty() { Err(KeyError::Missing { needed: list.ids() }) } else { Ok(Some(Keys(own))) }
+    }
+
+    /// A new key that only this process knows.
+    pub fn drawn_keys(&self) -> Result<Keys, KeyError> {
+        self.check_key()?;
+        #[cfg(feature = "encrypt")]
+        {
+            let mut key = crate::secret::Secret::zeroed(32);
+            crate::engine::seal::cipher::draw(key.bytes_mut())?;
+            Ok(Keys::secret(key))
+        }
+        #[cfg(not(feature = "encrypt"))]
+        Err(KeyError::Limit("this build lacks the feature `encrypt`"))
+    }
+
     pub fn is_locked(&self) -> bool {
         self.locked.get().is_some()
     }

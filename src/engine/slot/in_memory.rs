@@ -1,10 +1,10 @@
-//! The writer's disk of a temporary volume: six slots in memory, and one thread that does their log writes and jobs.
+//! The writer's disk of a temporary volume: six slots in memory or in unnamed files, and one thread that does their
+//! log writes and jobs.
 
 use crate::engine::disk::file::IoMeter;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
-use crate::engine::disk::memory_files::MemoryFiles;
 use crate::engine::disk::work_end::WorkEnd;
-use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
+use crate::engine::disk::{Fleet, SlotDir, SlotDirs, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::seal::vault::Vault;
@@ -16,9 +16,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
 /// The six slots.
-#[derive(Default)]
 pub(crate) struct MemorySlots {
-    pub files: [Arc<MemoryFiles>; SLOTS],
+    pub files: [Arc<dyn TemporaryDir>; SLOTS],
     /// They count log writes.
     pub meters: [IoMeter; SLOTS],
     pub vault: Arc<Vault>,

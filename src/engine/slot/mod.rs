@@ -16,6 +16,7 @@ pub(crate) mod backup_files;
 pub(crate) mod blank;
 pub(crate) mod condition_files;
 pub(crate) mod earlier_writes;
+pub(crate) mod fork_places;
 pub(crate) mod frames;
 pub(crate) mod in_memory;
 pub(crate) mod job;

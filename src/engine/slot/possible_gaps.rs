@@ -130,7 +130,14 @@ mod tests {
         Superblock {
             upstream: None,
             format: format::VERSION,
-            geometry: Geometry { volume: id, log: id, page_size: 4096, block_size: 4096, pg_size: 64 << 20 },
+            geometry: Geometry {
+                volume: id,
+                log: id,
+                page_size: 4096,
+                block_size: 4096,
+                pg_size: 64 << 20,
+                is_fork: false,
+            },
             slot: Slot(slot),
             number: 3,
             version: 1,

@@ -15,7 +15,7 @@ use crate::engine::disk::owner;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::placement::{Azs, probe};
-use crate::engine::slot::{backup_files, condition_files};
+use crate::engine::slot::{backup_files, condition_files, fork_places};
 use crate::error::{OpenError, ReplaceError};
 use crate::lsn::Slot;
 use rustix::fs::{CWD, RenameFlags};
@@ -88,6 +88,9 @@ impl Azs {
     ) -> Result<Option<Replacement>, ReplaceError> {
         let slots = Slot::ALL.into_iter().filter(|slot| slot.az() == az);
         let (place, target) = (self.paths[az].clone(), absolute(directory)?);
+        if fork_places::has_forks(&place) && fs::canonicalize(&place).is_ok_and(|old| old != target) {
+            return Err(ReplaceError::HasForks(place));
+        }
         for slot in slots {
             let path = target.join(format!("slot-{slot}"));
             match volume_in(&path) {

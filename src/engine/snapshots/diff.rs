@@ -22,7 +22,14 @@ pub fn changed_pages(one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, 
     // A result counts only if both states could be read until the end.
     one.check_not_revoked()?;
     other.check_not_revoked()?;
-    Ok(changed)
+    let Some(base) = one.reads().needed_base()? else { return Ok(changed) };
+    // Only its mark tells that a fork has freed a page of its parent.
+    let (marks, mut changed): (BTreeSet<PageId>, BTreeSet<PageId>) =
+        changed.iter().partition(|page| base.marks().contains(&page.0));
+    for page in marks {
+        changed.extend(base.differing(page, one, other)?);
+    }
+    Ok(changed.into_iter().collect())
 }
 
 /// One of the two states: all that lies below `at`, found through `index`.

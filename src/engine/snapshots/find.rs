@@ -5,14 +5,17 @@ use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::retention::{RestoreBase, Retention};
 use crate::engine::format::record::RecordKind;
 use crate::engine::page::cache::PageIndex;
+use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::log_reader::{LogReader, RecordBrief};
 use crate::engine::page::overlay::{Layer, PageVersion};
+use crate::engine::page::views::Reads;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::recovery::scan::is_rewind;
 use crate::engine::snapshots::stamps::{Stamped, TimeSearch, outranks, step_back};
 use crate::error::{HistoryError, ReadError};
 use crate::lsn::{Lsn, PageId, format};
 use crate::states::{Clock, Moment, micros_of, time_of, utc};
+use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -104,8 +107,25 @@ impl StateFinder<'_> {
 
     /// The page index of a state: the page table of its base, and a layer with the changes since.
     pub fn map(&self, found: &FoundState, generation: u64) -> Result<PageIndex, HistoryError> {
+        self.map_over(self.manifest(&found.base)?, found, generation)
+    }
+
+    /// A state as the base of a fork. Every call for one pin gives the fork the same page ids.
+    pub fn fork_base(
+        &self,
+        found: &FoundState,
+        reads: &Arc<Reads>,
+        hold: impl Any + Send + Sync,
+    ) -> Result<ForkBase, HistoryError> {
+        let manifest = self.manifest(&found.base)?;
+        let allocated = manifest.next_page;
+        let map = self.map_over(manifest, found, 0)?;
+        let since = map.current.sorted(found.moment.lsn).last().map_or(0, |(page, _)| page.0 + 1);
+        Ok(ForkBase::new(reads.kept_state(map, found.moment.lsn), allocated.max(since), hold))
+    }
+
+    fn map_over(&self, manifest: Manifest, found: &FoundState, generation: u64) -> Result<PageIndex, HistoryError> {
         let FoundState { base, moment } = found;
-        let manifest = self.manifest(base)?;
         let layer = Layer::new();
         // The records of an MTR count once its last one, which has the stamp, is read.
         let mut mtr: Vec<RecordBrief> = Vec::new();

@@ -19,7 +19,7 @@ pub(crate) fn snapshots(past: &Retention) -> Vec<Snapshot> {
         time: time_of(p.wall_us),
         held: past.bytes_retained_by(p),
     };
-    past.pins.iter().filter(|p| !p.is_undo()).map(snapshot).collect()
+    past.pins.iter().filter(|p| p.is_snapshot()).map(snapshot).collect()
 }
 
 /// The checkpoints from which past states are made, oldest first.

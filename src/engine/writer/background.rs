@@ -30,6 +30,7 @@ pub(super) fn run(w: &Arc<Writer>, surroundings: &Surroundings) {
     or_end(&Arc::downgrade(w), || {
         loop {
             let begun = w.background.begun();
+            w.forks.sweep(w, surroundings.azs.as_ref());
             let most = w.conditions.after_turn(w, || w.housekeep(), surroundings);
             if !w.background.sleep(most, begun) {
                 return;

@@ -86,6 +86,8 @@ pub(crate) struct MtrContent {
     pub hands_over_images: bool,
     /// It has writes that were answered already, and space was set aside for them.
     pub uses_set_aside: bool,
+    /// Its images are unchanged pages of a fork's parent, and keep their version.
+    pub copies_inherited: bool,
     /// How often the volume had been rewound when the MTR began.
     pub timeline: u64,
     /// See [`MtrContent::packed`]. It is kept while the MTR waits for space.

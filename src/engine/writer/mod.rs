@@ -61,6 +61,8 @@ pub(crate) mod content;
 mod damage_files;
 mod fetcher;
 mod fold;
+mod fork_holds;
+mod fork_writes;
 mod hand_over;
 #[cfg(test)]
 mod high_addresses;
@@ -111,6 +113,9 @@ pub(crate) struct Writer {
     pub timeline: Timeline,
     pub tail_merge: TailMerge,
     pub view_limits: ViewLimits,
+    pub forks: fork_holds::ForkHolds,
+    /// In a fork: it is held while an MTR is appended that changes pages of the parent.
+    first_writes: parking_lot::Mutex<()>,
     pub members: members::Members,
     pub commit_timer: commit_timer::CommitTimer,
     pub keys: rekey::WriterKeys,
@@ -177,6 +182,8 @@ impl Writer {
             timeline: Timeline::new(parts.retention, parts.stamps, parts.age_us),
             tail_merge: TailMerge::new(parts.merge, parts.earlier),
             view_limits: ViewLimits::default(),
+            forks: Default::default(),
+            first_writes: Default::default(),
             members: Default::default(),
             commit_timer: Default::default(),
             keys: parts.keys,
@@ -379,7 +386,11 @@ impl Writer {
     }
 
     pub fn append_unsent(&self, content: &MtrContent) -> Result<Lsn, WriteError> {
-        self.appender.append(self, content).inspect_err(|e| self.conditions.commit_failed(self, e))
+        let appended = match self.geometry.is_fork {
+            true => fork_writes::append(self, content),
+            false => self.appender.append(self, content),
+        };
+        appended.inspect_err(|e| self.conditions.commit_failed(self, e))
     }
 
     pub fn send(&self) {

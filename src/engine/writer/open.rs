@@ -15,15 +15,18 @@ use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
 use crate::engine::format::superblock::{Durability, Geometry, Superblock};
 use crate::engine::log::buffer::LogBuffer;
 use crate::engine::page::cache::Pages;
+use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::views::Reads;
 use crate::engine::quorum::cursors::{FenceCheck, QuorumState};
 use crate::engine::quorum::epochs::log_limit;
+use crate::engine::reader::parent::base_of;
 use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::open::{self, Opened, RecoveredState};
 use crate::engine::recovery::redo::redo_map;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::earlier_writes::{EarlierProcesses, EarlierWriters};
+use crate::engine::slot::fork_places;
 use crate::engine::slot::left_over;
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::{Azs, az_health, device_bytes, each_az};
@@ -45,7 +48,7 @@ use crate::engine::writer::replicator::{Replicator, ReplicatorParts};
 use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::tickets::{CommitStatus, CommitTickets, EndReason};
 use crate::engine::writer::{Writer, WriterParts};
-use crate::error::{CloseError, OpenError, ReplaceError, WriteError};
+use crate::error::{CloseError, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError};
 use crate::health::{DURABILITY, Gap, Health, Holder, SlotHealth};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::members::HandOverError;
@@ -86,6 +89,13 @@ pub(crate) struct OpenVolume {
 
 type CommitQueued = dyn Fn() -> Result<(), WriteError> + Send + Sync;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NewVolume {
+    Plain,
+    Clone,
+    Fork,
+}
+
 /// The parts that only a volume on real disks has.
 struct RealParts {
     azs: Azs,
@@ -107,16 +117,22 @@ impl std::fmt::Debug for OpenVolume {
 
 impl OpenVolume {
     pub fn create(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
-        OpenVolume::create_as(at, options, false)
+        OpenVolume::create_as(at, options, NewVolume::Plain)
     }
 
     /// Creates the volume of a clone. It is marked as unfinished until [`Writer::finish_clone`].
     pub fn create_clone(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
-        OpenVolume::create_as(at, options, true)
+        OpenVolume::create_as(at, options, NewVolume::Clone)
     }
 
-    fn create_as(at: &Placement, options: &Options, clone: bool) -> Result<OpenVolume, OpenError> {
+    /// Creates the volume of a named fork. It has no base until it is opened again.
+    pub fn create_fork(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
+        OpenVolume::create_as(at, options, NewVolume::Fork)
+    }
+
+    fn create_as(at: &Placement, options: &Options, kind: NewVolume) -> Result<OpenVolume, OpenError> {
         options.check()?;
+        let clone = kind == NewVolume::Clone;
         let volume = new_id()?;
         let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
         let (azs, locks) = new_directories(at, options, 1, clone)?;
@@ -127,13 +143,14 @@ impl OpenVolume {
             page_size: options.page_size,
             block_size: azs.block(),
             pg_size: options.pg_size,
+            is_fork: kind == NewVolume::Fork,
         };
         let locks = Mutex::new(locks);
         let create = if clone { open::create_clone::<Workers> } else { open::create::<Workers> };
         let opened = create(&workers, geometry, Durability::Dsync)?;
         // There was no earlier writer. It is told only now, so that the lock also proves that a volume was here.
         Locks::tell_quiet(&locks);
-        OpenVolume::assemble(opened, azs, workers, locks, options, false)?.begin_new(keyring, options)
+        OpenVolume::assemble(opened, azs, workers, locks, options, false, None)?.begin_new(keyring, options)
     }
 
     /// Gives a new volume its keys, page 0 and its history window.
@@ -141,7 +158,9 @@ impl OpenVolume {
         if let Some(keyring) = keyring {
             self.writer.rekey_to(&keyring).map_err(|e| refusal(format!("the keys could not be written: {e}")))?;
         }
-        self.make_root()?;
+        if !self.writer.geometry.is_fork {
+            self.make_root()?;
+        }
         self.set_window(options)?;
         Ok(self)
     }
@@ -163,6 +182,9 @@ impl OpenVolume {
         options.check_limit()?;
         if options.branch.is_some() {
             return Err(OpenError::Options("a branch can only be read: choose it first to write to it".into()));
+        }
+        if mode.heir.is_none() {
+            fork_places::make_missing(at);
         }
         let mut azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
         if let Some(fence) = azs.backup.fence.as_ref().filter(|_| !mode.is_clone) {
@@ -186,7 +208,14 @@ impl OpenVolume {
         // An heir leaves reclaiming to its background thread.
         let follows_kill = !opened.recovered.clean && heir.is_none();
         let Some((_, locks)) = locking.taken else { unreachable!("an open that succeeds has called for its lock") };
-        let handle = OpenVolume::assemble(opened, azs, workers, locks, options, heir.is_some())?;
+        if opened.geometry.is_fork && options.backup.is_some() {
+            return Err(OpenError::Options(NO_BACKUP_OF_FORK.into()));
+        }
+        let base = match heir {
+            Some(heir) => heir.reads.base(),
+            None => base_of(&opened.geometry, &azs, &workers.vault, options)?,
+        };
+        let handle = OpenVolume::assemble(opened, azs, workers, locks, options, heir.is_some(), base)?;
         let w = &*handle.writer;
         if w.vault().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.vault().is_locked() {
             let ended = w.checkpointer.wait(w, w.history_deadline(), || Ok((!w.keys.step(w)).then_some(())));
@@ -236,9 +265,20 @@ impl OpenVolume {
         }
     }
 
-    /// Its slots are in memory.
+    /// It is gone after its close.
     pub fn is_temporary(&self) -> bool {
         self.memory.is_some()
+    }
+
+    /// The directories in which its scratch forks have their files. None if they are in memory.
+    pub fn scratch_directories(&self) -> Vec<std::path::PathBuf> {
+        let Some(azs) = self.azs() else {
+            let slots = self.memory.iter().flat_map(|memory| &memory.slots.files);
+            return slots.step_by(2).filter_map(|files| Some(files.directory()?.into())).collect();
+        };
+        let live = self.writer.replicator().quorum().live();
+        let with_slot = (0..3).filter(|az| live.iter().any(|slot| slot.az() == *az));
+        with_slot.map(|az| azs.paths[az].clone()).collect()
     }
 
     /// Its directories; none if the disks are simulated, or the volume is temporary.
@@ -254,9 +294,10 @@ impl OpenVolume {
 
     /// A slot's directory.
     pub fn slot_path(&self, slot: Slot) -> std::path::PathBuf {
-        match &self.real {
-            Some(real) => real.azs.slot(slot),
-            None => format!("{}/slot-{slot}", self.io).into(),
+        match (&self.real, self.memory.as_ref().and_then(|memory| memory.slots.files[slot.index()].directory())) {
+            (Some(real), _) => real.azs.slot(slot),
+            (None, Some(directory)) => directory.into(),
+            (None, None) => format!("{}/slot-{slot}", self.io).into(),
         }
     }
 
@@ -354,6 +395,7 @@ impl OpenVolume {
         locks: Mutex<Locks>,
         options: &Options,
         is_heir: bool,
+        base: Option<Arc<ForkBase>>,
     ) -> Result<OpenVolume, OpenError> {
         let weak = Arc::new(std::sync::OnceLock::<std::sync::Weak<Writer>>::new());
         let bell = weak.clone();
@@ -385,6 +427,7 @@ impl OpenVolume {
         let files = az_files.clone();
         parts.earlier = Box::new(EarlierProcesses { azs: azs.clone(), previous, own: number, files });
         let writer = Arc::new(Writer::new(parts, engine));
+        writer.begin_with_base(base);
         writer.backup.hold_at_open(options, azs.backup.note.as_deref());
         if is_heir {
             writer.members.freed(0, Lsn(writer.checkpointer.redo.load(Ordering::Relaxed)), writer.opened_at);
@@ -485,6 +528,9 @@ impl OpenVolume {
     /// Waits until no thread has a file of the volume open, so that its disks can be unmounted. A disk may hang, so this
     /// takes [`FILES_CLOSED_MAX`] at most. `release` is called once the slots' files are closed.
     fn free_disks(&self, release: impl FnOnce()) {
+        if self.writer.reads.check_open().is_err() {
+            self.writer.reads.base.store(None);
+        }
         let Some(real) = &self.real else {
             release();
             return self.memory.iter().for_each(|memory| memory.free(&self.writer));

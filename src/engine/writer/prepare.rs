@@ -11,6 +11,7 @@ use crate::engine::format::sealed;
 use crate::engine::log::buffer::{AppendGuard, Headroom, Reservation, ReserveError};
 use crate::engine::page::cache::{PageHead, PageIndex, head_of};
 use crate::engine::page::cached::CachedPage;
+use crate::engine::page::fork_base::INHERITED;
 use crate::engine::page::overlay::PageVersion;
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::seal::sealer::Sealer;
@@ -544,6 +545,9 @@ fn plan_records(
         if let Some(last) = planned.iter_mut().rfind(|p| p.fields.page == page.0) {
             last.fields.original_lsn = moved.original_lsn;
         }
+    }
+    if content.copies_inherited {
+        planned.iter_mut().for_each(|p| p.fields.original_lsn = INHERITED);
     }
     Ok(planned)
 }

@@ -138,7 +138,8 @@ impl OpenVolume {
         to: &Placement,
         options: &Options,
     ) -> Result<Option<OpenVolume>, HistoryError> {
-        let Some(origin) = self.azs() else { return Ok(None) };
+        // A fork's segments have only a part of its pages.
+        let Some(origin) = self.azs().filter(|_| !self.writer.geometry.is_fork) else { return Ok(None) };
         options.check()?;
         let volume = new_id()?;
         let Some(beginning) = self.writer.beginning(volume, view.lsn()) else { return Ok(None) };

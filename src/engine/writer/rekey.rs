@@ -93,6 +93,7 @@ impl Writer {
     /// See [`Volume::rekey`](crate::Volume::rekey).
     pub fn rekey(&self, keys: &Keys) -> Result<(), HistoryError> {
         self.check_open()?;
+        self.check_keys_may_change()?;
         self.rekey_to(&Keyring::new(self.geometry.log, keys)?)?;
         *self.vault().user_keys.lock() = Some(keys.clone());
         Ok(())

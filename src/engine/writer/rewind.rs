@@ -5,13 +5,17 @@
 //! changed by checkpoints as well ([`RetentionChange`]).
 
 use crate::bugs::seeded_bug;
+use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::checkpoint::retention::{NAME_MAX, PINS_MAX, Pin, Retention};
 use crate::engine::page::views::ReadPoint;
+use crate::engine::snapshots::find::FoundState;
 use crate::engine::writer::Writer;
 use crate::engine::writer::checkpoint::Checkpoint;
 use crate::error::{HistoryError, ReadError};
 use crate::lsn::Lsn;
 use crate::options::Window;
+use crate::states::micros_of;
+use uuid::Uuid;
 
 /// A change of the retention that a checkpoint's manifest makes.
 pub(crate) enum RetentionChange {
@@ -22,6 +26,13 @@ pub(crate) enum RetentionChange {
     Undo,
     /// Drops all past states: a clone does not keep those of its origin.
     Alone(Window),
+    /// Pins a past state for a fork, or else the present one. It releases the states of `ended` forks on the way.
+    HoldFork {
+        fork: ForkPin,
+        state: Option<FoundState>,
+        ended: Vec<Uuid>,
+    },
+    ReleaseForks(Vec<Uuid>),
 }
 
 impl RetentionChange {
@@ -49,6 +60,21 @@ impl RetentionChange {
             }
             RetentionChange::Window(window) => past.window = window,
             RetentionChange::Alone(window) => past.drop_all_but_newest(window),
+            RetentionChange::HoldFork { fork, state, ended } => {
+                let mut new = pin(fork.encode());
+                if let Some(FoundState { moment, base }) = state {
+                    new = Pin {
+                        lsn: moment.lsn,
+                        wall_us: micros_of(moment.time),
+                        base: base.lsn,
+                        redo: base.redo,
+                        ..new
+                    };
+                }
+                past.release_forks(&ended);
+                past.hold_fork(new)?;
+            }
+            RetentionChange::ReleaseForks(ids) => past.release_forks(&ids),
             RetentionChange::Undo => {
                 // An older state before a rewind may be dropped for this one; a snapshot may not.
                 if past.pins.len() >= PINS_MAX {

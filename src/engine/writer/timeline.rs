@@ -144,7 +144,7 @@ impl Timeline {
     }
 
     /// Calls `look` with a finder of past states, while no log that they need can be freed.
-    fn look_back<R>(
+    pub fn look_back<R>(
         &self,
         w: &Writer,
         look: impl FnOnce(&StateFinder<'_>, u64) -> Result<R, HistoryError>,

@@ -267,7 +267,8 @@ impl Testbed {
 
     fn with(id: u128, reclaims: bool, zero_chunk: u64) -> Testbed {
         let id = uuid::Uuid::from_u128(id);
-        let geometry = Geometry { volume: id, log: id, page_size: PAGE as u32, block_size: 4096, pg_size: PG };
+        let geometry =
+            Geometry { volume: id, log: id, page_size: PAGE as u32, block_size: 4096, pg_size: PG, is_fork: false };
         Testbed(Arc::new(TestbedState {
             disks: Mutex::default(),
             model: Mutex::default(),

@@ -51,7 +51,7 @@ impl Scene {
         let (high, low) = (w.random.next(), w.random.next());
         let id = uuid::Uuid::from_u128(u128::from(high) << 64 | u128::from(low));
         let Options { page_size, pg_size, .. } = self.options;
-        Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size }
+        Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size, is_fork: false }
     }
 
     /// One event: a write becomes durable, a worker does a job, time passes, or a fault strikes.

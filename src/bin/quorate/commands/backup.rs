@@ -218,6 +218,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
              replaces them, and `quorate backup status` tells when the bucket has none",
         );
     }
+    crate::commands::forks::note_left_out(volume, "backed up: clone a fork to keep it");
     let options = telling_of(ctx, *once, Some(volume.clone()));
     let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());

@@ -6,7 +6,7 @@ pub mod contents;
 pub mod log;
 
 use crate::cli_error::CliError;
-use crate::commands::history;
+use crate::commands::{forks, history};
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::misnamed;
@@ -84,6 +84,7 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
     if let Some(text) = history::info_line(&health.history) {
         line("history", text)?;
     }
+    forks::info_line(reader).map_or(Ok(()), |text| line("forks", text))?;
     for (i, az) in health.azs.iter().enumerate() {
         line(&format!("AZ {i}"), format!("{}  {}", az.path.display(), render_az(az)))?;
     }
@@ -191,6 +192,7 @@ fn facts(reader: &Reader, health: &Health) -> Value {
         "upstream": health.upstream.as_ref().map(|u| json!({ "url": u.url, "follows": u.follows,
             "trouble": u.trouble, "caught_up": health.caught_up.map(render::rfc3339) })),
         "status": check::word(health.severity()), "conditions": check::facts(&health.conditions),
+        "is_fork": reader.is_fork(), "forks": reader.forks().iter().map(forks::facts).collect::<Vec<_>>(),
         "contents": contents::facts(reader),
     })
 }

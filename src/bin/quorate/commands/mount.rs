@@ -39,9 +39,10 @@ pub fn with_store(
 
 /// Mount the stored files as a file system
 ///
-/// It runs until it is stopped, or the directory is unmounted.
+/// It runs until it is stopped, or the directory is unmounted. With --scratch or --at it mounts a scratch fork, also beside a
+/// writer: its files can be changed, and the changes end with the mount.
 #[derive(clap::Args)]
-#[command(after_help = examples(&["quorate mount db /mnt/db"]))]
+#[command(after_help = examples(&["quorate mount db /mnt/db", "quorate mount db /mnt/monday --at monday"]))]
 pub struct MountArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
@@ -52,12 +53,18 @@ pub struct MountArguments {
     /// Let the kernel cache the tables and indexes of a PostgreSQL with the usual pages of 8 KiB
     #[arg(long)]
     cache_postgres: bool,
+    /// Mount a scratch fork of the newest state
+    #[arg(long)]
+    scratch: bool,
+    /// Mount a scratch fork of a past state: a snapshot's name, an LSN, or a time (see `backtrack --help`)
+    #[arg(long, value_name = "RESTORE_POINT")]
+    at: Option<String>,
 }
 
 #[cfg(feature = "mount")]
 pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
-    let MountArguments { volume: ref path, ref directory, cache, cache_postgres } = *arguments;
-    with_store(ctx, path, memory::cache(cache, 4), |ctx, store| {
+    let MountArguments { volume: ref path, ref directory, cache, cache_postgres, scratch, ref at } = *arguments;
+    let serve = |ctx: &Context, store: &Store| {
         let mut signals = stop_signals(&[])?;
         let waiting = signals.handle();
         let mount = Mount::new(store, directory, move |notice| match notice {
@@ -73,7 +80,14 @@ pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
         ctx.print(json!({ "mounted": at }), format_args!("mounted at {at}; stop with Ctrl-C, or unmount it"))?;
         signals.forever().next();
         Ok(mount.unmount()?)
-    })
+    };
+    let cache = memory::cache(cache, 4);
+    if scratch || at.is_some() {
+        // Dropping the fork closes it, and leaves out the freeing of pages that nobody will read.
+        serve(&ctx, &ctx.scratch_fork(path, at.as_deref(), cache)?)
+    } else {
+        with_store(ctx, path, cache, serve)
+    }
 }
 
 #[cfg(not(feature = "mount"))]

@@ -29,7 +29,7 @@ pub fn harm(command: &CliCommand) -> Harm {
         C::Forget(_) => Harm::Always("delete a snapshot"),
         C::Choose(_) => Harm::Always("set the other histories aside"),
         C::Import(_) | C::Put(_) | C::Load(_) | C::Sqlite(_) => Harm::Sometimes,
-        C::Window(_) | C::Backtrack(_) | C::Settings(_) => Harm::Sometimes,
+        C::Window(_) | C::Fork(_) | C::Backtrack(_) | C::Settings(_) => Harm::Sometimes,
         C::Key { what } => match what {
             KeyCommand::Set { .. } => Harm::Sometimes,
             KeyCommand::New { .. } | KeyCommand::List { .. } | KeyCommand::Export { .. } => Harm::Never,
@@ -48,7 +48,7 @@ pub fn harm(command: &CliCommand) -> Harm {
         // The protection does not reach the programs that use a mount or a server.
         C::Mount(_) | C::Server(_) => Harm::Never,
         // These only read.
-        C::Ls(_) | C::Export(_) | C::Tables(_) | C::Get(_) | C::Scan(_) | C::Dump(_) => Harm::Never,
+        C::Ls(_) | C::Export(_) | C::Tables(_) | C::Get(_) | C::Scan(_) | C::Dump(_) | C::Forks(_) => Harm::Never,
         C::Snapshots(_) | C::Diff(_) | C::History(_) | C::Info(_) | C::Log(_) | C::Branches(_) => Harm::Never,
         // These keep every state that could be read before.
         C::Snapshot(_) | C::Verify(_) | C::Repair(_) | C::Scrub(_) | C::Compact(_) => Harm::Never,

@@ -9,8 +9,8 @@ pub mod upkeep;
 pub mod verify;
 
 use crate::cli_error::{CliError, SecondTry};
-use crate::commands::info;
 use crate::commands::info::check;
+use crate::commands::{forks, info};
 use crate::context::{CHANGE_MAX, Context, close, warn};
 use crate::help::examples;
 use crate::input::shared::{DAY, VOLUME};
@@ -79,6 +79,7 @@ impl RepairFindings {
 ///
 /// Exit status 0 means that all six copies are complete ("whole"). If another process has the volume open for writing,
 /// that process does the repair, and this command reports what is left. With --wait it has all copies compared now.
+/// Then each named fork is repaired.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate repair /disk-a/db,/disk-b/db,/disk-c/db",
@@ -105,6 +106,10 @@ pub fn repair(ctx: &Context, arguments: &RepairArguments) -> Result<(), CliError
     upstream.iter().try_for_each(|url| set_upstream(ctx, path, url))?;
     let start = Instant::now();
     let left = || timeout.saturating_sub(start.elapsed());
+    forks::and_on_forks(ctx, path, &|path| repair_one(ctx, path, wait, &left))
+}
+
+fn repair_one(ctx: &Context, path: &VolumePath, wait: bool, left: &dyn Fn() -> Duration) -> Result<(), CliError> {
     let mut unheard_since = None;
     ctx.across_writers(path, SecondTry::MayRepeat, || {
         let Some(writer) = ctx.running_writer(path)? else { return scrub_and_repair(ctx, path, "repair", left()) };
@@ -157,6 +162,10 @@ pub struct ScrubArguments {
 /// `quorate scrub`: compares all copies now, in the process that has the volume open for writing, or else in this one.
 pub fn scrub(ctx: &Context, arguments: &ScrubArguments) -> Result<(), CliError> {
     let ScrubArguments { volume: path } = arguments;
+    forks::and_on_forks(ctx, path, &|path| scrub_one(ctx, path))
+}
+
+fn scrub_one(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     ctx.across_writers(path, SecondTry::MayRepeat, || {
         let Some(writer) = ctx.running_writer(path)? else {
             return scrub_and_repair(ctx, path, "scrub", Duration::MAX);

@@ -1,23 +1,29 @@
-//! Puts a temporary volume together: the writer of every volume, over six slots in memory.
+//! Puts a temporary volume or a scratch fork together: the writer of every volume, over six slots that end with it.
 
-use crate::engine::disk::Fleet;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::memory_files::MemoryFiles;
+use crate::engine::disk::unnamed_files::UnnamedFiles;
 use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
+use crate::engine::disk::{Fleet, TemporaryDir};
 use crate::engine::format::superblock::{Durability, Geometry};
+use crate::engine::page::fork_base::ForkBase;
 use crate::engine::recovery::open::create;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::seal::vault::Vault;
 use crate::engine::slot::in_memory::{MemoryDisk, MemorySlots};
+use crate::engine::slot::placement::io_at;
 use crate::engine::writer::clock::SystemClock;
 use crate::engine::writer::open::{OpenVolume, build, new_id};
 use crate::engine::writer::{Writer, background};
 use crate::error::OpenError;
-use crate::lsn::{SLOTS, format};
+use crate::lsn::{SLOTS, Slot, format};
 use crate::memory;
 use crate::options::Options;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
+use uuid::Uuid;
 
 /// The parts that only a temporary volume has.
 pub(super) struct MemoryParts {
@@ -40,25 +46,59 @@ impl MemoryParts {
 impl OpenVolume {
     /// See [`Volume::temporary_with`](crate::Volume::temporary_with).
     pub fn temporary(options: &Options) -> Result<OpenVolume, OpenError> {
+        OpenVolume::ending_with_process(new_id()?, None, &[], options)
+    }
+
+    /// Opens a scratch fork, whose slots take turns in the directories. Without any they are in memory.
+    pub fn scratch_fork(
+        id: Uuid,
+        base: ForkBase,
+        directories: &[PathBuf],
+        options: &Options,
+    ) -> Result<OpenVolume, OpenError> {
+        OpenVolume::ending_with_process(id, Some(Arc::new(base)), directories, options)
+    }
+
+    fn ending_with_process(
+        volume: Uuid,
+        base: Option<Arc<ForkBase>>,
+        directories: &[PathBuf],
+        options: &Options,
+    ) -> Result<OpenVolume, OpenError> {
         options.check()?;
-        // The six copies take half of the memory at most, or the least that a log needs.
-        let most = (memory::limit() / 2 / SLOTS as u64).max(2 * format::EXTENT);
-        let options = &options.clone().max_bytes(options.max_bytes.min(most)).zero_ahead(false);
-        let volume = new_id()?;
+        // In memory the six copies take half of it at most, or the least that a log needs.
+        let in_memory = (memory::limit() / 2 / SLOTS as u64).max(2 * format::EXTENT);
+        let most = if directories.is_empty() { options.max_bytes.min(in_memory) } else { options.max_bytes };
+        let options = &options.clone().max_bytes(most).zero_ahead(false);
         let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
-        let slots = Arc::new(MemorySlots { vault: Vault::new(options), ..MemorySlots::default() });
+        let mut files = Slot::ALL.map(|_| Arc::new(MemoryFiles::default()) as Arc<dyn TemporaryDir>);
+        for (i, files) in files.iter_mut().enumerate().filter(|_| !directories.is_empty()) {
+            let directory = &directories[i * directories.len() / SLOTS];
+            *files = Arc::new(UnnamedFiles::new(directory).map_err(io_at(directory))?);
+        }
+        let vault = Vault::new(options);
+        let slots = Arc::new(MemorySlots { files, vault, meters: Default::default(), completions: Default::default() });
         let Options { page_size, pg_size, .. } = *options;
-        let geometry = Geometry { volume, log: volume, page_size, block_size: format::BLOCK_MIN as u32, pg_size };
+        let geometry = Geometry {
+            volume,
+            log: volume,
+            page_size,
+            block_size: format::BLOCK_MIN as u32,
+            pg_size,
+            is_fork: base.is_some(),
+        };
         let opened = create(&*slots, geometry, Durability::Dsync)?;
         let disk = Box::new(MemoryDisk::start(slots.clone(), pg_size).map_err(no_thread)?);
         let (parts, replicator) = build(opened, slots.dirs(), disk, Arc::new(SystemClock::new()), options);
         let writer = Arc::new(Writer::new(parts, replicator));
+        writer.begin_with_base(base);
         writer.backup.hold_at_open(options, None);
         let weak = Arc::downgrade(&writer);
         slots.completions.hook.get_or_init(|| Box::new(move || weak.upgrade().iter().for_each(|w| w.pump())));
         writer.pump();
 
-        let mut handle = OpenVolume::without_directories(writer.clone(), "memory", 0);
+        let io = if directories.is_empty() { "memory" } else { "unnamed files" };
+        let mut handle = OpenVolume::without_directories(writer.clone(), io, 0);
         let surroundings = handle.surroundings();
         let (guard, background) = WorkEnd::new();
         handle.memory = Some(MemoryParts { slots, background });

@@ -39,6 +39,7 @@ pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     let CloneArguments { volume: origin, target, at } = arguments;
     let lsn = Volume::in_new_directory(&target.0, || make_clone(ctx, origin, target, at.as_deref()))?.0;
     let id = Volume::open_read_only(target.0.clone(), &ctx.options)?.health().volume.to_string();
+    crate::commands::forks::note_left_out(origin, "cloned");
     ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))
 }
 

@@ -50,6 +50,7 @@ pub fn run(ctx: &Context, arguments: &ReplaceArguments) -> Result<(), CliError> 
     let old = reader.replace(Slot(slot), directory)?;
     drop(reader);
     print_replaced(ctx, slot, directory, old.as_deref())?;
+    crate::commands::forks::note_left_out(path, "moved: run this for each, with `--fork NAME` and another directory");
     match writer {
         Some(writer) if !wait_until_used(ctx, path, slot) => {
             let timeout = render::duration(WRITER_TIMEOUT);

@@ -2,6 +2,7 @@
 //! tables and files. It changes no copy. Damage that it finds becomes a condition.
 
 use crate::cli_error::CliError;
+use crate::commands::forks;
 use crate::commands::info::check::mkdir_hint;
 use crate::context::{Context, warn};
 use crate::help::examples;
@@ -18,7 +19,8 @@ const NEWER_STATES_MAX: usize = 3;
 
 /// Check all six copies, and change none
 ///
-/// It checks every record, compares the copies, and reads every page. Damage is recorded as a condition.
+/// It checks every record, compares the copies, and reads every page. Damage is recorded as a condition. Then it
+/// checks each named fork.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate verify db"]))]
 pub struct VerifyArguments {
@@ -28,7 +30,10 @@ pub struct VerifyArguments {
 
 /// `quorate verify`: prints each difference, and succeeds only if there is none.
 pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
-    let VerifyArguments { volume: path } = arguments;
+    forks::and_on_forks(ctx, &arguments.volume, &|path| verify(ctx, path))
+}
+
+fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let reader = ctx.open_state(path)?;
     let verification = reader.verify();
     let health = reader.health();

@@ -1,0 +1,177 @@
+//! The commands `fork` and `forks`, the global flag `--fork`, and the part of other commands that concerns forks.
+
+use crate::cli_error::CliError;
+use crate::commands::protection::Protection;
+use crate::context::{Context, note, warn};
+use crate::help::examples;
+use crate::input::past_state;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::output::render;
+use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::{Arg, Command};
+use quorate::{Fork, ForkError, Reader};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// Make a writable fork of a state, without a copy; or remove one
+///
+/// A fork reads the volume's state for all that it has not written, and keeps six copies of its own writes. Other commands
+/// work on it with `--fork NAME`. The volume holds that state until the fork is removed.
+#[derive(clap::Args)]
+#[command(after_help = examples(&[
+    "quorate fork db trial --at monday",
+    "quorate ls db --fork trial",
+    "quorate fork db trial --remove",
+]))]
+pub struct ForkArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The name of the fork: up to 64 letters, digits, `.`, `_` and `-`
+    name: String,
+    /// A snapshot's name, an LSN, or a time: see `backtrack --help` [default: the newest state]
+    #[arg(long, value_name = "RESTORE_POINT")]
+    at: Option<String>,
+    /// Remove the fork, with all that it has written
+    #[arg(long, conflicts_with = "at")]
+    remove: bool,
+}
+
+pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
+    let ForkArguments { volume: path, name, at, remove } = arguments;
+    path.0.fork(name).map_err(CliError::usage)?;
+    let reader = ctx.open_reader(path)?;
+    if *remove {
+        Protection::read(ctx, path)?.check("remove a fork")?;
+        reader.remove_fork(name, &ctx.options)?;
+        return ctx.print(json!({ "removed": name }), format_args!("removed the fork {name}"));
+    }
+    let point = at.as_deref().map(|text| past_state::find(&reader, text)).transpose()?.map(|found| found.point);
+    let fork = reader.create_fork(name, point, &ctx.options)?;
+    ctx.print(facts(&fork), format_args!("forked the state at LSN {}; use it with --fork {name}", fork.lsn))
+}
+
+/// List the forks, with the space that their own writes take
+///
+/// The log that a fork holds of the volume is counted when reclaiming meets it. `compact` brings the count up to date.
+#[derive(clap::Args)]
+#[command(after_help = examples(&["quorate forks db"]))]
+pub struct ForksArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+}
+
+pub fn list(ctx: &Context, arguments: &ForksArguments) -> Result<(), CliError> {
+    let forks = ctx.open_reader(&arguments.volume)?.forks();
+    for fork in &forks {
+        let own = match fork.device_bytes {
+            None => "in unnamed files".into(),
+            Some(0) => "its files are missing".into(),
+            Some(bytes) => format!("{} on the disks", render::bytes(bytes)),
+        };
+        let held = format!("holds {}", render::bytes(fork.held));
+        let time = render::time_column(fork.time);
+        let name = fork.name.as_deref().unwrap_or("(scratch)");
+        ctx.print(facts(fork), format_args!("{:>16}  {time}  {own:23}  {held:16}  {name}", fork.lsn.0))?;
+    }
+    warn_of_unfinished(&arguments.volume, &forks);
+    Ok(())
+}
+
+pub fn facts(fork: &Fork) -> Value {
+    json!({ "fork": fork.name, "lsn": fork.lsn.0, "time": render::rfc3339(fork.time), "held": fork.held,
+        "device_bytes": fork.device_bytes })
+}
+
+/// The line of `info`, if the volume is a fork or has some.
+pub fn info_line(reader: &Reader) -> Option<String> {
+    let forks = reader.forks();
+    let scratch = forks.iter().filter(|fork| fork.name.is_none()).count();
+    let names: Vec<String> = forks.into_iter().filter_map(|fork| fork.name).collect();
+    let parts = [
+        reader.is_fork().then(|| "this is one: the copies and the space here are those of its own writes".into()),
+        (scratch > 0).then(|| render::count(scratch as u64, "scratch fork")),
+        (!names.is_empty()).then(|| format!("{}: `--fork NAME` shows the state of their copies", names.join(", "))),
+    ];
+    parts.into_iter().flatten().reduce(|all, part| format!("{all}; {part}"))
+}
+
+/// The names of the forks that have a directory. It needs no key.
+pub fn on_disks(path: &VolumePath) -> BTreeSet<String> {
+    let any = path.0.fork("any").map(|fork| fork.paths().to_vec()).unwrap_or_default();
+    let entries = any.iter().filter_map(|fork| fork.parent()?.read_dir().ok()).flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| path.0.fork(name).is_ok()).collect()
+}
+
+fn warn_of_unfinished(path: &VolumePath, forks: &[Fork]) {
+    for name in on_disks(path).iter().filter(|name| !forks.iter().any(|fork| fork.name.as_ref() == Some(name))) {
+        warn(format!(
+            "the fork {name} was not made or removed to the end: `quorate fork VOLUME {name} --remove` deletes it"
+        ));
+    }
+}
+
+/// Tells that a command leaves the named forks out. `what` ends the sentence "they are not".
+pub fn note_left_out(path: &VolumePath, what: &str) {
+    let names = Vec::from_iter(on_disks(path));
+    if !names.is_empty() {
+        note(format!("the volume has forks ({}), and they are not {what}", names.join(", ")));
+    }
+}
+
+/// The directories of a named fork, if it has any.
+fn existing(path: &VolumePath, name: &str) -> Result<VolumePath, ForkError> {
+    let fork = path.0.fork(name)?;
+    // The open tells why a directory cannot be seen.
+    let may_exist = fork.paths().iter().any(|az| !matches!(az.try_exists(), Ok(false)));
+    if may_exist { Ok(VolumePath(fork)) } else { Err(ForkError::Missing(name.into())) }
+}
+
+/// Runs `work` on a volume, and then on each of its named forks. It fails if one of them does.
+pub fn and_on_forks(
+    ctx: &Context,
+    path: &VolumePath,
+    work: &dyn Fn(&VolumePath) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let result = work(path);
+    // `work` has told why a volume cannot be read.
+    let Ok(reader) = quorate::Volume::open_read_only(path.0.clone(), &ctx.options) else { return result };
+    let mut names = on_disks(path);
+    if reader.health().sealing.is_none_or(|sealing| sealing.unlocked) {
+        let forks = reader.forks();
+        warn_of_unfinished(path, &forks);
+        names = forks.into_iter().filter_map(|fork| fork.name).collect();
+    }
+    drop(reader);
+    let mut failures = Vec::new();
+    for name in names {
+        ctx.print(json!({ "fork": name }), format_args!("fork {name}:"))?;
+        let lost =
+            format!("its files are missing, as after a restore: `quorate fork VOLUME {name} --remove` forgets it");
+        let done =
+            existing(path, &name).map_err(|_| CliError::new(lost)).and_then(|fork| and_on_forks(ctx, &fork, work));
+        if let Err(e) = done {
+            failures.push(format!("fork {name}: {}", if e.message.is_empty() { "see above" } else { &e.message }));
+        }
+    }
+    match result {
+        Ok(()) if !failures.is_empty() => Err(CliError::new(failures.join("; "))),
+        result => {
+            failures.into_iter().for_each(warn);
+            result
+        }
+    }
+}
+
+/// Makes the argument VOLUME of all commands stand for a fork of that volume.
+pub fn naming_fork(command: Command, name: &str) -> Command {
+    let of_fork = |arg: Arg| {
+        let name = name.to_string();
+        let parse = move |text: std::ffi::OsString| match VolumePath::parse(&text)? {
+            volume if volume.url().is_some() => Err("a backup has no forks: leave --fork out".to_string()),
+            volume => existing(&volume, &name).map_err(|e| e.to_string()),
+        };
+        if arg.get_id() == "volume" { arg.value_parser(OsStringValueParser::new().try_map(parse)) } else { arg }
+    };
+    command.mut_args(of_fork).mut_subcommands(|inner| naming_fork(inner, name))
+}

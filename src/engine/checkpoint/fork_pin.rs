@@ -1,0 +1,95 @@
+//! The pin by which a volume holds the state that a fork began with.
+//!
+//! Its name begins with a control character, which that of no snapshot has. So releases that know no forks keep the
+//! state, too.
+
+use crate::engine::checkpoint::retention::{PINS_MAX, Pin, Retention};
+use crate::error::HistoryError;
+use uuid::Uuid;
+
+const PREFIX: char = '\u{1}';
+/// Pins that forks leave to snapshots and rewinds.
+const PINS_LEFT: usize = 32;
+
+/// Names the fork of a pin.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ForkPin {
+    /// The identity of the fork's volume.
+    pub id: Uuid,
+    /// None for a scratch fork.
+    pub name: Option<String>,
+}
+
+impl ForkPin {
+    pub fn encode(&self) -> String {
+        format!("{PREFIX}{} {}", self.id, self.name.as_deref().unwrap_or_default())
+    }
+
+    /// None if it is the name of another pin.
+    pub fn decode(text: &str) -> Option<ForkPin> {
+        let (id, name) = text.strip_prefix(PREFIX)?.split_once(' ')?;
+        Some(ForkPin { id: id.parse().ok()?, name: (!name.is_empty()).then(|| name.into()) })
+    }
+}
+
+impl Pin {
+    pub fn is_snapshot(&self) -> bool {
+        !self.is_undo() && !self.name.starts_with(PREFIX)
+    }
+}
+
+impl Retention {
+    /// The pins of forks, oldest first.
+    pub fn forks(&self) -> impl Iterator<Item = (ForkPin, &Pin)> {
+        self.pins.iter().filter_map(|pin| Some((ForkPin::decode(&pin.name)?, pin)))
+    }
+
+    /// Adds the pin of a fork, unless it is there. A pin with an address must be of a state that is kept.
+    pub fn hold_fork(&mut self, pin: Pin) -> Result<(), HistoryError> {
+        if self.pins.iter().any(|other| other.name == pin.name) {
+            return Ok(());
+        }
+        if !pin.redo.is_none() && !self.can_restore(pin.redo, pin.lsn) {
+            let oldest = self.bases.first().map_or(pin.lsn, |base| base.redo);
+            return Err(HistoryError::NotKept { what: format!("LSN {}", pin.lsn), oldest });
+        }
+        if self.pins.len() >= PINS_MAX - PINS_LEFT {
+            return Err(HistoryError::TooManyForks(self.pins.len()));
+        }
+        self.pins.push(pin);
+        Ok(())
+    }
+
+    pub fn release_forks(&mut self, ids: &[Uuid]) {
+        self.pins.retain(|pin| ForkPin::decode(&pin.name).is_none_or(|fork| !ids.contains(&fork.id)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::checkpoint::retention::RestoreBase;
+    use crate::lsn::Lsn;
+
+    fn pin(id: u128, name: Option<&str>, redo: u64) -> Pin {
+        let name = ForkPin { id: Uuid::from_u128(id), name: name.map(String::from) }.encode();
+        Pin { name, lsn: Lsn(redo), wall_us: 0, age_us: 0, base: Lsn::NONE, redo: Lsn(redo) }
+    }
+
+    #[test]
+    fn a_fork_holds_only_a_kept_state_and_leaves_pins_to_others() {
+        let mut past =
+            Retention { bases: vec![RestoreBase { redo: Lsn(8192), ..Default::default() }], ..Default::default() };
+        assert!(matches!(past.hold_fork(pin(1, None, 4096)), Err(HistoryError::NotKept { .. })));
+        for again in [pin(1, Some("trial"), 8192), pin(1, Some("trial"), 8192), pin(2, None, 0)] {
+            past.hold_fork(again).unwrap();
+        }
+        assert_eq!(past.pins[0].name, "\u{1}00000000-0000-0000-0000-000000000001 trial");
+        assert_eq!(past.forks().map(|(fork, _)| fork.name).collect::<Vec<_>>(), [Some("trial".into()), None]);
+        assert!(past.snapshot(&past.pins[0].name).is_none());
+        let refused = (3..).find(|id| past.hold_fork(pin(*id, None, 0)).is_err());
+        assert_eq!(refused, Some(225));
+        past.release_forks(&(2..300).map(Uuid::from_u128).collect::<Vec<_>>());
+        assert_eq!(past.pins.len(), 1);
+    }
+}

@@ -1,0 +1,157 @@
+//! A slot of a scratch fork. Its segments are files without names, which the kernel deletes when the process ends.
+//! Nothing outlives the process, so nothing is flushed.
+
+use crate::engine::disk::memory_files::MemoryFiles;
+use crate::engine::disk::{SlotDir, TemporaryDir};
+use crate::engine::format::file_name::FileName;
+use parking_lot::RwLock;
+use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate};
+use rustix::io::Errno;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The free bytes of a disk that are left to the parent.
+const LEFT_FREE: u64 = 16 << 20;
+
+pub(crate) struct UnnamedFiles {
+    /// The segments lie on its file system.
+    directory: PathBuf,
+    segments: RwLock<BTreeMap<FileName, Arc<File>>>,
+    /// Claims and superblocks.
+    others: MemoryFiles,
+}
+
+fn is_segment(name: FileName) -> bool {
+    matches!(name, FileName::Segment(_))
+}
+
+fn unnamed_file(directory: &Path) -> io::Result<File> {
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::EXCL | OFlags::CLOEXEC;
+    match rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR) {
+        Err(Errno::OPNOTSUPP) => {
+            Err(io::Error::other("a scratch fork needs a file system with O_TMPFILE; make a named fork"))
+        }
+        opened => Ok(opened?.into()),
+    }
+}
+
+impl UnnamedFiles {
+    /// Fails if this process can make no file in the directory.
+    pub fn new(directory: &Path) -> io::Result<UnnamedFiles> {
+        let first = (FileName::Segment(0), Arc::new(unnamed_file(directory)?));
+        Ok(UnnamedFiles {
+            directory: directory.into(),
+            segments: RwLock::new([first].into()),
+            others: MemoryFiles::default(),
+        })
+    }
+
+    fn segment(&self, name: FileName) -> io::Result<Arc<File>> {
+        Ok(self.segments.read().get(&name).ok_or(io::ErrorKind::NotFound)?.clone())
+    }
+
+    /// Only the thread of the slots makes files.
+    fn segment_or_new(&self, name: FileName) -> io::Result<Arc<File>> {
+        self.segment(name).or_else(|_| {
+            let file = Arc::new(unnamed_file(&self.directory)?);
+            self.segments.write().insert(name, file.clone());
+            Ok(file)
+        })
+    }
+}
+
+impl TemporaryDir for UnnamedFiles {
+    fn bytes(&self) -> u64 {
+        let segments: Vec<_> = self.segments.read().values().cloned().collect();
+        segments.iter().filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum()
+    }
+
+    fn clear(&self) {
+        self.segments.write().clear();
+        self.others.clear();
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        Some(&self.directory)
+    }
+}
+
+/// A file system without `fallocate` allocates when it writes, and frees a file as a whole.
+fn unless_unsupported(result: rustix::io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+        other => Ok(other?),
+    }
+}
+
+impl SlotDir for UnnamedFiles {
+    fn list(&self) -> io::Result<Vec<FileName>> {
+        let others = self.others.list()?;
+        // The first segment is made ahead, and a slot without a superblock must be blank.
+        let segments: Vec<FileName> = self.segments.read().keys().copied().filter(|_| !others.is_empty()).collect();
+        Ok([segments, others].concat())
+    }
+
+    fn create_new(&self, name: FileName) -> io::Result<()> {
+        if is_segment(name) { self.segment_or_new(name).map(drop) } else { self.others.create_new(name) }
+    }
+
+    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
+        if !is_segment(name) {
+            return self.others.read(name, offset, most);
+        }
+        let file = self.segment(name)?;
+        let mut bytes = vec![0; file.metadata()?.len().saturating_sub(offset).min(most as u64) as usize];
+        file.read_exact_at(&mut bytes, offset)?;
+        Ok(bytes)
+    }
+
+    fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        match is_segment(name) {
+            true => self.segment_or_new(name)?.write_all_at(bytes, offset),
+            false => self.others.write_at(name, offset, bytes),
+        }
+    }
+
+    fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
+        if !is_segment(name) {
+            return self.others.allocate(name, offset, len);
+        }
+        let file = self.segment_or_new(name)?;
+        let disk = rustix::fs::fstatvfs(&file)?;
+        // The other five slots may lie on the same disk.
+        if disk.f_bavail.saturating_mul(disk.f_frsize) < LEFT_FREE.saturating_add(len.saturating_mul(8)) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        unless_unsupported(fallocate(&file, FallocateFlags::empty(), offset, len))
+    }
+
+    fn zero(&self, _: FileName, _: u64, _: usize) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn flush(&self, name: FileName) -> io::Result<()> {
+        if is_segment(name) { self.segment(name).map(drop) } else { self.others.flush(name) }
+    }
+
+    fn drain(&self, name: FileName) -> io::Result<()> {
+        self.flush(name)
+    }
+
+    fn punch(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
+        if !is_segment(name) {
+            return self.others.punch(name, offset, len);
+        }
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        unless_unsupported(fallocate(&self.segment(name)?, flags, offset, len))
+    }
+
+    fn remove(&self, name: FileName) -> io::Result<()> {
+        self.segments.write().remove(&name);
+        self.others.remove(name)
+    }
+}

@@ -1,0 +1,210 @@
+//! The reading side of a fork: a page without a record in the fork's own log is read from its parent's state.
+//!
+//! | page ids | are |
+//! |---|---|
+//! | below the parent's next id | the parent's, until the fork writes or frees them |
+//! | the next ones | *marks*: a byte for each id above, which is 1 once the fork has freed that page |
+//! | all higher ones | allocated by the fork |
+
+use crate::engine::page::views::{ReadPoint, Reads};
+use crate::error::ReadError;
+use crate::lsn::{Lsn, PageId};
+use crate::page::Page;
+use std::any::Any;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The version of every page that a fork has from its parent. It is older than all versions in a log.
+pub(crate) const INHERITED: Lsn = Lsn(8);
+
+/// The state that a fork began with.
+pub(crate) struct ForkBase {
+    state: ReadPoint,
+    /// No page of the state has this id, or a higher one.
+    end: u64,
+    page_size: u64,
+    /// Why the parent does not hold the state, if it does not.
+    pub unheld: Option<String>,
+    /// Tells the parent that the fork is in use, until it is dropped.
+    _hold: Box<dyn Any + Send + Sync>,
+}
+
+impl ForkBase {
+    /// `next_page` is above all pages that the parent's own log has in this state.
+    pub fn new(state: ReadPoint, next_page: u64, hold: impl Any + Send + Sync) -> ForkBase {
+        let end = next_page.max(state.reads().base().map_or(1, |base| base.marks().end));
+        let page_size = state.reads().pages.reader.page_size().into();
+        ForkBase { state, end, page_size, unheld: None, _hold: Box::new(hold) }
+    }
+
+    pub fn state(&self) -> &ReadPoint {
+        &self.state
+    }
+
+    /// The ids of the pages with the marks.
+    pub fn marks(&self) -> Range<u64> {
+        self.end..self.end + self.end.div_ceil(self.page_size)
+    }
+
+    /// The page and the offset of a page's mark. None if the parent cannot have the page.
+    pub fn mark_of(&self, page: PageId) -> Option<(PageId, usize)> {
+        (page.0 < self.end).then(|| (PageId(self.end + page.0 / self.page_size), (page.0 % self.page_size) as usize))
+    }
+
+    /// Whether the parent's page counts while the fork has no record of it. `read` reads a page of the fork.
+    pub fn shows(&self, page: PageId, read: impl FnOnce(PageId) -> Result<Page, ReadError>) -> Result<bool, ReadError> {
+        let Some((marks, at)) = self.mark_of(page) else { return Ok(false) };
+        Ok(found(read(marks))?.is_none_or(|marks| marks[at] == 0))
+    }
+
+    /// Whether the parent has the page.
+    pub fn has(&self, page: PageId) -> Result<bool, ReadError> {
+        self.state.has(page).map_err(of_parent)
+    }
+
+    /// The parent's page.
+    pub fn read(&self, page: PageId) -> Result<Page, ReadError> {
+        Ok(Page::new(page, INHERITED, self.state.read(page).map_err(of_parent)?.into_bytes()))
+    }
+
+    /// The pages whose marks differ between two states, in one page of marks.
+    pub fn differing(&self, marks: PageId, one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, ReadError> {
+        let both = [found(one.read(marks))?, found(other.read(marks))?];
+        let differs = |at: &u64| {
+            let [one, other] = both.each_ref().map(|page| page.as_ref().map_or(0, |page| page[*at as usize]));
+            one != other
+        };
+        let first = (marks.0 - self.end) * self.page_size;
+        Ok((0..self.page_size).filter(differs).map(|at| PageId(first + at)).collect())
+    }
+}
+
+fn found(read: Result<Page, ReadError>) -> Result<Option<Page>, ReadError> {
+    match read {
+        Err(ReadError::NoSuchPage(_)) => Ok(None),
+        page => page.map(Some),
+    }
+}
+
+/// A new view of the fork would not help, as it does after these errors of its own.
+fn of_parent(e: ReadError) -> ReadError {
+    if matches!(e, ReadError::ReadPointGone(_) | ReadError::Closed) { ReadError::ParentGone } else { e }
+}
+
+impl Reads {
+    /// None if the volume is no fork, or is closed.
+    pub fn base(&self) -> Option<Arc<ForkBase>> {
+        self.base.load_full()
+    }
+
+    /// Reads a page of which the volume has no record. `read` reads another page of the same state.
+    #[cold]
+    pub(super) fn read_inherited(
+        &self,
+        page: PageId,
+        read: &dyn Fn(PageId) -> Result<Page, ReadError>,
+    ) -> Result<Page, ReadError> {
+        match self.base() {
+            Some(base) if base.shows(page, read)? => base.read(page),
+            Some(_) => Err(ReadError::NoSuchPage(page)),
+            None => self.check_not_detached().and(Err(ReadError::NoSuchPage(page))),
+        }
+    }
+
+    /// Fails in a fork that has no base: that of a closed fork is dropped.
+    fn check_not_detached(&self) -> Result<(), ReadError> {
+        if self.pages.reader.geometry().is_fork { Err(ReadError::Closed) } else { Ok(()) }
+    }
+
+    /// None if the volume is no fork.
+    pub fn needed_base(&self) -> Result<Option<Arc<ForkBase>>, ReadError> {
+        self.pages.reader.vault.check_key()?;
+        self.base().map_or_else(|| self.check_not_detached().map(|()| None), |base| Ok(Some(base)))
+    }
+}
+
+impl ReadPoint {
+    /// Whether the page exists in this state.
+    fn has(&self, page: PageId) -> Result<bool, ReadError> {
+        if self.own_head(page)?.is_some() {
+            return Ok(true);
+        }
+        let Some(base) = self.reads().needed_base()? else { return Ok(false) };
+        Ok(base.shows(page, |marks| self.read(marks))? && base.has(page)?)
+    }
+
+    /// See [`View::is_cached`](crate::View::is_cached).
+    pub fn is_cached(&self, page: PageId) -> bool {
+        match self.head(page) {
+            Some(head) => self.reads().pages.is_cached(head.lsn),
+            None => self.reads().base().is_some_and(|base| base.state.is_cached(page)),
+        }
+    }
+
+    /// Has the parent cache those of the pages that a fork has not written.
+    pub(super) fn prefetch_inherited(&self, pages: &[PageId]) {
+        if let Some(base) = self.reads().base() {
+            base.state.prefetch(&pages.iter().copied().filter(|page| self.head(*page).is_none()).collect::<Vec<_>>());
+        }
+    }
+
+    /// Reads pages that were written one after the other, each in many small parts. It reads their part of the log once, in
+    /// place of each record, and caches nothing.
+    pub fn read_in_order<E: From<ReadError>>(
+        &self,
+        ids: &[PageId],
+        mut each: impl FnMut(PageId, &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.read_runs(ids, &mut each)
+    }
+
+    fn read_runs<E: From<ReadError>>(&self, ids: &[PageId], each: &mut EachPage<'_, E>) -> Result<(), E> {
+        let Some(base) = self.reads().needed_base()? else { return self.read_own_in_order(ids, each) };
+        let is_inherited =
+            |id| Ok::<_, ReadError>(self.own_head(id)?.is_none() && base.shows(id, |marks| self.read(marks))?);
+        let all = ids.iter().map(|id| Ok((*id, is_inherited(*id)?))).collect::<Result<Vec<_>, ReadError>>()?;
+        for run in all.chunk_by(|a, b| a.1 == b.1) {
+            let ids: Vec<PageId> = run.iter().map(|(id, _)| *id).collect();
+            if run[0].1 { base.state.read_runs(&ids, each)? } else { self.read_own_in_order(&ids, &mut *each)? }
+        }
+        Ok(())
+    }
+
+    /// The number of pages in this state. In a fork it reads the page table of all that the fork has written.
+    pub fn page_count(&self) -> Result<u64, ReadError> {
+        let Some(base) = self.reads().needed_base()? else { return self.own_page_count() };
+        let mut count = base.state.page_count().map_err(of_parent)?;
+        self.each_own_page(|page| {
+            if base.marks().contains(&page.0) {
+                count = count.saturating_sub(self.read(page)?.iter().filter(|mark| **mark != 0).count() as u64);
+            } else if !base.shows(page, |marks| self.read(marks))? {
+                count += 1;
+            }
+            Ok(())
+        })?;
+        Ok(count)
+    }
+
+    /// Calls `each` with the ids of all pages in this state, in order. A fork keeps the ids of its own pages in memory.
+    pub fn each_page(&self, mut each: impl FnMut(PageId) -> Result<(), ReadError>) -> Result<(), ReadError> {
+        self.each_with_inherited(&mut each)
+    }
+
+    fn each_with_inherited(&self, each: &mut dyn FnMut(PageId) -> Result<(), ReadError>) -> Result<(), ReadError> {
+        let Some(base) = self.reads().needed_base()? else { return self.each_own_page(each) };
+        let mut own = Vec::new();
+        self.each_own_page(|page| {
+            own.extend(Some(page).filter(|page| !base.marks().contains(&page.0)));
+            Ok(())
+        })?;
+        let mut own = own.into_iter().peekable();
+        base.state.each_with_inherited(&mut |page| {
+            std::iter::from_fn(|| own.next_if(|own| *own < page)).try_for_each(&mut *each)?;
+            let exists = own.next_if_eq(&page).is_some() || base.shows(page, |marks| self.read(marks))?;
+            if exists { each(page) } else { Ok(()) }
+        })?;
+        own.try_for_each(each)
+    }
+}
+
+type EachPage<'a, E> = dyn FnMut(PageId, &[u8]) -> Result<(), E> + 'a;

@@ -1,0 +1,71 @@
+//! Opens the parent of a fork for reading, and finds the state that the fork began with.
+
+use crate::engine::format::superblock::Geometry;
+use crate::engine::page::fork_base::ForkBase;
+use crate::engine::reader::{ReadOnlyVolume, open};
+use crate::engine::seal::vault::Vault;
+use crate::engine::slot::fork_places::{self, DirectoryLocks};
+use crate::engine::slot::placement::Azs;
+use crate::engine::snapshots::find::{FoundState, StateFinder};
+use crate::error::{HistoryError, OpenError};
+use crate::options::Options;
+use crate::placement::Placement;
+use std::any::Any;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// The base of the volume in these AZs. None if it is no fork, and without a key.
+pub(crate) fn base_of(
+    geometry: &Geometry,
+    azs: &Azs,
+    vault: &Vault,
+    options: &Options,
+) -> Result<Option<Arc<ForkBase>>, OpenError> {
+    if !geometry.is_fork || vault.is_locked() {
+        return Ok(None);
+    }
+    let refuse = |why: String| OpenError::Fork { path: azs.paths[0].clone(), why };
+    let elsewhere =
+        || refuse("it does not lie in its parent's directories; put it back, and name it by the parent".into());
+    let parent = fork_places::parent_of(&azs.paths).ok_or_else(elsewhere)?;
+    let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
+    // Before the pin is read, so that a removal sees the lock or this open sees the removal.
+    let locks = DirectoryLocks::of_fork(present, geometry.volume)?;
+    let volume = open(&Placement::from(parent), &Options { branch: None, ..options.clone() }).map_err(|e| match e {
+        OpenError::Key(_) => e,
+        other => refuse(format!("its parent cannot be read: {other}")),
+    })?;
+    let gone = || refuse("its parent does not hold its state: it was removed, or never finished; remove it".into());
+    let base = volume.held_base(geometry.volume, locks).ok_or_else(gone)?;
+    Ok(Some(Arc::new(base.map_err(|e| refuse(format!("its parent's state cannot be read: {e}")))?)))
+}
+
+impl ReadOnlyVolume {
+    /// Its directories. None if the disks are simulated.
+    pub fn azs(&self) -> Option<&Azs> {
+        self.real_slots().map(|(_, azs)| azs)
+    }
+
+    pub fn geometry(&self) -> Geometry {
+        self.recovered.survey.geometry
+    }
+
+    pub fn vault(&self) -> &Vault {
+        &self.recovered.survey.vault
+    }
+
+    /// The state that is held for a fork. None if there is no such pin.
+    pub fn held_base(&self, id: Uuid, locks: DirectoryLocks) -> Option<Result<ForkBase, HistoryError>> {
+        let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id)?;
+        Some(self.base_at(|finder| finder.below(finder.past.base_of(pin), pin.lsn), locks))
+    }
+
+    /// The state that `find` finds, as the base of a fork.
+    pub fn base_at(
+        &self,
+        find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
+        hold: impl Any + Send + Sync,
+    ) -> Result<ForkBase, HistoryError> {
+        self.look_back(|finder| finder.fork_base(&find(finder)?, &self.reads, hold))
+    }
+}

@@ -1,0 +1,182 @@
+//! The directories of named forks, and the locks that tell which forks are in use.
+//!
+//! A named fork's AZs lie at `<az>/forks/NAME`. A process that uses a fork locks one byte of each of the parent's AZ
+//! directories. Such a lock needs no file, and ends with its process.
+
+use crate::engine::disk::file::sync_dir;
+use crate::engine::disk::haste::hurry;
+use crate::engine::disk::{owner, record_lock};
+use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
+use crate::error::OpenError;
+use crate::lsn::Slot;
+use crate::placement::{FORKS, Placement};
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// Those who lock and those who look reach so many AZs, and so have one in common.
+const AZS_NEEDED: usize = 2;
+/// How long the creation or removal of a fork waits for another one.
+const TURN_MAX: Duration = Duration::from_secs(60);
+
+/// The byte that stands for a fork. These bits of its identity are random.
+fn byte_of(id: Uuid) -> i64 {
+    (id.as_u64_pair().1 & ((1 << 62) - 1)) as i64
+}
+
+/// Locks on a volume's AZ directories.
+pub(crate) struct DirectoryLocks {
+    directories: Vec<File>,
+    process: u32,
+}
+
+impl DirectoryLocks {
+    fn none() -> DirectoryLocks {
+        DirectoryLocks { directories: Vec::new(), process: std::process::id() }
+    }
+
+    /// Tells that a fork is in use.
+    pub fn of_fork(parent: [Option<&PathBuf>; 3], id: Uuid) -> Result<DirectoryLocks, OpenError> {
+        let lock = move |az: &Path| {
+            let directory = File::open(az).map_err(io_at(az))?;
+            record_lock::share_byte(&directory, byte_of(id)).map_err(io_at(az))?;
+            Ok(directory)
+        };
+        let mut locks = DirectoryLocks::none();
+        let mut failure = None;
+        for answer in each_az(parent, lock).0.into_iter().flatten() {
+            match answer {
+                Ok(directory) => locks.directories.push(directory),
+                Err(e) => failure = Some(e),
+            }
+        }
+        // A rescue reads a single AZ. No writer runs then.
+        if locks.directories.is_empty() {
+            let first = parent.into_iter().flatten().next().cloned().unwrap_or_default();
+            return Err(failure.unwrap_or(OpenError::Missing(first)));
+        }
+        Ok(locks)
+    }
+
+    /// Waits until no other process creates or removes a fork of the volume.
+    pub fn of_change(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
+        let (mut locks, begun) = (DirectoryLocks::none(), Instant::now());
+        for az in parent.present().into_iter().flatten() {
+            let directory = File::open(az).map_err(io_at(az))?;
+            while let Err(e) = directory.try_lock() {
+                match e {
+                    TryLockError::WouldBlock if begun.elapsed() < TURN_MAX => {
+                        std::thread::sleep(Duration::from_millis(10))
+                    }
+                    TryLockError::WouldBlock => {
+                        let why =
+                            "another process has been making or removing a fork for a minute; end it, or try again";
+                        return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, why)));
+                    }
+                    TryLockError::Error(e) => return Err(io_at(az)(e)),
+                }
+            }
+            locks.directories.push(directory);
+        }
+        Ok(locks)
+    }
+}
+
+impl Drop for DirectoryLocks {
+    /// Unlocks explicitly, because a child that is being started may have a copy of the descriptors.
+    fn drop(&mut self) {
+        for directory in self.directories.iter().filter(|_| self.process == std::process::id()) {
+            record_lock::unlock(directory);
+            // Closing it unlocks it, too.
+            let _ = directory.unlock();
+        }
+    }
+}
+
+/// Those of the forks that no process uses. None of them if too few AZs answer.
+pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
+    if ids.is_empty() {
+        return ids;
+    }
+    let asked = ids.clone();
+    let look = move |az: &Path| -> io::Result<Vec<bool>> {
+        let directory = File::open(az)?;
+        asked.iter().map(|id| record_lock::is_byte_free(&directory, byte_of(*id))).collect()
+    };
+    let answers = hurry(|| each_az(parent.paths.each_ref().map(Some), look)).0;
+    let answers: Vec<Vec<bool>> = answers.into_iter().flatten().flatten().collect();
+    let is_free = |i: usize| answers.len() >= AZS_NEEDED && answers.iter().all(|free| free[i]);
+    ids.into_iter().enumerate().filter(|(i, _)| is_free(*i)).map(|(_, id)| id).collect()
+}
+
+/// The AZs of the volume in which these AZs of a fork lie. None if they lie elsewhere.
+pub(crate) fn parent_of(fork: &[PathBuf; 3]) -> Option<[PathBuf; 3]> {
+    let above = |az: &PathBuf| Some(az.parent().filter(|forks| forks.ends_with(FORKS))?.parent()?.to_path_buf());
+    Some([above(&fork[0])?, above(&fork[1])?, above(&fork[2])?])
+}
+
+/// Makes the directory of a fork in one AZ of its parent, durably.
+fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
+    let forks = parent.join(FORKS);
+    for (directory, above) in [(&*forks, parent), (own, &*forks)] {
+        match owner::make_dir(directory, above) {
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => (),
+            made => made.map_err(io_at(directory))?,
+        }
+        sync_dir(above).map_err(io_at(above))?;
+    }
+    Ok(())
+}
+
+/// Makes the three directories of a new fork.
+pub(crate) fn make(parent: &Azs, fork: &Placement) -> Result<(), OpenError> {
+    match parent.probes.iter().position(Option::is_none) {
+        Some(az) => Err(OpenError::Missing(parent.paths[az].clone())),
+        None => parent.paths.iter().zip(fork.paths()).try_for_each(|(parent, own)| make_in(parent, own)),
+    }
+}
+
+/// Makes the directory that a fork lacks in an AZ of its parent, because that disk was replaced.
+pub(crate) fn make_missing(fork: &Placement) {
+    let Some((own, parent)) = az_paths(fork).ok().and_then(|own| parent_of(&own).map(|parent| (own, parent))) else {
+        return;
+    };
+    let (exists, _) = each_az(own.each_ref().map(Some), Path::is_dir);
+    let Some(az) = exists.iter().position(|exists| *exists == Some(false)) else { return };
+    // Without the parent's slots the AZ may be a mount point that lacks its disk.
+    let has_slots = Slot::ALL.iter().any(|slot| slot.az() == az && slot_path(&parent, *slot).is_dir());
+    if has_slots && exists.iter().filter(|exists| **exists == Some(true)).count() == AZS_NEEDED {
+        // After a failure the fork reports two slots as missing.
+        let _ = make_in(&parent[az], &own[az]);
+    }
+}
+
+/// Deletes the directories of a fork. Returns whether there was one.
+pub(crate) fn delete(parent: &Azs, fork: &Placement) -> Result<bool, OpenError> {
+    let mut was_there = false;
+    for (az, own) in parent.present().into_iter().zip(fork.paths()).filter_map(|(az, own)| Some((az?, own))) {
+        match fs::remove_dir_all(own) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => (),
+            removed => was_there = removed.map(|()| true).map_err(io_at(own))?,
+        }
+        // It stays while it has other forks.
+        let forks = az.join(FORKS);
+        let changed = if fs::remove_dir(&forks).is_ok() || !forks.exists() { az } else { &forks };
+        sync_dir(changed).map_err(io_at(changed))?;
+    }
+    Ok(was_there)
+}
+
+/// Whether named forks lie in this AZ.
+pub(crate) fn has_forks(az: &Path) -> bool {
+    fs::read_dir(az.join(FORKS)).is_ok_and(|mut all| all.next().is_some())
+}
+
+/// The bytes that all copies of a fork take on the disks.
+pub(crate) fn bytes_of(parent: &Azs, name: &str) -> u64 {
+    let own = parent.paths.each_ref().map(|az| az.join(FORKS).join(name));
+    let present = Slot::ALL.into_iter().filter(|slot| parent.probes[slot.az()].is_some());
+    present.map(|slot| device_bytes(&slot_path(&own, slot))).sum()
+}

@@ -1,0 +1,178 @@
+//! Appends an MTR to a fork. The first change of a page of the parent is logged as the whole page, and a page of the
+//! parent that is freed gets its mark.
+
+use crate::engine::format::patch::Patch;
+use crate::engine::page::fork_base::{ForkBase, INHERITED};
+use crate::engine::writer::Writer;
+use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
+use crate::error::{ReadError, WriteError};
+use crate::lsn::{Lsn, PageId, format};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+
+/// The most bytes that a record takes beside its payload.
+const RECORD: usize = 128;
+/// If the whole pages would make an MTR longer, they are copied ahead of it.
+const INLINE_MAX: usize = format::MTR_MAX as usize / 8 * 7;
+/// The bytes of pages that one MTR copies ahead.
+const COPIED_MAX: usize = 1 << 20;
+
+/// What an MTR does to a page of the parent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum FirstChange {
+    /// It only expects its version.
+    Expected,
+    Patched,
+    Replaced,
+    Freed,
+}
+
+type FirstChanges = BTreeMap<PageId, FirstChange>;
+
+/// Appends a user's MTR, and returns its end.
+pub(super) fn append(w: &Writer, content: &MtrContent) -> Result<Lsn, WriteError> {
+    w.check_open()?;
+    let base = w.reads.needed_base()?.ok_or(ReadError::ParentGone)?;
+    // Two MTRs must not both make the first record of a page.
+    let alone = w.first_writes.lock();
+    let mut first = first_changes(w, &base, content)?;
+    let marked = unmarked(w, &base, content)?;
+    if first.is_empty() && marked.is_empty() {
+        drop(alone);
+        return w.appender.append(w, content);
+    }
+    if logged_bytes(w, content, &first) > INLINE_MAX {
+        copy_ahead(w, &base, content, &first)?;
+        first.retain(|_, change| *change != FirstChange::Patched);
+    }
+    let mut own = with_whole_pages(w, &base, content, &first)?;
+    let marks = add_marks(w, &base, &marked, &mut own)?;
+    let end = w.appender.append(w, &own)?;
+    // The caller counts a page of the parent as freed, too.
+    let made = first.values().filter(|change| **change != FirstChange::Expected).count();
+    w.appender.made_pages.fetch_add((made + marks) as u64, Ordering::Relaxed);
+    Ok(end)
+}
+
+fn has_record(w: &Writer, page: PageId) -> Result<bool, ReadError> {
+    let look = || w.reads.pages.newest(page, || Lsn::MAX).map(|head| head.is_some());
+    // A checkpoint may have freed the node that the first look was led to.
+    look().or_else(|_| look())
+}
+
+/// The pages of the parent that the MTR names, and that the fork has neither written nor freed.
+fn first_changes(w: &Writer, base: &ForkBase, content: &MtrContent) -> Result<FirstChanges, WriteError> {
+    let is_inherited = |page| -> Result<bool, ReadError> {
+        let is_old = base.mark_of(page).is_some() && !has_record(w, page)?;
+        Ok(is_old && base.shows(page, |marks| w.read_newest(marks))? && base.has(page)?)
+    };
+    let mut first = FirstChanges::new();
+    for MtrChange { page, what, .. } in &content.changes {
+        let before = first.get(page).copied();
+        if base.marks().contains(&page.0) || before == Some(FirstChange::Freed) {
+            return Err(WriteError::NoSuchPage(*page));
+        }
+        if before.is_some() || is_inherited(*page)? {
+            let change = match what {
+                ChangeKind::Free => FirstChange::Freed,
+                ChangeKind::Patch { .. } => before.unwrap_or(FirstChange::Patched),
+                _ => FirstChange::Replaced,
+            };
+            first.insert(*page, change);
+        }
+    }
+    for (page, seen) in &content.expected {
+        if first.contains_key(page) || is_inherited(*page)? {
+            if *seen != INHERITED {
+                return Err(WriteError::Conflict(*page));
+            }
+            first.entry(*page).or_insert(FirstChange::Expected);
+        }
+    }
+    Ok(first)
+}
+
+/// The freed pages that would be read from the parent again without a mark.
+fn unmarked(w: &Writer, base: &ForkBase, content: &MtrContent) -> Result<BTreeSet<PageId>, ReadError> {
+    let mut all = BTreeSet::new();
+    for change in content.changes.iter().filter(|change| matches!(change.what, ChangeKind::Free)) {
+        if base.shows(change.page, |marks| w.read_newest(marks))? {
+            all.insert(change.page);
+        }
+    }
+    Ok(all)
+}
+
+fn logged_bytes(w: &Writer, content: &MtrContent, first: &FirstChanges) -> usize {
+    let others = content.changes.iter().filter(|change| !first.contains_key(&change.page));
+    let whole = first.values().filter(|change| matches!(change, FirstChange::Patched | FirstChange::Replaced));
+    others.map(|change| change.what.payload().len() + RECORD).sum::<usize>()
+        + whole.count() * (w.geometry.page_size as usize + RECORD)
+}
+
+/// An empty MTR that may take the same space as `like`, and fails after the same rewinds.
+fn beside(like: &MtrContent) -> MtrContent {
+    MtrContent { timeline: like.timeline, uses_set_aside: like.uses_set_aside, ..MtrContent::default() }
+}
+
+/// Copies the pages that are to be patched into the fork. They keep their contents and their version.
+fn copy_ahead(w: &Writer, base: &ForkBase, content: &MtrContent, first: &FirstChanges) -> Result<(), WriteError> {
+    let patched = first.iter().filter(|(_, change)| **change == FirstChange::Patched).map(|(page, _)| *page);
+    for pages in patched.collect::<Vec<_>>().chunks(COPIED_MAX / w.geometry.page_size as usize) {
+        let mut copies = MtrContent { copies_inherited: true, ..beside(content) };
+        for page in pages {
+            let what = ChangeKind::Put(base.read(*page)?.into_bytes());
+            copies.changes.push(MtrChange { page: *page, what, fresh: true });
+        }
+        w.appender.append(w, &copies)?;
+        w.appender.made_pages.fetch_add(pages.len() as u64, Ordering::Relaxed);
+    }
+    Ok(())
+}
+
+/// The MTR with one image in place of all changes of each page of the parent.
+fn with_whole_pages(
+    w: &Writer,
+    base: &ForkBase,
+    content: &MtrContent,
+    first: &FirstChanges,
+) -> Result<MtrContent, ReadError> {
+    let page_size = w.geometry.page_size as usize;
+    let mut own = MtrContent {
+        changes: content.changes.iter().filter(|change| !first.contains_key(&change.page)).cloned().collect(),
+        expected: content.expected.iter().filter(|(page, _)| !first.contains_key(page)).copied().collect(),
+        // A full fork takes a removal, although the parent's pages give it no space.
+        detaches: content.makes_room(page_size),
+        never_folds: content.never_folds,
+        hands_over_images: content.hands_over_images,
+        ..beside(content)
+    };
+    for (page, change) in first {
+        let before = match change {
+            FirstChange::Expected | FirstChange::Freed => continue,
+            FirstChange::Patched => base.read(*page)?.into_bytes(),
+            FirstChange::Replaced => Bytes::from(vec![0; page_size]),
+        };
+        own.changes.push(MtrChange { page: *page, what: ChangeKind::Put(content.folded(*page, before)), fresh: true });
+    }
+    Ok(own)
+}
+
+/// Adds the marks of freed pages to an MTR. Returns the number of new pages of marks.
+fn add_marks(w: &Writer, base: &ForkBase, freed: &BTreeSet<PageId>, own: &mut MtrContent) -> Result<usize, ReadError> {
+    let marks: Vec<(PageId, usize)> = freed.iter().filter_map(|page| base.mark_of(*page)).collect();
+    let mut new = 0;
+    for on_page in marks.chunk_by(|a, b| a.0 == b.0) {
+        let page = on_page[0].0;
+        if !has_record(w, page)? {
+            own.changes.push(MtrChange { page, what: ChangeKind::Zero, fresh: true });
+            new += 1;
+        }
+        for run in on_page.chunk_by(|a, b| a.1 + 1 == b.1) {
+            let patch = Patch::one(run[0].1 as u32, &vec![1; run.len()]);
+            own.changes.push(MtrChange { page, what: ChangeKind::Patch { patch, after: None }, fresh: false });
+        }
+    }
+    Ok(new)
+}

@@ -1,0 +1,193 @@
+//! Forks: writable volumes that read a state of their parent for all that they have not written.
+
+mod parent;
+
+use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::checkpoint::retention::Retention;
+use crate::engine::page::fork_base::ForkBase;
+use crate::engine::slot::fork_places::{self, DirectoryLocks};
+use crate::engine::slot::placement::Azs;
+use crate::engine::snapshots::find::FoundState;
+use crate::engine::writer::open::{OpenVolume, new_id};
+use crate::error::{ForkError, HistoryError};
+use crate::options::Options;
+use crate::placement::Placement;
+use crate::states::{Fork, time_of};
+use crate::volume::Volume;
+use crate::volume::forks::parent::Parent;
+use crate::volume::history::{Point, find_state};
+use crate::volume::reader::Reader;
+use uuid::Uuid;
+
+impl Volume {
+    /// Opens a scratch fork of a kept state, or of the newest one: a writable volume that copies nothing, and is gone once it
+    /// is closed or its process ends. It costs a checkpoint of this volume, whatever the size of the data.
+    ///
+    /// Its writes go to six unnamed files in this volume's directories. If this volume is encrypted, they are sealed with a
+    /// key that only this process knows. It reads all else through this handle, which must stay open.
+    ///
+    /// ```
+    /// # use quorate::{Options, PageId, Volume};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let volume = Volume::temporary()?;
+    /// let fork = volume.scratch_fork(None, &Options::default())?;
+    /// let mut mtr = fork.begin();
+    /// mtr.patch(PageId::ROOT, 0, b"only here");
+    /// mtr.commit()?.wait()?;
+    /// assert_eq!((fork.read(PageId::ROOT)?[0], volume.read(PageId::ROOT)?[0]), (b'o', 0));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`Volume::find`] and [`Volume::snapshot`]; no file can be made in the volume's directories.
+    pub fn scratch_fork(&self, at: Option<Point>, options: &Options) -> Result<Volume, ForkError> {
+        let id = new_id()?;
+        let base = self.handle.scratch_base(id, self.found(at)?)?;
+        open_scratch(id, base, self.handle.scratch_directories(), options)
+    }
+
+    /// Makes a named fork of a kept state, or of the newest one. It lasts until it is [removed](Volume::remove_fork), and this
+    /// volume holds that state so long. Open it like any volume, at [`Placement::fork`], with the same keys.
+    ///
+    /// ```
+    /// # use quorate::{Options, Placement, Volume};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// let (at, options) = (Placement::from(dir.path()), Options::default());
+    /// let volume = Volume::create(at.clone(), &options)?;
+    /// volume.create_fork("trial", None)?;
+    /// let trial = Volume::open(at.fork("trial")?, &options)?;
+    /// trial.close()?;
+    /// volume.remove_fork("trial")?;
+    /// # volume.close()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ForkError::Name`], [`ForkError::Exists`], and those of [`Volume::create`], [`Volume::find`] and
+    /// [`Volume::snapshot`].
+    pub fn create_fork(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
+        Parent::Here(self).create(name, at)
+    }
+
+    /// Removes a named fork with all that it has written, and releases its state.
+    ///
+    /// # Errors
+    /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], and those of [`Volume::delete_snapshot`].
+    pub fn remove_fork(&self, name: &str) -> Result<(), ForkError> {
+        Parent::Here(self).remove(name)
+    }
+
+    /// The named forks, and the scratch forks that are in use, oldest first.
+    pub fn forks(&self) -> Vec<Fork> {
+        let w = &*self.handle.writer;
+        if !w.reads.is_here() {
+            return Vec::new();
+        }
+        let past = w.timeline.retention.lock().clone();
+        list(&past, self.handle.azs(), &w.forks.ended(w, self.handle.azs()))
+    }
+
+    /// Whether this volume is a fork of another one.
+    pub fn is_fork(&self) -> bool {
+        self.handle.writer.geometry.is_fork
+    }
+
+    /// Why the parent does not hold the state of this scratch fork: see [`Reader::scratch_fork`]. None if it does.
+    pub fn why_unheld(&self) -> Option<String> {
+        self.handle.writer.reads.base()?.unheld.clone()
+    }
+
+    fn found(&self, at: Option<Point>) -> Result<Option<FoundState>, HistoryError> {
+        at.map(|point| self.handle.writer.find(|finder| find_state(finder, &point))).transpose()
+    }
+
+    pub(super) fn hold_fork(&self, fork: ForkPin, at: Option<Point>) -> Result<(), HistoryError> {
+        self.handle.hold_fork(fork, self.found(at)?)
+    }
+}
+
+impl Reader {
+    /// Does what [`Volume::scratch_fork`] does, beside a writer or without one. `options` need the keys of the volume. The
+    /// fork does not need this reader.
+    ///
+    /// The writer is asked to hold the state. If there is none, the volume is opened for writing for a moment. Where neither
+    /// works, as on a standby, the fork is opened all the same, and [`Volume::why_unheld`] tells the cause. Its reads then
+    /// fail with [`ReadError::ParentGone`](crate::ReadError::ParentGone) once a writer has freed what they need.
+    ///
+    /// # Errors
+    /// Those of [`Reader::find`]; no file can be made in the volume's directories.
+    pub fn scratch_fork(&self, at: Option<Point>, options: &Options) -> Result<Volume, ForkError> {
+        let azs = self.inner.azs().ok_or(ForkError::NoDirectories)?;
+        at.clone().map(|point| self.find(point)).transpose()?;
+        let id = new_id()?;
+        let base = self.held_base(azs, id, at.clone(), options).or_else(|why| {
+            let point = at.unwrap_or_else(|| Point::Lsn(self.view().lsn()));
+            let mut base = self.inner.base_at(|finder| find_state(finder, &point), ())?;
+            base.unheld = Some(why.to_string());
+            Ok::<_, ForkError>(base)
+        })?;
+        open_scratch(id, base, azs.present().into_iter().flatten().cloned().collect(), options)
+    }
+
+    fn held_base(&self, azs: &Azs, id: Uuid, at: Option<Point>, options: &Options) -> Result<ForkBase, ForkError> {
+        let locks = DirectoryLocks::of_fork(azs.present(), id)?;
+        Parent::Elsewhere(self, options).hold(ForkPin { id, name: None }, at)?;
+        let newer = Volume::open_read_only(Placement::from(azs.paths.clone()), options)?;
+        let lost = || HistoryError::Late("the slots in reach do not show that the state is held".into());
+        Ok(newer.inner.held_base(id, locks).ok_or_else(lost)??)
+    }
+
+    /// Does what [`Volume::create_fork`] does. The writer is asked; if there is none, the volume is opened for writing for a
+    /// moment, with `options`.
+    ///
+    /// # Errors
+    /// Those of `Volume::create_fork`; the writer cannot be asked.
+    pub fn create_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
+        at.clone().map(|point| self.find(point)).transpose()?;
+        Parent::Elsewhere(self, options).create(name, at)
+    }
+
+    /// Does what [`Volume::remove_fork`] does, in the same way.
+    ///
+    /// # Errors
+    /// Those of `Volume::remove_fork`; the writer cannot be asked.
+    pub fn remove_fork(&self, name: &str, options: &Options) -> Result<(), ForkError> {
+        Parent::Elsewhere(self, options).remove(name)
+    }
+
+    /// The named forks, and the scratch forks that are in use, oldest first. It is empty without a key.
+    pub fn forks(&self) -> Vec<Fork> {
+        let (past, azs) = (self.inner.past(), self.inner.azs());
+        let scratch = past.forks().filter(|(fork, _)| fork.name.is_none()).map(|(fork, _)| fork.id).collect();
+        list(past, azs, &azs.map(|azs| fork_places::unused(azs, scratch)).unwrap_or_default())
+    }
+
+    /// Whether this volume is a fork of another one.
+    pub fn is_fork(&self) -> bool {
+        self.inner.geometry().is_fork
+    }
+}
+
+fn list(past: &Retention, azs: Option<&Azs>, ended: &[Uuid]) -> Vec<Fork> {
+    let all = past.forks().filter(|(fork, _)| !ended.contains(&fork.id)).map(|(fork, pin)| Fork {
+        device_bytes: fork.name.as_ref().zip(azs).map(|(name, azs)| fork_places::bytes_of(azs, name)),
+        name: fork.name,
+        lsn: pin.lsn,
+        time: time_of(pin.wall_us),
+        held: past.bytes_retained_by(pin),
+    });
+    all.collect()
+}
+
+fn open_scratch(
+    id: Uuid,
+    base: ForkBase,
+    directories: Vec<std::path::PathBuf>,
+    options: &Options,
+) -> Result<Volume, ForkError> {
+    let reader = &base.state().reads().pages.reader;
+    let keys = reader.vault.list().map(|_| reader.vault.drawn_keys()).transpose().map_err(HistoryError::from)?;
+    let options = Options { page_size: reader.page_size(), keys, ..options.of_fork() };
+    Ok(OpenVolume::scratch_fork(id, base, &directories, &options)?.into())
+}

@@ -1,0 +1,183 @@
+//! Creates and removes named forks, with a parent that this process or another one writes.
+//!
+//! The parent's pin decides whether a fork exists. It comes after the fork's directories, and goes before them. Directories
+//! without a pin are refused by every open, and deleted by the next creation or removal of that name.
+
+use crate::ErrorKind;
+use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::seal::vault::Vault;
+use crate::engine::slot::fork_places::{self, DirectoryLocks};
+use crate::engine::slot::placement::Azs;
+use crate::engine::writer::open::OpenVolume;
+use crate::error::{AskError, ForkError, HistoryError, NO_WRITES, OpenError};
+use crate::options::Options;
+use crate::placement::Placement;
+use crate::states::Fork;
+use crate::volume::Volume;
+use crate::volume::history::Point;
+use crate::volume::reader::Reader;
+use crate::volume::requests::RunningWriter;
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// How long a request is repeated while writers come and go.
+const CHANGES_MAX: Duration = Duration::from_secs(30);
+const AGAIN: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Copy)]
+pub(super) enum Parent<'a> {
+    Here(&'a Volume),
+    Elsewhere(&'a Reader, &'a Options),
+}
+
+impl<'a> Parent<'a> {
+    pub fn create(self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
+        let azs = self.azs()?;
+        let place = Placement::from(azs.paths.clone()).fork(name)?;
+        let options = self.options_of_fork(azs)?;
+        let _alone = DirectoryLocks::of_change(azs)?;
+        if self.find(name)?.is_some() {
+            return Err(ForkError::Exists(name.into()));
+        }
+        fork_places::delete(azs, &place)?;
+        let made = fork_places::make(azs, &place).map_err(ForkError::from).and_then(|()| {
+            let fork = OpenVolume::create_fork(&place, &options)?;
+            fork.close(options.stall_max)?;
+            self.hold(ForkPin { id: fork.writer.geometry.volume, name: Some(name.into()) }, at)
+        });
+        if made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown) {
+            // The first error is the one to tell.
+            let _ = fork_places::delete(azs, &place);
+        }
+        made?;
+        Ok(self.find(name)?.ok_or_else(|| ForkError::Missing(name.into()))?.1)
+    }
+
+    pub fn remove(self, name: &str) -> Result<(), ForkError> {
+        let azs = self.azs()?;
+        let place = Placement::from(azs.paths.clone()).fork(name)?;
+        self.vault().check_key().map_err(HistoryError::from)?;
+        let _alone = DirectoryLocks::of_change(azs)?;
+        let pinned = self.find(name)?.map(|(id, _)| id);
+        if let Some(id) = pinned {
+            if fork_places::unused(azs, vec![id]).is_empty() {
+                return Err(ForkError::InUse(name.into()));
+            }
+            if place.paths().iter().any(|az| fork_places::has_forks(az)) {
+                return Err(ForkError::HasForks(name.into()));
+            }
+            self.with_writer(|volume| volume.handle.release_fork(id), |writer| writer.release_fork(id))?;
+        }
+        let was_there = fork_places::delete(azs, &place)?;
+        if was_there || pinned.is_some() { Ok(()) } else { Err(ForkError::Missing(name.into())) }
+    }
+
+    pub fn hold(self, fork: ForkPin, at: Option<Point>) -> Result<(), ForkError> {
+        self.with_writer(
+            |volume| volume.hold_fork(fork.clone(), at.clone()),
+            |writer| writer.hold_fork(&fork, at.clone()),
+        )
+    }
+
+    fn azs(self) -> Result<&'a Azs, ForkError> {
+        let azs = match self {
+            Parent::Here(volume) => {
+                volume.handle.writer.check_open().map(|()| volume.handle.azs()).map_err(HistoryError::from)?
+            }
+            Parent::Elsewhere(reader, _) => reader.inner.azs(),
+        };
+        azs.ok_or(ForkError::NoDirectories)
+    }
+
+    fn vault(self) -> &'a Vault {
+        match self {
+            Parent::Here(volume) => volume.handle.writer.vault(),
+            Parent::Elsewhere(reader, _) => reader.inner.vault(),
+        }
+    }
+
+    fn options_of_fork(self, azs: &Azs) -> Result<Options, HistoryError> {
+        let (geometry, options) = match self {
+            Parent::Here(volume) => (volume.handle.writer.geometry, &volume.handle.writer.options),
+            Parent::Elsewhere(reader, options) => (reader.inner.geometry(), options),
+        };
+        Ok(Options {
+            page_size: geometry.page_size,
+            pg_size: geometry.pg_size,
+            keys: self.vault().fitting_keys()?,
+            file_mode: if azs.file_mode & 0o004 == 0 { azs.file_mode } else { 0o644 },
+            window: None,
+            on_event: None,
+            door: false,
+            ..options.of_fork()
+        })
+    }
+
+    /// The fork of this name, as the parent has it now.
+    fn find(self, name: &str) -> Result<Option<(Uuid, Fork)>, ForkError> {
+        let azs = self.azs()?;
+        let past = match self {
+            Parent::Here(volume) => volume.handle.writer.timeline.retention.lock().clone(),
+            Parent::Elsewhere(_, options) => {
+                Volume::open_read_only(Placement::from(azs.paths.clone()), options)?.inner.past().clone()
+            }
+        };
+        let mut all = past.forks().map(|(fork, _)| fork.id).zip(super::list(&past, Some(azs), &[]));
+        Ok(all.find(|(_, fork)| fork.name.as_deref() == Some(name)))
+    }
+
+    /// Has the parent's writer make a change that may be repeated.
+    fn with_writer(
+        self,
+        here: impl Fn(&Volume) -> Result<(), HistoryError>,
+        there: impl Fn(&RunningWriter) -> Result<(), AskError>,
+    ) -> Result<(), ForkError> {
+        let (reader, options) = match self {
+            Parent::Here(volume) => return Ok(here(volume)?),
+            Parent::Elsewhere(_, options) if options.rescue => {
+                return Err(OpenError::Options("a rescue or a branch can only be read".into()).into());
+            }
+            Parent::Elsewhere(reader, options) => (reader, options),
+        };
+        let at = Placement::from(self.azs()?.paths.clone());
+        let options =
+            Options { window: None, on_event: None, backup: None, caretaker: false, door: true, ..options.clone() };
+        let begun = Instant::now();
+        loop {
+            let (failure, may_pass) = match reader.running_writer() {
+                Some(writer) => match there(&writer) {
+                    Ok(()) => return Ok(()),
+                    Err(e) => {
+                        let may_pass = is_of_change(&e) && !writer.refuses_requests();
+                        (e.into(), may_pass)
+                    }
+                },
+                None => match Volume::open(at.clone(), &options) {
+                    Ok(volume) => {
+                        let done = here(&volume);
+                        // A checkpoint is durable without a clean close.
+                        let _ = volume.close();
+                        return Ok(done?);
+                    }
+                    Err(e @ (OpenError::Locked { .. } | OpenError::Outbid { .. })) => (e.into(), true),
+                    Err(e) => (e.into(), false),
+                },
+            };
+            if !may_pass || begun.elapsed() >= CHANGES_MAX {
+                return Err(failure);
+            }
+            std::thread::sleep(AGAIN);
+        }
+    }
+}
+
+/// Whether a writer that opens or closes the volume fails in this way.
+fn is_of_change(e: &AskError) -> bool {
+    match e {
+        AskError::Refused { why, .. } => {
+            ["the volume is closed", "it did not end in time", NO_WRITES].iter().any(|begin| why.starts_with(begin))
+        }
+        AskError::Io { source, .. } => source.kind() != std::io::ErrorKind::PermissionDenied,
+        other => matches!(other, AskError::NoDoor { .. } | AskError::Opening { .. }),
+    }
+}
