@@ -8,6 +8,7 @@ pub mod forks;
 pub mod history;
 pub mod info;
 pub mod keys;
+pub mod logins;
 pub mod mount;
 pub mod processes;
 pub mod protection;

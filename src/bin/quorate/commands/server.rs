@@ -32,6 +32,7 @@ pub mod site;
 #[cfg(feature = "mount")]
 mod supervisor;
 
+use crate::commands::logins::LoginArguments;
 use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{CACHE, VOLUME};
@@ -83,6 +84,8 @@ pub struct ServerArguments {
     /// The directory of the server's programs [default: the first in PATH that fits the files, else the distribution's]
     #[arg(long, value_name = "DIR")]
     bindir: Option<std::path::PathBuf>,
+    #[command(flatten)]
+    logins: LoginArguments,
     #[arg(long, value_name = "SIZE", value_parser = parse::size, help = CACHE)]
     cache: Option<u64>,
     /// More options for the server, such as `-- -c shared_buffers=4GB`

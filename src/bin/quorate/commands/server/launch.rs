@@ -58,6 +58,14 @@ impl Launch {
         output(Command::new("stat").args(["-c", "%u:%g"]).arg(site.data(self.kind))).ok()
     }
 
+    /// Gives the server's files to its account, if another one has them.
+    pub fn own_files(&self, site: &Site) -> Result<(), CliError> {
+        if self.owner_of_files(site) != Some(self.account.owner()) {
+            output(Command::new("chown").arg("-hR").arg(self.account.owner()).arg(site.data(self.kind)))?;
+        }
+        Ok(())
+    }
+
     /// Creates the server's files unless they are there, and returns whether it did. They get their name last, so a kill
     /// leaves nothing half. It fails soon after `is_stopped` holds.
     pub fn create_files(&self, site: &Site, is_stopped: &dyn Fn() -> bool) -> Result<bool, CliError> {
@@ -90,9 +98,7 @@ impl Launch {
     pub fn prepare(&self, store: &Store, site: &Site) -> Result<Prepared, CliError> {
         let kind = self.kind;
         let data = site.data(kind);
-        if self.owner_of_files(site) != Some(self.account.owner()) {
-            output(Command::new("chown").arg("-hR").arg(self.account.owner()).arg(&data))?;
-        }
+        self.own_files(site)?;
         let origin = Origin::of(store, kind, self.role)?;
         let remembered = records::remembered_options(store, kind)?;
         let of_user = match origin {

@@ -8,6 +8,8 @@ use super::programs::Programs;
 use super::site::{self, Site};
 use super::{ServerArguments, ServerCommand};
 use crate::cli_error::{CliError, at_path};
+use crate::commands::logins::password::Password;
+use crate::commands::logins::setup::LoginSetup;
 use crate::commands::mount::{memory, with_store};
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
@@ -69,6 +71,7 @@ struct Server<'a> {
     arguments: &'a ServerArguments,
     account: Account,
     port: u16,
+    password: Option<Password>,
 }
 
 /// `quorate postgres` and `quorate mariadb`.
@@ -79,7 +82,8 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
     };
     Programs::installed(kind, arguments.bindir.as_deref())?;
     let account = Account::choose(arguments.user.as_deref(), kind.user)?;
-    let server = Server { kind, arguments, account, port: arguments.port.unwrap_or(kind.port) };
+    let password = Password::given(&arguments.logins)?;
+    let server = Server { kind, arguments, account, port: arguments.port.unwrap_or(kind.port), password };
     // The server of a killed command may still have the port.
     site::sweep();
     if let Err(e) = std::net::TcpListener::bind(("127.0.0.1", server.port)) {
@@ -135,10 +139,11 @@ impl Server<'_> {
                 None => format!("the volume has no files of {}: run it without --replica first", kind.name),
             }));
         }
-        match launch.create_files(site, &|| wishes.is_stopped()) {
+        let is_stopped = &|| wishes.is_stopped();
+        let logins = LoginSetup { store, site, given: self.password.as_ref(), directories: &[], is_stopped };
+        match launch.create_files(site, is_stopped).and_then(|_| logins.run_if_asked(&mut launch)) {
             _ if wishes.is_stopped() => return Ok(()),
-            Ok(true) => note("every user of this machine can log in without a password"),
-            created => created.map(drop)?,
+            created => created?,
         }
         let prepared = launch.prepare(store, site)?;
         let mut process = prepared.start()?;
@@ -146,7 +151,10 @@ impl Server<'_> {
         let data = site.lasting_path(kind).display().to_string();
         let facts = json!({ "ready": url, "port": port, "pid": process.pid(), "data": data });
         let text = format!("{} is ready at {url}, with its files in {data}; stop it with Ctrl-C", kind.name);
-        self.watch(&mut process, wishes, || ctx.print(facts, text).unwrap_or_else(|e| warn(e.message)))
+        self.watch(&mut process, wishes, || {
+            logins.warn_if_open(&launch);
+            ctx.print(facts, text).unwrap_or_else(|e| warn(e.message));
+        })
     }
 
     /// Waits until the server has ended. Calls `ready` when it answers. One signal stops it, and a second one kills it.
