@@ -26,6 +26,8 @@ pub mod programs;
 #[cfg(feature = "mount")]
 pub mod records;
 #[cfg(feature = "mount")]
+pub mod recovery_log;
+#[cfg(feature = "mount")]
 mod settings;
 #[cfg(feature = "mount")]
 pub mod site;

@@ -8,7 +8,7 @@ use super::process::Prepared;
 use super::programs::Programs;
 use super::settings::{DefaultsFile, warn_of_overruled};
 use super::site::Site;
-use super::{buffers, leftovers, options, records};
+use super::{buffers, leftovers, options, records, recovery_log};
 use crate::cli_error::CliError;
 use crate::context::{note, warn};
 use quorate::Store;
@@ -107,6 +107,7 @@ impl Launch {
         };
         let place: Vec<String> = kinds::arguments(kind.options, &data, self.port).collect();
         let mut defaults: Vec<String> = kinds::arguments(kind.defaults, &data, self.port).collect();
+        defaults.extend(recovery_log::needed(store, kind, &of_user)?);
         defaults.extend(self.defaults.iter().cloned());
         let file = self.defaults_file(site, &place, &of_user, &mut defaults)?;
         let last: Vec<String> = self.required.iter().cloned().chain(file.as_ref().map(DefaultsFile::option)).collect();
@@ -144,8 +145,9 @@ impl Launch {
         arguments.extend((self.role == Role::ReadOnly).then(|| kind.read_only.into()));
         arguments.extend(of_user.iter().cloned());
         arguments.extend(origin.options_after(kind).map(OsString::from));
-        let tmpdir =
-            (self.role != Role::Own && kind.sweeps_tmpdir).then(|| self.own_tmpdir(store, &of_user)).transpose()?;
+        let tmpdir = (self.role != Role::Own && kind.sweeps_tmpdir)
+            .then(|| self.own_tmpdir(store, site, &of_user))
+            .transpose()?;
         arguments.extend(tmpdir.iter().map(|own| format!("--tmpdir={}", own.0.display()).into()));
         arguments.extend(last.iter().map(OsString::from));
 
@@ -183,10 +185,16 @@ impl Launch {
         new
     }
 
-    /// A new directory in the one for temporary files.
-    fn own_tmpdir(&self, store: &Store, of_user: &[OsString]) -> Result<TemporaryFiles, CliError> {
+    /// A new directory in the one that the user has named for temporary files. Otherwise it lies beside the mount, where
+    /// it is removed after a kill, too.
+    fn own_tmpdir(&self, store: &Store, site: &Site, of_user: &[OsString]) -> Result<TemporaryFiles, CliError> {
         let named = options::value_of(of_user, "tmpdir").and_then(|list| list.split(':').next().map(PathBuf::from));
-        let parent = named.filter(|named| named.is_absolute()).unwrap_or_else(std::env::temp_dir);
+        let Some(parent) = named.filter(|named| named.is_absolute()) else {
+            let own = site.beside("tmp");
+            output(Command::new("mkdir").args(["-m", "700"]).arg(&own))?;
+            output(Command::new("chown").arg(self.account.owner()).arg(&own))?;
+            return Ok(TemporaryFiles(own));
+        };
         let own = parent.join(format!("quorate-tmp-{}", store.volume().health().volume));
         output(self.account.command(Path::new("mkdir")).args(["-m", "700"]).arg(&own))?;
         Ok(TemporaryFiles(own))

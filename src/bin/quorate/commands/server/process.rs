@@ -147,6 +147,20 @@ impl Process {
         if self.was_ready { self.signal(Signal::HUP) } else { Ok(()) }
     }
 
+    /// Ends the server at once, but lets it tell its clients, and remove its sockets and shared memory.
+    #[cfg(feature = "serve")]
+    pub fn abort(&mut self) -> Result<(), CliError> {
+        use std::time::{Duration, Instant};
+        /// After this time it is killed.
+        const ABORT_MAX: Duration = Duration::from_secs(1);
+        let begun = Instant::now();
+        self.signal(self.prepared.0.launch.kind.abort)?;
+        while self.ended()?.is_none() && begun.elapsed() < ABORT_MAX {
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        self.kill()
+    }
+
     /// Kills the server and its sessions, and waits for their end.
     pub fn kill(&mut self) -> Result<(), CliError> {
         self.signal(Signal::KILL)?;
