@@ -137,6 +137,10 @@ table! {
         "make room, or bring a missing disk back; after a loss go back to an earlier state, or restore the backup";
     MountStuck, "mount_stuck", Critical, "the mount cannot commit writes that it has answered",
         "remove the cause, and the mount tries again; if the writer has ended, stop the programs and mount again";
+    ServerDown, "server_down", Critical, "`quorate serve` cannot keep its database server running",
+        "remove the cause that the server's log names; `quorate serve` tries again by itself";
+    ReplicaFailing, "replica_failing", Warning, "`quorate serve` cannot keep a replica running",
+        "remove the cause, or set `readers` to 0; `quorate serve` tries again by itself";
 }
 
 impl ConditionKind {

@@ -176,6 +176,16 @@ groups:
         for: 0m
         labels: {severity: critical}
         annotations: {summary: "The mount cannot commit writes that it has answered. Remove the cause; if the writer has ended, mount again."}
+      - alert: QuorateServerDown
+        expr: quorate_condition{name="server_down"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "quorate serve cannot keep its database server running. Remove the cause that the server's log names."}
+      - alert: QuorateReplicaFailing
+        expr: quorate_condition{name="replica_failing"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "quorate serve cannot keep a replica running. Remove the cause that quorate cluster status names."}
       - alert: QuorateMountNearlyFull
         expr: quorate_condition{name="mount_nearly_full"} == 1
         for: 10m

@@ -294,6 +294,22 @@ impl Volume {
         self.handle.health()
     }
 
+    /// Changes [`Options::cache_bytes`] for this handle.
+    #[doc(hidden)]
+    pub fn resize_cache(&self, bytes: u64) {
+        if self.is_here() {
+            self.handle.writer.reads.pages.resize_cache(Options::default().cache_bytes(bytes).cache_bytes);
+        }
+    }
+
+    /// Frees the cached pages. The cache fills again as pages are used.
+    #[doc(hidden)]
+    pub fn empty_cache(&self) {
+        if self.is_here() {
+            self.handle.writer.reads.pages.empty_cache();
+        }
+    }
+
     /// Starts a scrub in the background: it compares all six copies of everything, and repairs missing and damaged
     /// data. See [`Health::repair`]. A scrub also starts by itself once in [`Options::scrub_period`].
     pub fn scrub(&self) {

@@ -21,7 +21,8 @@ const IN_FLIGHT_BYTES: u64 = 256 << 10;
 
 impl super::Volume {
     /// A part above the engine says that a condition holds, or with no `cause` that it does not.
-    pub(crate) fn report(&self, kind: ConditionKind, cause: Option<String>) {
+    #[doc(hidden)]
+    pub fn report(&self, kind: ConditionKind, cause: Option<String>) {
         if self.is_here() {
             self.handle.writer.conditions.report(&self.handle.writer, kind, cause);
         }

@@ -102,10 +102,15 @@ pub(crate) const PREFETCH_MAX: usize = 16;
 /// A read fails at a chain of more deltas. Writers keep chains to 32.
 pub(crate) const CHAIN_MAX: usize = 64;
 
+/// The bytes of the smallest cache, for pages of this size.
+const fn least_cache(page: u64) -> u64 {
+    64 * (page + 64)
+}
+
 impl Pages {
     pub fn new(reader: LogReader, log_buffer: Option<Arc<LogBuffer>>, cache_bytes: u64, map: PageIndex) -> Pages {
         let page = u64::from(reader.page_size());
-        let cache_bytes = cache_bytes.max(64 * (page + 64));
+        let cache_bytes = cache_bytes.max(least_cache(page));
         let options = OptionsBuilder::new()
             .shards(if cache_bytes >= 64 << 20 { 8 } else { 1 })
             .estimated_items_capacity((cache_bytes / page) as usize)
@@ -150,6 +155,20 @@ impl Pages {
     /// Bytes of memory that the cache takes.
     pub fn cached_bytes(&self) -> u64 {
         self.cache.weight()
+    }
+
+    /// The most bytes that the cache takes.
+    pub fn cache_max(&self) -> u64 {
+        self.cache.capacity()
+    }
+
+    /// Changes that bound, and evicts what exceeds it.
+    pub fn resize_cache(&self, bytes: u64) {
+        self.cache.set_capacity(bytes.max(least_cache(self.reader.page_size().into())));
+    }
+
+    pub fn empty_cache(&self) {
+        self.cache.clear();
     }
 
     /// Caches a version of a page under the address of its record.

@@ -299,7 +299,7 @@ impl Writer {
         let layers = layers + map.root.pending.bytes();
         let used = self.front.ring.bytes() + self.reads.memory() + layers;
         let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
-        let cache = self.options.cache_bytes.max(64 * u64::from(self.geometry.page_size));
+        let cache = self.reads.pages.cache_max();
         // Two layers, versions for views, and pending changes of the page table.
         let overlay = 4 * self.options.overlay_bytes;
         // Those of the newest state, of the past state that was read last, and of all other states.
