@@ -8,7 +8,7 @@ use crate::commands::repair::{branches, compact, moving, replace, verify};
 use crate::commands::settings;
 use crate::commands::tables::load;
 use crate::commands::{
-    backup, create, demo, files, forks, history, info, keys, mount, processes, repair, server, sqlite, tables,
+    backup, create, demo, files, forks, history, info, keys, mount, processes, repair, serve, server, sqlite, tables,
 };
 use crate::context::Context;
 use crate::dev::{bench, torture};
@@ -21,7 +21,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Start", &["demo", "create", "settings", "completions", "man"]),
     ("Tables", &["tables", "get", "put", "delete", "scan", "load", "dump", "drop"]),
     ("Files", &["ls", "import", "export", "rm", "mount"]),
-    ("SQL databases", &["sqlite", "postgres", "mariadb"]),
+    ("SQL databases", &["sqlite", "serve", "cluster", "postgres", "mariadb"]),
     ("Monitoring", &["info", "top", "metrics"]),
     ("Disks and repair", &["verify", "scrub", "repair", "replace", "move", "compact", "branches", "choose"]),
     (
@@ -52,6 +52,8 @@ pub const FEATURES: &[(&str, &str, bool)] = &[
     ("mount", "mount", cfg!(feature = "mount")),
     ("postgres", "mount", cfg!(feature = "mount")),
     ("mariadb", "mount", cfg!(feature = "mount")),
+    ("serve", "serve", cfg!(feature = "serve")),
+    ("cluster", "serve", cfg!(feature = "serve")),
     ("reseal", "encrypt", cfg!(feature = "encrypt")),
     ("sim", "sim", cfg!(feature = "sim")),
     ("explore", "sim", cfg!(feature = "sim")),
@@ -140,6 +142,11 @@ pub enum CliCommand {
     Dump(tables::DumpArguments),
     Load(load::LoadArguments),
     Sqlite(sqlite::SqliteArguments),
+    Serve(Box<serve::ServeArguments>),
+    Cluster {
+        #[command(subcommand)]
+        what: serve::cluster::ClusterCommand,
+    },
     #[command(flatten)]
     Server(server::ServerCommand),
     Mount(mount::MountArguments),
@@ -192,6 +199,7 @@ impl CliCommand {
         use CliCommand::{Branches, Choose, Info, Log, Move, Repair, Replace, Scrub, Verify};
         matches!(self, Info(_) | Verify(_) | Log(_) | Branches(_) | Choose(_))
             || matches!(self, Repair(_) | Scrub(_) | Replace(_) | Move(_) | CliCommand::Process(_))
+            || matches!(self, CliCommand::Cluster { .. })
             || matches!(self, CliCommand::Bucket(command) if command.needs_no_key())
     }
 
@@ -237,6 +245,8 @@ impl CliCommand {
             CliCommand::Dump(arguments) => tables::dump(&ctx, &arguments),
             CliCommand::Load(arguments) => load::run(&ctx, &arguments),
             CliCommand::Sqlite(arguments) => sqlite::run(&ctx, &arguments),
+            CliCommand::Serve(arguments) => serve::run(ctx, &arguments),
+            CliCommand::Cluster { what } => serve::cluster::run(&ctx, what),
             CliCommand::Server(command) => server::run(ctx, &command),
             CliCommand::Mount(arguments) => mount::run(ctx, &arguments),
             CliCommand::Snapshot(arguments) => history::snapshot(&ctx, &arguments),

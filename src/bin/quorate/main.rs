@@ -111,7 +111,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
         ctx.key_files.extend(std::env::var_os(keys::VARIABLE).filter(|name| !name.is_empty()).map(Into::into));
     }
     ctx.options = ctx.options.keys(keys::named(&ctx.key_files)?).caretaker(cli.command.needs_no_key());
-    let is_sql = matches!(name, "sqlite" | "postgres" | "mariadb");
+    let is_sql = matches!(name, "sqlite" | "serve" | "postgres" | "mariadb");
     // The length of a packed page would tell something of encrypted contents.
     ctx.packs = cli.global.pack || is_sql && ctx.key_files.is_empty() && !cli.global.no_pack;
     ctx.staggers = cli.global.stagger || is_sql && !cli.global.no_stagger;
@@ -139,7 +139,8 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
         ctx.state = if cli.global.visible { StateChoice::Visible } else { StateChoice::Settled };
     }
     // Commands that only watch the writer leave it as it is.
-    let only_watches = matches!(name, "info" | "top" | "metrics" | "who" | "members" | "hand-over" | "drill");
+    let only_watches =
+        matches!(name, "info" | "top" | "metrics" | "who" | "members" | "hand-over" | "drill" | "cluster");
     let Some(volume) = named_volume(matches).filter(|_| !only_watches) else { return cli.command.run(ctx) };
     if let Harm::Always(loss) = protection::harm(&cli.command) {
         Protection::read(&ctx, volume)?.check(loss)?;

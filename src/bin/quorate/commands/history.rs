@@ -13,7 +13,7 @@ use crate::input::shared::{SOURCE, VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
 use crate::input::{parse, past_state};
 use crate::output::render;
-use quorate::{Clock, EpochNumber, HistoryHealth, Lsn, PastCheckpoint, RunningWriter, Snapshot, Volume};
+use quorate::{Backtrack, Clock, EpochNumber, HistoryHealth, Lsn, PastCheckpoint, RunningWriter, Snapshot, Volume};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
@@ -157,7 +157,8 @@ impl RestoreOutcome {
 
 /// Rewind the volume to a past state
 ///
-/// It takes no longer for a large volume. The output says how to undo it.
+/// It takes no longer for a large volume. The output says how to undo it. A running `serve` stops its servers
+/// for it, and starts them again.
 #[derive(clap::Args)]
 #[command(visible_alias = "rewind")]
 #[command(after_help = examples(&[
@@ -185,17 +186,27 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
             .print(ctx, &description);
     }
     Protection::read(ctx, path)?.check("discard the changes since that state")?;
+    let outcome = |done: Backtrack| RestoreOutcome {
+        lsn: done.lsn.0,
+        time: done.time,
+        clock: done.clock,
+        undo: Some(done.undo.0),
+    };
     let here = |volume: &Volume| {
         let Found { point, description, .. } = past_state::find(volume, to)?;
-        Ok((volume.backtrack(point)?, description))
+        Ok((outcome(volume.backtrack(point)?), description))
     };
     let there = |writer: &RunningWriter| {
-        let Found { point, description, .. } = past_state::find(&ctx.open_state(path)?, to)?;
-        Ok((writer.backtrack(point)?, description))
+        let found = past_state::find(&ctx.open_state(path)?, to)?;
+        #[cfg(feature = "serve")]
+        if let undo @ Some(_) = super::serve::requests::rewind(ctx, path, &found.point, found.moment.lsn)? {
+            let quorate::Moment { lsn, time, clock, .. } = found.moment;
+            return Ok((RestoreOutcome { lsn: lsn.0, time, clock, undo }, found.description));
+        }
+        Ok((outcome(writer.backtrack(found.point)?), found.description))
     };
-    let (state, description) = ctx.with_any_writer(path, here, there)?;
-    RestoreOutcome { lsn: state.lsn.0, time: state.time, clock: state.clock, undo: Some(state.undo.0) }
-        .print(ctx, &description)
+    let (outcome, description) = ctx.with_any_writer(path, here, there)?;
+    outcome.print(ctx, &description)
 }
 
 /// List the pages in which two states differ

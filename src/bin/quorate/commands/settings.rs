@@ -76,7 +76,7 @@ fn print(ctx: &Context, settings: &Settings, shown: &[Setting]) -> Result<(), Cl
     let facts: Map<String, Value> =
         shown.iter().map(|s| (s.name().replace('-', "_"), settings.get(*s).into())).collect();
     let line = |setting: &Setting| {
-        format!("{:<17}{:<24}  {}", setting.name(), settings.get(*setting).unwrap_or("-"), setting.meaning())
+        format!("{:<20}{:<24}  {}", setting.name(), settings.get(*setting).unwrap_or("-"), setting.meaning())
     };
     ctx.print_lines(facts.into(), shown.iter().map(line))
 }

@@ -4,7 +4,7 @@ use crate::input::parse;
 use std::path::PathBuf;
 use std::time::Duration;
 
-#[derive(clap::Args, Default)]
+#[derive(clap::Args, Clone, Default)]
 pub struct EndpointArguments {
     /// The most connections of both endpoints together, with those that are held. Each server has its own limit, too
     /// [default: 1000]

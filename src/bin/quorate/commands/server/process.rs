@@ -12,7 +12,7 @@ use quorate::Store;
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
 /// A server that can be started, again and again. Drop it and its processes before their mount.
@@ -76,9 +76,14 @@ impl Prepared {
 
     /// Starts the server. It is ended when this thread ends.
     pub fn start(&self) -> Result<Process, CliError> {
+        self.start_with(Stdio::inherit())
+    }
+
+    /// The same with another place for its log.
+    pub fn start_with(&self, stderr: Stdio) -> Result<Process, CliError> {
         let old_lock = self.lock_file()?;
         self.clear()?;
-        let child = self.command().spawn().map_err(at_path(self.0.launch.programs.server()))?;
+        let child = self.command().stderr(stderr).spawn().map_err(at_path(self.0.launch.programs.server()))?;
         Ok(Process { prepared: self.clone(), child, old_lock, was_ready: false })
     }
 

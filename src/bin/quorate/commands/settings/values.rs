@@ -41,10 +41,15 @@ table! {
     Port, "port", port, "the port of the writer endpoint";
     ReaderPort, "reader-port", port, "the port of the reader endpoint";
     Readers, "readers", |text| kept(text, readers), "the number of replicas, or a range such as 1..5";
+    ReaderConnections, "reader-connections", count, "within that range there is a replica for so many connections";
+    CoolDown, "cool-down", |text| kept(text, parse::time), "replicas are removed when fewer were enough for this time";
+    ReaderLag, "reader-lag", |text| kept(text, parse::time), "a replica that lags more gets no new connections";
+    ReaderBytes, "reader-bytes", reader_bytes, "the most that a replica writes; it is renewed at half of that";
     SleepAfter, "sleep-after", |text| kept(text, parse::window), "the servers stop after this time without connections";
     Connections, "max-connections", count, "the most connections to the endpoints";
     User, "user", parse::name, "the account as which root runs the server";
     Bindir, "bindir", whole_path, "the directory of the server's programs";
+    Cache, "cache", |text| kept(text, parse::size), "the memory for the volume's cached pages in `serve`";
     TlsCert, "tls-cert", whole_path, "the file of the endpoints' certificate";
     TlsKey, "tls-key", whole_path, "the file of that certificate's private key";
     Backup, "backup", bucket, "the bucket to which `serve` ships the log";
@@ -67,6 +72,10 @@ impl Setting {
     pub fn is_live(self) -> bool {
         use Setting::{Backup, BackupKeep, BackupPlain, BackupRpo, Metrics, Protection, Readers, SleepAfter};
         matches!(self, Protection | Readers | SleepAfter | Backup | BackupRpo | BackupKeep | BackupPlain | Metrics)
+            || matches!(
+                self,
+                Self::ReaderConnections | Self::CoolDown | Self::ReaderLag | Self::ReaderBytes | Self::Cache
+            )
     }
 }
 
@@ -158,6 +167,11 @@ fn port(text: &str) -> Result<String, String> {
 fn count(text: &str) -> Result<String, String> {
     let count = text.parse::<std::num::NonZeroU32>();
     count.map(|count| count.to_string()).map_err(|_| format!("{text}: write a whole number above 0"))
+}
+
+/// A replica writes some MiB before it is ready.
+fn reader_bytes(text: &str) -> Result<String, String> {
+    if parse::size(text)? >= 32 << 20 { Ok(text.into()) } else { Err(format!("{text}: write at least 32MiB")) }
 }
 
 fn ip_address(text: &str) -> Result<String, String> {

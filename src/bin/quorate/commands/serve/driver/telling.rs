@@ -1,0 +1,111 @@
+//! Tells how the cluster stands: on stdout, to systemd, to requests and the status page, and as conditions of the volume.
+
+use super::Driver;
+use crate::commands::serve::control::MARK;
+use crate::commands::serve::decisions::{ClusterLoad, ClusterPolicy};
+use crate::commands::serve::endpoint::ConnectionCounts;
+use crate::commands::serve::keeper::RunningServer;
+use crate::commands::serve::report::{ClusterStatus, EndpointStatus, ServerState};
+use crate::commands::serve::start::{OpenAddress, ServeSetup};
+use crate::commands::serve::systemd;
+use crate::context::{note, warn};
+use parking_lot::{Condvar, Mutex};
+use quorate::ConditionKind;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+/// What other threads can see of the driver.
+pub struct SharedState {
+    pub status: Mutex<ClusterStatus>,
+    /// The writer's server, while it gets connections.
+    pub server: Mutex<Option<Arc<RunningServer>>>,
+    pub server_changed: Condvar,
+    /// The requests that need it.
+    pub requests: AtomicUsize,
+}
+
+impl SharedState {
+    pub fn new(status: ClusterStatus) -> SharedState {
+        SharedState { status: status.into(), server: None.into(), server_changed: Condvar::new(), requests: 0.into() }
+    }
+}
+
+pub fn first_status(setup: &ServeSetup, policy: &ClusterPolicy) -> ClusterStatus {
+    let unused = |open: &OpenAddress| EndpointStatus { address: open.address, connections: 0 };
+    ClusterStatus {
+        pid: std::process::id(),
+        engine: setup.kind.name,
+        is_writer: false,
+        server: ServerState::Off,
+        server_pid: None,
+        data: None,
+        trouble: None,
+        replica_trouble: None,
+        crashes: 0,
+        wakes: 0,
+        writer: unused(&setup.writer),
+        reader: setup.reader.as_ref().map(unused),
+        readers: policy.readers,
+        replicas: Vec::new(),
+    }
+}
+
+impl Driver {
+    pub(super) fn publish(&mut self, counts: &ConnectionCounts, _load: &ClusterLoad) {
+        let status = &mut self.status;
+        status.is_writer = self.term.is_some();
+        status.server = self.decisions.server_state();
+        status.writer.connections = counts.on_writer_endpoint;
+        status.reader.iter_mut().for_each(|reader| reader.connections = counts.on_reader_endpoint);
+        status.readers = self.decisions.policy().readers;
+        let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());
+        let status = &self.status;
+        let has_new_trouble = (&before.trouble, &before.replica_trouble) != (&status.trouble, &status.replica_trouble);
+        if has_new_trouble {
+            self.report_conditions(status);
+        }
+        if status.is_writer && (has_new_trouble || before.server != status.server) {
+            let why = status.trouble.as_ref().map(|why| format!(": {}", why.replace('\n', " "))).unwrap_or_default();
+            systemd::notify(&format!("STATUS={} is {}{why}", status.engine, status.server.name()));
+        }
+    }
+
+    pub(super) fn report_conditions(&self, status: &ClusterStatus) {
+        if let Some(term) = &self.term {
+            term.volume.report(ConditionKind::ServerDown, status.trouble.clone());
+            term.volume.report(ConditionKind::ReplicaFailing, status.replica_trouble.clone());
+        }
+    }
+
+    /// A line on stdout tells of each new role. A wake is not worth one.
+    pub(super) fn server_runs(&mut self) {
+        self.change.take_if(|change| change.awaits_start()).into_iter().for_each(|change| change.finish(None));
+        let Some(term) = self.term.as_mut().filter(|term| !term.has_served) else { return };
+        term.has_served = true;
+        let (name, url) = (self.setup.kind.name, self.setup.url());
+        let data = self.status.data.as_ref().map(|data| data.display().to_string()).unwrap_or_default();
+        let readers = self.setup.reader.as_ref().map(|reader| format!(", for readers at {}", reader.address));
+        let text = format!("{name} is ready at {url}{}, with its files in {data}", readers.unwrap_or_default());
+        self.tell_role(json!({ "role": "writer", "ready": url, "pid": self.status.server_pid, "data": data }), &text);
+    }
+
+    /// `address` is that of the writer.
+    pub(super) fn tell_standby(&self, address: &str) {
+        let url = self.setup.url();
+        match address.strip_suffix(MARK) {
+            Some(theirs) if theirs == url => (),
+            Some(theirs) => warn(format!("the writer listens at {theirs}, so clients of {url} wait until a fail-over")),
+            None => note("the writer is no `quorate serve`, so clients wait until it ends"),
+        }
+        systemd::notify("STATUS=standing by");
+        self.tell_role(json!({ "role": "standby" }), &format!("standing by for {url}"));
+    }
+
+    fn tell_role(&self, mut facts: Value, text: &str) {
+        facts["port"] = json!(self.setup.writer.address.port());
+        facts["reader_port"] = json!(self.setup.reader.as_ref().map(|reader| reader.address.port()));
+        systemd::notify("READY=1");
+        self.setup.ctx.print(facts, text).unwrap_or_else(|e| warn(e.message));
+    }
+}

@@ -1,0 +1,54 @@
+//! Unix sockets with abstract names, between processes of one user. Such a name leaves no file behind, and needs no disk. It
+//! has no permissions either, so each side checks the other's user.
+
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
+use std::time::Duration;
+
+/// The pause after a connection could not be accepted, as when the process has no descriptor left.
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
+
+pub fn bind(name: &str) -> io::Result<UnixListener> {
+    UnixListener::bind_addr(&SocketAddr::from_abstract_name(name)?)
+}
+
+/// Connecting, and each read and write, wait for at most `most`.
+pub fn connect(name: &str, most: Duration) -> io::Result<UnixStream> {
+    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    let stream = UnixStream::from(socket);
+    limit(&stream, most)?;
+    let address = SocketAddrUnix::new_abstract_name(name.as_bytes())?;
+    rustix::io::retry_on_intr(|| rustix::net::connect(&stream, &address))?;
+    Ok(stream)
+}
+
+pub fn limit(stream: &UnixStream, most: Duration) -> io::Result<()> {
+    stream.set_read_timeout(Some(most))?;
+    stream.set_write_timeout(Some(most))
+}
+
+/// Whether the error of `accept` says nothing about the next call.
+pub fn is_passing(e: &io::Error) -> bool {
+    matches!(Errno::from_io_error(e), Some(Errno::AGAIN | Errno::INTR | Errno::CONNABORTED))
+}
+
+/// The process at the other end. Its number is 0 in another namespace, which the type of `rustix` cannot hold.
+#[allow(unsafe_code, reason = "the standard library cannot ask for it")]
+pub fn peer(stream: &UnixStream) -> io::Result<libc::ucred> {
+    let mut peer = libc::ucred { pid: 0, uid: !0, gid: !0 };
+    let mut len = size_of::<libc::ucred>() as libc::socklen_t;
+    let out = (&raw mut peer).cast();
+    // SAFETY: the kernel writes at most `len` bytes of a `ucred`.
+    let result =
+        unsafe { libc::getsockopt(stream.as_raw_fd(), libc::SOL_SOCKET, libc::SO_PEERCRED, out, &raw mut len) };
+    if result == 0 { Ok(peer) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Whether the other end is of this user, or of root.
+pub fn is_trusted(stream: &UnixStream) -> bool {
+    peer(stream).is_ok_and(|peer| [0, rustix::process::geteuid().as_raw()].contains(&peer.uid))
+}

@@ -1,0 +1,125 @@
+//! What `serve` is to do: its flags over the volume's settings, and the defaults of both.
+
+use super::ServeArguments;
+use super::decisions::ClusterPolicy;
+use super::endpoint_arguments::EndpointArguments;
+use super::report::ReaderRange;
+use crate::cli_error::CliError;
+use crate::commands::server::Engine;
+use crate::commands::settings::{Setting, Settings};
+use crate::input::parse;
+use clap::ValueEnum;
+use quorate::View;
+use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+const READER_CONNECTIONS: usize = 20;
+const COOL_DOWN: Duration = Duration::from_secs(300);
+const READER_LAG: Duration = Duration::from_secs(5);
+const READER_BYTES: u64 = 2 << 30;
+
+/// A stored file that each engine has.
+const FILES: [(Engine, &str); 3] =
+    [(Engine::Postgres, "postgres/PG_VERSION"), (Engine::Mariadb, "mariadb/ibdata1"), (Engine::Mysql, "mysql/ibdata1")];
+
+/// What a restart of the server can change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerChoice {
+    pub bindir: Option<PathBuf>,
+    pub options: Vec<OsString>,
+}
+
+fn name_of(engine: Engine) -> String {
+    engine.to_possible_value().map(|value| value.get_name().into()).unwrap_or_default()
+}
+
+/// Checks the flags that are settings, and enters them.
+pub fn enter_flags(arguments: &ServeArguments, settings: &mut Settings) -> Result<(), CliError> {
+    let endpoints = &arguments.endpoints;
+    let text = |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+    let flags = [
+        (Setting::Engine, arguments.engine.map(name_of)),
+        (Setting::Listen, arguments.listen.clone()),
+        (Setting::Port, arguments.port.clone()),
+        (Setting::ReaderPort, arguments.reader_port.clone()),
+        (Setting::Readers, arguments.readers.clone()),
+        (Setting::SleepAfter, arguments.sleep_after.clone()),
+        (Setting::User, arguments.user.clone()),
+        (Setting::Bindir, arguments.bindir.clone()),
+        (Setting::Cache, arguments.cache.clone()),
+        (Setting::Connections, endpoints.max_connections.map(|count| count.to_string())),
+        (Setting::TlsCert, text(&endpoints.tls_cert)),
+        (Setting::TlsKey, text(&endpoints.tls_key)),
+    ];
+    for (setting, text) in flags {
+        let entered = text.map_or(Ok(()), |text| settings.set(setting, &text));
+        entered.map_err(|e| CliError::usage(format!("--{}", e.message)))?;
+    }
+    Ok(())
+}
+
+/// Takes over the settings that differ between `before` and `now`. The others may come from flags that could not be stored.
+pub fn follow(settings: &mut Settings, before: &Settings, now: &Settings) -> Result<(), CliError> {
+    for &setting in Setting::ALL.iter().filter(|&&setting| before.get(setting) != now.get(setting)) {
+        match now.get(setting) {
+            Some(text) => settings.set(setting, text)?,
+            None => settings.unset(setting),
+        }
+    }
+    Ok(())
+}
+
+/// Refuses an engine that would create its files beside those of another one.
+pub fn engine(settings: &Settings, view: &View) -> Result<Engine, CliError> {
+    // If the files cannot be read, the server's start says why.
+    let has = |file| crate::store::has(view.clone(), file).unwrap_or(false);
+    let stored: Vec<Engine> = FILES.into_iter().filter(|(_, file)| has(file)).map(|(engine, _)| engine).collect();
+    let named = settings.get(Setting::Engine).and_then(|name| Engine::from_str(name, false).ok());
+    match (named, &stored[..]) {
+        (Some(named), [other, ..]) if !stored.contains(&named) => Err(CliError::usage(format!(
+            "the volume has the files of {}: write --engine {}, or give {} a volume of its own",
+            other.kind().name,
+            name_of(*other),
+            named.kind().name
+        ))),
+        (Some(engine), _) | (None, &[engine]) => Ok(engine),
+        (None, _) => Err(CliError::usage("name the server with --engine postgres, --engine mariadb or --engine mysql")),
+    }
+}
+
+/// The addresses of the writer endpoint and of the reader endpoint.
+pub fn addresses(settings: &Settings, engine: Engine) -> (SocketAddr, Option<SocketAddr>) {
+    let ip = settings.parsed(Setting::Listen).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let writer = SocketAddr::new(ip, settings.parsed(Setting::Port).unwrap_or(engine.kind().port));
+    (writer, settings.parsed(Setting::ReaderPort).map(|port| SocketAddr::new(ip, port)))
+}
+
+pub fn endpoint_arguments(settings: &Settings, given: &EndpointArguments) -> Result<EndpointArguments, CliError> {
+    let tls_cert: Option<PathBuf> = settings.parsed(Setting::TlsCert);
+    let tls_key: Option<PathBuf> = settings.parsed(Setting::TlsKey);
+    if tls_cert.is_some() != tls_key.is_some() {
+        return Err(CliError::usage(
+            "only one of tls-cert and tls-key is set: set both with `quorate settings`, or none",
+        ));
+    }
+    Ok(EndpointArguments { max_connections: settings.parsed(Setting::Connections), tls_cert, tls_key, ..given.clone() })
+}
+
+pub fn size(settings: &Settings, setting: Setting) -> Option<u64> {
+    parse::size(settings.get(setting)?).ok()
+}
+
+/// Without a reader endpoint there are no replicas.
+pub fn policy(settings: &Settings, has_reader_endpoint: bool) -> ClusterPolicy {
+    let (min, max) = if has_reader_endpoint { settings.readers().unwrap_or(1..=1).into_inner() } else { (0, 0) };
+    ClusterPolicy {
+        readers: ReaderRange { min, max },
+        sleep_after: settings.time(Setting::SleepAfter),
+        reader_connections: settings.parsed(Setting::ReaderConnections).unwrap_or(READER_CONNECTIONS).max(1),
+        cool_down: settings.time(Setting::CoolDown).unwrap_or(COOL_DOWN),
+        reader_lag: settings.time(Setting::ReaderLag).unwrap_or(READER_LAG),
+        reader_bytes: size(settings, Setting::ReaderBytes).unwrap_or(READER_BYTES),
+    }
+}

@@ -1,0 +1,139 @@
+//! The state of a running `serve` as plain data, for `quorate cluster status`, the metrics and the status page.
+
+use serde_json::{Value, json};
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Returns the newest status, and never blocks.
+pub type StatusSource = Arc<dyn Fn() -> ClusterStatus + Send + Sync>;
+
+#[derive(Clone, Debug)]
+pub struct ClusterStatus {
+    pub pid: u32,
+    pub engine: &'static str,
+    /// False while the process stands by.
+    pub is_writer: bool,
+    pub server: ServerState,
+    pub server_pid: Option<u32>,
+    /// The server's directory, once it has run.
+    pub data: Option<PathBuf>,
+    /// Why the server is down.
+    pub trouble: Option<String>,
+    /// Why the last replica has failed.
+    pub replica_trouble: Option<String>,
+    /// How often the server has ended unasked, or has not started.
+    pub crashes: u64,
+    pub wakes: u64,
+    pub writer: EndpointStatus,
+    pub reader: Option<EndpointStatus>,
+    pub readers: ReaderRange,
+    pub replicas: Vec<ReplicaStatus>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct EndpointStatus {
+    pub address: SocketAddr,
+    /// Those that wait for a server count, too.
+    pub connections: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaStatus {
+    pub number: u32,
+    pub state: ReplicaState,
+    pub pid: Option<u32>,
+    pub lag: Option<Duration>,
+    pub connections: usize,
+    pub own_bytes: u64,
+}
+
+/// The least and the most replicas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReaderRange {
+    pub min: usize,
+    pub max: usize,
+}
+
+impl fmt::Display for ReaderRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.min == self.max { write!(f, "{}", self.min) } else { write!(f, "{}..{}", self.min, self.max) }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ServerState {
+    Off,
+    Starting,
+    Running,
+    Stopping,
+    Asleep,
+    Rewinding,
+    /// It is started again after a pause.
+    Failed,
+}
+
+impl ServerState {
+    pub fn name(self) -> &'static str {
+        match self {
+            ServerState::Off => "off",
+            ServerState::Starting => "starting",
+            ServerState::Running => "running",
+            ServerState::Stopping => "stopping",
+            ServerState::Asleep => "asleep",
+            ServerState::Rewinding => "rewinding",
+            ServerState::Failed => "failed",
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReplicaState {
+    Starting,
+    /// It gets new connections. In all other states it gets none.
+    Serving,
+    Lagging,
+    /// It stops when its last session has ended.
+    Draining,
+    Stopping,
+}
+
+impl ReplicaState {
+    pub fn name(self) -> &'static str {
+        match self {
+            ReplicaState::Starting => "starting",
+            ReplicaState::Serving => "serving",
+            ReplicaState::Lagging => "lagging",
+            ReplicaState::Draining => "draining",
+            ReplicaState::Stopping => "stopping",
+        }
+    }
+}
+
+impl ClusterStatus {
+    pub fn facts(&self) -> Value {
+        let endpoint = |e: EndpointStatus| json!({ "address": e.address.to_string(), "connections": e.connections });
+        let replica = |r: &ReplicaStatus| {
+            json!({ "number": r.number, "state": r.state.name(), "pid": r.pid,
+                "lag_seconds": r.lag.map(|lag| lag.as_secs_f64()), "connections": r.connections, "own_bytes": r.own_bytes })
+        };
+        json!({
+            "role": if self.is_writer { "writer" } else { "standby" },
+            "pid": self.pid,
+            "engine": self.engine,
+            "server": self.server.name(),
+            "server_pid": self.server_pid,
+            "data": self.data.as_deref().map(|data| data.to_string_lossy()),
+            "trouble": self.trouble,
+            "replica_trouble": self.replica_trouble,
+            "crashes": self.crashes,
+            "wakes": self.wakes,
+            "writer": endpoint(self.writer),
+            "reader": self.reader.map(endpoint),
+            "readers": self.readers.to_string(),
+            "replicas": self.replicas.iter().map(replica).collect::<Vec<_>>(),
+        })
+    }
+}
