@@ -3,6 +3,7 @@
 
 mod acting;
 mod changes;
+mod replicas;
 mod telling;
 
 pub use changes::ClusterChange;
@@ -13,6 +14,7 @@ use super::decisions::{ClusterAction, ClusterEvent, ClusterLoad, ClusterPolicy, 
 use super::endpoint::{ConnectionCounts, EndpointEvent, Endpoints};
 use super::keeper::{Keeper, KeeperNews, KeeperOrder, RunningServer};
 use super::plan::{self, ServerChoice};
+use super::replica::{ReplicaEvent, ReplicaSource};
 use super::report::{ClusterStatus, ServerState};
 use super::role::RoleNews;
 use super::start::ServeSetup;
@@ -24,6 +26,8 @@ use crate::context::{note, warn};
 use changes::{ChangeReply, ChangeStage, PendingChange};
 use crossbeam_channel::{Receiver, Sender};
 use quorate::Volume;
+use replicas::KeptReplica;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -37,6 +41,7 @@ pub enum DriverMessage {
     Settings(Settings),
     Endpoint(EndpointEvent),
     Keeper(KeeperNews),
+    Replica(u32, ReplicaEvent),
     Change(ClusterChange, ChangeReply),
 }
 
@@ -47,6 +52,7 @@ struct WriterTerm {
     endpoints: Option<Endpoints>,
     /// The last server that has become ready, until its mount may go.
     server: Option<Arc<RunningServer>>,
+    replica_source: Option<Arc<ReplicaSource>>,
     /// The server has been ready in this epoch.
     has_served: bool,
 }
@@ -64,6 +70,7 @@ pub struct Driver {
     /// The volume and its epoch, from a promotion until the last term is over.
     offered: Option<(Volume, u64)>,
     term: Option<WriterTerm>,
+    replicas: BTreeMap<u32, KeptReplica>,
     routes: ClusterRoutes,
     change: Option<PendingChange>,
     /// Why the server has last ended, unless that was a clean stop.
@@ -96,6 +103,7 @@ impl Driver {
             choice,
             offered: None,
             term: None,
+            replicas: BTreeMap::new(),
             routes: ClusterRoutes::default(),
             change: None,
             failure: None,
@@ -143,7 +151,7 @@ impl Driver {
             connections: counts.on_writer_endpoint + counts.on_reader_endpoint + requests,
             on_reader_endpoint: counts.on_reader_endpoint,
             admitted: counts.admitted,
-            replicas: Default::default(),
+            replicas: self.replica_loads(counts),
         }
     }
 
@@ -156,6 +164,7 @@ impl Driver {
             DriverMessage::Role(news) => return Ok(self.hear_role(news)),
             DriverMessage::Settings(now) => return Ok(self.follow_settings(now)),
             DriverMessage::Keeper(news) => return self.hear_keeper(news),
+            DriverMessage::Replica(number, event) => return Ok(self.hear_replica(number, event)),
             DriverMessage::Change(change, reply) => return Ok(self.begin_change(change, reply)),
         }
         Ok(ClusterEvent::Look)
@@ -232,6 +241,9 @@ impl Driver {
                 self.status.data = Some(server.lasting_path.clone());
                 self.status.trouble = None;
                 if let Some(term) = &mut self.term {
+                    let RunningServer { store, launch, data, .. } = &*server;
+                    let ServeSetup { ctx, logins, .. } = &*self.setup;
+                    term.replica_source = Some(ReplicaSource::new(store, &ctx.options, launch, logins, data.clone()));
                     term.server = Some(server);
                 }
                 ClusterEvent::ServerReady
@@ -247,7 +259,10 @@ impl Driver {
                 }
                 ClusterEvent::ServerEnded
             }
-            KeeperNews::Reloaded => ClusterEvent::Reloaded,
+            KeeperNews::Reloaded => {
+                self.replicas.values().for_each(|replica| replica.live.reload());
+                ClusterEvent::Reloaded
+            }
             KeeperNews::Rewound(result) => {
                 match (result, &mut self.change) {
                     (Ok(done), change) => {

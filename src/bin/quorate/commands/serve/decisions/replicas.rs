@@ -14,6 +14,8 @@ const LAGGING_MAX: Duration = Duration::from_secs(60);
 /// The pause after a failure. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Failures are forgotten when all replicas have run for this time.
+const STEADY: Duration = Duration::from_secs(30);
 /// The most replicas at a time, with those that drain.
 pub const REPLICAS_MAX: usize = 30;
 
@@ -28,6 +30,7 @@ pub enum ReplicaMode {
 #[derive(Clone, Copy, Debug)]
 struct PlannedReplica {
     state: ReplicaState,
+    begun: Duration,
     /// The time at which it began to lag.
     lags_since: Duration,
     /// It is to be renewed.
@@ -48,6 +51,7 @@ pub struct ReplicaPlanner {
     /// Since this time fewer would have been enough, and at most so many were needed.
     surplus: Option<(Duration, usize)>,
     failures: u32,
+    is_failing: bool,
     next_start: Duration,
     deadline: Option<Duration>,
 }
@@ -58,7 +62,7 @@ impl ReplicaPlanner {
     }
 
     pub fn is_failing(&self) -> bool {
-        self.failures > 0
+        self.is_failing
     }
 
     pub fn deadline(&self) -> Option<Duration> {
@@ -78,7 +82,7 @@ impl ReplicaPlanner {
     pub fn ready(&mut self, number: u32) {
         if let Some(replica) = self.all.get_mut(&number).filter(|replica| replica.state == ReplicaState::Starting) {
             replica.state = ReplicaState::Serving;
-            self.failures = 0;
+            self.is_failing = false;
         }
     }
 
@@ -87,6 +91,7 @@ impl ReplicaPlanner {
         if !matches!(state, Some(ReplicaState::Stopping | ReplicaState::Draining)) {
             self.next_start = now + if is_refusal { PAUSE_MAX } else { doubled(PAUSE_MIN, self.failures, PAUSE_MAX) };
             self.failures = self.failures.saturating_add(1);
+            self.is_failing = true;
         }
     }
 
@@ -119,14 +124,17 @@ impl ReplicaPlanner {
         self.drain_surplus(load);
         let is_lacking = mode == ReplicaMode::Scale && self.count(|r| r.is_in_use() && !r.is_old) < self.wanted;
         if self.count(PlannedReplica::is_in_use) >= self.wanted && !is_lacking {
-            self.failures = 0;
+            self.is_failing = false;
+            if self.count(|r| now < r.begun + STEADY) == 0 {
+                self.failures = 0;
+            }
         }
         // One at a time, because each start asks the writer for a checkpoint.
         let may_start =
             is_lacking && self.count(|r| r.state == ReplicaState::Starting) == 0 && self.all.len() < REPLICAS_MAX;
         if may_start && now >= self.next_start {
             self.last_number += 1;
-            let replica = PlannedReplica { state: ReplicaState::Starting, lags_since: now, is_old: false };
+            let replica = PlannedReplica { state: ReplicaState::Starting, begun: now, lags_since: now, is_old: false };
             self.all.insert(self.last_number, replica);
             actions.push(ClusterAction::StartReplica(self.last_number));
         }

@@ -1,6 +1,7 @@
 //! Carries out the actions, or orders them of the keeper.
 
 use super::changes::{ChangeStage, ClusterChange};
+use super::replicas::KeptReplica;
 use super::{Driver, WriterTerm};
 use crate::cli_error::CliError;
 use crate::commands::serve::control::ControlSocket;
@@ -34,7 +35,8 @@ impl Driver {
                 note("the servers sleep until the next connection");
                 self.keeper.order(KeeperOrder::FreeMemory);
             }
-            ClusterAction::StartReplica(_) | ClusterAction::StopReplica(_) => (),
+            ClusterAction::StartReplica(number) => self.start_replica(number),
+            ClusterAction::StopReplica(number) => self.stop_replica(number),
             // The loop ends.
             ClusterAction::Exit => (),
         }
@@ -51,7 +53,14 @@ impl Driver {
         let control = ControlSocket::open(&self.setup.volume, epoch, move |request| requests::answer(&access, request));
         let control = control.inspect_err(|e| warn(format!("commands cannot reach this process: {e}"))).ok();
         self.keeper.order(KeeperOrder::Take(volume.clone()));
-        self.term = Some(WriterTerm { volume, _control: control, endpoints: None, server: None, has_served: false });
+        self.term = Some(WriterTerm {
+            volume,
+            _control: control,
+            endpoints: None,
+            server: None,
+            replica_source: None,
+            has_served: false,
+        });
         self.choice.bindir = self.settings.parsed(Setting::Bindir);
         self.size_cache();
         self.report_conditions(&self.status);
@@ -62,6 +71,8 @@ impl Driver {
         if let Some(endpoints) = self.endpoints() {
             endpoints.set_accepting(self.routes.accepts);
             endpoints.set_writer(server.as_ref().map(|server| server.launch.port));
+            let replicas = self.routes.replicas.iter().filter_map(|number| self.replicas.get(number));
+            endpoints.set_readers(&replicas.map(KeptReplica::port).collect::<Vec<_>>());
         }
         *self.shared.server.lock() = server;
         self.shared.server_changed.notify_all();
@@ -115,6 +126,9 @@ impl Driver {
 
     /// Its store must not outlast the mount.
     fn forget_server(&mut self) {
-        self.term.iter_mut().for_each(|term| term.server = None);
+        if let Some(term) = &mut self.term {
+            term.server = None;
+            term.replica_source = None;
+        }
     }
 }

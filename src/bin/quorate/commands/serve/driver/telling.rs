@@ -2,10 +2,10 @@
 
 use super::Driver;
 use crate::commands::serve::control::MARK;
-use crate::commands::serve::decisions::{ClusterLoad, ClusterPolicy};
+use crate::commands::serve::decisions::{ClusterLoad, ClusterPolicy, ReplicaLoad};
 use crate::commands::serve::endpoint::ConnectionCounts;
 use crate::commands::serve::keeper::RunningServer;
-use crate::commands::serve::report::{ClusterStatus, EndpointStatus, ServerState};
+use crate::commands::serve::report::{ClusterStatus, EndpointStatus, ReplicaStatus, ServerState};
 use crate::commands::serve::start::{OpenAddress, ServeSetup};
 use crate::commands::serve::systemd;
 use crate::context::{note, warn};
@@ -52,13 +52,20 @@ pub fn first_status(setup: &ServeSetup, policy: &ClusterPolicy) -> ClusterStatus
 }
 
 impl Driver {
-    pub(super) fn publish(&mut self, counts: &ConnectionCounts, _load: &ClusterLoad) {
+    pub(super) fn publish(&mut self, counts: &ConnectionCounts, load: &ClusterLoad) {
         let status = &mut self.status;
         status.is_writer = self.term.is_some();
         status.server = self.decisions.server_state();
         status.writer.connections = counts.on_writer_endpoint;
         status.reader.iter_mut().for_each(|reader| reader.connections = counts.on_reader_endpoint);
         status.readers = self.decisions.policy().readers;
+        let replica = |(number, state)| {
+            let ReplicaLoad { connections, lag, own_bytes } = load.replicas.get(&number).copied().unwrap_or_default();
+            let pid = self.replicas.get(&number).and_then(|replica| replica.live.pid());
+            ReplicaStatus { number, state, pid, lag, connections, own_bytes }
+        };
+        status.replicas = self.decisions.replica_states().map(replica).collect();
+        status.replica_trouble.take_if(|_| !self.decisions.lacks_replicas());
         let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());
         let status = &self.status;
         let has_new_trouble = (&before.trouble, &before.replica_trouble) != (&status.trouble, &status.replica_trouble);

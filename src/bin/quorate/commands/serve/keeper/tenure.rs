@@ -6,6 +6,7 @@ use crate::cli_error::CliError;
 use crate::commands::serve::driver::DriverMessage;
 use crate::commands::serve::endpoint::{CertificateFiles, EndpointListeners, Endpoints};
 use crate::commands::serve::plan::ServerChoice;
+use crate::commands::serve::replica;
 use crate::commands::serve::start::{OpenAddress, ServeSetup};
 use crate::commands::server::kinds::Engine;
 use crate::commands::server::launch::{Launch, Role};
@@ -118,6 +119,10 @@ impl Tenure {
         launch.environment.extend(OF_SYSTEMD.map(|name| (name, None)));
         let of_tls = self.certificate.iter().flat_map(|files| setup.endpoint_config.server_options(files));
         launch.required.extend(of_tls.map(|option| option.to_string_lossy().into_owned()));
+
+        // The number of replicas can rise at any time, and the server needs these options from its start.
+        let readers_max = usize::from(setup.reader.is_some());
+        launch.defaults.extend(replica::writer_options(setup.kind.engine, &choice.options, readers_max));
 
         let site = self.mount(&store)?;
         launch.create_files(site, is_stopped)?;
