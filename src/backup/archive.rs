@@ -3,7 +3,7 @@
 use crate::bucket::Bucket;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::Line;
+use crate::engine::remote::objects::{KEEP, Line};
 use crate::engine::remote::prune::Needed;
 use crate::engine::seal::vault::Vault;
 use crate::engine::shipping::Outcome;
@@ -19,6 +19,7 @@ use crate::remote::RemoteError;
 use crate::states::{Moment, PastCheckpoint, Snapshot, micros_of, utc};
 use crate::volume::history::{Point, find_state};
 use crate::volume::view::View;
+use std::time::Duration;
 
 /// The backup in a bucket, as it was when this was opened. Its calls take `None` for the newest state.
 pub struct Archive {
@@ -88,6 +89,11 @@ impl Archive {
     /// [`adopt`](super::Backup::adopt). Until it has, an archive shows the backup as it was before.
     pub fn unfinished(&self) -> Option<u64> {
         self.states.log.unfinished
+    }
+
+    /// The time for which the backup keeps each state: see [`Backup::keep`](super::Backup::keep).
+    pub fn keep(&self) -> Duration {
+        Duration::from_secs(self.states.log.line.keep.unwrap_or(KEEP))
     }
 
     /// The snapshots of the newest state.

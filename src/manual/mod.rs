@@ -35,6 +35,7 @@ modules! {
     sqlite_drivers
     disks
     servers
+    production
     systemd
     monitoring
     replace_a_disk

@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 /// Command lines with all arguments and flags.
 const ACCEPTED: &str = "
     create a,b,c --page-size 4KiB --pg-size 64MiB --window 2h30m --window-bytes 10GiB --json --threads --allow-volatile
+    create a,b,c --template production
+    settings a protection=off readers= --destroy
     import a,b,c file --name name
     import a file file
     ls a --visible

@@ -17,9 +17,11 @@ mod members;
 mod memory;
 mod moving;
 mod new_places;
+mod protection;
 mod repair;
 mod rescue;
 mod running;
+mod settings;
 mod short_lives;
 mod space;
 #[cfg(feature = "sqlite")]

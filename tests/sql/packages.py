@@ -1,4 +1,4 @@
-"""The wheel and the npm archive, built and installed once, and the code of the manual's recipes."""
+"""The packages, built and installed once, and the code of the manual's recipes."""
 
 import atexit
 import functools
@@ -23,7 +23,7 @@ def recipes(heading):
 
 @functools.cache
 def built():
-    """A directory with the two files."""
+    """A directory with the packages."""
     out = Path(tempfile.mkdtemp(prefix="quorate-", dir="/var/tmp"))
     atexit.register(shutil.rmtree, out)
     run(sys.executable, ROOT / ".ci/packages.py", "--built", QUORATE.parent, "--out", out)

@@ -8,6 +8,9 @@ use crate::lsn::{Lsn, format};
 use bytes::{Buf, BufMut};
 use uuid::Uuid;
 
+/// The seconds for which states are kept if no user has named a time.
+pub const KEEP: u64 = 7 * 24 * 3600;
+
 pub const CLAIMS: &str = "claim/";
 pub const LINES: &str = "line/";
 pub const PIECES: &str = "log/";

@@ -163,7 +163,7 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
     }
 }
 
-fn bucket(url: &str) -> Result<Bucket, CliError> {
+pub fn bucket(url: &str) -> Result<Bucket, CliError> {
     Bucket::url(url).map_err(CliError::usage)
 }
 
@@ -173,7 +173,7 @@ fn telling(ctx: &Context, once: bool) -> Options {
 }
 
 /// The same for the backup of `volume`, which also fails if the volume has lost that name.
-fn telling_of(ctx: &Context, once: bool, volume: Option<VolumePath>) -> Options {
+pub fn telling_of(ctx: &Context, once: bool, volume: Option<VolumePath>) -> Options {
     let is_gone = |volume: &&VolumePath| {
         let paths = volume.0.paths();
         2 * paths.iter().filter(|path| path.exists()).count() < paths.len()
@@ -209,27 +209,33 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
         protection.check_if(|| keeps_more(ctx, &bucket, *keep), "prune the backup to a shorter time")?;
     }
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
-    if let Some(other) = ctx.open_reader(volume)?.health().backup.filter(|other| other.bucket != bucket.name()) {
-        warn(format!("the volume keeps log for one bucket, so the backup in {} may get a gap", other.bucket));
-    }
-    if !plain && has_plain_to_ship(ctx, volume, &bucket) {
-        warn(
-            "pages from before the volume's first key are plain, and go to the bucket as they are; `quorate reseal` \
-             replaces them, and `quorate backup status` tells when the bucket has none",
-        );
-    }
-    crate::commands::forks::note_left_out(volume, "backed up: clone a fork to keep it");
+    warn_before_shipping(ctx, volume, &bucket, *plain)?;
     let options = telling_of(ctx, *once, Some(volume.clone()));
     let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }
 
+/// Tells of a backup that this one displaces, of plain pages that go along without `plain`, and of forks that do not.
+pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket, plain: bool) -> Result<(), CliError> {
+    if let Some(other) = ctx.open_reader(volume)?.health().backup.filter(|other| other.bucket != bucket.name()) {
+        warn(format!("the volume keeps log for one bucket, so the backup in {} may get a gap", other.bucket));
+    }
+    if !plain && has_plain_to_ship(ctx, volume, bucket) {
+        warn(
+            "pages from before the volume's first key are plain, and go to the bucket as they are; `quorate reseal` \
+             replaces them, and `quorate backup status` tells when the bucket has none",
+        );
+    }
+    crate::commands::forks::note_left_out(volume, "backed up: clone a fork to keep it");
+    Ok(())
+}
+
 /// Whether the bucket has a backup that keeps its states for longer than `keep`.
 fn keeps_more(ctx: &Context, bucket: &Bucket, keep: Option<Duration>) -> Result<bool, CliError> {
     match backup::Archive::open(bucket.clone(), &ctx.options) {
         Err(backup::BackupError::Remote(quorate::RemoteError::NoBackup { .. })) => Ok(false),
-        archive => Ok(archive.map(|_| keep.is_some())?),
+        archive => Ok(archive.map(|archive| keep.is_some_and(|keep| keep < archive.keep()))?),
     }
 }
 

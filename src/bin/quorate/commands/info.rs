@@ -39,14 +39,20 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
     match Volume::open_read_only(path.0.clone(), &ctx.options)
         .map(|reader| crate::input::unsettled::choose(ctx, reader))
     {
-        Ok(reader) if ctx.json => ctx.print(facts(&reader, &reader.health()), ""),
-        Ok(reader) => print_as_text(ctx, &reader, &reader.health()),
+        Ok(reader) if ctx.json => ctx.print(facts(&reader, &health(ctx, path, &reader)), ""),
+        Ok(reader) => print_as_text(ctx, &reader, &health(ctx, path, &reader)),
         Err(e) if path.url().is_some() => Err(misnamed::explain(path, e)),
         Err(e) => {
             print_slots_of_unreadable_volume(ctx, path, &e)?;
             Err(misnamed::explain(path, e))
         }
     }
+}
+
+fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
+    let mut health = reader.health();
+    crate::commands::settings::add_conditions(ctx, path, &mut health);
+    health
 }
 
 fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliError> {

@@ -2,7 +2,7 @@
 
 mod drill;
 mod heir;
-mod metrics;
+pub mod metrics;
 mod top;
 
 use crate::cli_error::CliError;

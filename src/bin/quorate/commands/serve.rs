@@ -27,6 +27,8 @@ mod role;
 #[cfg(feature = "serve")]
 mod server_log;
 #[cfg(feature = "serve")]
+mod services;
+#[cfg(feature = "serve")]
 mod start;
 #[cfg(feature = "serve")]
 mod systemd;

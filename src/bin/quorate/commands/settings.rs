@@ -17,6 +17,7 @@ use crate::context::{Context, note};
 use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
+use quorate::{Condition, ConditionKind, Health};
 use serde_json::{Map, Value};
 
 /// Show or change the settings that are kept with the volume
@@ -58,7 +59,32 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
             note(format!("a running `quorate serve` takes {} at its next start", setting.name()));
         }
     }
+    if named.contains(&Setting::Backup) && settings.get(Setting::Backup).is_none() && health.backup.is_some() {
+        note("the volume keeps log for its backup until `quorate backup stop` ends that");
+    }
     print(ctx, &settings, &named)
+}
+
+/// Adds what only the settings can tell: that they are damaged, or that their backup has not begun.
+pub fn add_conditions(ctx: &Context, path: &VolumePath, health: &mut Health) {
+    let (kind, cause, action) = match read(ctx, path) {
+        // Too few slots answer, and a condition says so.
+        Err(_) if health.rescue.is_some() => return,
+        Err(e) => (ConditionKind::CopiesDamaged, e.message, "`quorate settings` works again once that is done"),
+        Ok(settings) => {
+            let own = health.backup.as_ref().map(|backup| backup.bucket.as_str());
+            let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
+            let Some(url) = settings.get(Setting::Backup).filter(|url| own != Some(url) && !is_standby) else { return };
+            let action = "start `quorate serve`, whose messages tell of a failure, or remove the setting `backup`";
+            (ConditionKind::BackupStopped, format!("the settings name a backup in {url}, which has not begun"), action)
+        }
+    };
+    if health.condition(kind).is_none() {
+        let mut condition = Condition::new(kind, cause);
+        condition.action = action.into();
+        health.conditions.push(condition);
+        health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
+    }
 }
 
 fn split(change: &str) -> Result<(Setting, &str), CliError> {

@@ -4,7 +4,7 @@
 use super::{DELETER, RETRY, SECOND, Shipper};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, Claim, LINES, Line, PieceName, Purpose, STANDS_IN};
+use crate::engine::remote::objects::{CLAIMS, Claim, KEEP, LINES, Line, PieceName, Purpose, STANDS_IN};
 use crate::engine::remote::owner::{self, Claimed};
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::engine::remote::prune;
@@ -21,8 +21,6 @@ use std::time::{Duration, Instant};
 const PRUNE_EVERY: u64 = 24 * 3600;
 /// The longest wait for a backup that is run once, before this one takes the term back.
 const PASSING_MAX: Duration = Duration::from_secs(2);
-/// The seconds for which states are kept if no user has named a time.
-const KEEP: u64 = 7 * 24 * 3600;
 
 /// A shipper's knowledge of other processes that want the backup.
 #[derive(Default)]

@@ -15,7 +15,7 @@ const OLD_AFTER: Duration = Duration::from_secs(1);
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let conditions = match ctx.open_reader(path) {
-        Ok(reader) => conditions_of(reader.health()),
+        Ok(reader) => conditions_of(super::health(ctx, path, &reader)),
         Err(e) => vec![unreadable(&e.message, e.is_of_key)],
     };
     let worst = conditions.iter().map(|condition| condition.severity).max();

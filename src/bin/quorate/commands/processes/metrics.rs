@@ -1,21 +1,23 @@
 //! The command `metrics`, and the readings that `top` and `drill` compare.
 
 mod exposition;
+pub mod html;
+pub mod http;
+pub mod page;
+
+pub use http::Resource;
 
 use crate::cli_error::CliError;
+use crate::commands::settings;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
-use quorate::{AskError, Condition, ConditionKind, Health, Reader, RunningWriter};
+use quorate::{AskError, Condition, ConditionKind, Fork, Health, Reader, RunningWriter};
 use serde_json::{Map, Value, json};
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
-/// The time and the bytes that a client gets for its request. Clients are served one after the other.
-const REQUEST_TIME: Duration = Duration::from_secs(2);
-const REQUEST_BYTES: usize = 16 << 10;
 /// An open reads the end of the log. So beside one writer, readings in quick succession share a reader for this time.
 const READER_KEPT: Duration = Duration::from_secs(10);
 
@@ -28,6 +30,8 @@ pub struct Meter<'a> {
     reader: Option<(Reader, Instant)>,
     /// The last reading that lacked nothing. It stands in for what cannot be read, so that no alert ends for lack of news.
     last: Sighting,
+    /// The forks that the last open has found.
+    forks: Vec<Fork>,
 }
 
 #[derive(Default)]
@@ -39,7 +43,11 @@ struct Sighting {
 /// The metrics at one moment.
 pub struct Reading {
     pub conditions: Vec<Condition>,
-    text: String,
+    /// In Prometheus's format.
+    pub text: String,
+    /// None if the volume cannot be read.
+    health: Option<Health>,
+    forks: Vec<Fork>,
     epoch: u64,
     at: Instant,
 }
@@ -52,13 +60,15 @@ pub struct Commits {
 
 impl<'a> Meter<'a> {
     pub fn new(ctx: &'a Context, path: &'a VolumePath) -> Meter<'a> {
-        Meter { ctx, path, writer: None, reader: None, last: Sighting::default() }
+        Meter { ctx, path, writer: None, reader: None, last: Sighting::default(), forks: Vec::new() }
     }
 
     /// A volume that cannot be opened gives a reading, too.
     pub fn read(&mut self) -> Reading {
-        let (mut conditions, on_slots, is_writer_asked) = match self.health() {
+        let mut health = self.health();
+        let (mut conditions, on_slots, is_writer_asked) = match &mut health {
             Ok(health) => {
+                settings::add_conditions(self.ctx, self.path, health);
                 let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
                 let is_asked = !is_standby && health.condition(ConditionKind::WriterSilent).is_none();
                 (health.conditions.clone(), health.prometheus(), is_asked)
@@ -86,7 +96,15 @@ impl<'a> Meter<'a> {
             self.last = Sighting { text: text.clone(), conditions: conditions.clone() };
         }
         let epoch = self.writer.as_ref().map_or(0, |writer| writer.holder().epoch);
-        Reading { conditions, text, epoch, at: Instant::now() }
+        Reading { conditions, text, health: health.ok(), forks: self.forks.clone(), epoch, at: Instant::now() }
+    }
+
+    /// A reading of the slots as they are now. No file stays open to keep a disk from being unmounted.
+    pub fn read_anew(&mut self) -> Reading {
+        self.reader = None;
+        let reading = self.read();
+        self.reader = None;
+        reading
     }
 
     /// The first reading. It fails if no slot's directory is there, because the path may be wrong.
@@ -108,6 +126,7 @@ impl<'a> Meter<'a> {
         }
         let reader = self.ctx.open_reader(self.path)?;
         let health = reader.health();
+        self.forks = reader.forks();
         self.writer = reader.running_writer();
         self.reader = self.writer.is_some().then(|| (reader, Instant::now()));
         Ok(health)
@@ -176,7 +195,7 @@ impl std::fmt::Display for Commits {
 pub struct MetricsArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Serve them by HTTP at this address, such as 127.0.0.1:9187. No password is asked
+    /// Serve them by HTTP at this address, such as 127.0.0.1:9187, with a status page at /status. No password is asked
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
 }
@@ -190,43 +209,21 @@ pub fn run(ctx: &Context, arguments: &MetricsArguments) -> Result<(), CliError> 
         return first.unreadable().map_or(Ok(()), Err);
     };
     first.unreadable().into_iter().for_each(|e| warn(e.message));
-    let failed = |e| CliError::new(format!("cannot listen at {address}: {e}; name another address"));
-    let listener = TcpListener::bind(address).map_err(failed)?;
-    let address = listener.local_addr().map_err(failed)?;
+    let listener = self::listen(address)?;
+    let address = listener.local_addr().map_err(CliError::new)?;
     ctx.print(json!({ "listening": address.to_string() }), format_args!("serving http://{address}/metrics"))?;
-    loop {
-        // Each scrape sees the slots as they are then, and no file stays open to keep a disk from being unmounted.
-        meter.reader = None;
-        match listener.accept() {
-            // A client that hangs up or is too slow gets no answer.
-            Ok((client, _)) => drop(serve(client, &mut meter)),
-            Err(e) => {
-                warn(format!("{address}: {e}"));
-                std::thread::sleep(REQUEST_TIME);
-            }
+    http::serve(&listener, None, |resource| {
+        let reading = meter.read_anew();
+        match resource {
+            Resource::Metrics => reading.text,
+            Resource::StatusPage => page::render(path, &reading, html::Html::default()),
         }
-    }
+    });
+    Ok(())
 }
 
-fn serve(mut client: TcpStream, meter: &mut Meter<'_>) -> io::Result<()> {
-    let (begun, mut request, mut len) = (Instant::now(), vec![0; REQUEST_BYTES], 0);
-    while !request[..len].windows(4).any(|end| end == b"\r\n\r\n") {
-        // A time of zero is an error.
-        client.set_read_timeout(Some(REQUEST_TIME.saturating_sub(begun.elapsed())))?;
-        match client.read(&mut request[len..]) {
-            Ok(0) => return Ok(()),
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => (),
-            read => len += read?,
-        }
-    }
-    let is_known =
-        ["GET /metrics ", "GET /metrics?", "GET / "].iter().any(|start| request.starts_with(start.as_bytes()));
-    let (status, body) = match is_known.then(|| meter.read()) {
-        Some(reading) => ("200 OK", reading.text),
-        None => ("404 Not Found", "ask for /metrics\n".into()),
-    };
-    let headers =
-        format!("Content-Type: text/plain; version=0.0.4\r\nContent-Length: {}\r\nConnection: close", body.len());
-    client.set_write_timeout(Some(REQUEST_TIME))?;
-    client.write_all(format!("HTTP/1.1 {status}\r\n{headers}\r\n\r\n{body}").as_bytes())
+/// A listener for [`http::serve`].
+pub fn listen(address: SocketAddr) -> Result<TcpListener, CliError> {
+    let bound = TcpListener::bind(address).and_then(|listener| listener.set_nonblocking(true).map(|()| listener));
+    bound.map_err(|e| CliError::new(format!("cannot listen at {address}: {e}; name another address")))
 }

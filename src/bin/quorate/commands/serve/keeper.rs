@@ -8,7 +8,9 @@ pub use tenure::{RunningServer, reserve_port};
 use super::driver::DriverMessage;
 use super::endpoint::Endpoints;
 use super::plan::ServerChoice;
+use super::report::StatusSource;
 use super::server_log::ServerLog;
+use super::services::Services;
 use super::start::{ServeSetup, spawn};
 use crate::cli_error::CliError;
 use crate::commands::server::process::Process;
@@ -27,7 +29,7 @@ const READY_PAUSE_MAX: Duration = Duration::from_millis(200);
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
 pub enum KeeperOrder {
-    Take(Volume),
+    Take(Volume, StatusSource),
     /// With `is_anew` the programs are chosen again.
     Start {
         choice: ServerChoice,
@@ -72,7 +74,7 @@ impl Keeper {
         let is_stopped = Arc::<AtomicBool>::default();
         let keeper = Keeper { orders, is_stopped: is_stopped.clone() };
         spawn("keeper", move || {
-            let mut thread = KeeperThread { setup, driver, is_stopped, tenure: None, run: None };
+            let mut thread = KeeperThread { setup, driver, is_stopped, tenure: None, run: None, services: None };
             if catch_unwind(AssertUnwindSafe(|| thread.work(&inbox))).is_err() {
                 thread.tell(KeeperNews::Panicked);
             }
@@ -110,6 +112,7 @@ struct KeeperThread {
     /// It is dropped before the mount.
     run: Option<ServerRun>,
     tenure: Option<Tenure>,
+    services: Option<Services>,
 }
 
 impl KeeperThread {
@@ -139,7 +142,12 @@ impl KeeperThread {
 
     fn obey(&mut self, order: KeeperOrder) {
         match order {
-            KeeperOrder::Take(volume) => self.tenure = Some(Tenure::new(self.setup.clone(), volume)),
+            KeeperOrder::Take(volume, status) => {
+                self.tenure = Some(Tenure::new(self.setup.clone(), volume));
+                let services = Services::start(&self.setup.ctx, &self.setup.path, status);
+                self.services =
+                    services.inspect_err(|e| warn(format!("no backup and no metrics run: {}", e.message))).ok();
+            }
             KeeperOrder::Start { choice, is_anew } => match self.start(&choice, is_anew) {
                 Ok(run) => self.run = Some(run),
                 Err(_) if self.is_stopped.load(Ordering::SeqCst) => self.tell(KeeperNews::Ended(Ok(()))),
@@ -173,6 +181,8 @@ impl KeeperThread {
             KeeperOrder::Release(endpoints) => {
                 drop(endpoints);
                 let released = self.tenure.take().map_or(Ok(()), Tenure::release);
+                // Now the backup has all commits to ship.
+                self.services = None;
                 self.tell(KeeperNews::Released(released));
             }
         }

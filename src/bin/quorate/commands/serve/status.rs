@@ -1,1 +1,92 @@
-//! The status page.
+//! The cluster's part of the metrics and of the status page.
+
+use super::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState};
+use crate::commands::processes::metrics::html::{
+    Html, Tone, badge, element, message, pairs, remark, section, table, text,
+};
+use crate::output::render;
+
+/// The labels of a sample, and its value.
+type ClusterSample = (String, f64);
+
+fn endpoints(status: &ClusterStatus) -> impl Iterator<Item = (&'static str, EndpointStatus)> {
+    [("writer", status.writer)].into_iter().chain(status.reader.map(|reader| ("reader", reader)))
+}
+
+/// The metrics in Prometheus's format.
+pub fn metrics(status: &ClusterStatus) -> String {
+    use ServerState::{Asleep, Failed, Off, Rewinding, Running, Starting, Stopping};
+    let one = |value: f64| vec![(String::new(), value)];
+    let each_replica = |value: fn(&ReplicaStatus) -> Option<f64>| -> Vec<ClusterSample> {
+        status.replicas.iter().filter_map(|r| Some((format!("{{replica=\"{}\"}}", r.number), value(r)?))).collect()
+    };
+    let states = [Off, Starting, Running, Stopping, Asleep, Rewinding, Failed]
+        .map(|state| (format!("{{state=\"{}\"}}", state.name()), f64::from(state == status.server)));
+    let connections = endpoints(status).map(|(name, e)| (format!("{{endpoint=\"{name}\"}}"), e.connections as f64));
+    let serving = status.replicas.iter().filter(|replica| replica.state == ReplicaState::Serving).count();
+    let families = [
+        ("server_state", "1 for the state of the database server", states.to_vec()),
+        (
+            "server_crashes_total",
+            "Times that the server has ended unasked, or has not started",
+            one(status.crashes as f64),
+        ),
+        ("server_wakes_total", "Times that a connection has woken the server", one(status.wakes as f64)),
+        ("endpoint_connections", "Connections of the endpoint, with those that wait", connections.collect()),
+        ("replicas_min", "The least number of replicas that is set", one(status.readers.min as f64)),
+        ("replicas_max", "The highest number of replicas that is set", one(status.readers.max as f64)),
+        ("replicas_serving", "Replicas that get new connections", one(serving as f64)),
+        ("replica_lag_seconds", "How far the replica is behind", each_replica(|r| r.lag.map(|lag| lag.as_secs_f64()))),
+        ("replica_connections", "Connections of the replica", each_replica(|r| Some(r.connections as f64))),
+        (
+            "replica_own_bytes",
+            "Bytes that the replica has written to its fork",
+            each_replica(|r| Some(r.own_bytes as f64)),
+        ),
+    ];
+    let mut text = String::new();
+    for (name, help, samples) in families {
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        text += &format!("# HELP quorate_{name} {help}\n# TYPE quorate_{name} {kind}\n");
+        text.extend(samples.iter().map(|(labels, value)| format!("quorate_{name}{labels} {value}\n")));
+    }
+    text
+}
+
+/// The sections of the status page.
+pub fn sections(status: &ClusterStatus) -> Html {
+    let tone = match status.server {
+        ServerState::Running => Tone::Good,
+        ServerState::Failed => Tone::Critical,
+        _ => Tone::Plain,
+    };
+    let counts = [render::count(status.crashes, "failure"), render::count(status.wakes, "wake-up")];
+    let mut facts = vec![(status.engine, badge(tone, status.server.name())), ("So far", text(counts.join(", ")))];
+    facts.extend(status.trouble.iter().map(|trouble| ("Cause", message(trouble))));
+    let row =
+        |(name, e): (&str, EndpointStatus)| [text(name), element("code", "", [text(e.address)]), text(e.connections)];
+    let endpoints = table(["Endpoint", "Address", "Connections"], endpoints(status).map(row));
+    Html::from_iter([section("Server and endpoints", [pairs(facts), endpoints]), replicas(status)])
+}
+
+fn replicas(status: &ClusterStatus) -> Html {
+    let row = |replica: &ReplicaStatus| {
+        let tone = match replica.state {
+            ReplicaState::Serving => Tone::Good,
+            ReplicaState::Lagging => Tone::Warning,
+            _ => Tone::Plain,
+        };
+        let lag = replica.lag.map_or("unknown".into(), |lag| format!("{:.1} ms", lag.as_secs_f64() * 1e3));
+        let own = text(render::bytes(replica.own_bytes));
+        [text(replica.number), badge(tone, replica.state.name()), text(lag), text(replica.connections), own]
+    };
+    let all = match status.replicas.is_empty() {
+        true => remark("No replica runs."),
+        false => table(["Replica", "State", "Lag", "Connections", "Own writes"], status.replicas.iter().map(row)),
+    };
+    let trouble = status.replica_trouble.iter().map(|trouble| remark(&format!("The last failure: {trouble}")));
+    section(
+        "Replicas",
+        [all, remark(&format!("The setting `readers` is {}.", status.readers))].into_iter().chain(trouble),
+    )
+}

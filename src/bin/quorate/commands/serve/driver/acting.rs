@@ -52,7 +52,8 @@ impl Driver {
         };
         let control = ControlSocket::open(&self.setup.volume, epoch, move |request| requests::answer(&access, request));
         let control = control.inspect_err(|e| warn(format!("commands cannot reach this process: {e}"))).ok();
-        self.keeper.order(KeeperOrder::Take(volume.clone()));
+        let shared = self.shared.clone();
+        self.keeper.order(KeeperOrder::Take(volume.clone(), std::sync::Arc::new(move || shared.status.lock().clone())));
         self.term = Some(WriterTerm {
             volume,
             _control: control,

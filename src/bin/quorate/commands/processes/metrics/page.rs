@@ -1,0 +1,143 @@
+//! The status page: one reading as HTML, without scripts or other resources.
+
+use super::Reading;
+use super::html::{Html, Tone, badge, element, message, pairs, remark, section, table, text};
+use crate::commands::info::{check, render_slot_state};
+use crate::commands::{forks, history};
+use crate::input::volume_path::VolumePath;
+use crate::output::render;
+use quorate::{Condition, ConditionKind, Fork, Health, Severity, SlotHealth};
+use std::time::{Duration, SystemTime};
+
+const REFRESH_SECONDS: u32 = 5;
+
+/// `cluster` has the sections that only `serve` knows.
+pub fn render(path: &VolumePath, reading: &Reading, cluster: Html) -> String {
+    let name = text(path.to_argument().display());
+    let worst = reading.conditions.iter().map(|condition| condition.severity).max();
+    let tone = worst.filter(|worst| *worst > Severity::Notice).map_or(Tone::Good, Tone::of).class();
+    let word = check::word(worst);
+    let summary = match (&reading.health, reading.conditions.len()) {
+        (None, _) => "The volume cannot be read.".into(),
+        (Some(_), 0) => "Six whole copies, and no condition.".into(),
+        (Some(_), count) => format!("{} to look at.", render::count(count, "condition")),
+    };
+    let mut sections = vec![conditions(&reading.conditions), cluster];
+    if let Some(health) = &reading.health {
+        sections.extend([
+            copies(reading, health),
+            backup(reading, health),
+            forks(path, reading, health),
+            volume(health),
+        ]);
+    }
+    let sections = Html::from_iter(sections);
+    let now = time(SystemTime::now());
+    let version = env!("CARGO_PKG_VERSION");
+    let style = include_str!("page.css");
+    // The title has no verdict, because nothing could withdraw it there.
+    format!(
+        r#"<!DOCTYPE html>
+<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
+<meta http-equiv="refresh" content="{REFRESH_SECONDS}"><link rel="icon" href="data:,"><title>quorate: {name}</title>
+<style>{style}</style></head><body>
+<header><h1>{name}</h1></header>
+<div class="top"><div class="fresh"><div class="verdict {tone}"><strong>{word}</strong><p>{summary}</p></div></div>
+<div class="stale"><strong>No answer</strong><p>The last one came at {now}. The state is not known.</p></div></div>
+<main class="fresh">{sections}</main>
+<footer>Read at {now} by quorate {version}. This page changes nothing. <a href="metrics">Metrics</a></footer>
+</body></html>
+"#
+    )
+}
+
+/// To the second.
+fn time(time: SystemTime) -> Html {
+    let seconds = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    text(render::local(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)))
+}
+
+fn conditions(conditions: &[Condition]) -> Html {
+    let one = |condition: &Condition| {
+        let name = element("code", "", [text(&condition.name)]);
+        pairs([
+            ("Condition", Html::from_iter([badge(Tone::of(condition.severity), condition.severity), text(" "), name])),
+            ("Cause", message(&condition.cause)),
+            ("Remedy", message(&condition.action)),
+            ("Since", time(condition.since)),
+        ])
+    };
+    if conditions.is_empty() { Html::default() } else { section("Conditions", conditions.iter().map(one)) }
+}
+
+fn copies(reading: &Reading, health: &Health) -> Html {
+    let row = |slot: &SlotHealth| {
+        // The writer may know more than the slot's files show.
+        let metric = |name: &str| reading.get(&format!("slot_{name}{{slot=\"{}\"}}", slot.slot)) > 0.0;
+        let (tone, word, why) = match render_slot_state(slot) {
+            why if slot.fault.is_some() || slot.away.is_some() => (Tone::Critical, "unavailable", why),
+            _ if metric("full") => (Tone::Warning, "full", String::new()),
+            _ if !metric("up") => (Tone::Critical, "unavailable", "the writer has left it out".into()),
+            _ if !slot.gaps.is_empty() => (Tone::Warning, "incomplete", String::new()),
+            _ => (Tone::Good, "in use", String::new()),
+        };
+        let state = [badge(tone, word)].into_iter().chain((!why.is_empty()).then(|| remark(&why)));
+        [text(slot.slot), state.collect(), element("code", "", [text(slot.path.display())])]
+    };
+    let shared = render::shared_device(&health.shared_devices).map(|shared| remark(&format!("Note: {shared}.")));
+    section("Copies", [table(["Slot", "State", "Directory"], health.slots.iter().map(row))].into_iter().chain(shared))
+}
+
+fn backup(reading: &Reading, health: &Health) -> Html {
+    use ConditionKind::{BackupFailing, BackupLate, BackupStopped, DrillFailed, VerifyFailed};
+    let is_of_backup = |condition: &&Condition| {
+        matches!(condition.kind(), Some(BackupLate | BackupFailing | BackupStopped | DrillFailed | VerifyFailed))
+    };
+    let trouble = reading.conditions.iter().find(is_of_backup).map(|condition| badge(Tone::Warning, &condition.name));
+    let Some(backup) = &health.backup else {
+        return section("Backup", trouble.into_iter().chain([remark("The volume has no backup.")]));
+    };
+    let [lag, rpo] = [backup.lag, backup.rpo].map(render::duration);
+    let facts = [
+        ("State", trouble.unwrap_or_else(|| badge(Tone::Good, "on time"))),
+        ("Bucket", element("code", "", [text(&backup.bucket)])),
+        ("Lag", text(format_args!("{lag} of at most {rpo}; {} to ship", render::bytes(backup.bytes_left)))),
+        ("Restore test", backup.proved.map_or_else(|| text("none yet"), time)),
+    ];
+    section("Backup", [pairs(facts)])
+}
+
+fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
+    let row = |fork: &Fork| {
+        let own = match fork.device_bytes {
+            None => text("not counted"),
+            Some(0) => badge(Tone::Warning, "files missing"),
+            Some(bytes) => text(render::bytes(bytes)),
+        };
+        [text(fork.name.as_deref().unwrap_or("(scratch)")), time(fork.time), own, text(render::bytes(fork.held))]
+    };
+    let all = if health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked) {
+        let names = Vec::from_iter(forks::on_disks(path));
+        let names = if names.is_empty() { "none".into() } else { names.join(", ") };
+        remark(&format!("Without a key only the names of lasting forks are known: {names}."))
+    } else if reading.forks.is_empty() {
+        remark("The volume has no fork.")
+    } else {
+        table(["Fork", "State of", "Own writes", "Log held"], reading.forks.iter().map(row))
+    };
+    section("Forks", [all])
+}
+
+fn volume(health: &Health) -> Html {
+    let [live, all] = [health.space.live, health.device_bytes].map(render::bytes);
+    let mut facts = vec![
+        ("Identity", element("code", "", [text(health.volume)])),
+        ("Writer", health.holder.map_or_else(|| text("none"), text)),
+        ("Space", text(format_args!("{live} live in one copy; {all} on the disks"))),
+        ("History", text(history::info_line(&health.history).unwrap_or("no window, and no snapshot".into()))),
+        ("Encryption", text(if health.sealing.is_some() { "on" } else { "off" })),
+    ];
+    let standby = health.upstream.iter().filter(|upstream| upstream.follows);
+    facts.extend(standby.map(|upstream| ("Standby of", element("code", "", [text(&upstream.url)]))));
+    section("Volume", [pairs(facts)])
+}

@@ -1,0 +1,177 @@
+//! The backup and the metrics that the volume's settings name. They run in the process that is the writer.
+
+use super::report::StatusSource;
+use super::status;
+use crate::cli_error::CliError;
+use crate::commands::backup;
+use crate::commands::processes::metrics::{self, Meter, Resource, http, page};
+use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
+use crate::context::{Context, note, warn};
+use crate::input::volume_path::VolumePath;
+use quorate::backup::Backup;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::io::PipeReader;
+use std::os::fd::AsFd;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+/// The pause before a failed service starts again. It doubles from the first time to the second.
+const RETRY_MIN: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The longest wait for the end of a service. The backup ships the last commits meanwhile.
+const STOP_MAX: Duration = Duration::from_secs(10);
+
+const OF_BACKUP: [Setting; 4] = [Setting::Backup, Setting::BackupRpo, Setting::BackupKeep, Setting::BackupPlain];
+
+/// The services follow the settings until this is dropped.
+pub struct Services {
+    _watch: SettingsWatch,
+}
+
+impl Services {
+    /// A service that fails is told of and tried again, so that it never keeps the database from running.
+    pub fn start(ctx: &Context, path: &VolumePath, status: StatusSource) -> Result<Services, CliError> {
+        let mut running = RunningServices {
+            ctx: ctx.clone(),
+            path: path.clone(),
+            status,
+            settings: Settings::default(),
+            metrics: None,
+            backup: None,
+        };
+        Ok(Services { _watch: settings::watch(ctx, path, move |settings| running.follow(settings))? })
+    }
+}
+
+struct RunningServices {
+    ctx: Context,
+    path: VolumePath,
+    status: StatusSource,
+    settings: Settings,
+    metrics: Option<ServiceThread>,
+    backup: Option<ServiceThread>,
+}
+
+impl RunningServices {
+    fn follow(&mut self, settings: Settings) {
+        let old = std::mem::replace(&mut self.settings, settings.clone());
+        let is_changed = |setting: Setting| old.get(setting) != settings.get(setting);
+        if is_changed(Setting::Metrics) {
+            self.metrics = None;
+            self.metrics = self.start_metrics();
+        }
+        if OF_BACKUP.into_iter().any(is_changed) {
+            self.backup = None;
+            self.backup = self.start_backup();
+        }
+    }
+
+    fn start_metrics(&self) -> Option<ServiceThread> {
+        let address = self.settings.parsed(Setting::Metrics)?;
+        let mut ctx = self.ctx.clone();
+        ctx.options = ctx.options.caretaker(true);
+        let path = self.path.clone();
+        let source = self.status.clone();
+        ServiceThread::start("metrics", move |stopped| {
+            let listener = metrics::listen(address)?;
+            note(format!("the status page is at http://{address}/status, and the metrics at /metrics"));
+            let mut meter = Meter::new(&ctx, &path);
+            http::serve(&listener, Some(stopped.as_fd()), |resource| {
+                let reading = meter.read_anew();
+                match resource {
+                    Resource::Metrics => reading.text + &status::metrics(&source()),
+                    Resource::StatusPage => page::render(&path, &reading, status::sections(&source())),
+                }
+            });
+            Ok(())
+        })
+    }
+
+    fn start_backup(&self) -> Option<ServiceThread> {
+        let url = self.settings.get(Setting::Backup)?.to_string();
+        let ctx = self.ctx.clone();
+        let path = self.path.clone();
+        let settings = self.settings.clone();
+        ServiceThread::start("backup", move |stopped| {
+            let bucket = backup::bucket(&url)?;
+            let is_plain = settings.is_on(Setting::BackupPlain);
+            let plan = Backup::to(bucket.clone()).plain(is_plain);
+            let plan = settings.time(Setting::BackupRpo).into_iter().fold(plan, Backup::rpo);
+            let plan = settings.time(Setting::BackupKeep).into_iter().fold(plan, Backup::keep);
+            backup::warn_before_shipping(&ctx, &path, &bucket, is_plain)?;
+            let options = backup::telling_of(&ctx, false, Some(path.clone()));
+            match quorate::backup::ship(path.0.clone(), &plan, &options, || is_stopped(stopped, Duration::ZERO)) {
+                Err(quorate::backup::BackupError::Remote(quorate::RemoteError::Plain { bucket })) => {
+                    Err(CliError::new(format!(
+                        "the volume is not encrypted, so its pages do not go to {bucket}: give it a key, or set \
+                         backup-plain=on with `quorate settings`"
+                    )))
+                }
+                shipped => Ok(shipped.map(drop)?),
+            }
+        })
+    }
+}
+
+/// Waits for the stop for at most this time.
+fn is_stopped(stopped: &PipeReader, most: Duration) -> bool {
+    let mut waited = [PollFd::new(stopped, PollFlags::IN)];
+    poll(&mut waited, Timespec::try_from(most).ok().as_ref()).is_ok_and(|ready| ready > 0)
+}
+
+/// A thread that runs one service, again after each failure, until this is dropped.
+struct ServiceThread {
+    name: &'static str,
+    stop: Option<std::io::PipeWriter>,
+    /// The thread has the sender, and sends nothing.
+    ended: Receiver<()>,
+}
+
+impl ServiceThread {
+    /// `work` returns soon after its pipe can be read.
+    fn start(
+        name: &'static str,
+        work: impl Fn(&PipeReader) -> Result<(), CliError> + Send + 'static,
+    ) -> Option<ServiceThread> {
+        let (alive, ended) = mpsc::channel();
+        let started = std::io::pipe().and_then(|(stopped, stop)| {
+            std::thread::Builder::new().name(name.into()).spawn(move || {
+                repeat(name, &stopped, work);
+                drop(alive);
+            })?;
+            Ok(ServiceThread { name, stop: Some(stop), ended })
+        });
+        started.inspect_err(|e| warn(format!("{name}: cannot start: {e}; raise the limits, and start again"))).ok()
+    }
+}
+
+fn repeat(name: &str, stopped: &PipeReader, work: impl Fn(&PipeReader) -> Result<(), CliError>) {
+    let mut pause = RETRY_MIN;
+    let mut told = None;
+    loop {
+        let begun = Instant::now();
+        let Err(e) = work(stopped) else { return };
+        if begun.elapsed() > 2 * RETRY_MAX {
+            pause = RETRY_MIN;
+            told = None;
+        }
+        if told.as_ref() != Some(&e.message) {
+            let next = if is_stopped(stopped, Duration::ZERO) { "" } else { "; it is tried again" };
+            warn(format!("{name}: {}{next}", e.message));
+            told = Some(e.message);
+        }
+        if is_stopped(stopped, pause) {
+            return;
+        }
+        pause = RETRY_MAX.min(2 * pause);
+    }
+}
+
+impl Drop for ServiceThread {
+    fn drop(&mut self) {
+        self.stop = None;
+        if self.ended.recv_timeout(STOP_MAX) == Err(RecvTimeoutError::Timeout) {
+            warn(format!("{}: has not ended within {} s, and is left to itself", self.name, STOP_MAX.as_secs()));
+        }
+    }
+}

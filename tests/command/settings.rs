@@ -1,0 +1,156 @@
+//! `quorate settings`: the settings stay with their volume, whatever happens to its disks.
+
+use super::{command, fails, json, ok, run, text};
+use crate::common;
+use quorate::{Options, Volume};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+fn value(volume: &str, name: &str) -> Value {
+    json(&ok(&["settings", volume, "--json"]))[name].clone()
+}
+
+fn files(volume: &Path) -> [PathBuf; 6] {
+    std::array::from_fn(|slot| volume.join(format!("az-{}/slot-{slot}/settings", slot / 2)))
+}
+
+#[test]
+fn changes_are_made_all_or_none_beside_a_writer() {
+    let dir = common::dir();
+    let at = text(dir.path());
+    let volume = Volume::create(dir.path(), &Options::default()).unwrap();
+    assert_eq!(value(at, "port"), Value::Null);
+    ok(&["settings", at, "port=5433", "sleep-after=5m"]);
+    fails(&["settings", at, "port=1", "readers=16"], 2, &["readers", "0 to 15"]);
+    fails(&["settings", at, "prot=1"], 2, &["no setting \"prot\"", "protection"]);
+    fails(&["settings", at, "port"], 2, &["NAME=VALUE"]);
+    ok(&["settings", at, "sleep-after="]);
+    assert_eq!([value(at, "port"), value(at, "sleep_after")], ["5433".into(), Value::Null]);
+    let changes = ["readers=2", "engine=mysql", "listen=::1", "user=me", "reader-port=7"];
+    let children = changes.map(|change| command(&["settings", at, change]).stdout(Stdio::null()).spawn().unwrap());
+    children.into_iter().for_each(|mut child| assert!(child.wait().unwrap().success()));
+    let all = json(&ok(&["settings", at, "--json"]));
+    assert_eq!(all.as_object().unwrap().values().filter(|value| !value.is_null()).count(), 6, "{all}");
+    volume.close().unwrap();
+}
+
+#[test]
+fn settings_outlive_each_disk_a_replacement_a_move_and_a_rewind() {
+    let dir = common::dir();
+    let path = dir.path().join("db");
+    let at = text(&path);
+    ok(&["create", at, "--template", "dev"]);
+    assert_eq!(json(&ok(&["info", at, "--json"]))["past"]["window_seconds"], 3600);
+    ok(&["snapshot", at, "before"]);
+    ok(&["settings", at, "port=7"]);
+    ok(&["backtrack", at, "--to", "before"]);
+    for slot in 0..6 {
+        fs::remove_dir_all(files(&path)[slot].parent().unwrap()).unwrap();
+        ok(&["repair", at, "--wait"]);
+    }
+    assert_eq!(value(at, "port"), "7");
+
+    // A disk that was away brings older settings back.
+    let away = dir.path().join("away");
+    fs::rename(path.join("az-0"), &away).unwrap();
+    ok(&["settings", at, "port=8"]);
+    fs::rename(&away, path.join("az-0")).unwrap();
+    fs::rename(path.join("az-1"), &away).unwrap();
+    assert_eq!(value(at, "port"), "8");
+    fs::rename(path.join("az-2/slot-5"), dir.path().join("slot")).unwrap();
+    fails(&["settings", at, "port=9"], 1, &["not changed", "four slots"]);
+    fs::rename(dir.path().join("slot"), path.join("az-2/slot-5")).unwrap();
+    fs::rename(&away, path.join("az-1")).unwrap();
+
+    let azs = common::make_azs(dir.path());
+    let three = azs.each_ref().map(|az| text(az)).join(",");
+    ok(&["move", at, &three]);
+    fs::remove_dir_all(&path).unwrap();
+    let new = dir.path().join("new");
+    ok(&["replace", &three, "2", text(&new), "--wait"]);
+    assert!(new.join("settings").exists());
+    assert_eq!([value(&three, "port"), value(&three, "sleep_after")], ["8", "5m"]);
+}
+
+#[test]
+fn a_killed_change_leaves_the_old_settings_or_the_new_ones() {
+    let dir = common::dir();
+    let at = text(dir.path());
+    ok(&["create", at]);
+    ok(&["settings", at, "port=1", "reader-port=1"]);
+    for round in 2..common::cases(30, 300) {
+        let changes = [format!("port={round}"), format!("reader-port={round}")];
+        let mut child = command(&["settings", at, &changes[0], &changes[1]]).stdout(Stdio::null()).spawn().unwrap();
+        std::thread::sleep(Duration::from_millis(round % 30 * 2));
+        child.kill().unwrap();
+        let is_done = child.wait().unwrap().success();
+        let all = json(&ok(&["settings", at, "--json"]));
+        assert!(all["port"].is_string() && all["port"] == all["reader_port"], "{all}");
+        assert!(!is_done || all["port"].as_str() == Some(&round.to_string()), "{all}");
+    }
+}
+
+#[test]
+fn damaged_settings_are_mended_or_reported_and_never_taken_for_none() {
+    let dir = common::dir();
+    let at = text(dir.path());
+    ok(&["create", at]);
+    ok(&["put", at, "t", "k", "v"]);
+    ok(&["settings", at, "protection=on"]);
+    let files = files(dir.path());
+    let good = fs::read(&files[0]).unwrap();
+    files[..3].iter().for_each(|file| fs::write(file, "x").unwrap());
+    ok(&["scrub", at]);
+    assert!(files.iter().all(|file| fs::read(file).unwrap() == good));
+    files.iter().for_each(|file| fs::write(file, "x").unwrap());
+    fails(&["drop", at, "t"], 1, &["settings cannot be read", "delete the file"]);
+    let check = run(&["info", at, "--check"]);
+    assert!(check.code == 1 && check.out.contains("settings cannot be read"), "{}", check.out);
+    files.iter().for_each(|file| fs::remove_file(file).unwrap());
+    ok(&["drop", at, "t"]);
+}
+
+#[test]
+fn the_disk_of_another_volume_neither_gives_nor_gets_settings() {
+    let dir = common::dir();
+    let [own, other] = ["own", "other"].map(|name| dir.path().join(name));
+    for (path, change) in [(&own, "port=1"), (&other, "port=2")] {
+        ok(&["create", text(path)]);
+        ok(&["settings", text(path), change]);
+    }
+    fs::remove_dir_all(own.join("az-0")).unwrap();
+    std::os::unix::fs::symlink(other.join("az-0"), own.join("az-0")).unwrap();
+    let before = common::bytes_below(&other);
+    let read = run(&["settings", text(&own), "--json"]);
+    assert!(read.code == 1 || json(&read.out)["port"] == "1", "{}", read.out);
+    run(&["settings", text(&own), "port=3"]);
+    assert!(common::bytes_below(&other) == before);
+}
+
+#[test]
+fn a_backup_that_is_set_must_run_and_no_copy_of_the_volume_inherits_it() {
+    let dir = common::dir();
+    let [origin, clone, restored, standby] =
+        ["origin", "clone", "restored", "standby"].map(|name| dir.path().join(name));
+    let at = text(&origin);
+    let url = format!("file://{}/bucket", text(dir.path()));
+    ok(&["create", at]);
+    ok(&["put", at, "t", "k", "v"]);
+    ok(&["settings", at, &format!("backup={url}")]);
+    let check = run(&["info", at, "--check"]);
+    assert!(check.code == 1 && check.out.contains("has not begun [backup_stopped]"), "{}", check.out);
+    ok(&["backup", "run", at, &url, "--once"]);
+    ok(&["info", at, "--check"]);
+    fails(&["backup", "stop", at], 1, &["quorate settings", "backup="]);
+    ok(&["clone", at, text(&clone)]);
+    ok(&["restore", &url, text(&restored)]);
+    ok(&["follow", text(&standby), "--from", &url, "--once"]);
+    ok(&["fork", at, "trial"]);
+    assert_eq!(json(&ok(&["settings", at, "--fork", "trial", "--json"]))["backup"], Value::Null);
+    for copy in [clone, restored, standby] {
+        assert_eq!(value(text(&copy), "backup"), Value::Null);
+    }
+}

@@ -1,0 +1,67 @@
+"""The Debian package and the tarball as their users get them."""
+
+import gzip
+import json
+import sqlite3
+import subprocess
+from pathlib import Path
+
+from common import Case, run
+from packages import ROOT, built
+
+FILES = [
+    "bin/quorate",
+    "lib/libquorate_sqlite.so",
+    "lib/systemd/system/quorate@.service",
+    "lib/systemd/system/quorate@.socket",
+    "share/bash-completion/completions/quorate",
+    "share/fish/vendor_completions.d/quorate.fish",
+    "share/man/man1/quorate-settings.1.gz",
+    "share/doc/quorate/LICENSE-THIRD-PARTY",
+    "share/doc/quorate/quorate.cdx.json",
+    "share/doc/quorate/manual/production.md",
+]
+
+
+class SystemPackages(Case):
+    def check_files(self, prefix):
+        self.assertEqual([name for name in FILES if not (prefix / name).is_file()], [])
+        self.assertIn(b".TH QUORATE-SETTINGS", gzip.decompress((prefix / "share/man/man1/quorate-settings.1.gz").read_bytes()))
+
+    def test_the_debian_package_is_installed_runs_the_demo_and_is_removed(self):
+        (package,) = built().glob("quorate_*.deb")
+        if Path("/usr/bin/quorate").exists():
+            self.skipTest("this machine has a quorate installed, which the test would remove")
+        self.addCleanup(run, "dpkg", "--purge", "quorate")
+        # A container may be set up to leave out manuals.
+        run("dpkg", "--path-include=/usr/share/*", "--install", package)
+        self.check_files(Path("/usr"))
+        self.assertEqual(run("dpkg", "--verify", "quorate"), "")
+        self.assertTrue(run("/usr/bin/quorate", "demo", self.dir, ROOT / "Cargo.lock"))
+        database = sqlite3.connect(":memory:")
+        database.enable_load_extension(True)
+        database.load_extension("libquorate_sqlite")
+        database.close()
+        # It only warns of a line that it does not know.
+        command = ["systemd-analyze", "verify", "quorate@db.service", "quorate@db.socket"]
+        verified = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+        self.assertNotIn("quorate", verified.stdout + verified.stderr)
+        run("dpkg", "--remove", "quorate")
+        self.assertEqual([name for name in FILES if Path("/usr", name).exists()], [])
+
+    def test_the_tarball_has_the_same_with_checksums(self):
+        (archive,) = built().glob("quorate-*.tar.gz")
+        run("tar", "--extract", "--file", archive, "--strip-components=1", "--directory", self.dir)
+        self.check_files(self.dir)
+        run("sha256sum", "--check", "--strict", "share/doc/quorate/SHA256SUMS", cwd=self.dir)
+        self.assertIn("created volume", run(self.dir / "bin/quorate", "create", self.dir / "db"))
+        self.assertEqual(run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=built()).count(": OK"), 5)
+
+    def test_the_bill_of_materials_has_what_is_linked_and_no_test_tool(self):
+        (path,) = built().glob("*.cdx.json")
+        bill = json.loads(path.read_text())
+        names = {component["name"] for component in bill["components"]}
+        self.assertEqual(names & {"lz4_flex", "aws-lc-sys", "proptest", "quorate"}, {"lz4_flex", "aws-lc-sys"})
+        self.assertEqual([c["name"] for c in bill["components"] if not (c.get("hashes") and c.get("licenses"))], [])
+        known = {component["bom-ref"] for component in [bill["metadata"]["component"], *bill["components"]]}
+        self.assertEqual({url for use in bill["dependencies"] for url in [use["ref"], *use["dependsOn"]]}, known)
