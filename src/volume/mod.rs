@@ -256,6 +256,14 @@ impl Volume {
         Commit::empty_at(writer.clone(), writer.tickets.vdl())
     }
 
+    /// Whether the handle has ended, or another process has begun to take over. It waits for no disk.
+    #[doc(hidden)]
+    pub fn may_be_replaced(&self) -> bool {
+        let writer = &self.handle.writer;
+        self.notice_successor();
+        !self.is_here() || writer.tickets.is_over() || writer.replicator().has_seen_claim()
+    }
+
     /// Finds out whether another writer has taken over, before a call that writes no log. The handle ends if so.
     fn notice_successor(&self) {
         let writer = &self.handle.writer;

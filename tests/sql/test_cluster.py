@@ -1,13 +1,16 @@
 """`quorate serve`: its server's life, fail-over, sleep and commands, with real servers and drivers."""
 
+import itertools
 import json
 import os
 import random
+import shutil
 import signal
 import socket
 import subprocess
-import threading
 import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -23,6 +26,24 @@ def is_gone(pid):
     with suppress(FileNotFoundError, ProcessLookupError):
         return "State:\tZ" in Path(f"/proc/{pid}/status").read_text()
     return True
+
+
+def thread_names(pid):
+    return [(task / "comm").read_text() for task in Path(f"/proc/{pid}/task").iterdir()]
+
+
+def number_in(status, name):
+    return int(status.read_text().split(f"\n{name}:")[1].split()[0])
+
+
+def memory(pid):
+    return number_in(Path(f"/proc/{pid}/status"), "RssAnon") << 10
+
+
+def switches(pid):
+    """How often the threads of a process have run."""
+    kinds = ["voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"]
+    return sum(number_in(task / "status", kind) for task in Path(f"/proc/{pid}/task").iterdir() for kind in kinds)
 
 
 def conditions(volume):
@@ -65,3 +86,312 @@ class Life(ClusterCase):
         again = self.spawn(volume, "postgres", [QUORATE, "--json", "serve", volume])
         self.assertEqual((again.next_role(), again.port()), ("writer", serve.port()))
         self.assertEqual(again.sql("SELECT count(*) FROM t"), "1")
+
+    def test_bad_input_gets_an_error_and_is_not_kept(self):
+        volume = self.volume()
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            for status, arguments, message in [
+                (2, [], "--engine"),
+                (2, ["--engine=postgres", "--readers=16"], "--readers: 16"),
+                (2, ["--engine=postgres", "--readers=1"], "--reader-port"),
+                (2, ["--engine=postgres", "--port=7", "--reader-port=7"], "both endpoints"),
+                (1, ["--engine=postgres", "--bindir=/usr/share"], "has no postgres"),
+                (1, ["--engine=postgres", "--port", taken.getsockname()[1]], "choose another port with --port"),
+            ]:
+                self.assertIn(message, run(QUORATE, "serve", volume, *arguments, status=status))
+        self.assertEqual(set(json.loads(run(QUORATE, "--json", "settings", volume)).values()), {None})
+
+    def test_a_stop_works_at_any_moment_of_a_start(self):
+        volume = self.volume()
+        for sign in ["", "creating the files", "starting PostgreSQL"]:
+            serve = self.spawn(volume, "postgres", self.command(volume, "postgres", *SMALL))
+            until(lambda serve=serve: "signals\n" in thread_names(serve.pid))
+            serve.logged(sign)
+            self.stop(serve)
+        failed = run(*self.command(volume, "postgres", "--", "-c", "no_such_setting=1"), status=1)
+        self.assertIn("no_such_setting", json.loads(failed.splitlines()[-1])["error"])
+        self.assertIn("files of PostgreSQL", run(*self.command(volume, "mariadb"), status=2))
+        self.assertEqual(self.serve(volume, "postgres", *SMALL).sql("SELECT 1"), "1")
+
+    def test_a_server_that_cannot_start_shows_why_and_clients_wait_for_it(self):
+        volume = self.volume()
+        serve = self.serve(volume, "postgres", *SMALL)
+        settings = Path(serve.facts["data"]) / "postgresql.conf"
+        good = settings.read_text()
+        settings.write_text(good + "max_connections = many\n")
+        os.kill(serve.facts["pid"], signal.SIGKILL)
+        serve.status_when(lambda now: "contains errors" in (now["trouble"] or ""))
+        self.assertIn("contains errors", conditions(volume)["server_down"])
+        with ThreadPoolExecutor() as pool:
+            answer = pool.submit(serve.sql, "SELECT 1")
+            serve.status_when(lambda now: now["writer"]["connections"] == 1)
+            settings.write_text(good)
+            self.assertEqual(answer.result(), "1")
+        self.assertNotIn("server_down", conditions(volume))
+
+    def test_restarts_and_rewinds_are_pauses(self):
+        volume = self.volume(options=["--window", "1h"])
+        serve = self.serve(volume, "postgres", "--reader-port", free_port(), *SMALL)
+        serve.sql("CREATE TABLE t(n int); INSERT INTO t VALUES (1)")
+        run(QUORATE, "snapshot", volume, "one")
+        serve.sql("INSERT INTO t VALUES (2)")
+        first = serve.replicas(1)[0]["number"]
+
+        self.assertIn("none", run(QUORATE, "backtrack", volume, "--to", "none", status=2))
+        self.assertEqual(serve.status()["server_pid"], serve.facts["pid"])
+        # A shell in the server's directory does not keep it from going back.
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE, cwd=serve.facts["data"]):
+            done = self.while_a_client_connects(serve, "--json", "backtrack", volume, "--to", "one")
+        self.assertGreater(serve.replicas(1)[0]["number"], first)
+        self.assertEqual([serve.sql("SELECT count(*) FROM t", reader=reader) for reader in [False, True]], ["1", "1"])
+        run(QUORATE, "backtrack", volume, "--to", json.loads(done)["undo"])
+        self.assertEqual(serve.sql("SELECT count(*) FROM t"), "2")
+
+        # The same programs by another path stand for a new minor version.
+        programs = self.dir / "bin"
+        shutil.copytree(Path(f"/proc/{serve.status()['server_pid']}/exe").resolve().parent, programs)
+        run(QUORATE, "settings", volume, f"bindir={programs}", "readers=0")
+        self.while_a_client_connects(serve, "cluster", "restart", volume, "--", "-c", "shared_buffers=48MB")
+        self.assertEqual(Path(f"/proc/{serve.status()['server_pid']}/exe").resolve(), programs / "postgres")
+        self.assertIn("former", run(QUORATE, "cluster", "restart", volume, "--", "-c", "shared_buffers=x", status=1))
+        self.assertEqual(serve.sql("SHOW shared_buffers"), "48MB")
+
+    def while_a_client_connects(self, serve, *command):
+        """Runs a command that stops the server, and connects as soon as the server has begun to stop."""
+        stops = serve.log().count("received fast shutdown request")
+        with ThreadPoolExecutor() as pool:
+            done = pool.submit(run, QUORATE, *command)
+            until(lambda: done.done() or serve.log().count("received fast shutdown request") > stops)
+            self.assertEqual(serve.sql("SELECT 1"), "1")
+            return done.result()
+
+    def test_asleep_it_takes_no_processor_time_and_little_memory(self):
+        volume = self.volume()
+        serve = self.serve(volume, "postgres", "--reader-port", free_port(), *SMALL)
+        serve.replicas(1)
+        with closing(serve.connect()) as session, session.cursor() as cursor:
+            run(QUORATE, "settings", volume, "sleep-after=1s")
+            cursor.execute("CREATE TABLE t AS SELECT n, repeat(md5(n::text), 30) FROM generate_series(1, 30000) n")
+            cursor.execute("CHECKPOINT; SELECT pg_sleep(1.5)")
+            awake = memory(serve.pid)
+        status = serve.status_when(lambda now: now["server"] == "asleep")
+        self.assertEqual([status["server_pid"], status["replicas"]], [None, []])
+        self.assertEqual(run("ps", "--ppid", serve.pid, "-o", "pid=", status=1), "")
+        until(lambda: memory(serve.pid) < awake - (25 << 20))
+
+        def rests():
+            before = switches(serve.pid)
+            time.sleep(2)
+            return switches(serve.pid) - before < 3
+
+        # The volume first finishes its checkpoint.
+        until(rests)
+        self.assertEqual(serve.sql("SELECT count(*) FROM t", reader=True), "30000")
+        self.assertEqual(serve.status()["wakes"], 1)
+
+    def test_systemd_passes_the_socket_and_hears_of_the_state(self):
+        volume = self.volume()
+        with socket.create_server(("127.0.0.1", 0)) as passed, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+            systemd.bind(str(self.dir / "notify"))
+            systemd.settimeout(PATIENCE)
+            options = {"stdin": passed, "env": os.environ | {"NOTIFY_SOCKET": str(self.dir / "notify"), "LISTEN_FDS": "1"}}
+            command = ["sh", "-c", 'LISTEN_PID=$$ exec "$@" 3<&0 </dev/null', "sh", *self.command(volume, "postgres", *SMALL)]
+
+            def hear(last):
+                return list(iter(lambda: systemd.recv(4096).decode(), last))
+
+            first = self.spawn(volume, "postgres", command, **options)
+            self.assertEqual(hear("READY=1"), ["STATUS=PostgreSQL is starting", "STATUS=PostgreSQL is running"])
+            self.assertEqual((first.next_role(), first.port()), ("writer", passed.getsockname()[1]))
+            second = self.spawn(volume, "postgres", command, **options)
+            self.assertEqual(hear("READY=1")[-1], "STATUS=standing by")
+            self.stop(second)
+            self.assertEqual(hear("STOPPING=1"), [])
+            self.assertEqual(first.sql("SELECT 1"), "1")
+
+    def test_an_encrypted_volume_with_a_backup_loses_a_disk_and_its_writer(self):
+        disks = [self.disk(name, 2000, "xfs") for name in "abc"]
+        key, wrong = self.dir / "key", self.dir / "wrong"
+        run(QUORATE, "key", "new", key)
+        run(QUORATE, "key", "new", wrong)
+        volume = self.volume(*disks, options=["--key", key])
+        self.assertIn("key", run(*self.command(volume, "postgres", "--key", wrong), status=1))
+        run(QUORATE, "settings", volume, f"backup=file://{self.dir}/bucket")
+        first = self.serve(volume, "postgres", "--key", key, *SMALL)
+        second = self.serve(volume, "postgres", "--key", key, *SMALL)
+        first.sql("CREATE TABLE t(n int); INSERT INTO t VALUES (1)")
+        run("xfs_io", "-x", "-c", "shutdown", disks[0])
+        first.sql("INSERT INTO t VALUES (2)")
+        self.kill(first)
+        self.assertEqual(second.sql("INSERT INTO t VALUES (3); SELECT count(*) FROM t"), "3")
+        self.assertEqual(second.status()["pid"], second.pid)
+        self.stop(second)
+        restored = self.dir / "restored"
+        run(QUORATE, "--key", key, "restore", f"file://{self.dir}/bucket", restored, "--wait")
+        self.assertEqual(self.serve(restored, "postgres", "--key", key, *SMALL).sql("SELECT count(*) FROM t"), "3")
+
+    def test_full_disks_show_and_the_server_goes_on_when_there_is_room(self):
+        disk = self.disk("disk", 4000, "xfs")
+        volume = self.volume(disk)
+        serve = self.serve(volume, "postgres", *SMALL)
+        serve.sql("CREATE TABLE t(n int); INSERT INTO t VALUES (1)")
+        run("fallocate", "-l", shutil.disk_usage(disk).free - (1 << 20), disk / "ballast")
+        fill = "CREATE TABLE u AS SELECT n, repeat(md5(n::text), 30) FROM generate_series(1, 1000000) n"
+        with closing(serve.connect()) as session, self.assertRaises(psycopg2.Error):
+            session.cursor().execute(fill)
+        until(lambda: {"mount_full", "out_of_space", "disk_full"} & set(conditions(volume)))
+        self.assertIn("No space left", serve.log())
+        (disk / "ballast").unlink()
+        until(lambda: subprocess.run([*serve.client(), "-c", "INSERT INTO t VALUES (2)"], env=serve.environment).returncode == 0)
+        self.assertEqual(serve.sql("SELECT count(*) FROM t"), "2")
+
+
+class Session:
+    """One connection that adds rows."""
+
+    def __init__(self, serve):
+        self.postgres = self.client = None
+        if serve.engine == "postgres":
+            self.postgres = serve.connect()
+            return
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        self.client = subprocess.Popen([*serve.client(), "--skip-reconnect"], **pipes, env=serve.environment, bufsize=0)
+        self.client.stdin.write(b"SELECT 'connected';\n")
+        while b"WARNING" in (line := self.client.stdout.readline()):
+            pass
+        assert line == b"connected\n", line
+
+    def insert(self, number):
+        """Returns whether the row was acknowledged. If not, the session has ended."""
+        statement = f"INSERT INTO ledger.t VALUES ({number})"
+        with suppress(psycopg2.Error, BrokenPipeError):
+            if self.postgres:
+                self.postgres.cursor().execute(statement)
+                return True
+            self.client.stdin.write(f"{statement}; SELECT 'done';\n".encode())
+            return self.client.stdout.readline() == b"done\n"
+        return False
+
+    def close(self):
+        if self.postgres:
+            self.postgres.close()
+        else:
+            self.client.kill()
+            self.client.communicate()
+
+
+class Ledger:
+    """Clients that add rows until they are stopped. Each connects again when its session ends, and tries that only once."""
+
+    def __init__(self, serve, pool):
+        self.serve, self.numbers, self.is_over = serve, itertools.count(), False
+        self.acknowledged, self.sessions = [], [0, 0, 0]
+        self.clients = [pool.submit(self.write, client) for client in range(len(self.sessions))]
+
+    def write(self, client):
+        while not self.is_over:
+            with closing(Session(self.serve)) as session:
+                self.sessions[client] += 1
+                while not self.is_over and session.insert(number := next(self.numbers)):
+                    self.acknowledged.append(number)
+                    time.sleep(0.005)
+
+    def wait(self, sessions_before):
+        """Waits until each client has a new session, and rows come again."""
+
+        def holds(condition):
+            for client in self.clients:
+                assert not client.done(), client.exception()
+            return condition
+
+        until(lambda: holds(all(now > before for now, before in zip(self.sessions, sessions_before, strict=True))))
+        count = len(self.acknowledged)
+        until(lambda: holds(len(self.acknowledged) > count + 10))
+
+
+class FailOver(ClusterCase):
+    def start_one(self):
+        return self.serve(self.served, self.engine, "--silent-after", "1s", *(SMALL if self.engine == "postgres" else []))
+
+    def take_over(self, next_standby):
+        self.assertEqual(self.standby.next_role(), "writer")
+        self.writer, self.standby = self.standby, next_standby()
+        self.assertEqual(self.standby.facts["role"], "standby")
+
+    def stand_by_again(self):
+        old = self.writer
+
+        def again():
+            old.send_signal(signal.SIGCONT)
+            old.next_role()
+            return old
+
+        self.take_over(again)
+
+    def kill_server(self):
+        os.kill(self.writer.status()["server_pid"], signal.SIGKILL)
+
+    def kill_serve(self):
+        self.kill(self.writer)
+        self.take_over(self.start_one)
+
+    def stop_serve(self):
+        self.stop(self.writer)
+        self.take_over(self.start_one)
+
+    def pause_serve(self):
+        self.writer.send_signal(signal.SIGSTOP)
+        self.stand_by_again()
+
+    def hand_over(self):
+        run(QUORATE, "hand-over", self.served)
+        self.stand_by_again()
+
+    def keep_ledger(self, engine, count):
+        self.served, self.engine = self.volume(), engine
+        self.writer, self.standby = self.start_one(), self.start_one()
+        self.assertEqual(self.writer.status()["standbys"], [self.standby.pid])
+        self.writer.sql("CREATE SCHEMA ledger; CREATE TABLE ledger.t(n int PRIMARY KEY)")
+        kinds = [self.kill_server, self.kill_serve, self.stop_serve, self.pause_serve, self.hand_over]
+        faults = list(itertools.islice(itertools.cycle(kinds), 50 if LONG else count))
+        random.Random(engine).shuffle(faults)
+        with ThreadPoolExecutor() as pool:
+            ledger = Ledger(self.writer, pool)
+            try:
+                ledger.wait([0, 0, 0])
+                for fault in faults:
+                    sessions = list(ledger.sessions)
+                    fault()
+                    ledger.wait(sessions)
+            except BaseException:
+                # Clients that wait would keep the pool from ending.
+                self.addCleanup(print, *[serve.log()[-5000:] for serve in [self.writer, self.standby]])
+                self.writer.kill()
+                self.standby.kill()
+                raise
+            finally:
+                ledger.is_over = True
+        stored = set(map(int, self.writer.sql("SELECT n FROM ledger.t").split()))
+        self.assertEqual(set(ledger.acknowledged) - stored, set())
+        self.stop(self.standby)
+        self.stop(self.writer)
+        run(QUORATE, "verify", self.served)
+
+    def test_postgres(self):
+        self.keep_ledger("postgres", 20)
+
+    def test_mariadb(self):
+        self.keep_ledger("mariadb", 5)
+
+    @unittest.skipUnless((MYSQL / "mysqld").exists(), "MySQL is not installed")
+    def test_mysql(self):
+        self.keep_ledger("mysql", 5)
+
+    def test_a_standby_that_cannot_start_its_server_gives_the_volume_back(self):
+        volume = self.volume()
+        good = self.serve(volume, "postgres", *SMALL)
+        bad = self.serve(volume, "postgres", "--", "-c", "shared_buffers=x")
+        run(QUORATE, "hand-over", volume)
+        bad.logged("a standby has got the volume")
+        self.assertEqual(good.sql("SELECT 1"), "1")
+        self.assertEqual(good.status()["pid"], good.pid)

@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use routes::{EndpointKind, Routes};
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
@@ -69,6 +69,7 @@ struct Proxy {
     certificate: ServerCertificate,
     source: Box<dyn Fn(IpAddr) -> Ipv4Addr + Send + Sync>,
     on_event: Box<dyn Fn(EndpointEvent) + Send + Sync>,
+    may_accept: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     state: Mutex<ProxyState>,
     /// Wakes the listeners, and the connections that are held.
     changes: watch::Sender<()>,
@@ -101,6 +102,7 @@ impl Endpoints {
             certificate: certificate.clone(),
             source: Box::new(source),
             on_event: Box::new(on_event),
+            may_accept: OnceLock::new(),
             state: Mutex::default(),
             changes: watch::Sender::new(()),
         });
@@ -127,6 +129,12 @@ impl Endpoints {
     /// Sessions on a replica that leaves the list go on, and it gets no new ones.
     pub fn set_readers(&self, ports: &[u16]) {
         self.proxy.steer(|state| state.routes.set_replicas(ports));
+    }
+
+    /// Has `may_accept` asked before each connection. A process that was paused must not take the clients of its successor,
+    /// and its owner may hear of that one too late.
+    pub fn accept_only_if(&self, may_accept: impl Fn() -> bool + Send + Sync + 'static) {
+        self.proxy.may_accept.get_or_init(|| Box::new(may_accept));
     }
 
     /// While nothing is accepted, new connections wait in the kernel, for this process or for one that shares the

@@ -67,17 +67,24 @@ async fn accept(
     let mut changes = proxy.changes.subscribe();
     loop {
         let next = std::future::poll_fn(|context| {
-            proxy.count(|state| {
+            if proxy.may_accept.get().is_some_and(|may_accept| !may_accept()) {
+                return Poll::Ready(None);
+            }
+            let accepted = proxy.count(|state| {
                 let accepted = if state.is_paused { Poll::Pending } else { listener.poll_accept(context) };
                 accepted.map_ok(|(client, mut peer)| {
                     peer.set_ip(peer.ip().to_canonical());
                     let number = state.routes.arrive(endpoint, peer.ip());
                     (client, ClientVisit::new(proxy.clone(), number, endpoint, peer))
                 })
-            })
+            });
+            accepted.map(Some)
         });
         tokio::select! {
-            accepted = next => return accepted,
+            accepted = next => match accepted {
+                Some(accepted) => return accepted,
+                None => tokio::time::sleep(RETRY_PAUSE).await,
+            },
             _ = changes.changed() => (),
         }
     }

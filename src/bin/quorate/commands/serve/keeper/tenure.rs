@@ -93,6 +93,8 @@ impl Tenure {
         let on_event = move |event| _ = events.send(DriverMessage::Endpoint(event));
         let endpoints =
             Endpoints::start(&setup.endpoint_config, &certificate, listeners, move |ip| logins.source(ip), on_event)?;
+        let volume = self.volume.clone();
+        endpoints.accept_only_if(move || !volume.may_be_replaced());
         let _ = driver.send(DriverMessage::Keeper(KeeperNews::Listening(endpoints)));
         self.certificate = Some(files);
         Ok(())
