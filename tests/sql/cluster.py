@@ -1,5 +1,7 @@
 """Starts `quorate serve` for tests, and talks to its servers."""
 
+import atexit
+import functools
 import json
 import os
 import select
@@ -77,6 +79,14 @@ class Serve(subprocess.Popen):
         until(lambda: text in self.log())
 
 
+@functools.cache
+def templates():
+    """The directory of the volumes that all tests of this run copy."""
+    directory = tempfile.TemporaryDirectory(prefix="quorate-", dir="/var/tmp")
+    atexit.register(directory.cleanup)
+    return Path(directory.name)
+
+
 class ClusterCase(Case):
     def setUp(self):
         super().setUp()
@@ -84,6 +94,17 @@ class ClusterCase(Case):
         self.password_file = self.dir / "password.txt"
         self.password_file.write_text(PASSWORD + "\n")
         self.password_file.chmod(0o600)
+
+    def served_volume(self, engine="postgres", parent=None):
+        """A volume that has the server's files already, which take long to create."""
+        template, volume = templates() / engine, (parent or self.dir) / "volume"
+        if not template.exists():
+            first = self.dir / "template"
+            run(QUORATE, "create", first)
+            self.stop(self.serve(first, engine))
+            first.rename(template)
+        run("cp", "--archive", template, volume)
+        return str(volume)
 
     def command(self, volume, engine="postgres", *more, password=True):
         """The command line. A volume keeps its port, so a second process stands by for the same address."""

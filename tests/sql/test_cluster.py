@@ -53,7 +53,7 @@ def conditions(volume):
 
 class Life(ClusterCase):
     def test_a_crashed_server_is_started_again_and_a_stop_leaves_nothing(self):
-        volume = self.volume()
+        volume = self.served_volume()
         serve = self.serve(volume, "postgres", *SMALL)
         serve.sql("CREATE TABLE t(n int); INSERT INTO t VALUES (1)")
         self.assertIn("password", run(*serve.client(), "-c", "SELECT 1", status=2))
@@ -114,7 +114,7 @@ class Life(ClusterCase):
         self.assertEqual(self.serve(volume, "postgres", *SMALL).sql("SELECT 1"), "1")
 
     def test_a_server_that_cannot_start_shows_why_and_clients_wait_for_it(self):
-        volume = self.volume()
+        volume = self.served_volume()
         serve = self.serve(volume, "postgres", *SMALL)
         settings = Path(serve.facts["data"]) / "postgresql.conf"
         good = settings.read_text()
@@ -130,7 +130,8 @@ class Life(ClusterCase):
         self.assertNotIn("server_down", conditions(volume))
 
     def test_restarts_and_rewinds_are_pauses(self):
-        volume = self.volume(options=["--window", "1h"])
+        volume = self.served_volume()
+        run(QUORATE, "window", volume, "1h")
         serve = self.serve(volume, "postgres", "--reader-port", free_port(), *SMALL)
         serve.sql("CREATE TABLE t(n int); INSERT INTO t VALUES (1)")
         run(QUORATE, "snapshot", volume, "one")
@@ -166,7 +167,7 @@ class Life(ClusterCase):
             return done.result()
 
     def test_asleep_it_takes_no_processor_time_and_little_memory(self):
-        volume = self.volume()
+        volume = self.served_volume()
         serve = self.serve(volume, "postgres", "--reader-port", free_port(), *SMALL)
         serve.replicas(1)
         with closing(serve.connect()) as session, session.cursor() as cursor:
@@ -190,7 +191,7 @@ class Life(ClusterCase):
         self.assertEqual(serve.status()["wakes"], 1)
 
     def test_systemd_passes_the_socket_and_hears_of_the_state(self):
-        volume = self.volume()
+        volume = self.served_volume()
         with socket.create_server(("127.0.0.1", 0)) as passed, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
             systemd.bind(str(self.dir / "notify"))
             systemd.settimeout(PATIENCE)
@@ -232,7 +233,7 @@ class Life(ClusterCase):
 
     def test_full_disks_show_and_the_server_goes_on_when_there_is_room(self):
         disk = self.disk("disk", 4000, "xfs")
-        volume = self.volume(disk)
+        volume = self.served_volume(parent=disk)
         serve = self.serve(volume, "postgres", *SMALL)
         serve.sql("CREATE TABLE t(n int); INSERT INTO t VALUES (1)")
         run("fallocate", "-l", shutil.disk_usage(disk).free - (1 << 20), disk / "ballast")
@@ -348,7 +349,7 @@ class FailOver(ClusterCase):
         self.stand_by_again()
 
     def keep_ledger(self, engine, count):
-        self.served, self.engine = self.volume(), engine
+        self.served, self.engine = self.served_volume(engine), engine
         self.writer, self.standby = self.start_one(), self.start_one()
         self.assertEqual(self.writer.status()["standbys"], [self.standby.pid])
         self.writer.sql("CREATE SCHEMA ledger; CREATE TABLE ledger.t(n int PRIMARY KEY)")
@@ -388,7 +389,7 @@ class FailOver(ClusterCase):
         self.keep_ledger("mysql", 5)
 
     def test_a_standby_that_cannot_start_its_server_gives_the_volume_back(self):
-        volume = self.volume()
+        volume = self.served_volume()
         good = self.serve(volume, "postgres", *SMALL)
         bad = self.serve(volume, "postgres", "--", "-c", "shared_buffers=x")
         run(QUORATE, "hand-over", volume)
