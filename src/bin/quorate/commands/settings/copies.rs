@@ -78,10 +78,15 @@ pub fn change(
     Ok(record.settings)
 }
 
+/// Whether a slot in reach lacks settings that another has.
+pub fn is_uneven(path: &VolumePath) -> bool {
+    let copies = look(path);
+    record::agreed(&copies).is_none() && copies.iter().any(|copy| copy.record().is_some())
+}
+
 /// Gives the settings to slots that lack them, because they are new or were away.
 pub fn mend(ctx: &Context, path: &VolumePath) {
-    let copies = look(path);
-    if record::agreed(&copies).is_some() || copies.iter().all(|copy| copy.record().is_none()) {
+    if !is_uneven(path) {
         return;
     }
     // Other messages tell of a volume that cannot be written.

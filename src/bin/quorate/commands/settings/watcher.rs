@@ -1,6 +1,6 @@
 //! Tells a running process of changed settings, and gives the settings to new slots meanwhile.
 
-use super::copies::FILE;
+use super::copies::{FILE, is_uneven};
 use super::{Settings, mend, read};
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
@@ -15,8 +15,10 @@ use std::time::{Duration, Instant};
 
 /// The time between two looks without an event. No event tells of a disk that is mounted over a directory.
 const QUIET_MAX: Duration = Duration::from_secs(600);
-/// The same if the kernel gives no watch.
+/// The same if the kernel gives no watch, or the settings cannot be read.
 const BLIND_MAX: Duration = Duration::from_secs(2);
+/// A new slot gets the settings only once the writer has formatted it. The pause between two tries doubles from this one.
+const MEND_MIN: Duration = Duration::from_millis(500);
 /// The events of one change come within this time.
 const SETTLING: Duration = Duration::from_millis(100);
 
@@ -41,6 +43,7 @@ pub fn watch(
     let follow = move || {
         let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
         let mut trouble = None;
+        let mut pause = MEND_MIN;
         loop {
             // The watches come first, so that no change is missed.
             let events = events.as_ref().filter(|events| add_watches(events, &path));
@@ -55,9 +58,12 @@ pub fn watch(
                 Err(why) if trouble != last_trouble => warn(why),
                 _ => (),
             }
-            if !wait(events.filter(|_| trouble.is_none()), &stopped) {
+            let most = if events.is_some() && trouble.is_none() { QUIET_MAX } else { BLIND_MAX };
+            let is_uneven = is_uneven(&path);
+            if !wait(events, &stopped, if is_uneven { most.min(pause) } else { most }) {
                 return;
             }
+            pause = if is_uneven { QUIET_MAX.min(2 * pause) } else { MEND_MIN };
         }
     };
     let thread = std::thread::Builder::new().name("settings".into()).spawn(follow).map_err(failed)?;
@@ -76,8 +82,8 @@ fn add_watches(events: &OwnedFd, path: &VolumePath) -> bool {
 }
 
 /// Waits until the settings may have changed. Returns false if the watch is to end.
-fn wait(events: Option<&OwnedFd>, stopped: &PipeReader) -> bool {
-    let mut deadline = Instant::now() + if events.is_some() { QUIET_MAX } else { BLIND_MAX };
+fn wait(events: Option<&OwnedFd>, stopped: &PipeReader, most: Duration) -> bool {
+    let mut deadline = Instant::now() + most;
     while let Some(left) = deadline.checked_duration_since(Instant::now()) {
         let mut waited = vec![PollFd::new(stopped, PollFlags::IN)];
         waited.extend(events.map(|events| PollFd::new(events, PollFlags::IN)));
