@@ -60,7 +60,8 @@ class Services(ClusterCase):
     def test_they_follow_the_writer_and_the_backup_has_every_row(self):
         key = ["--key", self.dir / "key"]
         run(QUORATE, "key", "new", key[1])
-        volume = self.volume(options=key)
+        volume = self.served_volume("postgres")
+        run(QUORATE, "key", "set", volume, key[1])
         settings(volume, f"backup={self.bucket}", "backup-rpo=1s", f"metrics=127.0.0.1:{self.metrics}")
         first = self.serve(volume, "postgres", *key)
         first.sql("CREATE TABLE t AS SELECT 1 AS n")
@@ -87,14 +88,14 @@ class Services(ClusterCase):
         self.assertEqual([settings(restored)[name] for name in ["backup", "metrics"]], [None, None])
 
     def test_failures_show_and_pass_and_the_page_has_the_cluster(self):
-        volume = self.volume()
+        volume = self.served_volume("postgres")
         process = self.serve(volume, "postgres", "--reader-port", free_port(), "--readers", "2")
         self.bucket = f"file://{self.dir}/later/bucket"
         with socket.create_server(("127.0.0.1", self.metrics)):
             settings(volume, f"backup={self.bucket}", f"metrics=127.0.0.1:{self.metrics}")
             process.logged("metrics: cannot listen")
-        process.logged("backup: ")
-        self.until_metrics("status 1", 'condition{name="backup_stopped"} 1')
+        process.logged("the bucket cannot be used")
+        self.until_metrics("status 1", 'condition{name="backup_failing"} 1')
         (self.dir / "later").mkdir()
         self.until_metrics("status 0", "replicas_serving 2", 'endpoint_connections{endpoint="reader"} 0')
 
