@@ -1,6 +1,6 @@
 //! Which server gets a connection, and where the connections are. It has no clock and no I/O.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -77,6 +77,7 @@ struct Visitor {
     endpoint: EndpointKind,
     host: IpAddr,
     stage: VisitStage,
+    tried: BTreeSet<u16>,
     /// The number by which `KILL` names the session.
     thread_id: Option<u32>,
 }
@@ -147,7 +148,10 @@ impl Routes {
     /// Returns the new connection's number.
     pub fn arrive(&mut self, endpoint: EndpointKind, host: IpAddr) -> u64 {
         self.arrivals += 1;
-        self.visitors.insert(self.arrivals, Visitor { endpoint, host, stage: VisitStage::Arrived, thread_id: None });
+        self.visitors.insert(
+            self.arrivals,
+            Visitor { endpoint, host, stage: VisitStage::Arrived, tried: BTreeSet::new(), thread_id: None },
+        );
         self.versions.changes += 1;
         self.arrivals
     }
@@ -178,20 +182,22 @@ impl Routes {
         let rank = |port: &u16| {
             let sessions = || self.visitors.values().filter(|other| other.port() == Some(*port));
             let has_host = keeps_hosts && sessions().any(|other| other.host == visitor.host);
-            (!has_host, sessions().count())
+            (visitor.tried.contains(port), !has_host, sessions().count())
         };
-        let replica =
-            replicas.iter().filter(|replica| replica.is_open(now)).map(|replica| replica.port).min_by_key(rank);
+        let open = replicas.iter().filter(|replica| replica.is_open(now));
+        let replica = open.map(|replica| replica.port).min_by_key(rank);
         let writer = self.writer.filter(|writer| writer.is_open(now)).map(|writer| writer.port);
+        // The writer comes before a second try, or two replicas that hang would pass a connection back and forth.
+        let port = replica.filter(|port| !visitor.tried.contains(port)).or(writer).or(replica);
         let next_try = replicas.iter().chain(&self.writer).filter_map(|server| server.paused_until).min();
-        let Some((server, pause)) = replica.or(writer).and_then(|port| self.server(port)) else {
+        let Some((server, pause)) = port.and_then(|port| self.server(port)) else {
             self.set_stage(visit, VisitStage::Held);
             return Route::Hold(next_try);
         };
         // A server that has failed is tried by one connection in each pause.
         server.paused_until = server.paused_until.map(|_| now + pause);
         let doubt = Some(server.doubts).filter(|doubts| *doubts > server.settled_doubts);
-        let destination = Destination { port: server.port, is_replica: replica.is_some(), doubt };
+        let destination = Destination { port: server.port, is_replica: port != writer, doubt };
         self.set_stage(visit, VisitStage::Trying(destination.port));
         Route::Try(destination)
     }
@@ -236,12 +242,8 @@ impl Routes {
     }
 
     /// The servers that have sessions of an endpoint, also those that get no new ones.
-    pub fn ports_in_use(&self, endpoint: EndpointKind) -> Vec<u16> {
-        let visitors = self.visitors.values().filter(|visitor| visitor.endpoint == endpoint);
-        let mut ports: Vec<u16> = visitors.filter_map(Visitor::port).collect();
-        ports.sort_unstable();
-        ports.dedup();
-        ports
+    pub fn ports_in_use(&self, endpoint: EndpointKind) -> BTreeSet<u16> {
+        self.visitors.values().filter(|visitor| visitor.endpoint == endpoint).filter_map(Visitor::port).collect()
     }
 
     pub fn versions(&self) -> CountVersions {
@@ -275,6 +277,7 @@ impl Routes {
     fn set_stage(&mut self, visit: u64, stage: VisitStage) {
         if let Some(visitor) = self.visitors.get_mut(&visit).filter(|visitor| visitor.stage != stage) {
             visitor.stage = stage;
+            visitor.tried.extend(visitor.port());
             self.versions.changes += 1;
             self.versions.holds += u64::from(stage == VisitStage::Held);
         }

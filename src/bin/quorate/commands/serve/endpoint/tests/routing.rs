@@ -77,6 +77,20 @@ fn a_server_that_has_failed_is_tried_by_one_connection_at_a_time() {
 }
 
 #[test]
+fn replicas_that_hang_lead_to_the_writer() {
+    for (writer, expected) in [(Some(WRITER), [2, 3, WRITER]), (None, [2, 3, 2])] {
+        let mut now = Instant::now();
+        let mut routes = routes(writer, &[2, 3]);
+        let visit = routes.arrive(Reader, IpAddr::from([192, 0, 2, 1]));
+        for port in expected {
+            assert_eq!(destination(routes.choose(visit, false, now)).port, port);
+            now += REPLICA_PAUSE;
+            routes.fail(port, now);
+        }
+    }
+}
+
+#[test]
 fn a_success_settles_only_the_doubts_before_it() {
     let now = Instant::now();
     let mut routes = routes(Some(WRITER), &[]);
