@@ -35,6 +35,7 @@ modules! {
     sqlite_drivers
     disks
     servers
+    endpoints
     production
     systemd
     monitoring

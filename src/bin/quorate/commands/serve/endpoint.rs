@@ -27,7 +27,6 @@ pub use routes::ConnectionCounts;
 use crate::cli_error::CliError;
 use parking_lot::Mutex;
 use routes::{EndpointKind, Routes};
-use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
@@ -78,8 +77,6 @@ struct Proxy {
 #[derive(Default)]
 struct ProxyState {
     routes: Routes,
-    /// A session ends when its sender is dropped.
-    enders: HashMap<u64, oneshot::Sender<()>>,
     is_paused: bool,
     has_told_waiting: bool,
     has_told_change: bool,
@@ -141,12 +138,6 @@ impl Endpoints {
     /// listeners. Those that were accepted before are in the counts when this returns.
     pub fn set_accepting(&self, is_accepting: bool) {
         self.proxy.steer(|state| std::mem::replace(&mut state.is_paused, !is_accepting) == is_accepting);
-    }
-
-    /// Closes the sessions on one server, or on all. Connections that are held stay.
-    pub fn end_sessions(&self, port: Option<u16>) {
-        let ProxyState { routes, enders, .. } = &mut *self.proxy.state.lock();
-        enders.retain(|&visit, _| port.is_some() && routes.port_of(visit) != port);
     }
 
     /// The connections of this moment. The next change after this call causes an event.

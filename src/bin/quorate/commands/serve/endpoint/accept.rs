@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 
 /// The pause after `accept` has failed. The kernel has no event for a descriptor that becomes free.
@@ -20,31 +20,38 @@ const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 /// Serves the listeners until the sender of `stopped` is dropped.
 pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TcpListener)>, stopped: oneshot::Receiver<()>) {
-    let seat_count = proxy.config.max_connections + SPARE_CONNECTIONS;
-    let seats = Arc::new(Semaphore::new(seat_count as usize));
+    let seats = Arc::new(Semaphore::new((proxy.config.max_connections + SPARE_CONNECTIONS) as usize));
+    // Each connection has a receiver until it has a session or is over.
+    let logins = watch::Sender::new(());
     let mut acceptors = JoinSet::new();
     for (endpoint, listener) in listeners {
-        acceptors.spawn(listen(proxy.clone(), endpoint, listener, seats.clone()));
+        acceptors.spawn(listen(proxy.clone(), endpoint, listener, seats.clone(), logins.clone()));
     }
     // Nothing is ever sent.
     let _ = stopped.await;
     acceptors.shutdown().await;
     proxy.steer(|state| {
         state.routes.close();
-        state.enders.clear();
         true
     });
-    // What is left after that time closes with the runtime.
-    let _ = tokio::time::timeout(CLOSE_TIME, seats.acquire_many(seat_count)).await;
+    // The sessions close with the runtime, and so do the logins that are left.
+    let _ = tokio::time::timeout(CLOSE_TIME, logins.closed()).await;
 }
 
 /// While all seats are taken, new connections wait in the kernel.
-async fn listen(proxy: Arc<Proxy>, endpoint: EndpointKind, listener: TcpListener, seats: Arc<Semaphore>) {
+async fn listen(
+    proxy: Arc<Proxy>,
+    endpoint: EndpointKind,
+    listener: TcpListener,
+    seats: Arc<Semaphore>,
+    logins: watch::Sender<()>,
+) {
     while let Ok(seat) = seats.clone().acquire_owned().await {
         match accept(&proxy, endpoint, &listener).await {
             Ok((client, visit)) => {
+                let login = logins.subscribe();
                 tokio::spawn(async move {
-                    serve(visit, client).await;
+                    serve(visit, client, login).await;
                     drop(seat);
                 });
             }
@@ -90,7 +97,7 @@ async fn accept(
     }
 }
 
-async fn serve(visit: ClientVisit, client: TcpStream) {
+async fn serve(visit: ClientVisit, client: TcpStream, login: watch::Receiver<()>) {
     if let Err(e) = sockets::tune(&client) {
         return visit.proxy.warn(format!("the connection of {} cannot be set up: {e}", visit.peer));
     }
@@ -99,6 +106,7 @@ async fn serve(visit: ClientVisit, client: TcpStream) {
         Engine::Postgres => Box::pin(postgres::open(&visit, client)).await,
         Engine::Mariadb | Engine::Mysql => Box::pin(mysql::open(&visit, client)).await,
     };
+    drop(login);
     if let Some(session) = session {
         visit.relay(session).await;
     }

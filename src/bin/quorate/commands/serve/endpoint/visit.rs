@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
 use tokio::time::{sleep_until, timeout, timeout_at};
 
 /// The time that a client gets to read its error.
@@ -30,7 +29,6 @@ pub struct ReachedServer {
     /// What it has sent so far, and the client must get.
     pub answer: Vec<u8>,
     port: u16,
-    ended: oneshot::Receiver<()>,
 }
 
 /// A client and its server, with nothing left to do but to copy bytes.
@@ -73,13 +71,14 @@ impl ClientVisit {
         if !self.proxy.state.lock().routes.admit(limit) {
             return Err(LoginRefusal::TooMany(limit));
         }
+        // These clients cancel a query with `KILL` on a second connection, which must reach the same server.
+        let keeps_hosts = config.engine != Engine::Postgres;
         let deadline = Instant::now() + config.hold_timeout;
         let mut changes = self.proxy.changes.subscribe();
         let mut cause = String::from("none is ready");
         while Instant::now() < deadline {
             changes.mark_unchanged();
-            let (route, ended) = self.choose();
-            match route {
+            match self.proxy.count(|state| state.routes.choose(self.number, keeps_hosts, Instant::now())) {
                 Route::Closed => return Err(LoginRefusal::Closing),
                 Route::Hold(until) => tokio::select! {
                     _ = changes.changed() => (),
@@ -94,7 +93,7 @@ impl ClientVisit {
                             if self.proxy.count(|state| state.routes.join(self.number, destination)) {
                                 self.proxy.changes.send_replace(());
                             }
-                            return Ok(ReachedServer { wire, answer, port: destination.port, ended });
+                            return Ok(ReachedServer { wire, answer, port: destination.port });
                         }
                         Err(e) => {
                             cause = e.to_string();
@@ -105,17 +104,6 @@ impl ClientVisit {
             }
         }
         Err(LoginRefusal::NoServer { held: config.hold_timeout, cause })
-    }
-
-    /// The next step, and what ends the session that may come of it.
-    fn choose(&self) -> (Route, oneshot::Receiver<()>) {
-        // These clients cancel a query with `KILL` on a second connection, which must reach the same server.
-        let keeps_hosts = self.proxy.config.engine != Engine::Postgres;
-        let (ender, ended) = oneshot::channel();
-        self.proxy.count(|state| {
-            state.enders.insert(self.number, ender);
-            (state.routes.choose(self.number, keeps_hosts, Instant::now()), ended)
-        })
     }
 
     /// Whether the session may have this number on its server.
@@ -138,21 +126,14 @@ impl ClientVisit {
 
     pub async fn relay(&self, session: JoinedSession) {
         let JoinedSession { client, server } = session;
-        tokio::select! {
-            biased;
-            _ = server.ended => (),
-            closer = sockets::relay(client, server.wire, &server.answer) => if closer == ClosedBy::Server {
-                self.proxy.state.lock().routes.doubt(server.port);
-            },
+        if sockets::relay(client, server.wire, &server.answer).await == ClosedBy::Server {
+            self.proxy.state.lock().routes.doubt(server.port);
         }
     }
 }
 
 impl Drop for ClientVisit {
     fn drop(&mut self) {
-        self.proxy.count(|state| {
-            state.enders.remove(&self.number);
-            state.routes.leave(self.number);
-        });
+        self.proxy.count(|state| state.routes.leave(self.number));
     }
 }

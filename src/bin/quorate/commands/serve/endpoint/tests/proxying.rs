@@ -100,11 +100,12 @@ fn readers_are_balanced_drained_and_ended() {
     endpoints.handle.set_readers(&[failing.port]);
     assert_eq!(log_in(&endpoints.reader).1, writer.port);
     assert_eq!(endpoints.handle.counts().on(first.port), 1);
-    endpoints.handle.end_sessions(Some(first.port));
-    assert_eq!(read_rest(on_first), "");
+    drop(on_first);
     endpoints.until(|counts| counts.on(first.port) == 0);
     on_second.write_all(b"on").unwrap();
     assert_eq!(&read_bytes(&mut on_second), b"on");
+    drop(endpoints);
+    assert_eq!(read_rest(on_second), "");
 }
 
 #[test]
