@@ -73,11 +73,11 @@ pub struct ServerArguments {
     /// The port on 127.0.0.1 [default: 5432 for PostgreSQL, 3306 for MariaDB]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Run on a clone of this past state: a snapshot's name, an LSN, or a time (see `backtrack --help`). The clone lies
-    /// beside the volume, and is deleted when the server stops
+    /// Run on a scratch fork of this past state: a snapshot's name, an LSN, or a time (see `backtrack --help`). Nothing
+    /// is copied, and what the server writes ends with it
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
-    /// Run a read-only server on such a clone of the newest state. SIGUSR1 restarts it on a newer one
+    /// Run a read-only server on such a fork of the newest state. SIGUSR1 restarts it on a newer one
     #[arg(long, conflicts_with = "at")]
     replica: bool,
     /// The account as which root runs the server [default: postgres, or mysql]

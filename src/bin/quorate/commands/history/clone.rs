@@ -44,7 +44,7 @@ pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
 }
 
 /// Makes a clone in empty directories, and returns the address of its state.
-pub fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Option<&str>) -> Result<Lsn, CliError> {
+fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Option<&str>) -> Result<Lsn, CliError> {
     if let Ok(volume) = ctx.open_writer(origin) {
         let cloned = past_state::view(&volume, at).and_then(|view| {
             match view.share_to(target.0.clone(), &ctx.options)? {

@@ -26,11 +26,13 @@ pub enum Origin {
 impl Origin {
     pub fn of(store: &Store, kind: &ServerKind, role: Role) -> Result<Origin, CliError> {
         let volume = store.volume().health().volume.to_string();
+        let record = path_record(store, kind)?;
+        let is_new_fork = store.volume().is_fork() && !record.names(&volume);
         Ok(if role != Role::Own {
             Origin::Temporary
         } else if stored(store, kind, COPY)?.is_some_and(|named| named == volume.as_bytes()) {
             Origin::Copy
-        } else if path_record(store, kind)?.is_new_copy(&volume) && stored(store, kind, "backup_label")?.is_none() {
+        } else if is_new_fork || record.is_new_copy(&volume) && stored(store, kind, "backup_label")?.is_none() {
             Origin::NewCopy
         } else {
             Origin::Itself
@@ -77,7 +79,7 @@ pub fn keep_apart(
     named.extend(named_paths(options));
     let keeps_logs = options.iter().any(|word| ["bin", "relay"].iter().any(|log| word.to_string_lossy().contains(log)));
     let mut checked = record.check_options(&volume, &named, is_temporary);
-    if is_temporary || record.is_new_copy(&volume) {
+    if is_temporary || origin == Origin::NewCopy || record.is_new_copy(&volume) {
         checked = checked.and_then(|()| check_files(site.files(), &data, keeps_logs));
     }
     if is_temporary {

@@ -80,7 +80,12 @@ impl PathRecord {
 
     /// The files come from another volume, and no server has run on this one yet.
     pub fn is_new_copy(&self, volume: &str) -> bool {
-        self.lines().next().is_some() && self.lines().all(|(other, _)| other != volume)
+        self.lines().next().is_some() && !self.names(volume)
+    }
+
+    /// A server has run on this volume.
+    pub fn names(&self, volume: &str) -> bool {
+        self.lines().any(|(named, _)| named == volume)
     }
 
     /// The record after a start on `volume` with these paths.

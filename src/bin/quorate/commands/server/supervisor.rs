@@ -7,20 +7,17 @@ use super::process::Process;
 use super::programs::Programs;
 use super::site::{self, Site};
 use super::{ServerArguments, ServerCommand};
-use crate::cli_error::{CliError, at_path};
+use crate::cli_error::CliError;
 use crate::commands::logins::password::Password;
 use crate::commands::logins::setup::LoginSetup;
 use crate::commands::mount::{memory, with_store};
 use crate::context::{Context, note, warn};
-use crate::input::volume_path::VolumePath;
 use crate::signals::stop_signals;
-use quorate::{Placement, Store};
+use quorate::Store;
 use serde_json::json;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;
 use std::cell::{Cell, RefCell};
-use std::fs;
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// The pause between two questions whether the server is ready.
@@ -110,11 +107,8 @@ impl Server<'_> {
 
     fn run_once(&self, ctx: Context, wishes: &mut Option<Wishes>) -> Result<(), CliError> {
         let arguments = self.arguments;
-        let clone = (self.role() != Role::Own)
-            .then(|| TemporaryDirectories::for_clone(&ctx, &arguments.volume, arguments.at.as_deref()))
-            .transpose()?;
-        let path = clone.as_ref().map_or_else(|| arguments.volume.clone(), TemporaryDirectories::path);
-        with_store(ctx, &path, memory::cache(arguments.cache, 8), |ctx, store| {
+        let cache = memory::cache(arguments.cache, 8);
+        let mut work = |ctx: &Context, store: &Store| {
             let wishes = match wishes {
                 Some(wishes) => wishes,
                 none => none.insert(Wishes::catch(false)?),
@@ -125,7 +119,11 @@ impl Server<'_> {
             let site = Site::mount(store)?;
             let served = self.serve(ctx, store, &site, wishes);
             served.and(site.unmount())
-        })
+        };
+        match self.role() {
+            Role::Own => with_store(ctx, &arguments.volume, cache, work),
+            _ => work(&ctx, &ctx.scratch_fork(&arguments.volume, arguments.at.as_deref(), cache)?),
+        }
     }
 
     fn serve(&self, ctx: &Context, store: &Store, site: &Site, wishes: &Wishes) -> Result<(), CliError> {
@@ -188,39 +186,6 @@ impl Server<'_> {
                 std::thread::sleep(READY_PAUSE);
             }
             wishes.collect(ready.is_none());
-        }
-    }
-}
-
-/// The directories of a clone. Dropping it deletes them.
-struct TemporaryDirectories(Vec<PathBuf>);
-
-impl TemporaryDirectories {
-    /// Each directory lies beside one of the origin's, so that it is on the same disk and can share its blocks.
-    fn for_clone(ctx: &Context, origin: &VolumePath, at: Option<&str>) -> Result<TemporaryDirectories, CliError> {
-        let mut clone = TemporaryDirectories(Vec::new());
-        let hint = |e: CliError| CliError::new(e.message + ", or run the server on a clone that `quorate clone` made");
-        for path in origin.0.paths() {
-            let beside = path.canonicalize().map_err(at_path(path)).map_err(hint)?;
-            let beside = beside.with_added_extension(format!("clone-{}", std::process::id()));
-            fs::create_dir(&beside).map_err(at_path(&beside)).map_err(hint)?;
-            clone.0.push(beside);
-        }
-        crate::commands::history::clone::make_clone(ctx, origin, &clone.path(), at)?;
-        let name = clone.path().to_argument();
-        note(format!("the clone lies in {}, and is deleted when the server stops", name.display()));
-        Ok(clone)
-    }
-
-    fn path(&self) -> VolumePath {
-        VolumePath(Placement::new(self.0.clone()))
-    }
-}
-
-impl Drop for TemporaryDirectories {
-    fn drop(&mut self) {
-        for path in &self.0 {
-            fs::remove_dir_all(path).unwrap_or_else(|e| warn(format!("{}: {e}; delete it yourself", path.display())));
         }
     }
 }
