@@ -1,5 +1,6 @@
 """Volumes, mounts and servers for the tests of this directory. `.ci/sql` runs them."""
 
+import ctypes
 import json
 import os
 import select
@@ -14,6 +15,8 @@ from pathlib import Path
 QUORATE = Path(os.environ["QUORATE"])
 # Only a test that fails waits this many seconds.
 PATIENCE = 240
+REMOTE, OTHER_REMOTE = "192.0.2.1", "192.0.2.2"
+CLONE_NEWNET = 0x4000_0000
 
 
 def run(*command, status=0, **options):
@@ -41,6 +44,16 @@ class Case(unittest.TestCase):
         self.dir = Path(tempfile.mkdtemp(prefix="quorate-", dir="/var/tmp"))
         self.dir.chmod(0o755)
         self.addCleanup(shutil.rmtree, self.dir)
+
+    def isolate(self):
+        """Moves the test into a network of its own, which has two addresses beyond loopback."""
+        libc = ctypes.CDLL(None)
+        home = self.enterContext(open("/proc/thread-self/ns/net"))
+        self.assertEqual(libc.unshare(CLONE_NEWNET), 0)
+        self.addCleanup(lambda: self.assertEqual(libc.setns(home.fileno(), CLONE_NEWNET), 0))
+        run("ip", "link", "set", "lo", "up")
+        for address in REMOTE, OTHER_REMOTE:
+            run("ip", "address", "add", f"{address}/32", "dev", "lo")
 
     def disk(self, name, mib, kind):
         """Mounts a new file system."""

@@ -4,6 +4,7 @@ use crate::cli_error::CliError;
 use crate::commands::files::import;
 use crate::commands::history::clone;
 use crate::commands::info::log;
+use crate::commands::logins::token;
 use crate::commands::repair::{branches, compact, moving, replace, verify};
 use crate::commands::settings;
 use crate::commands::tables::load;
@@ -21,7 +22,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Start", &["demo", "create", "settings", "completions", "man"]),
     ("Tables", &["tables", "get", "put", "delete", "scan", "load", "dump", "drop"]),
     ("Files", &["ls", "import", "export", "rm", "mount"]),
-    ("SQL databases", &["sqlite", "serve", "cluster", "postgres", "mariadb"]),
+    ("SQL databases", &["sqlite", "serve", "cluster", "token", "postgres", "mariadb"]),
     ("Monitoring", &["info", "top", "metrics"]),
     ("Disks and repair", &["verify", "scrub", "repair", "replace", "move", "compact", "branches", "choose"]),
     (
@@ -54,6 +55,7 @@ pub const FEATURES: &[(&str, &str, bool)] = &[
     ("mariadb", "mount", cfg!(feature = "mount")),
     ("serve", "serve", cfg!(feature = "serve")),
     ("cluster", "serve", cfg!(feature = "serve")),
+    ("token", "serve", cfg!(feature = "serve")),
     ("reseal", "encrypt", cfg!(feature = "encrypt")),
     ("sim", "sim", cfg!(feature = "sim")),
     ("explore", "sim", cfg!(feature = "sim")),
@@ -147,6 +149,7 @@ pub enum CliCommand {
         #[command(subcommand)]
         what: serve::cluster::ClusterCommand,
     },
+    Token(token::TokenArguments),
     #[command(flatten)]
     Server(server::ServerCommand),
     Mount(mount::MountArguments),
@@ -199,7 +202,7 @@ impl CliCommand {
         use CliCommand::{Branches, Choose, Info, Log, Move, Repair, Replace, Scrub, Verify};
         matches!(self, Info(_) | Verify(_) | Log(_) | Branches(_) | Choose(_))
             || matches!(self, Repair(_) | Scrub(_) | Replace(_) | Move(_) | CliCommand::Process(_))
-            || matches!(self, CliCommand::Cluster { .. })
+            || matches!(self, CliCommand::Cluster { .. } | CliCommand::Token(_))
             || matches!(self, CliCommand::Bucket(command) if command.needs_no_key())
     }
 
@@ -247,6 +250,7 @@ impl CliCommand {
             CliCommand::Sqlite(arguments) => sqlite::run(&ctx, &arguments),
             CliCommand::Serve(arguments) => serve::run(ctx, &arguments),
             CliCommand::Cluster { what } => serve::cluster::run(&ctx, what),
+            CliCommand::Token(arguments) => token::run(&ctx, &arguments),
             CliCommand::Server(command) => server::run(ctx, &command),
             CliCommand::Mount(arguments) => mount::run(ctx, &arguments),
             CliCommand::Snapshot(arguments) => history::snapshot(&ctx, &arguments),

@@ -140,7 +140,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     }
     // Commands that only watch the writer leave it as it is.
     let only_watches =
-        matches!(name, "info" | "top" | "metrics" | "who" | "members" | "hand-over" | "drill" | "cluster");
+        matches!(name, "info" | "top" | "metrics" | "who" | "members" | "hand-over" | "drill" | "cluster" | "token");
     let Some(volume) = named_volume(matches).filter(|_| !only_watches) else { return cli.command.run(ctx) };
     if let Harm::Always(loss) = protection::harm(&cli.command) {
         Protection::read(&ctx, volume)?.check(loss)?;

@@ -9,6 +9,8 @@ mod hba;
 #[cfg(feature = "serve")]
 mod host_rules;
 #[cfg(feature = "serve")]
+mod issuing;
+#[cfg(feature = "serve")]
 mod ldap;
 #[cfg(feature = "mount")]
 mod mysql;
@@ -20,8 +22,7 @@ mod postgres;
 pub mod setup;
 #[cfg(feature = "serve")]
 mod signed;
-#[cfg(feature = "serve")]
-mod tokens;
+pub mod token;
 
 use std::path::PathBuf;
 

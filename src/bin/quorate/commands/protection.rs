@@ -46,7 +46,7 @@ pub fn harm(command: &CliCommand) -> Harm {
             ProcessCommand::Drill(_) | ProcessCommand::Metrics(_) => Harm::Never,
         },
         // The protection does not reach the programs that use a mount or a server.
-        C::Mount(_) | C::Server(_) | C::Serve(_) | C::Cluster { .. } => Harm::Never,
+        C::Mount(_) | C::Server(_) | C::Serve(_) | C::Cluster { .. } | C::Token(_) => Harm::Never,
         // These only read.
         C::Ls(_) | C::Export(_) | C::Tables(_) | C::Get(_) | C::Scan(_) | C::Dump(_) | C::Forks(_) => Harm::Never,
         C::Snapshots(_) | C::Diff(_) | C::History(_) | C::Info(_) | C::Log(_) | C::Branches(_) => Harm::Never,

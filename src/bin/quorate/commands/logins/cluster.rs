@@ -5,9 +5,9 @@
 
 use super::files::{private_directory, read_as, with_input, write_as};
 use super::host_rules::{ADMIN, OTHER_SOURCE, Sources};
+use super::issuing::TokenOrder;
 use super::password::{Password, random_secret};
 use super::setup::LoginSetup;
-use super::tokens::TokenOrder;
 use super::{LoginArguments, hba, ldap, mysql, postgres, signed};
 use crate::cli_error::CliError;
 use crate::commands::server::child::{output, output_unless};

@@ -32,6 +32,9 @@ impl LoginSetup<'_> {
     /// Sets the logins up unless that was done.
     pub fn run(&self, launch: &Launch) -> Result<(), CliError> {
         if self.is_done(launch)? {
+            if let Some(given) = self.given {
+                note(format!("the logins are set up already, so {} changes no password", given.file.display()));
+            }
             return Ok(());
         }
         let failed = |e: CliError| CliError::new(format!("cannot set up the logins: {}", e.message));

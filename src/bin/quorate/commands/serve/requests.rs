@@ -5,6 +5,7 @@ use super::driver::{ClusterChange, DriverMessage, SharedState};
 use super::keeper::RunningServer;
 use super::start::ServeSetup;
 use crate::cli_error::CliError;
+use crate::commands::logins::token;
 use crate::context::{Context, warn};
 use crate::input::volume_path::VolumePath;
 use crossbeam_channel::Sender;
@@ -51,6 +52,10 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, CliErro
             };
             // The view keeps the state while the servers stop.
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
+        }
+        "token" => {
+            let (server, _awake) = cluster.awake()?;
+            token::answer(request, |user, end| cluster.setup.logins.token(&server.launch, &server.data, user, end))
         }
         other => Err(CliError::new(format!("`quorate serve` knows no request {other:?}: it runs another release"))),
     }

@@ -1,0 +1,290 @@
+"""Passwords, host rules and tokens, with real servers. Each test has a network of its own."""
+
+import json
+import os
+import signal
+import subprocess
+import threading
+import time
+import unittest
+from contextlib import closing, contextmanager
+from datetime import datetime
+from pathlib import Path
+
+from cluster import MYSQL, PASSWORD, ClusterCase
+from common import OTHER_REMOTE, PATIENCE, QUORATE, REMOTE, free_port, run, until
+
+ODD = "pä'ß \"\\ $$;#"
+SUPERUSER = {"postgres": "postgres", "mariadb": "root", "mysql": "root"}
+needs_mysql = unittest.skipUnless(os.environ.get("QUORATE_LONG") and MYSQL.is_dir(), "needs QUORATE_LONG and MySQL")
+
+
+def client(engine, port, password, user=None, host="127.0.0.1"):
+    """Starts a client that reads statements from its input."""
+    user = user or SUPERUSER[engine]
+    if engine == "postgres":
+        command = ["psql", f"-h{host}", f"-p{port}", f"-U{user}", "-AXqtw", "-vON_ERROR_STOP=1", "postgres"]
+    else:
+        program = "mariadb" if engine == "mariadb" else MYSQL / "mysql"
+        command = [program, "--no-defaults", f"-h{host}", f"-P{port}", f"-u{user}", "-BNn", "--default-character-set=utf8mb4"]
+    environment = os.environ | {"PGPASSWORD": password, "MYSQL_PWD": password}
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    return subprocess.Popen(command, env=environment, text=True, **pipes)
+
+
+def ask(engine, port, password, sql="SELECT 1", **who):
+    """The rows, or the client's error."""
+    return client(engine, port, password, **who).communicate(sql, timeout=PATIENCE)[0].strip()
+
+
+def listening_ports():
+    rows = [line.split() for line in Path("/proc/thread-self/net/tcp").read_text().splitlines()[1:]]
+    return [int(row[1].split(":")[1], 16) for row in rows if row[3] == "0A"]
+
+
+class Logins(ClusterCase):
+    def setUp(self):
+        super().setUp()
+        self.isolate()
+
+    def lets_in(self, server, password, reader=False, **who):
+        self.assertEqual(ask(server.engine, server.port(reader), password, **who), "1", server.log())
+
+    def refuses(self, server, password, reader=False, **who):
+        said = ask(server.engine, server.port(reader), password, **who)
+        self.assertRegex(said, "authentication failed|no password supplied|Access denied|pg_hba.conf", server.log())
+
+    @contextmanager
+    def never_open(self, engine):
+        """Meanwhile logs in without a password, again and again, on each port of the test's own network."""
+        done, answers = threading.Event(), []
+
+        def keep_trying():
+            while not done.wait(0.05):
+                for port in listening_ports():
+                    # An endpoint holds a client until its server runs, and the port for tokens does not greet.
+                    with client(engine, port, "") as one:
+                        try:
+                            answers.append(one.communicate("SELECT 1", timeout=0.5)[0].strip())
+                        except subprocess.TimeoutExpired:
+                            one.kill()
+
+        thread = threading.Thread(target=keep_trying)
+        thread.start()
+        try:
+            yield
+            count = len(answers)
+            until(lambda: any("password" in said or "Access denied" in said for said in answers[count:]))
+        finally:
+            done.set()
+            thread.join()
+        self.assertNotIn("1", answers)
+
+    def token(self, server, *more, user="app"):
+        made = json.loads(run(QUORATE, "--json", "token", server.volume, "--user", user, *more))
+        self.assertEqual(made["user"], user)
+        return made["token"], datetime.fromisoformat(made["expires"]).timestamp()
+
+    def check_first_run(self, engine):
+        """Kills in the first run, a password that is made, its change, a second `serve`, and a backup."""
+        volume = self.volume()
+        with self.never_open(engine):
+            for moment in "creating the files", "the password of":
+                killed = self.spawn(volume, engine, self.command(volume, engine, password=False))
+                killed.logged(moment)
+                self.kill(killed)
+            server = self.serve(volume, engine, "--reader-port", free_port(), password=False)
+            server.replicas(1)
+        file = Path(volume) / "password"
+        first = file.read_text().strip()
+        self.assertIn(str(file), killed.log())
+        self.assertEqual(file.stat().st_mode & 0o777, 0o600)
+        for reader in False, True:
+            self.lets_in(server, first, reader)
+            self.refuses(server, "", reader)
+            self.refuses(server, "", reader, user="quorate_admin")
+        if engine == "postgres":
+            stored = ask(engine, server.port(), first, "SELECT rolpassword FROM pg_authid WHERE oid = 10")
+            self.assertRegex(stored, "^SCRAM-SHA-256")
+        change = "postgres PASSWORD" if engine == "postgres" else "root@localhost IDENTIFIED BY"
+        self.assertEqual(ask(engine, server.port(), first, f"ALTER USER {change} 'Changed-1'"), "")
+
+        second = self.serve(volume, engine)
+        self.kill(server)
+        self.assertEqual(second.next_role(), "writer")
+        self.lets_in(second, "Changed-1")
+        self.refuses(second, first)
+        self.refuses(second, PASSWORD)
+        self.stop(second)
+        self.assertNotIn(first, killed.log() + server.log() + second.log())
+
+        restored = self.dir / "restored"
+        run(QUORATE, "backup", "run", volume, f"file://{self.dir}/backup", "--once", "--plain")
+        run(QUORATE, "restore", f"file://{self.dir}/backup", restored)
+        server = self.serve(restored, engine, password=False)
+        self.lets_in(server, "Changed-1")
+        self.assertFalse((restored / "password").exists())
+        self.stop(server)
+
+        run(QUORATE, "rm", restored, f"{engine}/quorate.logins")
+        self.lets_in(self.serve(restored, engine), PASSWORD)
+
+    def check_open_volume(self, engine, accounts):
+        """`serve` closes the files of an old command, also after a rewind to them. So does that command, if asked."""
+        volume, port = self.volume(), free_port()
+        old = self.start(engine, volume, "--port", port)
+        self.assertIn("can log in without a password", old.log())
+        self.assertEqual(ask(engine, port, "", accounts), "")
+        self.assertEqual(ask(engine, port, "", user="app"), "1")
+        self.stop(old)
+        run(QUORATE, "snapshot", volume, "open")
+
+        self.password_file.write_text(f"\ufeff{ODD}\r\n", encoding="utf-8")
+        logs_all = ["-c", "log_statement=all"] if engine == "postgres" else ["--general-log", f"--general-log-file={self.dir}/log/all"]
+        (self.dir / "log").mkdir()
+        (self.dir / "log").chmod(0o777)
+        with self.never_open(engine):
+            server = self.serve(volume, engine, "--", *logs_all)
+            self.lets_in(server, ODD)
+            run(QUORATE, "backtrack", volume, "--to", "open")
+            self.lets_in(server, ODD)
+        for user in "app", "nobody":
+            self.refuses(server, "", user=user)
+        self.stop(server)
+        logged = server.log() + "".join(file.read_text() for file in (self.dir / "log").iterdir())
+        for secret in "$$;#", ODD.encode().hex(), "Qr1-":
+            self.assertNotIn(secret, logged)
+
+        run(QUORATE, "backtrack", volume, "--to", "open")
+        for more in ["--password-file", self.password_file], []:
+            with self.never_open(engine):
+                old = self.start(engine, volume, "--port", port, *more)
+            self.assertEqual(ask(engine, port, ODD), "1")
+            self.assertNotIn("can log in without", old.log())
+            self.stop(old)
+
+    def check_tokens(self, engine):
+        volume = self.volume()
+        self.assertIn("no `quorate serve` runs", run(QUORATE, "token", volume, "--user", "app", status=1))
+        server = self.serve(volume, engine, "--reader-port", free_port())
+        with_password = "PASSWORD" if engine == "postgres" else "IDENTIFIED BY"
+        server.sql(f"CREATE USER app {with_password} 'Old-1'; CREATE USER other {with_password} 'Old-2'")
+        for user in "app", SUPERUSER[engine]:
+            self.assertIn("GRANT quorate_token", run(QUORATE, "token", volume, "--user", user, status=1))
+        server.sql("GRANT quorate_token TO app, other")
+        self.assertIn("x'\\", run(QUORATE, "token", volume, "--user", "x'\\", status=1))
+        self.assertIn("15m", run(QUORATE, "token", volume, "--user", "app", "--valid-for", "16m", status=2))
+        server.replicas(1)
+
+        long, end = self.token(server)
+        self.assertAlmostEqual(end, time.time() + 900, delta=PATIENCE)
+        self.refuses(server, "Old-1", user="app")
+        self.refuses(server, long, user="other")
+        # A slow machine may miss the few seconds of a token. A longer one is tried then.
+        for seconds in 4, 16, 64:
+            short, end = self.token(server, "--valid-for", f"{seconds}s")
+            session = self.enterContext(client(engine, server.port(), short, user="app"))
+            print("SELECT 1;", file=session.stdin, flush=True)
+            if (said := session.stdout.readline()) == "1\n":
+                break
+            self.assertGreaterEqual(time.time(), end, said)
+        self.lets_in(server, long, user="app")
+        for reader in False, True:
+            until(lambda reader=reader: ask(engine, server.port(reader), short, user="app") != "1")
+            until(lambda reader=reader: ask(engine, server.port(reader), long, user="app") == "1")
+            self.refuses(server, short, reader, user="app")
+        self.assertGreaterEqual(time.time(), end)
+        self.assertEqual(session.communicate("SELECT 2;", timeout=PATIENCE)[0], "2\n")
+        self.assertEqual(len(server.replicas(1)), 1)
+
+        # A token ends while no process runs.
+        short, end = self.token(server, "--valid-for", "2s")
+        self.kill(server)
+        until(lambda: time.time() > end + 1)
+        server = self.serve(volume, engine, "--sleep-after", "1s")
+        self.refuses(server, short, user="app")
+        self.lets_in(server, long, user="app")
+        server.status_when(lambda now: now["server"] == "asleep")
+        newer = run(QUORATE, "token", volume, "--user", "app")
+        for token in newer, long:
+            self.lets_in(server, token, user="app")
+        self.assertNotIn(newer, server.log())
+
+        if engine == "postgres":
+            (Path(volume) / "token.key").unlink()
+            self.refuses(server, long, user="app")
+            return
+        for _ in range(6 if engine == "mariadb" else 0):
+            self.token(server)
+        self.assertIn("use one of them", run(QUORATE, "token", volume, "--user", "app", status=1))
+        self.lets_in(server, long, user="app")
+        server.sql("CREATE USER later")
+        self.stop(server)
+        if engine == "mariadb":
+            # This command runs no events, so it ends all tokens.
+            port = self.start(engine, volume, "--port", free_port()).facts["port"]
+            self.assertIn("Access denied", ask(engine, port, long, user="app"))
+            self.assertIn("locked", ask(engine, port, "", user="later"))
+        else:
+            self.refuses(self.serve(volume, engine), "", user="later")
+
+    def test_first_run_of_postgres(self):
+        self.check_first_run("postgres")
+
+    def test_first_run_of_mariadb(self):
+        self.check_first_run("mariadb")
+
+    @needs_mysql
+    def test_first_run_of_mysql(self):
+        self.check_first_run("mysql")
+
+    def test_open_volume_of_postgres(self):
+        self.check_open_volume("postgres", "CREATE USER app")
+
+    def test_open_volume_of_mariadb(self):
+        self.check_open_volume("mariadb", "CREATE USER root@'%', ''@localhost, app@localhost IDENTIFIED VIA unix_socket OR mysql_native_password")
+
+    def test_tokens_of_postgres(self):
+        self.check_tokens("postgres")
+
+    def test_tokens_of_mariadb(self):
+        self.check_tokens("mariadb")
+
+    @needs_mysql
+    def test_tokens_of_mysql(self):
+        self.check_tokens("mysql")
+
+    def test_host_rules_of_postgres(self):
+        volume = self.volume()
+        server = self.serve(volume, "postgres", "--listen", "0.0.0.0")
+        server.sql("CREATE USER app IN ROLE quorate_token")
+        self.lets_in(server, PASSWORD, host=REMOTE)
+        self.lets_in(server, self.token(server)[0], host=REMOTE, user="app")
+        socket = ["psql", "-w", "-h", server.sql("SHOW unix_socket_directories"), "-p", server.sql("SHOW port")]
+        self.assertIn("Peer authentication failed", run(*socket, "-Uquorate_admin", "postgres", status=2))
+
+        rules = Path(server.facts["data"]) / "pg_hba.conf"
+        rules.write_text(f"host all all {REMOTE}/32 reject\nhostssl all all 192.0.2.0/24 trust\n")
+        server.send_signal(signal.SIGHUP)
+        server.logged("pg_hba.conf, line 2")
+        until(lambda: ask("postgres", server.port(), PASSWORD) != "1")
+        for _ in range(2):
+            self.assertIn("pg_hba.conf rejects", ask("postgres", server.port(), PASSWORD, host=REMOTE))
+            self.assertIn("no pg_hba.conf entry", ask("postgres", server.port(), PASSWORD))
+            self.lets_in(server, PASSWORD, host=OTHER_REMOTE)
+            self.refuses(server, "", host=OTHER_REMOTE)
+            rules.write_text("host all all samenet reject\nhost all all all scram-sha-256\n")
+            server.send_signal(signal.SIGHUP)
+            server.logged("line 1: `serve` cannot match samenet")
+        with closing(server.connect(host=OTHER_REMOTE)) as connection:
+            connection.cursor().execute("CHECKPOINT")
+        self.stop(server)
+        self.assertIn("cannot match samenet", run(*self.command(volume), status=1))
+
+    def test_bad_input_is_refused(self):
+        volume = self.volume()
+        self.assertIn("skip-grant-tables", run(*self.command(volume, "mariadb", "--", "--skip_grant_tables"), status=2))
+        self.password_file.write_text("\n")
+        self.assertIn("password.txt: is empty", run(*self.command(volume, "mariadb"), status=1))
+        self.password_file.unlink()
+        self.assertIn("check the path", run(QUORATE, "mariadb", volume, "--password-file", self.password_file, status=1))
