@@ -60,7 +60,7 @@ class Logins(ClusterCase):
         done, answers = threading.Event(), []
 
         def keep_trying():
-            while not done.wait(0.05):
+            while not done.wait(0.1):
                 for port in listening_ports():
                     # An endpoint holds a client until its server runs, and the port for tokens does not greet.
                     with client(engine, port, "") as one:
@@ -164,7 +164,7 @@ class Logins(ClusterCase):
             self.stop(old)
 
     def check_tokens(self, engine):
-        volume = self.volume()
+        volume = self.served_volume(engine)
         self.assertIn("no `quorate serve` runs", run(QUORATE, "token", volume, "--user", "app", status=1))
         server = self.serve(volume, engine, "--reader-port", free_port())
         with_password = "PASSWORD" if engine == "postgres" else "IDENTIFIED BY"
@@ -255,7 +255,7 @@ class Logins(ClusterCase):
         self.check_tokens("mysql")
 
     def test_host_rules_of_postgres(self):
-        volume = self.volume()
+        volume = self.served_volume()
         server = self.serve(volume, "postgres", "--listen", "0.0.0.0")
         server.sql("CREATE USER app IN ROLE quorate_token")
         self.lets_in(server, PASSWORD, host=REMOTE)
@@ -282,7 +282,7 @@ class Logins(ClusterCase):
         self.assertIn("cannot match samenet", run(*self.command(volume), status=1))
 
     def test_bad_input_is_refused(self):
-        volume = self.volume()
+        volume = self.served_volume("mariadb")
         self.assertIn("skip-grant-tables", run(*self.command(volume, "mariadb", "--", "--skip_grant_tables"), status=2))
         self.password_file.write_text("\n")
         self.assertIn("password.txt: is empty", run(*self.command(volume, "mariadb"), status=1))

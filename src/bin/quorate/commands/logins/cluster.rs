@@ -108,7 +108,7 @@ impl Logins {
         let init_file = mysql::init_file(launch, site, &create)?;
         launch.required.push(init_file);
         launch.defaults.push(SCHEDULER.into());
-        Ok(())
+        mysql::use_own_tmpdir(launch, site)
     }
 
     /// Gives a replica its options, after [`Logins::prepare`]. It may have those of the writer already.

@@ -47,6 +47,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), CliError> {
     let socket = format!("--socket={}", private_directory(setup.site, &launch.account)?.join("setup.sock").display());
     // Root may have a password that is not known here.
     let mut private = launch.clone();
+    use_own_tmpdir(&mut private, setup.site)?;
     private
         .required
         .extend(["--skip-networking", "--skip-grant-tables", "--init-file=/dev/null", &socket].map(String::from));
@@ -104,6 +105,15 @@ fn pause(setup: &LoginSetup<'_>, process: &mut Process) -> Result<Option<ExitSta
     }
     std::thread::sleep(PAUSE);
     process.ended()
+}
+
+/// A MariaDB that starts deletes the temporary files of all others in /tmp, and the procedure of a start would then fail.
+/// So the server gets a directory of its own there. TMPDIR and the user's option outrank it.
+pub fn use_own_tmpdir(launch: &mut Launch, site: &Site) -> Result<(), CliError> {
+    if std::env::var_os("TMPDIR").is_none() {
+        launch.defaults.push(format!("--tmpdir={}", private_directory(site, &launch.account)?.display()));
+    }
+    Ok(())
 }
 
 /// Writes the file that closes the logins at each start, and then runs `more`. Returns the option that names it.

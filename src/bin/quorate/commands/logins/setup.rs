@@ -74,6 +74,7 @@ impl LoginSetup<'_> {
         // The tokens that `serve` has left must end here, too.
         if launch.kind.engine != Engine::Postgres && self.is_done(launch)? {
             launch.defaults.push(mysql::init_file(launch, self.site, "")?);
+            mysql::use_own_tmpdir(launch, self.site)?;
         }
         Ok(())
     }
