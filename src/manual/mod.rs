@@ -36,6 +36,7 @@ modules! {
     disks
     servers
     endpoints
+    logins
     production
     systemd
     monitoring

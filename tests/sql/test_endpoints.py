@@ -1,6 +1,5 @@
 """The endpoints of `quorate serve`, between real servers and real clients."""
 
-import ctypes
 import os
 import signal
 import socket
@@ -14,25 +13,14 @@ from unittest import mock
 
 import psycopg2
 from cluster import MYSQL, PASSWORD, ClusterCase
-from common import PATIENCE, QUORATE, free_port, run, until
+from common import OTHER_REMOTE, PATIENCE, QUORATE, REMOTE, free_port, run, until
 from test_servers import rust_driver
 
-LOCAL, REMOTE, OTHER_REMOTE = "127.0.0.1", "192.0.2.1", "192.0.2.2"
-CLONE_NEWNET = 0x4000_0000
+LOCAL = "127.0.0.1"
 POSTGRES_18 = os.environ.get("QUORATE_POSTGRES_18")
 
 
 class Endpoints(ClusterCase):
-    def isolate(self):
-        """Moves the test into a network of its own, which has two addresses beyond loopback."""
-        libc = ctypes.CDLL(None)
-        home = self.enterContext(open("/proc/thread-self/ns/net"))
-        self.assertEqual(libc.unshare(CLONE_NEWNET), 0)
-        self.addCleanup(lambda: self.assertEqual(libc.setns(home.fileno(), CLONE_NEWNET), 0))
-        run("ip", "link", "set", "lo", "up")
-        for address in REMOTE, OTHER_REMOTE:
-            run("ip", "address", "add", f"{address}/32", "dev", "lo")
-
     def begin(self, engine, *more, readers=0, is_new=False):
         self.enterContext(mock.patch.dict(os.environ, PGPASSWORD=PASSWORD, MYSQL_PWD=PASSWORD))
         self.path = self.volume() if is_new else self.served_volume(engine)

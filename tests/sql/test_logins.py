@@ -140,7 +140,8 @@ class Logins(ClusterCase):
         run(QUORATE, "snapshot", volume, "open")
 
         self.password_file.write_text(f"\ufeff{ODD}\r\n", encoding="utf-8")
-        logs_all = ["-c", "log_statement=all"] if engine == "postgres" else ["--general-log", f"--general-log-file={self.dir}/log/all"]
+        general_log = ["--general-log", f"--general-log-file={self.dir}/log/all"]
+        logs_all = ["-c", "log_statement=all"] if engine == "postgres" else general_log
         (self.dir / "log").mkdir()
         (self.dir / "log").chmod(0o777)
         with self.never_open(engine):
@@ -242,7 +243,8 @@ class Logins(ClusterCase):
         self.check_open_volume("postgres", "CREATE USER app")
 
     def test_open_volume_of_mariadb(self):
-        self.check_open_volume("mariadb", "CREATE USER root@'%', ''@localhost, app@localhost IDENTIFIED VIA unix_socket OR mysql_native_password")
+        app = "app@localhost IDENTIFIED VIA unix_socket OR mysql_native_password"
+        self.check_open_volume("mariadb", f"CREATE USER root@'%', ''@localhost, {app}")
 
     def test_tokens_of_postgres(self):
         self.check_tokens("postgres")
