@@ -400,7 +400,7 @@ pub struct HistoryHealth {
     pub cut_short: bool,
     /// Bytes of log, in one copy, that only the window keeps.
     pub held_by_window: u64,
-    /// Bytes of log, in one copy, that snapshots and the states before rewinds keep.
+    /// Bytes of log, in one copy, that snapshots, forks and the states before rewinds keep.
     pub held_by_snapshots: u64,
     /// The snapshots, in the order in which they were taken.
     pub snapshots: Vec<Snapshot>,

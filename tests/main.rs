@@ -61,5 +61,6 @@ mod tidy;
 mod unmerged;
 mod views;
 mod volume;
+mod volume_forks;
 mod watches;
 mod write_buffer;

@@ -28,6 +28,7 @@ modules! {
     files
     pages
     past_states
+    forks
     errors
     members
     #[cfg(any(feature = "sqlite", not(doctest)))]

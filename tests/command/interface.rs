@@ -78,6 +78,11 @@ const ACCEPTED: &str = "
     mariadb a --port 3307 --at monday --user nobody --cache 1GiB
     snapshot a monday
     snapshots a
+    fork a trial --at monday
+    fork a trial --remove
+    forks a --fork trial
+    mount a directory --scratch
+    mount a directory --at monday
     forget a monday
     window a 7d --bytes 10GiB
     window a off

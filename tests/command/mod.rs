@@ -8,6 +8,7 @@ mod conditions;
 mod escapes;
 mod files;
 mod first_hour;
+mod forks;
 mod help;
 mod history;
 mod interface;

@@ -53,6 +53,9 @@ impl Retention {
             let oldest = self.bases.first().map_or(pin.lsn, |base| base.redo);
             return Err(HistoryError::NotKept { what: format!("LSN {}", pin.lsn), oldest });
         }
+        // A creation that was killed may have left a pin of this name, which was not final when its directories were deleted.
+        let name_of = |pin: &Pin| ForkPin::decode(&pin.name).and_then(|fork| fork.name);
+        self.pins.retain(|other| name_of(other).is_none() || name_of(other) != name_of(&pin));
         if self.pins.len() >= PINS_MAX - PINS_LEFT {
             return Err(HistoryError::TooManyForks(self.pins.len()));
         }
@@ -81,7 +84,7 @@ mod tests {
         let mut past =
             Retention { bases: vec![RestoreBase { redo: Lsn(8192), ..Default::default() }], ..Default::default() };
         assert!(matches!(past.hold_fork(pin(1, None, 4096)), Err(HistoryError::NotKept { .. })));
-        for again in [pin(1, Some("trial"), 8192), pin(1, Some("trial"), 8192), pin(2, None, 0)] {
+        for again in [pin(9, Some("trial"), 0), pin(1, Some("trial"), 8192), pin(2, None, 0), pin(2, None, 0)] {
             past.hold_fork(again).unwrap();
         }
         assert_eq!(past.pins[0].name, "\u{1}00000000-0000-0000-0000-000000000001 trial");

@@ -45,7 +45,7 @@ impl<'a> Parent<'a> {
             fork.close(options.stall_max)?;
             self.hold(ForkPin { id: fork.writer.geometry.volume, name: Some(name.into()) }, at)
         });
-        if made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown) {
+        if made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown) && matches!(self.find(name), Ok(None)) {
             // The first error is the one to tell.
             let _ = fork_places::delete(azs, &place);
         }
@@ -56,7 +56,6 @@ impl<'a> Parent<'a> {
     pub fn remove(self, name: &str) -> Result<(), ForkError> {
         let azs = self.azs()?;
         let place = Placement::from(azs.paths.clone()).fork(name)?;
-        self.vault().check_key().map_err(HistoryError::from)?;
         let _alone = DirectoryLocks::of_change(azs)?;
         let pinned = self.find(name)?.map(|(id, _)| id);
         if let Some(id) = pinned {
@@ -113,13 +112,21 @@ impl<'a> Parent<'a> {
         })
     }
 
-    /// The fork of this name, as the parent has it now.
+    /// The fork of this name, as the parent has it now. Directories are deleted if it finds none, so a handle that may not see
+    /// all pins is refused.
     fn find(self, name: &str) -> Result<Option<(Uuid, Fork)>, ForkError> {
         let azs = self.azs()?;
         let past = match self {
-            Parent::Here(volume) => volume.handle.writer.timeline.retention.lock().clone(),
+            Parent::Here(volume) => {
+                volume.handle.writer.vault().check_key().map_err(HistoryError::from)?;
+                // It fails if another process has taken over.
+                volume.sync().wait().map_err(HistoryError::from)?;
+                volume.handle.writer.timeline.retention.lock().clone()
+            }
             Parent::Elsewhere(_, options) => {
-                Volume::open_read_only(Placement::from(azs.paths.clone()), options)?.inner.past().clone()
+                check_may_write(options)?;
+                let options = options.clone().caretaker(false);
+                Volume::open_read_only(Placement::from(azs.paths.clone()), &options)?.inner.past().clone()
             }
         };
         let mut all = past.forks().map(|(fork, _)| fork.id).zip(super::list(&past, Some(azs), &[]));
@@ -134,21 +141,24 @@ impl<'a> Parent<'a> {
     ) -> Result<(), ForkError> {
         let (reader, options) = match self {
             Parent::Here(volume) => return Ok(here(volume)?),
-            Parent::Elsewhere(_, options) if options.rescue => {
-                return Err(OpenError::Options("a rescue or a branch can only be read".into()).into());
-            }
             Parent::Elsewhere(reader, options) => (reader, options),
         };
+        check_may_write(options)?;
         let at = Placement::from(self.azs()?.paths.clone());
         let options =
             Options { window: None, on_event: None, backup: None, caretaker: false, door: true, ..options.clone() };
         let begun = Instant::now();
+        let mut refused_by = None;
         loop {
             let (failure, may_pass) = match reader.running_writer() {
                 Some(writer) => match there(&writer) {
                     Ok(()) => return Ok(()),
                     Err(e) => {
-                        let may_pass = is_of_change(&e) && !writer.refuses_requests();
+                        // A writer that gives up its lock during the look seems to refuse, too, but only once.
+                        let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
+                        let is_lasting = refuses.is_some() && refuses == refused_by;
+                        refused_by = refuses;
+                        let may_pass = is_of_change(&e) && !is_lasting;
                         (e.into(), may_pass)
                     }
                 },
@@ -169,6 +179,10 @@ impl<'a> Parent<'a> {
             std::thread::sleep(AGAIN);
         }
     }
+}
+
+fn check_may_write(options: &Options) -> Result<(), OpenError> {
+    if options.rescue { Err(OpenError::Options("a rescue or a branch can only be read".into())) } else { Ok(()) }
 }
 
 /// Whether a writer that opens or closes the volume fails in this way.

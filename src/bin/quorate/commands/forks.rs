@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate fork db trial --at monday",
-    "quorate ls db --fork trial",
+    "quorate fork db second --fork trial",
     "quorate fork db trial --remove",
 ]))]
 pub struct ForkArguments {
@@ -111,6 +111,15 @@ fn warn_of_unfinished(path: &VolumePath, forks: &[Fork]) {
     }
 }
 
+/// Warns of forks whose state the volume holds, although their files are gone.
+pub fn warn_of_missing(reader: &Reader) {
+    for name in reader.forks().into_iter().filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| fork.name) {
+        warn(format!(
+            "the fork {name} has no files, as after a restore: `quorate fork VOLUME {name} --remove` releases its state"
+        ));
+    }
+}
+
 /// Tells that a command leaves the named forks out. `what` ends the sentence "they are not".
 pub fn note_left_out(path: &VolumePath, what: &str) {
     let names = Vec::from_iter(on_disks(path));
@@ -127,6 +136,21 @@ fn existing(path: &VolumePath, name: &str) -> Result<VolumePath, ForkError> {
     if may_exist { Ok(VolumePath(fork)) } else { Err(ForkError::Missing(name.into())) }
 }
 
+/// The named forks that have files, each with its directories. Without a key unfinished ones are among them.
+pub fn with_files(reader: &Reader, path: &VolumePath) -> Vec<(String, VolumePath)> {
+    let mut names = on_disks(path);
+    if !names.is_empty() && is_readable(reader) {
+        let forks = reader.forks();
+        names.retain(|name| forks.iter().any(|fork| fork.name.as_ref() == Some(name)));
+    }
+    names.into_iter().filter_map(|name| Some((name.clone(), existing(path, &name).ok()?))).collect()
+}
+
+/// Whether the reader knows which forks the volume holds.
+fn is_readable(reader: &Reader) -> bool {
+    reader.health().sealing.is_none_or(|sealing| sealing.unlocked)
+}
+
 /// Runs `work` on a volume, and then on each of its named forks. It fails if one of them does.
 pub fn and_on_forks(
     ctx: &Context,
@@ -134,23 +158,20 @@ pub fn and_on_forks(
     work: &dyn Fn(&VolumePath) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let result = work(path);
-    // `work` has told why a volume cannot be read.
-    let Ok(reader) = quorate::Volume::open_read_only(path.0.clone(), &ctx.options) else { return result };
-    let mut names = on_disks(path);
-    if reader.health().sealing.is_none_or(|sealing| sealing.unlocked) {
-        let forks = reader.forks();
-        warn_of_unfinished(path, &forks);
-        names = forks.into_iter().filter_map(|fork| fork.name).collect();
+    if on_disks(path).is_empty() {
+        return result;
     }
-    drop(reader);
+    let reader = match ctx.open_reader(path) {
+        Ok(reader) => reader,
+        Err(e) => return result.and(Err(e)),
+    };
+    if is_readable(&reader) {
+        warn_of_unfinished(path, &reader.forks());
+    }
     let mut failures = Vec::new();
-    for name in names {
+    for (name, fork) in with_files(&reader, path) {
         ctx.print(json!({ "fork": name }), format_args!("fork {name}:"))?;
-        let lost =
-            format!("its files are missing, as after a restore: `quorate fork VOLUME {name} --remove` forgets it");
-        let done =
-            existing(path, &name).map_err(|_| CliError::new(lost)).and_then(|fork| and_on_forks(ctx, &fork, work));
-        if let Err(e) = done {
+        if let Err(e) = and_on_forks(ctx, &fork, work) {
             failures.push(format!("fork {name}: {}", if e.message.is_empty() { "see above" } else { &e.message }));
         }
     }

@@ -313,7 +313,7 @@ pub fn info_facts(h: &HistoryHealth) -> Value {
 }
 
 /// The line of `quorate info` about the history window and the snapshots; none if there is neither.
-pub fn info_line(h: &HistoryHealth) -> Option<String> {
+pub fn info_line(h: &HistoryHealth, has_forks: bool) -> Option<String> {
     let mut parts = Vec::new();
     if let Some(time) = h.window {
         let time = render::duration(time);
@@ -323,6 +323,10 @@ pub fn info_line(h: &HistoryHealth) -> Option<String> {
     }
     match (h.snapshots.len(), at_least(h.held_by_snapshots)) {
         (0, None) => (),
+        (0, Some(held)) if has_forks => parts.push(format!("forks hold {held}")),
+        (count, Some(held)) if has_forks => {
+            parts.push(format!("{} and forks hold {held}", render::count(count, "snapshot")))
+        }
         (0, Some(held)) => parts.push(format!("{held} kept to undo a rewind")),
         (count, None) => parts.push(render::count(count, "snapshot")),
         (1, Some(held)) => parts.push(format!("1 snapshot holds {held}")),

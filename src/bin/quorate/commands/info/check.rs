@@ -2,6 +2,7 @@
 //! Other commands show conditions in the same words.
 
 use crate::cli_error::CliError;
+use crate::commands::forks;
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
@@ -14,10 +15,7 @@ const OLD_AFTER: Duration = Duration::from_secs(1);
 
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
-    let conditions = match ctx.open_reader(path) {
-        Ok(reader) => conditions_of(super::health(ctx, path, &reader)),
-        Err(e) => vec![unreadable(&e.message, e.is_of_key)],
-    };
+    let conditions = with_those_of_forks(ctx, path);
     let worst = conditions.iter().map(|condition| condition.severity).max();
     let well = (worst < Some(Severity::Warning)).then(|| "six whole copies".into());
     let text = well.into_iter().chain(conditions.iter().map(line)).collect::<Vec<_>>().join(". ");
@@ -30,6 +28,22 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         Some(Severity::Warning) => Err(CliError::printed(1)),
         Some(_) => Err(CliError::printed(2)),
     }
+}
+
+/// The conditions of a volume, and of its named forks. A fork's copies are repaired only while it is open for writing.
+fn with_those_of_forks(ctx: &Context, path: &VolumePath) -> Vec<Condition> {
+    let reader = match ctx.open_reader(path) {
+        Ok(reader) => reader,
+        Err(e) => return vec![unreadable(&e.message, e.is_of_key)],
+    };
+    let mut all = conditions_of(super::health(ctx, path, &reader));
+    for (name, fork) in forks::with_files(&reader, path) {
+        for mut condition in with_those_of_forks(ctx, &fork) {
+            condition.cause = format!("fork {name}: {}", condition.cause);
+            all.push(condition);
+        }
+    }
+    all
 }
 
 fn conditions_of(mut health: Health) -> Vec<Condition> {

@@ -35,6 +35,7 @@ pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
 
 fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let reader = ctx.open_state(path)?;
+    forks::warn_of_missing(&reader);
     let verification = reader.verify();
     let health = reader.health();
     let is_locked = health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked);

@@ -7,6 +7,8 @@ use super::plan::{BackupPlace, InjectedFault, Operation, name_of};
 use super::round::{CommandOutput, TortureRound};
 use super::timeline::LaneKind;
 use super::{Breach, Halt};
+use crate::cli_error::CliError;
+use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use std::ffi::OsString;
 use std::time::{Duration, SystemTime};
@@ -47,6 +49,7 @@ impl TortureRound<'_> {
             Operation::AddKey => self.change_keys(true),
             Operation::ReplaceKey => self.change_keys(false),
             Operation::Clone => self.copy("clone", self.volume(), self.now()),
+            Operation::Fork => self.fork(),
             Operation::ReadPast => self.read_past(),
             Operation::ThreeSlots => self.read_three_slots(),
             Operation::Restore => self.restore(),
@@ -118,7 +121,7 @@ impl TortureRound<'_> {
     /// command warns.
     fn copy(&mut self, command: &str, source: OsString, complete_to: Duration) -> Result<(), Halt> {
         let place = self.grounds.file("copy");
-        let target = crate::input::volume_path::VolumePath(quorate::Placement::new([&place])).to_argument();
+        let target = VolumePath(quorate::Placement::new([&place])).to_argument();
         let mut arguments = vec![command.into(), source, target.clone()];
         arguments.extend((command == "restore").then(|| "--wait".into()));
         let output = self.persist(&format!("`quorate {command}`"), |round| {
@@ -129,6 +132,44 @@ impl TortureRound<'_> {
         let is_excused = command == "clone" && output.has_warned();
         self.board.ledger.lock().enter_copy(command, if is_excused { Duration::ZERO } else { complete_to }, &lists);
         Ok(grounds::remove_tree(&place)?)
+    }
+
+    /// Makes a named fork, which must have all that was acknowledged before. It must stay as it is while its parent is written
+    /// and compacted, and the parent must not get what the fork writes.
+    fn fork(&mut self) -> Result<(), Halt> {
+        const NAME: &str = "trial";
+        let begun = self.now();
+        let create = ["fork".into(), self.volume(), NAME.into()];
+        let remove = [&create[..], &["--remove".into()]].concat();
+        self.persist("`quorate fork`", |round| {
+            let created = round.command(&create)?.succeeded();
+            if created.is_err() {
+                // A command that has failed may have taken the name all the same.
+                round.command(&remove)?;
+            }
+            Ok(created)
+        })?;
+        let fork = self.grounds.volume(self.site).0.fork(NAME).map_err(CliError::from)?;
+        let fork = VolumePath(fork).to_argument();
+        let lists = self.lists_of_copy(&fork)?;
+        self.board.ledger.lock().enter_copy("fork", begun, &lists);
+        self.work(200..1200)?;
+        self.insist(&["compact".into(), self.volume()])?;
+        if self.lists_of_copy(&fork)? != lists {
+            return Err(Breach::Keeps.of("a fork has changed with its parent"));
+        }
+        // The next audit would miss the ends of the parent's lists.
+        let drop_ends = ["drop".into(), fork, ENDS.name().into()];
+        self.insist_unless_done(&drop_ends, "no table")?;
+        self.insist_unless_done(&remove, "there is no fork")
+    }
+
+    /// Repeats a command until it succeeds, or says with `words` that an earlier try has done its work.
+    fn insist_unless_done(&mut self, arguments: &[OsString], words: &str) -> Result<(), Halt> {
+        self.persist(&format!("`quorate {}`", arguments[0].display()), |round| {
+            let result = round.command(arguments)?.succeeded().map(drop);
+            Ok(result.or_else(|why| if why.contains(words) { Ok(()) } else { Err(why) }))
+        })
     }
 
     pub fn restore(&mut self) -> Result<(), Halt> {

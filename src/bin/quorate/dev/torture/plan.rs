@@ -37,6 +37,7 @@ pub enum Operation {
     AddKey,
     ReplaceKey,
     Clone,
+    Fork,
     ReadPast,
     ThreeSlots,
     Restore,
@@ -144,7 +145,7 @@ impl Operation {
     fn fits(self, features: &RoundFeatures) -> bool {
         use Operation::*;
         match self {
-            Compact | Rewind | AddKey | ReplaceKey | Clone | ThreeSlots => true,
+            Compact | Rewind | AddKey | ReplaceKey | Clone | Fork | ThreeSlots => true,
             HandOver => features.heirs,
             ReadPast => features.window,
             Restore => features.shipping != BackupPlace::Off,

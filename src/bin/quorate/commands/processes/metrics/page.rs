@@ -28,7 +28,7 @@ pub fn render(path: &VolumePath, reading: &Reading, cluster: Html) -> String {
             copies(reading, health),
             backup(reading, health),
             forks(path, reading, health),
-            volume(health),
+            volume(health, !reading.forks.is_empty()),
         ]);
     }
     let sections = Html::from_iter(sections);
@@ -128,13 +128,14 @@ fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
     section("Forks", [all])
 }
 
-fn volume(health: &Health) -> Html {
+fn volume(health: &Health, has_forks: bool) -> Html {
+    let history = history::info_line(&health.history, has_forks);
     let [live, all] = [health.space.live, health.device_bytes].map(render::bytes);
     let mut facts = vec![
         ("Identity", element("code", "", [text(health.volume)])),
         ("Writer", health.holder.map_or_else(|| text("none"), text)),
         ("Space", text(format_args!("{live} live in one copy; {all} on the disks"))),
-        ("History", text(history::info_line(&health.history).unwrap_or("no window, and no snapshot".into()))),
+        ("History", text(history.unwrap_or("no window, and no snapshot".into()))),
         ("Encryption", text(if health.sealing.is_some() { "on" } else { "off" })),
     ];
     let standby = health.upstream.iter().filter(|upstream| upstream.follows);

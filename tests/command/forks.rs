@@ -1,0 +1,116 @@
+//! The commands `fork` and `forks`, and what other commands do about forks.
+
+use super::interface::check_keys;
+use super::{fails, json, ok, run, text};
+use crate::common;
+use std::fs;
+
+/// A volume in one directory, whose table `t` has the key `old`. It has the snapshot `before` without the key `new`.
+fn volume(dir: &tempfile::TempDir) -> String {
+    let db = text(&dir.path().join("db")).to_string();
+    ok(&["create", &db, "--page-size", "4KiB", "--pg-size", "64MiB"]);
+    ok(&["put", &db, "t", "old", "1"]);
+    ok(&["snapshot", &db, "before"]);
+    ok(&["put", &db, "t", "new", "2"]);
+    db
+}
+
+#[test]
+fn commands_work_on_a_fork_and_leave_its_parent_alone() {
+    let dir = common::dir();
+    let db = &volume(&dir);
+    check_keys("fork", &ok(&["fork", db, "trial", "--at", "before", "--json"]));
+    ok(&["put", db, "t", "own", "3", "--fork", "trial"]);
+    assert_eq!(ok(&["--fork", "trial", "scan", db, "t"]), "old\t1\nown\t3\n");
+    assert_eq!(ok(&["scan", db, "t"]), "new\t2\nold\t1\n");
+    let listed = ok(&["forks", db, "--json"]);
+    check_keys("forks", &listed);
+    assert!(json(&listed)["fork"] == "trial" && json(&listed)["device_bytes"].as_u64() > Some(0));
+    assert_eq!(ok(&["snapshots", db]).lines().count(), 1);
+    assert_eq!(json(&ok(&["info", db, "--json"]))["forks"][0]["fork"], "trial");
+    assert_eq!(json(&ok(&["info", db, "--fork", "trial", "--json"]))["is_fork"], true);
+
+    let other = text(&dir.path().join("other")).to_string();
+    fails(&["fork", db, "trial"], 1, &["exists already"]);
+    fails(&["fork", db, "../trial"], 2, &["cannot name a fork"]);
+    fails(&["ls", db, "--fork", "other"], 1, &["there is no fork", "quorate forks"]);
+    fails(&["create", &other, "--fork", "trial"], 2, &["--fork is for commands that open"]);
+    fails(&["forget", db, "trial"], 1, &["there is no snapshot"]);
+    let bucket = format!("file://{}", text(dir.path()));
+    fails(&["backup", "run", db, &bucket, "--once", "--plain", "--fork", "trial"], 1, &["cannot be backed up"]);
+    let three = common::make_azs(dir.path()).map(|az| text(&az).to_string()).join(",");
+    fails(&["move", db, &three], 1, &["has named forks"]);
+    assert!(run(&["clone", db, &other]).err.contains("forks (trial), and they are not cloned"));
+    assert_eq!(ok(&["forks", &other]), "");
+
+    ok(&["fork", db, "trial", "--remove"]);
+    fails(&["fork", db, "trial", "--remove"], 1, &["there is no fork"]);
+    assert_eq!(ok(&["forks", db]), "");
+}
+
+#[test]
+fn the_check_verify_and_repair_cover_the_copies_of_forks() {
+    let dir = common::dir();
+    let db = &volume(&dir);
+    ok(&["fork", db, "trial"]);
+    ok(&["put", db, "t", "own", "3", "--fork", "trial"]);
+    ok(&["info", db, "--check"]);
+    // So it is after a writer has filled a new disk with the parent's copies.
+    fs::remove_dir_all(dir.path().join("db/az-1/forks")).unwrap();
+    let check = run(&["info", db, "--check"]);
+    assert!(check.code > 0 && check.out.contains("fork trial: "), "{}", check.out);
+    let verified = run(&["verify", db]);
+    assert!(verified.code == 1 && verified.err.contains("fork trial: "), "{}", verified.err);
+    assert!(ok(&["repair", db]).contains("fork trial:\n"));
+    ok(&["verify", db]);
+    ok(&["info", db, "--check"]);
+}
+
+#[test]
+fn a_restored_volume_tells_that_its_forks_are_missing() {
+    let dir = common::dir();
+    let db = &volume(&dir);
+    ok(&["fork", db, "trial"]);
+    fs::create_dir(dir.path().join("bucket")).unwrap();
+    let bucket = format!("file://{}", text(&dir.path().join("bucket")));
+    assert!(run(&["backup", "run", db, &bucket, "--once", "--plain"]).err.contains("they are not backed up"));
+    let restored = text(&dir.path().join("restored")).to_string();
+    ok(&["restore", &bucket, &restored, "--wait"]);
+    assert!(ok(&["forks", &restored]).contains("its files are missing"));
+    let verified = run(&["verify", &restored]);
+    assert!(verified.code == 0 && verified.err.contains("trial --remove"), "{}", verified.err);
+    ok(&["fork", &restored, "trial", "--remove"]);
+    assert_eq!(ok(&["forks", &restored]), "");
+}
+
+#[cfg(feature = "mount")]
+mod as_root {
+    use super::*;
+    use std::io::{BufRead, BufReader};
+    use std::os::unix::fs::FileExt;
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn a_mounted_past_state_can_be_changed_and_the_changes_end_with_the_mount() {
+        let dir = common::dir();
+        let (db, file, at) = (&volume(&dir), dir.path().join("file"), dir.path().join("mounted"));
+        fs::write(&file, vec![1; 100_000]).unwrap();
+        ok(&["import", db, text(&file)]);
+        ok(&["snapshot", db, "monday"]);
+        ok(&["rm", db, "file"]);
+        fs::create_dir(&at).unwrap();
+        for _ in 0..2 {
+            let mut mount = crate::command::command(&["mount", db, text(&at), "--at", "monday"]);
+            let mut mount = mount.stdout(std::process::Stdio::piped()).spawn().unwrap();
+            let mut lines = BufReader::new(mount.stdout.take().unwrap()).lines();
+            assert!(lines.next().unwrap().unwrap().starts_with("mounted at"));
+            let before = fs::read(at.join("file"));
+            let written = fs::File::options().write(true).open(at.join("file")).and_then(|file| file.write_at(b"x", 9));
+            let (after, listed) = (fs::read(at.join("file")), run(&["forks", db]).out);
+            assert!(common::run("umount", &[text(&at)]) && mount.wait().unwrap().success());
+            assert!(before.unwrap() == [1; 100_000] && written.unwrap() == 1 && after.unwrap()[8..11] == [1, b'x', 1]);
+            assert!(listed.contains("(scratch)"), "{listed}");
+        }
+        assert_eq!((ok(&["forks", db]), ok(&["ls", db])), (String::new(), String::new()));
+    }
+}
