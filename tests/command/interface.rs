@@ -39,6 +39,10 @@ const ACCEPTED: &str = "
     top a --count 2
     metrics a --listen 127.0.0.1:9187
     postgres a --replica
+    serve a --engine postgres --listen 127.0.0.1 --port 5432 --reader-port 5433 --readers 1..5 --sleep-after 5m
+    serve a --user nobody --bindir dir --cache 1GiB --silent-after 2s
+    cluster status a
+    cluster restart a
     key new file
     key list a
     key set a new other --key old --key env:OLD

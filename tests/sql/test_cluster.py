@@ -8,6 +8,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -28,22 +29,33 @@ def is_gone(pid):
     return True
 
 
-def thread_names(pid):
-    return [(task / "comm").read_text() for task in Path(f"/proc/{pid}/task").iterdir()]
+def of_threads(pid, name):
+    """The text of one file of each thread. A thread may end meanwhile."""
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            yield (task / name).read_text()
 
 
 def number_in(status, name):
-    return int(status.read_text().split(f"\n{name}:")[1].split()[0])
+    return int(status.split(f"\n{name}:")[1].split()[0])
+
+
+def children(pid):
+    found = []
+    for status in Path("/proc").glob("[0-9]*/status"):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            found += [status.parent.name] if number_in(status.read_text(), "PPid") == pid else []
+    return found
 
 
 def memory(pid):
-    return number_in(Path(f"/proc/{pid}/status"), "RssAnon") << 10
+    return number_in(Path(f"/proc/{pid}/status").read_text(), "RssAnon") << 10
 
 
 def switches(pid):
     """How often the threads of a process have run."""
     kinds = ["voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"]
-    return sum(number_in(task / "status", kind) for task in Path(f"/proc/{pid}/task").iterdir() for kind in kinds)
+    return sum(number_in(status, kind) for status in of_threads(pid, "status") for kind in kinds)
 
 
 def conditions(volume):
@@ -70,6 +82,14 @@ class Life(ClusterCase):
         self.assertEqual([status[key] for key in ["pid", "server", "crashes", "trouble"]], [serve.pid, "running", 2, None])
         self.assertIn("PostgreSQL is running", run(QUORATE, "cluster", "status", volume))
         self.assertIn("was terminated by signal 9", serve.log())
+
+        # Another user gets neither an answer nor a listening socket.
+        identity = Path(serve.facts["data"]).parents[1].name.split("-", 2)[2]
+        epoch = json.loads(run(QUORATE, "--json", "who", volume))["epoch"]
+        names = [f"quorate-{identity}-127.0.0.1:{serve.port()}", f"quorate-{identity}-{epoch}"]
+        greet = "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect('\\0' + sys.argv[1]); print(s.recv(99))"
+        nothing, refusal = [run(sys.executable, "-c", greet, name, user="nobody") for name in names]
+        self.assertEqual((nothing, "only its user and root" in refusal), ("b''", True))
 
         with open(Path(serve.facts["data"]) / "postgresql.conf", "a") as settings:
             settings.write("work_mem = 7MB\n")
@@ -105,7 +125,7 @@ class Life(ClusterCase):
         volume = self.volume()
         for sign in ["", "creating the files", "starting PostgreSQL"]:
             serve = self.spawn(volume, "postgres", self.command(volume, "postgres", *SMALL))
-            until(lambda serve=serve: "signals\n" in thread_names(serve.pid))
+            until(lambda serve=serve: "signals\n" in of_threads(serve.pid, "comm"))
             serve.logged(sign)
             self.stop(serve)
         failed = run(*self.command(volume, "postgres", "--", "-c", "no_such_setting=1"), status=1)
@@ -148,12 +168,15 @@ class Life(ClusterCase):
         run(QUORATE, "backtrack", volume, "--to", json.loads(done)["undo"])
         self.assertEqual(serve.sql("SELECT count(*) FROM t"), "2")
 
-        # The same programs by another path stand for a new minor version.
-        programs = self.dir / "bin"
-        shutil.copytree(Path(f"/proc/{serve.status()['server_pid']}/exe").resolve().parent, programs)
+        # A script that changes a default stands for a new minor version.
+        programs, server = self.dir / "bin", Path(f"/proc/{serve.status()['server_pid']}/exe").resolve()
+        programs.mkdir()
+        (programs / "psql").symlink_to(server.parent / "psql")
+        (programs / "postgres").write_text(f'#!/bin/sh\nPGCLIENTENCODING=LATIN1 exec {server} "$@"\n')
+        (programs / "postgres").chmod(0o755)
         run(QUORATE, "settings", volume, f"bindir={programs}", "readers=0")
         self.while_a_client_connects(serve, "cluster", "restart", volume, "--", "-c", "shared_buffers=48MB")
-        self.assertEqual(Path(f"/proc/{serve.status()['server_pid']}/exe").resolve(), programs / "postgres")
+        self.assertEqual(serve.sql("SHOW client_encoding"), "LATIN1")
         self.assertIn("former", run(QUORATE, "cluster", "restart", volume, "--", "-c", "shared_buffers=x", status=1))
         self.assertEqual(serve.sql("SHOW shared_buffers"), "48MB")
 
@@ -177,13 +200,13 @@ class Life(ClusterCase):
             awake = memory(serve.pid)
         status = serve.status_when(lambda now: now["server"] == "asleep")
         self.assertEqual([status["server_pid"], status["replicas"]], [None, []])
-        self.assertEqual(run("ps", "--ppid", serve.pid, "-o", "pid=", status=1), "")
+        self.assertEqual(children(serve.pid), [])
         until(lambda: memory(serve.pid) < awake - (25 << 20))
 
         def rests():
             before = switches(serve.pid)
             time.sleep(2)
-            return switches(serve.pid) - before < 3
+            return 0 <= switches(serve.pid) - before < 3
 
         # The volume first finishes its checkpoint.
         until(rests)

@@ -250,6 +250,8 @@ impl Driver {
             }
             KeeperNews::Ended(result) => {
                 self.status.server_pid = None;
+                // It may have a session on that server.
+                self.term.iter_mut().for_each(|term| term.replica_source = None);
                 self.failure = result.err();
                 let was_asked = self.status.server == ServerState::Stopping && !self.decisions.is_fenced();
                 match self.failure.take_if(|_| was_asked) {

@@ -6,6 +6,7 @@ use super::keeper::RunningServer;
 use super::start::ServeSetup;
 use crate::cli_error::CliError;
 use crate::commands::logins::token;
+use crate::commands::settings;
 use crate::context::{Context, warn};
 use crate::input::volume_path::VolumePath;
 use crossbeam_channel::Sender;
@@ -40,6 +41,8 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, CliErro
     match request["request"].as_str().unwrap_or_default() {
         "status" => Ok(cluster.status()),
         "restart" => {
+            // The user may have set `bindir` a moment ago, and the watch of the settings comes later.
+            cluster.tell(DriverMessage::Settings(settings::read(&cluster.setup.ctx, &cluster.setup.path)?));
             let options = request["options"].as_array().into_iter().flatten().filter_map(Value::as_str);
             cluster.change(ClusterChange::Restart(options.map(Into::into).collect()))?;
             Ok(cluster.status())

@@ -62,7 +62,8 @@ impl Table {
         table.rows(&[(0, Promoted, &[hold(), Take, StartServer])]);
         table.decisions.step(ms(0), ServerReady, &table.load);
         for number in 1..=policy.readers.min as u32 {
-            table.replica(number, 0, 0, 0).decisions.step(ms(0), ReplicaReady(number), &table.load.clone());
+            table.replica(number, 0, 0, 0);
+            table.decisions.step(ms(0), ReplicaReady(number), &table.load);
         }
         table
     }

@@ -127,9 +127,6 @@ impl Driver {
 
     /// Its store must not outlast the mount.
     fn forget_server(&mut self) {
-        if let Some(term) = &mut self.term {
-            term.server = None;
-            term.replica_source = None;
-        }
+        self.term.iter_mut().for_each(|term| term.server = None);
     }
 }

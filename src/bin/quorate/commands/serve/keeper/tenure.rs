@@ -160,7 +160,12 @@ impl Tenure {
     /// Only call it while no server runs.
     fn unmount(&mut self) -> Result<(), CliError> {
         self.prepared = None;
-        self.site.take().map_or(Ok(()), Site::unmount)
+        let Some(site) = self.site.take() else { return Ok(()) };
+        // A shell in the server's directory must not hold up a rewind or a standby. Answered writes stay queued.
+        for mount in fuse_mounts()?.iter().filter(|mount| mount.at == site.files()) {
+            mount.end(false)?;
+        }
+        site.unmount()
     }
 
     pub fn reload_logins(&self) {

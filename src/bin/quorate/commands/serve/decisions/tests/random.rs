@@ -239,8 +239,9 @@ fn when_the_faults_end_the_writer_and_all_replicas_serve() {
             .values_mut()
             .for_each(|load| *load = ReplicaLoad { lag: Some(ms(1)), ..Default::default() });
         world.step(ClusterEvent::Policy(policy(2, 2, Some(2000))));
-        world.work_until(|w| w.routes.has_writer && w.routes.replicas.len() == 2 && w.replicas.len() == 2);
-        assert!(world.routes.accepts && !world.owes_rewind && !world.decisions.lacks_replicas());
+        let has_replicas = |w: &ModelWorld| w.routes.replicas.len() == 2 && !w.decisions.lacks_replicas();
+        world.work_until(|w| w.routes.has_writer && w.replicas.len() == 2 && has_replicas(w));
+        assert!(world.routes.accepts && !world.owes_rewind);
     }
 }
 
