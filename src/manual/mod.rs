@@ -36,6 +36,7 @@ modules! {
     sqlite_drivers
     disks
     servers
+    cluster
     endpoints
     logins
     production
