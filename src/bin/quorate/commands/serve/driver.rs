@@ -7,7 +7,7 @@ mod replicas;
 mod telling;
 
 pub use changes::ClusterChange;
-pub use telling::SharedState;
+pub use telling::DriverState;
 
 use super::control::ControlSocket;
 use super::decisions::{ClusterAction, ClusterEvent, ClusterLoad, ClusterPolicy, ClusterRoutes, Decisions};
@@ -57,7 +57,7 @@ struct WriterTerm {
     has_served: bool,
 }
 
-pub struct Driver {
+pub struct ClusterDriver {
     setup: Arc<ServeSetup>,
     keeper: Keeper,
     messages: Sender<DriverMessage>,
@@ -79,20 +79,20 @@ pub struct Driver {
     error: Option<CliError>,
     is_stopping: bool,
     status: ClusterStatus,
-    shared: Arc<SharedState>,
+    shared: Arc<DriverState>,
 }
 
-impl Driver {
+impl ClusterDriver {
     pub fn new(
         setup: Arc<ServeSetup>,
         keeper: Keeper,
         messages: Sender<DriverMessage>,
         (stored, settings): (Settings, Settings),
         choice: ServerChoice,
-    ) -> Driver {
+    ) -> ClusterDriver {
         let policy = plan::policy(&settings, setup.reader.is_some());
         let status = telling::first_status(&setup, &policy);
-        Driver {
+        ClusterDriver {
             setup,
             keeper,
             messages,
@@ -109,7 +109,7 @@ impl Driver {
             failure: None,
             error: None,
             is_stopping: false,
-            shared: Arc::new(SharedState::new(status.clone())),
+            shared: Arc::new(DriverState::new(status.clone())),
             status,
         }
     }

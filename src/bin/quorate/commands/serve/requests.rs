@@ -1,7 +1,7 @@
 //! The requests to a running `serve`. Each is answered on a thread of its own, and may wait for the driver.
 
 use super::control::{self, ANSWER_MAX};
-use super::driver::{ClusterChange, DriverMessage, SharedState};
+use super::driver::{ClusterChange, DriverMessage, DriverState};
 use super::keeper::RunningServer;
 use super::start::ServeSetup;
 use crate::cli_error::CliError;
@@ -23,7 +23,7 @@ const WAKE_MAX: Duration = Duration::from_secs(60);
 pub struct ClusterAccess {
     pub setup: Arc<ServeSetup>,
     pub volume: Volume,
-    pub shared: Arc<SharedState>,
+    pub shared: Arc<DriverState>,
     pub driver: Sender<DriverMessage>,
 }
 

@@ -2,7 +2,7 @@
 //! volume, so a standby that has started can take over.
 
 use super::control::MARK;
-use super::driver::{Driver, DriverMessage};
+use super::driver::{ClusterDriver, DriverMessage};
 use super::endpoint::EndpointConfig;
 use super::keeper::{Keeper, KeeperOrder};
 use super::plan::{self, ServerChoice};
@@ -82,7 +82,7 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
         let _role = role::watch(member.clone(), messages.clone())?;
         let keeper = Keeper::spawn(setup.clone(), orders, keeper_inbox, messages.clone())?;
         let choice = ServerChoice { bindir: chosen.parsed(Setting::Bindir), options: arguments.options.clone() };
-        Driver::new(setup.clone(), keeper, messages, (stored, chosen), choice).run(&inbox)
+        ClusterDriver::new(setup.clone(), keeper, messages, (stored, chosen), choice).run(&inbox)
     };
     let result = serve();
     member.leave().unwrap_or_else(warn);

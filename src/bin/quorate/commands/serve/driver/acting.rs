@@ -2,7 +2,7 @@
 
 use super::changes::{ChangeStage, ClusterChange};
 use super::replicas::KeptReplica;
-use super::{Driver, WriterTerm};
+use super::{ClusterDriver, WriterTerm};
 use crate::cli_error::CliError;
 use crate::commands::serve::control::ControlSocket;
 use crate::commands::serve::decisions::ClusterAction;
@@ -12,7 +12,7 @@ use crate::commands::serve::requests::{self, ClusterAccess};
 use crate::commands::settings::Setting;
 use crate::context::{note, warn};
 
-impl Driver {
+impl ClusterDriver {
     pub(super) fn act(&mut self, action: ClusterAction) {
         match action {
             ClusterAction::Take => self.take(),

@@ -1,6 +1,6 @@
 //! The driver's replicas. Each has a thread of its own, so none of these calls waits.
 
-use super::{Driver, DriverMessage};
+use super::{ClusterDriver, DriverMessage};
 use crate::cli_error::CliError;
 use crate::commands::serve::decisions::{ClusterEvent, ReplicaLoad};
 use crate::commands::serve::endpoint::ConnectionCounts;
@@ -21,7 +21,7 @@ impl KeptReplica {
     }
 }
 
-impl Driver {
+impl ClusterDriver {
     pub(super) fn start_replica(&mut self, number: u32) {
         let messages = self.messages.clone();
         // The driver is gone only while the process ends.

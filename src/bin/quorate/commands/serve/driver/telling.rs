@@ -1,6 +1,6 @@
 //! Tells how the cluster stands: on stdout, to systemd, to requests and the status page, and as conditions of the volume.
 
-use super::Driver;
+use super::ClusterDriver;
 use crate::commands::serve::control::MARK;
 use crate::commands::serve::decisions::{ClusterLoad, ClusterPolicy, ReplicaLoad};
 use crate::commands::serve::endpoint::ConnectionCounts;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 /// What other threads can see of the driver.
-pub struct SharedState {
+pub struct DriverState {
     pub status: Mutex<ClusterStatus>,
     /// The writer's server, while it gets connections.
     pub server: Mutex<Option<Arc<RunningServer>>>,
@@ -25,9 +25,9 @@ pub struct SharedState {
     pub requests: AtomicUsize,
 }
 
-impl SharedState {
-    pub fn new(status: ClusterStatus) -> SharedState {
-        SharedState { status: status.into(), server: None.into(), server_changed: Condvar::new(), requests: 0.into() }
+impl DriverState {
+    pub fn new(status: ClusterStatus) -> DriverState {
+        DriverState { status: status.into(), server: None.into(), server_changed: Condvar::new(), requests: 0.into() }
     }
 }
 
@@ -51,7 +51,7 @@ pub fn first_status(setup: &ServeSetup, policy: &ClusterPolicy) -> ClusterStatus
     }
 }
 
-impl Driver {
+impl ClusterDriver {
     pub(super) fn publish(&mut self, counts: &ConnectionCounts, load: &ClusterLoad) {
         let status = &mut self.status;
         status.is_writer = self.term.is_some();
