@@ -217,7 +217,8 @@ def debian_package(out: Path, crate: dict[str, Any], fields: dict[str, str], con
         sys.exit("the binaries need other libraries than those of Debian's base system: leave out the .deb with --only")
     # Cargo's 1.0.0-rc.1 sorts before 1.0.0 only with a tilde.
     version = crate["version"].replace("-", "~")
-    licences = contents["share/doc/quorate/LICENSE-MIT"] + b"\nOr, at your choice, LICENSE-APACHE. See also LICENSE-THIRD-PARTY.\n"
+    licences = contents["share/doc/quorate/LICENSE-MIT"]
+    licences += b"\nOr, at your choice, LICENSE-APACHE. See also LICENSE-THIRD-PARTY.\n"
     files = below("usr", contents | {"share/doc/quorate/copyright": licences})
     control = {
         "Package": "quorate",

@@ -38,7 +38,8 @@ class Browser:
 
     def call(self, method, **parameters):
         number = next(self.numbers)
-        self.process.stdin.write(json.dumps({"id": number, "method": method, "params": parameters, **self.session}).encode() + b"\0")
+        request = {"id": number, "method": method, "params": parameters, **self.session}
+        self.process.stdin.write(json.dumps(request).encode() + b"\0")
         while True:
             while b"\0" not in self.unread:
                 more = select.select([self.process.stdout], [], [], PATIENCE)[0] and self.process.stdout.read(1 << 20)

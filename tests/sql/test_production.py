@@ -3,7 +3,6 @@
 import http.client
 import json
 import socket
-import subprocess
 from pathlib import Path
 
 from browser import Browser
@@ -32,7 +31,7 @@ class Template(Case):
 
         for disk in disks[1:]:
             for block in ["1M", "1k"]:
-                subprocess.run(["dd", "if=/dev/zero", f"of={disk}/{block}", f"bs={block}", "conv=fsync"], capture_output=True, check=False)
+                run("dd", "if=/dev/zero", f"of={disk}/{block}", f"bs={block}", "conv=fsync", status=1)
         self.assertIn("not changed: No space left", run(QUORATE, "settings", volume, "port=8", status=1))
         self.assertEqual([settings(volume)[name] for name in ["port", "protection"]], ["7", "on"])
 
@@ -90,6 +89,10 @@ class Services(ClusterCase):
     def test_failures_show_and_pass_and_the_page_has_the_cluster(self):
         volume = self.served_volume("postgres")
         process = self.serve(volume, "postgres", "--reader-port", free_port(), "--readers", "2")
+        # It is refused before the first request.
+        settings(volume, f"backup=ssh://127.0.0.1:{free_port()}/bucket")
+        process.logged("backup-plain=on")
+        self.assertIn("[backup_", run(QUORATE, "info", volume))
         self.bucket = f"file://{self.dir}/later/bucket"
         with socket.create_server(("127.0.0.1", self.metrics)):
             settings(volume, f"backup={self.bucket}", f"metrics=127.0.0.1:{self.metrics}")

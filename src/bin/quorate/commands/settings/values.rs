@@ -70,12 +70,8 @@ impl Setting {
 
     /// Whether a running `serve` follows a change.
     pub fn is_live(self) -> bool {
-        use Setting::{Backup, BackupKeep, BackupPlain, BackupRpo, Metrics, Protection, Readers, SleepAfter};
-        matches!(self, Protection | Readers | SleepAfter | Backup | BackupRpo | BackupKeep | BackupPlain | Metrics)
-            || matches!(
-                self,
-                Self::ReaderConnections | Self::CoolDown | Self::ReaderLag | Self::ReaderBytes | Self::Cache
-            )
+        use Setting::{Bindir, Connections, Engine, Listen, Port, ReaderPort, TlsCert, TlsKey, User};
+        !matches!(self, Engine | Listen | Port | ReaderPort | Connections | User | Bindir | TlsCert | TlsKey)
     }
 }
 
