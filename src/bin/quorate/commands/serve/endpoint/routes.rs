@@ -92,7 +92,7 @@ impl Visitor {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Upstream {
+struct RoutedServer {
     port: u16,
     /// Set from a failure to the next success.
     paused_until: Option<Instant>,
@@ -100,9 +100,9 @@ struct Upstream {
     settled_doubts: u64,
 }
 
-impl Upstream {
-    fn new(port: u16) -> Upstream {
-        Upstream { port, ..Upstream::default() }
+impl RoutedServer {
+    fn new(port: u16) -> RoutedServer {
+        RoutedServer { port, ..RoutedServer::default() }
     }
 
     fn is_open(&self, now: Instant) -> bool {
@@ -113,8 +113,8 @@ impl Upstream {
 /// The servers, and the connections by their numbers.
 #[derive(Default)]
 pub struct Routes {
-    writer: Option<Upstream>,
-    replicas: Vec<Upstream>,
+    writer: Option<RoutedServer>,
+    replicas: Vec<RoutedServer>,
     visitors: HashMap<u64, Visitor>,
     arrivals: u64,
     admitted: u64,
@@ -128,7 +128,7 @@ impl Routes {
     pub fn set_writer(&mut self, port: Option<u16>) -> bool {
         let is_new = self.writer.map(|writer| writer.port) != port;
         if is_new {
-            self.writer = port.map(Upstream::new);
+            self.writer = port.map(RoutedServer::new);
         }
         is_new
     }
@@ -137,7 +137,7 @@ impl Routes {
     pub fn set_replicas(&mut self, ports: &[u16]) -> bool {
         let old = std::mem::take(&mut self.replicas);
         let known = |port| old.iter().find(|replica| replica.port == port).copied();
-        self.replicas = ports.iter().map(|&port| known(port).unwrap_or(Upstream::new(port))).collect();
+        self.replicas = ports.iter().map(|&port| known(port).unwrap_or(RoutedServer::new(port))).collect();
         !old.iter().map(|replica| &replica.port).eq(ports)
     }
 
@@ -268,7 +268,7 @@ impl Routes {
     }
 
     /// The server on a port, and its pause after a failure.
-    fn server(&mut self, port: u16) -> Option<(&mut Upstream, Duration)> {
+    fn server(&mut self, port: u16) -> Option<(&mut RoutedServer, Duration)> {
         let writer = self.writer.iter_mut().map(|writer| (writer, WRITER_PAUSE));
         let replicas = self.replicas.iter_mut().map(|replica| (replica, REPLICA_PAUSE));
         writer.chain(replicas).find(|(server, _)| server.port == port)

@@ -31,8 +31,8 @@ fn destination(route: Route) -> Destination {
 fn connections_get_these_servers() {
     // The writer, the replicas, those that have failed, the endpoint, whether hosts are kept, and for each client its
     // host and its server. Port 0 stands for a connection that is held.
-    type Row = (Option<u16>, &'static [u16], &'static [u16], EndpointKind, bool, &'static [(u8, u16)]);
-    let table: [Row; 11] = [
+    type ChoiceRow = (Option<u16>, &'static [u16], &'static [u16], EndpointKind, bool, &'static [(u8, u16)]);
+    let table: [ChoiceRow; 11] = [
         (Some(1), &[2, 3], &[], Writer, false, &[(1, 1), (1, 1)]),
         (None, &[2, 3], &[], Writer, false, &[(1, 0)]),
         (Some(1), &[2], &[1], Writer, false, &[(1, 0)]),
