@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const VALID_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// Print a password for a served database that is good for 15 minutes
+/// Print a database password that is good for 15 minutes
 ///
 /// The database's user must be a member of the role `quorate_token`. Only root and the user who runs `quorate serve` can
 /// make a token. A session lasts beyond the end of its token.
