@@ -15,7 +15,7 @@ class StatusPage(Case):
     def test_the_page_follows_the_volume_and_withdraws_an_old_verdict(self):
         volume = self.dir / HOSTILE
         run(QUORATE, "create", volume, "--window", "1h")
-        run(QUORATE, "backup", "run", volume, f"file://{self.dir}/bucket", "--once")
+        run(QUORATE, "backup", "run", volume, f"file://{self.dir}/bucket", "--once", "--rpo", "1h")
         run(QUORATE, "fork", volume, "trial")
         exporter = self.start("metrics", volume, "--listen", "127.0.0.1:0")
         url = f"http://{exporter.facts['listening']}/"
