@@ -121,6 +121,7 @@ class Postgres(Endpoints):
         self.begin("postgres", "--tls-cert", chain, "--tls-key", key, "--max-connections", 3)
         swapped = ["--tls-cert", key, "--tls-key", chain]
         self.assertIn("no certificate was found", run(QUORATE, "serve", self.path, *swapped, status=1))
+        self.assertIn("use --listen", run(QUORATE, "serve", self.path, "--", "-c", "listen_addresses=*", status=2))
         strict = f"sslmode=verify-full sslrootcert={chain} channel_binding=require"
         self.assertEqual(psql(conninfo(self.reader, strict), "SELECT pg_is_in_recovery()"), "f")
         url = conninfo(self.writer, f"password='{PASSWORD}'")
@@ -171,6 +172,7 @@ class Mysql(Endpoints):
     def check(self, engine, program, no_tls, verify):
         self.isolate()
         self.begin(engine, "--listen", "0.0.0.0", "--tls-name", REMOTE, "--max-connections", 6, readers=2)
+        self.assertIn("use --listen", run(QUORATE, "serve", self.path, "--", "--bind-address=0.0.0.0", status=2))
         tls = [f"--ssl-ca={self.authority()}"]
 
         def client(port, host, *options, user="app"):

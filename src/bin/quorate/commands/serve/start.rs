@@ -104,6 +104,7 @@ fn set_up(
     Programs::installed(kind, settings.parsed::<std::path::PathBuf>(Setting::Bindir).as_deref())?;
     let account = Account::choose(settings.get(Setting::User), kind.user)?;
     let endpoint_config = EndpointConfig::new(&plan::endpoint_arguments(settings, &arguments.endpoints)?, engine)?;
+    endpoint_config.check_server_options(&arguments.options)?;
     let logins = Logins::new(&arguments.logins, &path, engine)?;
 
     let address_of = |number: usize| passed.get(number).and_then(|listener| listener.local_addr().ok());

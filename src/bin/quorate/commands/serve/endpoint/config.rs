@@ -6,6 +6,7 @@ use super::certificate_files::CertificateFiles;
 use crate::cli_error::CliError;
 use crate::commands::serve::endpoint_arguments::EndpointArguments;
 use crate::commands::server::kinds::Engine;
+use crate::commands::server::options;
 use crate::context::warn;
 use quorate::Store;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -76,6 +77,24 @@ impl EndpointConfig {
             ));
         }
         Ok(certificate)
+    }
+
+    /// Refuses the user's options that would move a server's private address. Clients could pass the endpoints there.
+    pub fn check_server_options(&self, given: &[OsString]) -> Result<(), CliError> {
+        let is_address = |name: &str| match self.engine {
+            Engine::Postgres => ["listen-addresses", "port", "h", "i", "p"].contains(&name),
+            // MariaDB takes the beginning of a name for the whole.
+            Engine::Mariadb | Engine::Mysql => {
+                name.starts_with("bind") || ["port", "P", "admin-address"].contains(&name)
+            }
+        };
+        match options::parse(given).iter().find(|option| is_address(&option.name)) {
+            Some(option) => Err(CliError::usage(format!(
+                "the server's option {:?} would open a way past the endpoints: use --listen and --port before the `--`",
+                option.name
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// The options that each server behind the endpoints needs.
