@@ -68,8 +68,9 @@ impl BinaryLogReader {
 
     fn log_status(&self, writer: &mut ClientSession, limit: WaitLimit<'_>) -> Result<ResultRow, ReplicaFailure> {
         let status = writer.ask(self.either("SHOW MASTER STATUS;", "SHOW BINARY LOG STATUS;"), limit)?.pop();
-        let status =
-            status.ok_or_else(|| ReplicaFailure::refusal("the writer has no binary log: give it --log-bin"))?;
+        let status = status.ok_or_else(|| {
+            ReplicaFailure::refusal("the writer has no binary log: give it --log-bin and --sync-binlog=1")
+        })?;
         if status.text("Binlog_Do_DB")?.is_empty() && status.text("Binlog_Ignore_DB")?.is_empty() {
             return Ok(status);
         }
@@ -210,7 +211,7 @@ impl ReplicaRecipe for BinaryLogReader {
             let start = format!("RESET REPLICA ALL; CHANGE REPLICATION SOURCE TO {source}{rest}; START REPLICA;");
             return replica.ask(&start, limit).map(drop);
         }
-        // With this mode a table's `DATA DIRECTORY`, which has the writer's files, is ignored.
+        // With this mode replication stops at a table with `DATA DIRECTORY`, before it touches the writer's files there.
         let mode = "SET GLOBAL sql_mode = CONCAT(@@global.sql_mode, ',NO_DIR_IN_CREATE');";
         replica.ask(&format!("{mode} CHANGE MASTER TO {source}MASTER_USE_GTID = no; START SLAVE;"), limit)?;
         replica.ask(MARIADB_READ_ONLY, limit)?;

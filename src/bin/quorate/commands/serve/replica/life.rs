@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// The longest time until a replica is ready.
-const START_MAX: Duration = Duration::from_secs(120);
+const START_MAX: Duration = Duration::from_secs(300);
 /// The longest wait for the answer to a measurement.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// The pause between two looks at a server that starts.
@@ -57,7 +57,9 @@ pub fn live(
     let site = Site::mount(&fork)?;
     let launch = source.launch(&*recipe, order);
     let data = site.data(launch.kind);
-    let prepared = launch.prepare(&fork, &site).map_err(|e| ReplicaFailure::refusal(e.message))?;
+    // The mount is gone when the user reads of a file in it.
+    let refusal = |e: CliError| ReplicaFailure::refusal(e.message.replace(&format!("{}/", site.files().display()), ""));
+    let prepared = launch.prepare(&fork, &site).map_err(refusal)?;
     let script = format!(r#"cd "$0" && {}"#, recipe.script());
     output(launch.account.command(Path::new("sh")).args(["-c", &script]).arg(&data))?;
     let process = prepared.start()?;

@@ -6,7 +6,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::str::FromStr;
 use std::time::Instant;
 
@@ -57,7 +57,6 @@ pub fn rows(answer: &str) -> Vec<ResultRow> {
 pub struct ClientSession {
     program: PathBuf,
     child: Child,
-    input: ChildStdin,
     output: ChildStdout,
 }
 
@@ -67,14 +66,15 @@ impl ClientSession {
         let program = PathBuf::from(client.get_program());
         let piped = client.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = piped.spawn().map_err(at_path(&program))?;
-        let pipes = child.stdin.take().zip(child.stdout.take());
-        let (input, output) = pipes.ok_or_else(|| CliError::new(format!("{}: has no pipes", program.display())))?;
-        Ok(ClientSession { program, child, input, output })
+        let output =
+            child.stdout.take().ok_or_else(|| CliError::new(format!("{}: has no pipes", program.display())))?;
+        Ok(ClientSession { program, child, output })
     }
 
     /// Runs statements, of which at most one has rows. They must fit into a pipe.
     pub fn ask(&mut self, statements: &str, limit: WaitLimit<'_>) -> Result<Vec<ResultRow>, CliError> {
-        if self.input.write_all(format!("{statements}\n{}", LAST.0).as_bytes()).is_err() {
+        let question = format!("{statements}\n{}", LAST.0);
+        if self.child.stdin.as_mut().is_none_or(|input| input.write_all(question.as_bytes()).is_err()) {
             return Err(self.last_words());
         }
         let mut answer = Vec::new();
@@ -114,8 +114,11 @@ impl ClientSession {
         CliError::new(format!("{} failed: {}", self.program.display(), cause(&said)))
     }
 
+    /// The client gets a turn to say goodbye, without which the server logs a warning.
     fn end(&mut self) {
-        if let Err(e) = self.child.kill().and_then(|()| self.child.wait()) {
+        self.child.stdin = None;
+        let waited = self.read_more(&mut Vec::new());
+        if let Err(e) = self.child.kill().and_then(|()| self.child.wait()).and(waited) {
             warn(format!("{}: cannot be ended: {e}", self.program.display()));
         }
     }

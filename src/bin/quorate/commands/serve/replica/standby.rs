@@ -65,8 +65,10 @@ impl ReplicaRecipe for HotStandby {
         limit: WaitLimit<'_>,
         fork: &dyn Fn() -> Result<Store, CliError>,
     ) -> Result<Store, ReplicaFailure> {
-        let columns =
-            AS_THE_WRITER.iter().chain(&["wal_level"]).map(|name| format!("current_setting('{name}') {name}, "));
+        let columns = AS_THE_WRITER
+            .iter()
+            .chain(&["wal_level", "default_transaction_isolation"])
+            .map(|name| format!("current_setting('{name}') {name}, "));
         let buffers = "pg_size_bytes(current_setting('shared_buffers')) AS buffer_bytes";
         let settings = writer.row(&format!("SELECT {}{buffers};", columns.collect::<String>()), limit)?;
         if settings.text("wal_level")? == "minimal" || settings.text("max_wal_senders")? == "0" {
@@ -79,6 +81,9 @@ impl ReplicaRecipe for HotStandby {
         }
         self.of_writer
             .push(format!("--shared_buffers={}kB", self.order.buffer(settings.number("buffer_bytes")?) >> 10));
+        // A standby refuses every query at the level `serializable`.
+        let level = settings.text("default_transaction_isolation")?.replace("serializable", "repeatable read");
+        self.of_writer.push(format!("--default_transaction_isolation={level}"));
         self.position(writer, limit)?;
         // The replica replays all since the last checkpoint before it answers.
         writer.ask("CHECKPOINT;", limit)?;
@@ -112,8 +117,6 @@ impl ReplicaRecipe for HotStandby {
             "--recovery_target_timeline=latest",
             "--wal_receiver_create_temp_slot=off",
             "--wal_keep_size=0",
-            // A standby refuses every query at the level `serializable`.
-            "--default_transaction_isolation=read committed",
         ];
         let conninfo = format!("--primary_conninfo={} application_name={NAME}", self.conninfo);
         fixed.map(String::from).into_iter().chain(targets).chain([conninfo]).chain(self.of_writer.clone()).collect()
