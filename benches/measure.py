@@ -16,7 +16,7 @@ import sys
 import time
 from pathlib import Path
 
-from measuring import build, databases, disks, engines, failures, machine, mirrors, pages, results, volume
+from measuring import build, cluster, databases, disks, engines, failures, machine, mirrors, pages, results, volume
 from measuring.process import Failed, Runner
 from measuring.subject import Job, Sizes, Subject
 
@@ -24,8 +24,8 @@ from measuring.subject import Job, Sizes, Subject
 SUBJECTS = {
     subject.name: subject
     for subject in [
-        *[engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, failures.MEMBERS, failures.REPAIR],
-        *[failures.BACKUP, failures.SLOTS, volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
+        *[engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER, failures.MEMBERS],
+        *[failures.REPAIR, failures.BACKUP, failures.SLOTS, volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
         *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN],
     ]
 }

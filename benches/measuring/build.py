@@ -22,7 +22,7 @@ LIMIT = 3600
 # The arguments of `cargo build` for each package. One set of features serves the command and all benchmarks.
 PACKAGES = {
     "quorate": [
-        *["--target-dir", str(TARGET), "--features", "cli,sqlite,mount,encrypt-aws-lc,backup-s3"],
+        *["--target-dir", str(TARGET), "--features", "cli,sqlite,mount,serve,encrypt-aws-lc,backup-s3"],
         *["--bins", "--example=quorate_sqlite", "--bench=members", "--bench=backup", "--bench=sealed"],
     ],
     "peers": ["--target-dir", str(TARGET / "peers"), "--manifest-path", "benches/peers/Cargo.toml"],
