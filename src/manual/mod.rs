@@ -38,6 +38,7 @@ modules! {
     servers
     cluster
     endpoints
+    replicas
     logins
     production
     systemd
