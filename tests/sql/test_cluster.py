@@ -149,6 +149,14 @@ class Life(ClusterCase):
             self.assertEqual(answer.result(), "1")
         self.assertNotIn("server_down", conditions(volume))
 
+        server = serve.status()["server_pid"]
+        # This fails, because the mount is in use, but the mount answers no more.
+        subprocess.run(["umount", "--force", Path(serve.facts["data"]).parent.resolve()], capture_output=True)
+        with suppress(ProcessLookupError):
+            os.kill(server, signal.SIGKILL)
+        until(lambda: is_gone(server))
+        self.assertEqual(serve.sql("SELECT 1"), "1")
+
     def test_restarts_and_rewinds_are_pauses(self):
         volume = self.served_volume()
         run(QUORATE, "window", volume, "1h")

@@ -16,12 +16,14 @@ use std::time::Duration;
 const SETTLE: Duration = Duration::from_millis(200);
 /// A server that has not stopped after this time is killed.
 const STOP_MAX: Duration = Duration::from_secs(60);
+/// A start that takes longer counts as trouble. It goes on, because a recovery may take any time.
+pub const SLOW_START: Duration = Duration::from_secs(60);
 /// The pause after the second failure in a row. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A crash after a run of this length counts as the first in a row.
 const STEADY: Duration = Duration::from_secs(5);
-/// After this many failures in a row a standby gets its turn. It may have other programs or options.
+/// After each so many failures in a row a standby gets its turn. It may have other programs or options.
 const FAILURES_TO_HAND_OVER: u32 = 5;
 
 /// The settings that can change at any time.
@@ -101,6 +103,7 @@ pub enum ClusterAction {
     ReportFailure {
         is_final: bool,
     },
+    ReportSlowStart,
     Rewind,
     FreeMemory,
     StartReplica(u32),
@@ -122,7 +125,7 @@ pub struct ClusterRoutes {
 enum ClusterPhase {
     Standby,
     Down { until: Duration },
-    Starting,
+    Starting { slow_at: Option<Duration> },
     Running { since: Duration, stops_at: Option<Duration> },
     Stopping { kill_at: Option<Duration> },
     Asleep,
@@ -210,6 +213,7 @@ impl Decisions {
         let own = match self.phase {
             ClusterPhase::Down { until } if !self.reasons.any() => Some(until),
             ClusterPhase::Running { stops_at, .. } => stops_at.or(self.bedtime()),
+            ClusterPhase::Starting { slow_at } => slow_at,
             ClusterPhase::Stopping { kill_at } => kill_at,
             _ => None,
         };
@@ -228,7 +232,7 @@ impl Decisions {
     pub fn server_state(&self) -> ServerState {
         match self.phase {
             ClusterPhase::Down { .. } if !self.reasons.any() => ServerState::Failed,
-            ClusterPhase::Starting => ServerState::Starting,
+            ClusterPhase::Starting { .. } => ServerState::Starting,
             ClusterPhase::Running { stops_at: None, .. } => ServerState::Running,
             ClusterPhase::Running { .. } | ClusterPhase::Stopping { .. } | ClusterPhase::Down { .. } => {
                 ServerState::Stopping
@@ -269,7 +273,7 @@ impl Decisions {
             ClusterEvent::Rewind => self.reasons.rewind = true,
             ClusterEvent::Reloaded => self.replicas.renew_all(),
             ClusterEvent::Policy(policy) => self.policy = policy,
-            ClusterEvent::ServerReady if self.phase == ClusterPhase::Starting => {
+            ClusterEvent::ServerReady if matches!(self.phase, ClusterPhase::Starting { .. }) => {
                 self.phase = ClusterPhase::Running { since: now, stops_at: None };
                 self.is_new = false;
                 self.idle_since = None;
@@ -301,7 +305,7 @@ impl Decisions {
         self.reasons.sleep = false;
         self.reasons.exit |= self.is_new;
         actions.push(ClusterAction::ReportFailure { is_final: self.is_new });
-        if self.failures == FAILURES_TO_HAND_OVER && !self.reasons.any() {
+        if self.failures.is_multiple_of(FAILURES_TO_HAND_OVER) && !self.reasons.any() {
             actions.push(ClusterAction::HandOver);
         }
     }
@@ -331,11 +335,12 @@ impl Decisions {
                 self.reasons = StopReasons::default();
                 (ClusterAction::Take, Down { until: now })
             }
-            Starting | Running { .. } | Stopping { kill_at: Some(_) } if reasons.fence => {
+            Starting { .. } | Running { .. } | Stopping { kill_at: Some(_) } if reasons.fence => {
                 (ClusterAction::KillServer, Stopping { kill_at: None })
             }
             Stopping { kill_at: Some(at) } if now >= at => (ClusterAction::KillServer, Stopping { kill_at: None }),
-            Starting if reasons.any() => (ClusterAction::StopServer, stopping),
+            Starting { .. } if reasons.any() => (ClusterAction::StopServer, stopping),
+            Starting { slow_at: Some(at) } if now >= at => (ClusterAction::ReportSlowStart, Starting { slow_at: None }),
             Running { since, stops_at } if stops_at.is_some() != reasons.any() => {
                 return Some(Running { since, stops_at: reasons.any().then_some(now + SETTLE) });
             }
@@ -353,7 +358,7 @@ impl Decisions {
             Down { .. } if reasons.sleep && !reasons.restart => (ClusterAction::FreeMemory, Asleep),
             Down { until } if reasons.restart || now >= until => {
                 self.reasons = StopReasons::default();
-                (ClusterAction::StartServer, Starting)
+                (ClusterAction::StartServer, Starting { slow_at: Some(now + SLOW_START) })
             }
             _ => return None,
         };

@@ -27,6 +27,8 @@ use tenure::Tenure;
 const READY_PAUSE_MIN: Duration = Duration::from_millis(5);
 const READY_PAUSE_MAX: Duration = Duration::from_millis(200);
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
+/// The time for which the backup may hold up a standby.
+const SERVICES_PATIENCE: Duration = Duration::from_secs(1);
 
 pub enum KeeperOrder {
     Take(Volume, StatusSource),
@@ -172,19 +174,29 @@ impl KeeperThread {
                 let rewound = self.tenure().and_then(|tenure| tenure.rewind(view));
                 self.tell(KeeperNews::Rewound(rewound));
             }
-            KeeperOrder::HandOver => match self.tenure.as_ref().map(|tenure| tenure.volume.hand_over(HAND_OVER_MAX)) {
-                Some(Ok(_)) => note("a standby has got the volume, because the server fails here"),
-                Some(Err(HandOverError::NoHeir)) | None => (),
-                Some(Err(e)) => warn(e),
-            },
+            KeeperOrder::HandOver => self.tenure.iter().for_each(|t| hand_over(&t.volume, "the server fails here")),
             KeeperOrder::FreeMemory => self.tenure.iter().for_each(Tenure::free_memory),
             KeeperOrder::Release(endpoints) => {
                 drop(endpoints);
+                let volume = self.tenure.as_ref().map(|tenure| tenure.volume.clone());
                 let released = self.tenure.take().map_or(Ok(()), Tenure::release);
                 // Now the backup has all commits to ship.
-                self.services = None;
+                self.end_services(volume.filter(|volume| released.is_ok() && !volume.may_be_replaced()));
                 self.tell(KeeperNews::Released(released));
             }
+        }
+    }
+
+    /// Clients wait meanwhile. So if it takes long, a standby gets `volume`, and ships the rest.
+    fn end_services(&mut self, volume: Option<Volume>) {
+        let services = self.services.take();
+        let (ending, ended) = crossbeam_channel::bounded::<()>(0);
+        // Without a thread they end here.
+        spawn("services", move || drop((services, ending))).map(drop).unwrap_or_else(|e| warn(e.message));
+        if ended.recv_timeout(SERVICES_PATIENCE).is_err_and(|e| e.is_timeout()) {
+            volume.inspect(|volume| hand_over(volume, "the backup is slow to end"));
+            // It fails when they have ended.
+            let _ = ended.recv();
         }
     }
 
@@ -255,5 +267,13 @@ impl KeeperThread {
             Err(e) if starting.is_some() => self.failed_to_start(e),
             result => self.tell(KeeperNews::Ended(result)),
         }
+    }
+}
+
+fn hand_over(volume: &Volume, reason: &str) {
+    match volume.hand_over(HAND_OVER_MAX) {
+        Ok(_) => note(format!("a standby has got the volume, because {reason}")),
+        Err(HandOverError::NoHeir) => (),
+        Err(e) => warn(e),
     }
 }

@@ -110,7 +110,12 @@ impl ReplicaPlanner {
                 ReplicaState::Stopping => false,
                 _ if mode == ReplicaMode::StopAll || measured.own_bytes >= policy.reader_bytes => true,
                 // It has left the routes in an earlier step, so its count can only fall.
-                ReplicaState::Draining => measured.connections == 0,
+                ReplicaState::Draining if measured.connections == 0 => true,
+                // It may be cut off for good, and its sessions would read old rows for ever.
+                ReplicaState::Draining => {
+                    let limit = LAGGING_MAX.max(policy.reader_lag.saturating_mul(2));
+                    mode == ReplicaMode::Scale && measured.lag.is_some_and(|lag| lag > limit)
+                }
                 ReplicaState::Starting => self.wanted == 0,
                 _ => false,
             };

@@ -124,7 +124,7 @@ fn a_stop_works_in_every_phase() {
 }
 
 #[test]
-fn a_crashed_server_starts_at_once_and_then_with_pauses_and_a_standby_gets_one_turn() {
+fn a_crashed_server_starts_at_once_and_then_with_pauses_and_a_standby_gets_its_turns() {
     let mut table = Table::running(policy(0, 0, None));
     table.waits_until(None).rows(&[
         (9000, ServerEnded, &[hold(), FAILED, StartServer]),
@@ -138,12 +138,14 @@ fn a_crashed_server_starts_at_once_and_then_with_pauses_and_a_standby_gets_one_t
         (9700, ServerEnded, &[FAILED, HandOver]),
     ]);
     let mut now = 10_500;
-    for pause in [1600, 3200, 6400, 10_000, 10_000] {
+    for pause in [1600, 3200, 6400, 10_000] {
         table.waits_until(Some(now)).rows(&[(now, Look, &[StartServer]), (now, ServerEnded, &[FAILED])]);
         now += pause;
     }
     table.rows(&[
-        (now - 1, Restart, &[StartServer]),
+        (now, Look, &[StartServer]),
+        (now, ServerEnded, &[FAILED, HandOver]),
+        (now, Restart, &[StartServer]),
         (now, ServerReady, &[open(&[])]),
         (now + 5000, ServerEnded, &[hold(), FAILED, StartServer]),
     ]);
@@ -272,4 +274,18 @@ fn a_replica_that_fails_is_replaced_after_a_pause() {
     assert!(table.waits_until(Some(63_000)).decisions.lacks_replicas());
     table.rows(&[(4000, Policy(policy(0, 0, None)), &[])]);
     assert!(!table.waits_until(None).decisions.lacks_replicas());
+}
+
+#[test]
+fn a_replica_that_drains_and_is_cut_off_does_not_keep_its_sessions() {
+    let mut table = Table::running(policy(1, 1, None));
+    table.replica(1, 1, 60_000, 0).rows(&[(1, Policy(policy(0, 0, None)), &[open(&[])]), (2, Look, &[])]);
+    table.replica(1, 1, 60_001, 0).rows(&[(3, Look, &[StopReplica(1)])]);
+}
+
+#[test]
+fn a_slow_start_is_reported_once_and_goes_on() {
+    let mut table = Table::new(policy(0, 0, None));
+    table.rows(&[(0, Promoted, &[hold(), Take, StartServer])]).waits_until(Some(60_000));
+    table.rows(&[(60_000, Look, &[ReportSlowStart])]).waits_until(None).rows(&[(99_000, ServerReady, &[open(&[])])]);
 }

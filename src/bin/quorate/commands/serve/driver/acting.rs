@@ -5,7 +5,7 @@ use super::replicas::KeptReplica;
 use super::{ClusterDriver, WriterTerm};
 use crate::cli_error::CliError;
 use crate::commands::serve::control::ControlSocket;
-use crate::commands::serve::decisions::ClusterAction;
+use crate::commands::serve::decisions::{ClusterAction, SLOW_START};
 use crate::commands::serve::keeper::KeeperOrder;
 use crate::commands::serve::report::ServerState;
 use crate::commands::serve::requests::{self, ClusterAccess};
@@ -30,6 +30,12 @@ impl ClusterDriver {
             ClusterAction::StopServer => self.keeper.order(KeeperOrder::Stop),
             ClusterAction::KillServer => self.keeper.order(KeeperOrder::Kill),
             ClusterAction::ReportFailure { is_final } => self.report_failure(is_final),
+            ClusterAction::ReportSlowStart => {
+                let name = self.setup.kind.name;
+                let why = format!("{name} has been starting for over {} s: see its log", SLOW_START.as_secs());
+                warn(&why);
+                self.status.trouble = Some(why);
+            }
             ClusterAction::Rewind => self.rewind(),
             ClusterAction::FreeMemory => {
                 note("the servers sleep until the next connection");

@@ -50,6 +50,10 @@ impl ClusterDriver {
                  still has: raise that setting, or let sessions end sooner"
             ));
         }
+        let has_sessions = self.status.replicas.iter().any(|last| last.number == number && last.connections > 0);
+        if has_sessions && replica.live.lag().is_some_and(|lag| lag > self.decisions.policy().reader_lag) {
+            warn(format!("replica {number} does not follow the writer, and is stopped with its sessions"));
+        }
         replica.live.stop();
     }
 

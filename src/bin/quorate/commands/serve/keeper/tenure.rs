@@ -8,6 +8,7 @@ use crate::commands::serve::endpoint::{CertificateFiles, EndpointListeners, Endp
 use crate::commands::serve::plan::ServerChoice;
 use crate::commands::serve::replica;
 use crate::commands::serve::start::{OpenAddress, ServeSetup};
+use crate::commands::server::child::output;
 use crate::commands::server::kinds::Engine;
 use crate::commands::server::launch::{Launch, Role};
 use crate::commands::server::leftovers::fuse_mounts;
@@ -23,6 +24,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 
 /// After a crash the server replays the log since its last checkpoint, while clients wait. These keep that log short.
@@ -143,10 +145,15 @@ impl Tenure {
         Ok(self.prepared.insert((prepared, server)).clone())
     }
 
-    /// Mounts the store, unless it is mounted. Somebody may have removed the last mount by force.
+    /// Mounts the store, unless it is mounted. Somebody may have ended the last mount by force.
     fn mount(&mut self, store: &Store) -> Result<&Site, CliError> {
         let mounts = fuse_mounts()?;
-        let site = match self.site.take().filter(|site| mounts.iter().any(|mount| mount.at == site.files())) {
+        // The kernel never answers this from its cache.
+        let answers = |site: &Site| output(Command::new("stat").arg("-f").arg(site.files())).is_ok();
+        if !self.site.as_ref().is_none_or(|site| mounts.iter().any(|mount| mount.at == site.files()) && answers(site)) {
+            self.unmount().unwrap_or_else(|e| warn(e.message));
+        }
+        let site = match self.site.take() {
             Some(site) => site,
             None => {
                 // A new mount ends all others. So this process must not have been replaced while it was paused.
