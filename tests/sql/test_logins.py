@@ -283,6 +283,31 @@ class Logins(ClusterCase):
         self.stop(server)
         self.assertIn("cannot match samenet", run(*self.command(volume), status=1))
 
+    def test_secrets_beside_the_slots_let_a_lost_disk_be_repaired(self):
+        disks = [self.dir / name for name in "abc"]
+        for disk in disks:
+            disk.mkdir()
+        volume = self.volume(*disks)
+        server = self.serve(volume, password=False)
+        # Nor does a user's function run as the superuser who makes a token.
+        trap = "CREATE FUNCTION public.convert_from(bytea, text) RETURNS text LANGUAGE sql AS 'SELECT NULL'"
+        password = (disks[0] / "volume/password").read_text().strip()
+        self.assertEqual(ask("postgres", server.port(), password, f"{trap}; CREATE USER app IN ROLE quorate_token"), "")
+        token, _ = self.token(server)
+        self.stop(server)
+        run("rm", "-r", disks[0] / "volume/slot-0")
+        run(QUORATE, "repair", volume)
+        self.assertTrue(list((disks[0] / "volume/slot-0").glob("epoch-*")))
+        (disks[0] / "volume/token.key").unlink()
+        self.lets_in(self.serve(volume, password=False), token, user="app")
+
+    def test_a_password_that_the_server_refuses_is_not_shown(self):
+        volume = self.served_volume("mariadb")
+        run(QUORATE, "rm", volume, "mariadb/quorate.logins")
+        said = run(*self.command(volume, "mariadb", "--", "--plugin-load-add=simple_password_check"), status=1)
+        self.assertIn("cannot set up the logins", said)
+        self.assertNotIn(PASSWORD, said)
+
     def test_bad_input_is_refused(self):
         volume = self.served_volume("mariadb")
         self.assertIn("skip-grant-tables", run(*self.command(volume, "mariadb", "--", "--skip_grant_tables"), status=2))

@@ -10,10 +10,15 @@ const PGS_MAX: u64 = format::NUMBER_LIMIT / format::EXTENT;
 pub const NOTE: &str = "backup";
 pub const FENCE: &str = "fenced";
 pub const CONDITION: &str = "condition-";
+/// The secrets that the command `serve` keeps there. They end in `.new` while they are written.
+const SECRETS: [&str; 2] = ["password", "token.key"];
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
 pub fn is_beside_slots(name: &str) -> bool {
-    [NOTE, FENCE].contains(&name) || name.starts_with("lock-") || name.starts_with(CONDITION)
+    [NOTE, FENCE].contains(&name)
+        || name.starts_with("lock-")
+        || name.starts_with(CONDITION)
+        || SECRETS.contains(&name.trim_end_matches(".new"))
 }
 
 /// A file of a slot.

@@ -165,6 +165,8 @@ impl Logins {
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
             psql.env_remove(name);
         }
+        // Otherwise a user's function could stand in for one of the server's, and run as a superuser.
+        psql.env("PGOPTIONS", "--search_path=pg_catalog");
         psql.args(["-X", "-w", "-d"]).arg(self.conninfo(launch.port)? + " dbname=postgres");
         Ok(psql)
     }
@@ -174,9 +176,7 @@ impl Logins {
         let mut client = self.client(launch, data)?;
         match self.0.engine {
             Engine::Postgres => client.args(["-Aqt", "-F\t", "-v", "ON_ERROR_STOP=1"]),
-            // An error would repeat its statement, which may hold a secret.
-            Engine::Mariadb => client.args(["--batch", "--skip-column-names", "--loose-skip-print-query-on-error"]),
-            Engine::Mysql => client.args(["--batch", "--skip-column-names"]),
+            Engine::Mariadb | Engine::Mysql => client.args(["--batch", "--skip-column-names"]),
         };
         let end = Instant::now() + SQL_TIME_MAX;
         let is_late = || Instant::now() >= end;

@@ -39,6 +39,8 @@ pub fn client(launch: &Launch, options_file: &Path) -> Result<Command, CliError>
     let mut client = launch.account.command(&launch.programs.path(program)?);
     client.arg(format!("--defaults-file={}", options_file.display())).arg("--default-character-set=utf8mb4");
     client.env_remove("MYSQL_PWD").env_remove("MYSQL_HOST").env("MYSQL_TEST_LOGIN_FILE", "/nonexistent");
+    // An error would repeat its statement, which may hold a secret.
+    client.args((launch.kind.engine == Engine::Mariadb).then_some("--loose-skip-print-query-on-error"));
     Ok(client)
 }
 

@@ -11,11 +11,11 @@ use crate::commands::server::site::Site;
 use crate::context::note;
 use std::path::{Path, PathBuf};
 
-/// The first error ends the run, and no log or statistic gets the text of a statement.
+/// The first error ends the run, no user's function is found, and no log or statistic gets the text of a statement.
 const SINGLE_USER: &str = "--exit_on_error=on --default_transaction_read_only=off --synchronous_commit=local \
     --password_encryption=scram-sha-256 --log_destination=stderr --log_statement=none --log_error_verbosity=terse \
     --log_min_error_statement=panic --log_min_duration_statement=-1 --log_min_duration_sample=-1 \
-    --log_transaction_sample_rate=0 --log_checkpoints=off --pg_stat_statements.track=none";
+    --log_transaction_sample_rate=0 --log_checkpoints=off --pg_stat_statements.track=none --search_path=pg_catalog";
 /// It prints one line that holds `superuser=`, whether there is a password, and the name.
 const ASK: &str =
     "SELECT 'superuser=' || (rolpassword IS NOT NULL) || ' ' || rolname || '\t' FROM pg_authid WHERE oid = 10";

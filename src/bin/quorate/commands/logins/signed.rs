@@ -1,6 +1,6 @@
 //! The tokens of PostgreSQL. A token is the time of its end, and a signature of that time and the user.
 //!
-//! The key lies in a directory of the volume. So the next `serve` has it after a fail-over, and no backup or clone does.
+//! The key lies in the directories of the volume. So the next `serve` has it after a fail-over, and no backup or clone does.
 
 use super::files::create_secret_file;
 use super::password::{hex, random_secret};
@@ -14,7 +14,7 @@ const KEY: &str = "token.key";
 pub fn issue(directories: &[PathBuf], user: &str, expires: i64) -> Result<String, CliError> {
     let key = match keys(directories).next() {
         Some(key) => key,
-        None => random_secret().and_then(|key| create_secret_file(directories, KEY, &key).map(|_| key))?,
+        None => make_key(directories)?,
     };
     Ok(sign(&key, user.as_bytes(), expires))
 }
@@ -22,6 +22,14 @@ pub fn issue(directories: &[PathBuf], user: &str, expires: i64) -> Result<String
 /// Whether this is a token of the user that has not ended. The key is read each time, so removing it ends all tokens.
 pub fn is_valid(directories: &[PathBuf], user: &[u8], token: &[u8], now: i64) -> bool {
     keys(directories).any(|key| is_signed(&key, user, token, now))
+}
+
+/// Writes a new key into each directory that takes it, so that tokens outlast the loss of a disk.
+fn make_key(directories: &[PathBuf]) -> Result<String, CliError> {
+    let key = random_secret()?;
+    let written = directories.chunks(1).map(|directory| create_secret_file(directory, KEY, &key));
+    written.reduce(Result::or).transpose()?;
+    Ok(key)
 }
 
 /// A directory whose disk has failed has none.
