@@ -159,7 +159,7 @@ class Life(Case):
 
     def test_mariadb_stops_at_any_moment_and_its_past_has_its_options(self):
         volume = self.volume()
-        options = ["--", "--log-bin=bin", "--sync-binlog=1", "--lower-case-table-names=1"]
+        options = ["--", "--log-bin=bin", "--lower-case-table-names=1"]
 
         def stop_at(line):
             command = self.spawn(QUORATE, "mariadb", volume, "--port", free_port(), *options)
@@ -178,7 +178,7 @@ class Life(Case):
         until(lambda: int(mariadb(server, "SELECT count(*) FROM d.t")) > 100)
         run(QUORATE, "snapshot", volume, "busy")
         server.send_signal(signal.SIGHUP)
-        self.assertEqual(mariadb(server, "SELECT 1"), "1")
+        self.assertEqual(mariadb(server, "SELECT @@sync_binlog"), "1")
         self.stop(server)
         past = self.serve("mariadb", volume, "--at", "busy")
         self.assertEqual(mariadb(past, "SELECT @@log_bin; SELECT count(*) > 100 FROM D.T").split(), ["1", "1"])

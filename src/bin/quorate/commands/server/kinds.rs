@@ -116,7 +116,8 @@ pub const MARIADB: ServerKind = ServerKind {
     server: "mariadbd",
     options: "--no-defaults --datadir=DATA --port=PORT --bind-address=127.0.0.1 --socket=DATA/mariadb.sock \
               --pid-file=DATA/mariadb.pid",
-    defaults: "--character-set-server=utf8mb4 --innodb-doublewrite=0 --innodb-flush-method=O_DSYNC \
+    // With a binary log, recovery rolls back a commit that the log lacks. A kill of the command loses what is not flushed.
+    defaults: "--sync-binlog=1 --character-set-server=utf8mb4 --innodb-doublewrite=0 --innodb-flush-method=O_DSYNC \
                --innodb-flush-neighbors=0 --innodb-use-native-aio=0",
     in_copy: &["--skip-slave-start", "--rpl-semi-sync-master-enabled=OFF"],
     in_temporary: &["--loose-wsrep-on=OFF"],
