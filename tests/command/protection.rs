@@ -76,6 +76,8 @@ fn the_backup_is_protected() {
         !backup run DB file://DIR/bucket --once --anew
         !settings DB backup-keep=1d
         settings DB backup-keep=2d
+        settings DB backup=file://DIR/bucket
+        !settings DB backup=
         !backup stop DB",
     );
 }

@@ -109,6 +109,7 @@ fn damaged_settings_are_mended_or_reported_and_never_taken_for_none() {
     fails(&["drop", at, "t"], 1, &["settings cannot be read", "delete the file"]);
     let check = run(&["info", at, "--check"]);
     assert!(check.code == 1 && check.out.contains("settings cannot be read"), "{}", check.out);
+    ok(&["backup", "stop", at, "--destroy"]);
     files.iter().for_each(|file| fs::remove_file(file).unwrap());
     ok(&["drop", at, "t"]);
 }

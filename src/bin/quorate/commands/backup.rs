@@ -142,7 +142,8 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
         BucketCommand::Backup { what: BackupCommand::Stop { volume } } => {
             // A volume that is not there gets the usual error.
             ctx.open_reader(&volume)?;
-            if settings::read(ctx, &volume)?.get(Setting::Backup).is_some() {
+            // Without --destroy the protection has refused settings that cannot be read. `serve` does not start with them.
+            if settings::read(ctx, &volume).is_ok_and(|settings| settings.get(Setting::Backup).is_some()) {
                 let name = volume.to_argument();
                 return Err(CliError::new(format!(
                     "the volume's settings name a backup, which `serve` would start again: first run `quorate settings \

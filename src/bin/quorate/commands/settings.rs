@@ -6,7 +6,7 @@ pub mod values;
 #[cfg(feature = "serve")]
 mod watcher;
 
-pub use copies::{change, health, mend, read};
+pub use copies::{change, health, may_exist, mend, read};
 pub use values::{Setting, Settings};
 #[cfg(feature = "serve")]
 pub use watcher::{SettingsWatch, watch};

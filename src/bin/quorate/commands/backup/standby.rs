@@ -45,10 +45,10 @@ pub struct FollowArguments {
 pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError> {
     let FollowArguments { volume, from, once, poll, poll_max } = arguments;
     let (options, bucket) = (ctx.options.clone().poll(*poll, poll_max.unwrap_or(*poll)), bucket(from)?);
-    // New directories have no settings. A volume that cannot be read here cannot follow either.
-    if let Ok(health) = settings::health(ctx, volume)
-        && !health.upstream.is_some_and(|upstream| upstream.follows)
-    {
+    let is_standby =
+        || settings::health(ctx, volume).is_ok_and(|health| health.upstream.is_some_and(|from| from.follows));
+    // New directories have no settings to read.
+    if settings::may_exist(volume) && !is_standby() {
         Protection::read(ctx, volume)?.check("make it a standby, and discard the commits that the bucket lacks")?;
     }
     let is_stopped = signals::stop_flag()?;

@@ -78,6 +78,11 @@ pub fn change(
     Ok(record.settings)
 }
 
+/// Whether a slot in reach has a file of settings, good or not.
+pub fn may_exist(path: &VolumePath) -> bool {
+    look(path).iter().any(|copy| !matches!(copy, SettingsCopy::Away | SettingsCopy::Absent))
+}
+
 /// Whether a slot in reach lacks settings that another has.
 pub fn is_uneven(path: &VolumePath) -> bool {
     let copies = look(path);

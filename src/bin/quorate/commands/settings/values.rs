@@ -124,6 +124,9 @@ impl Settings {
         if self.is_on(Setting::Protection) && !new.is_on(Setting::Protection) {
             return Some("switch the protection off");
         }
+        if has_backup && self.get(Setting::Backup).is_some_and(|url| new.get(Setting::Backup) != Some(url)) {
+            return Some("end the backup to its present bucket");
+        }
         match [self, new].map(|settings| settings.time(Setting::BackupKeep)) {
             [Some(old), Some(new)] if new < old => Some("prune the backup to a shorter time"),
             // The bucket may be out of reach, and only it knows the time of the last run.
@@ -230,8 +233,13 @@ mod tests {
     #[test]
     fn less_protection_and_a_shorter_backup_are_losses() {
         let on = (Protection, "on");
+        let bucket = (Backup, "file:///a");
         let week = (BackupKeep, "7d");
-        let cases: [(&[_], &[_], bool, bool); 8] = [
+        let cases: [(&[_], &[_], bool, bool); 12] = [
+            (&[bucket], &[], true, true),
+            (&[bucket], &[(Backup, "file:///b")], true, true),
+            (&[bucket], &[], false, false),
+            (&[], &[bucket], true, false),
             (&[on], &[], false, true),
             (&[on], &[(Protection, "off")], false, true),
             (&[], &[on], true, false),
