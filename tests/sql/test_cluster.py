@@ -405,6 +405,8 @@ class FailOver(ClusterCase):
                 ledger.is_over = True
         stored = set(map(int, self.writer.sql("SELECT n FROM ledger.t").split()))
         self.assertEqual(set(ledger.acknowledged) - stored, set())
+        # Writers that were killed have left deferred copies to their successors.
+        until(lambda: "copies_incomplete" not in conditions(self.served))
         self.stop(self.standby)
         self.stop(self.writer)
         run(QUORATE, "verify", self.served)
