@@ -782,6 +782,9 @@ pub enum ForkError {
     /// The fork has named forks of its own.
     #[error("the fork {0:?} has forks of its own: remove them first")]
     HasForks(String),
+    /// The volume's keys were changed after this handle had read them. No fork was made.
+    #[error("the volume's keys were changed meanwhile, so no fork was made: open it again, and repeat the call")]
+    KeysChanged,
     /// A temporary volume or a scratch fork has no place for a named fork.
     #[error("the volume has no directories for a named fork: make a scratch fork")]
     NoDirectories,

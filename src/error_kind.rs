@@ -396,6 +396,7 @@ impl ForkError {
             Self::Close(_) => Unavailable,
             Self::Missing(_) => NotFound,
             Self::InUse(_) => Retry,
+            Self::KeysChanged => Reopen,
             Self::Name(_) | Self::Exists(_) | Self::HasForks(_) | Self::NoDirectories => Invalid,
         }
     }

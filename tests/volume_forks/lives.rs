@@ -164,7 +164,11 @@ fn forks_of_an_encrypted_volume_show_nothing_on_a_disk() {
             assert!(matches!(Volume::open(at.fork("named").unwrap(), &options()), Err(OpenError::Key(_))));
         }
         volume.remove_fork("named").unwrap();
+        let stale = Volume::open_read_only(at.clone(), &keyed).unwrap();
         volume.rekey(key(2)).unwrap();
+        let refused = stale.create_fork("late", None, &options().keys(key(2)));
+        assert!(matches!(refused, Err(quorate::ForkError::KeysChanged)), "{refused:?}");
+        assert!(volume.forks().len() == 1 && !at.fork("late").unwrap().paths()[0].exists());
         assert!(volume.compact(PATIENCE));
         assert_eq!([1, 2].map(|key| note(&scratch, key).unwrap()), ["parent", SECRET]);
     }

@@ -29,8 +29,10 @@ pub(crate) fn base_of(
         || refuse("it does not lie in its parent's directories; put it back, and name it by the parent".into());
     let parent = fork_places::parent_of(&azs.paths).ok_or_else(elsewhere)?;
     let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
-    // Before the pin is read, so that a removal sees the lock or this open sees the removal.
+    // A removal comes before both, and this open finds no pin; or after both, and it finds the fork in use.
+    let turn = DirectoryLocks::of_opening(present)?;
     let locks = DirectoryLocks::of_fork(present, geometry.volume)?;
+    drop(turn);
     let volume = open(&Placement::from(parent), &Options { branch: None, ..options.clone() }).map_err(|e| match e {
         OpenError::Key(_) => e,
         other => refuse(format!("its parent cannot be read: {other}")),

@@ -60,19 +60,30 @@ impl DirectoryLocks {
         Ok(locks)
     }
 
-    /// Waits until no other process creates or removes a fork of the volume.
+    /// Waits until no other process creates, removes or opens a named fork of the volume.
     pub fn of_change(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
+        DirectoryLocks::in_turn(parent.present(), File::try_lock)
+    }
+
+    /// Waits until no process creates or removes a fork of the volume.
+    pub fn of_opening(parent: [Option<&PathBuf>; 3]) -> Result<DirectoryLocks, OpenError> {
+        DirectoryLocks::in_turn(parent, File::try_lock_shared)
+    }
+
+    fn in_turn(
+        parent: [Option<&PathBuf>; 3],
+        try_lock: fn(&File) -> Result<(), TryLockError>,
+    ) -> Result<DirectoryLocks, OpenError> {
         let (mut locks, begun) = (DirectoryLocks::none(), Instant::now());
-        for az in parent.present().into_iter().flatten() {
+        for az in parent.into_iter().flatten() {
             let directory = File::open(az).map_err(io_at(az))?;
-            while let Err(e) = directory.try_lock() {
+            while let Err(e) = try_lock(&directory) {
                 match e {
                     TryLockError::WouldBlock if begun.elapsed() < TURN_MAX => {
                         std::thread::sleep(Duration::from_millis(10))
                     }
                     TryLockError::WouldBlock => {
-                        let why =
-                            "another process has been making or removing a fork for a minute; end it, or try again";
+                        let why = "another process has been busy with a fork for a minute; end it, or try again";
                         return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, why)));
                     }
                     TryLockError::Error(e) => return Err(io_at(az)(e)),

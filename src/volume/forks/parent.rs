@@ -10,6 +10,7 @@ use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::open::OpenVolume;
 use crate::error::{AskError, ForkError, HistoryError, NO_WRITES, OpenError};
+use crate::keys::KeyUse;
 use crate::options::Options;
 use crate::placement::Placement;
 use crate::states::Fork;
@@ -34,6 +35,7 @@ impl<'a> Parent<'a> {
     pub fn create(self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         let azs = self.azs()?;
         let place = Placement::from(azs.paths.clone()).fork(name)?;
+        let data_key = self.vault().list().map(|list| list.newest);
         let options = self.options_of_fork(azs)?;
         let _alone = DirectoryLocks::of_change(azs)?;
         if self.find(name)?.is_some() {
@@ -43,7 +45,14 @@ impl<'a> Parent<'a> {
         let made = fork_places::make(azs, &place).map_err(ForkError::from).and_then(|()| {
             let fork = OpenVolume::create_fork(&place, &options)?;
             fork.close(options.stall_max)?;
-            self.hold(ForkPin { id: fork.writer.geometry.volume, name: Some(name.into()) }, at)
+            let id = fork.writer.geometry.volume;
+            self.hold(ForkPin { id, name: Some(name.into()) }, at)?;
+            // Only the pin keeps the parent's keys from changing.
+            if self.data_key_now(azs)? != data_key {
+                self.release(id)?;
+                return Err(ForkError::KeysChanged);
+            }
+            Ok(())
         });
         if made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown) && matches!(self.find(name), Ok(None)) {
             // The first error is the one to tell.
@@ -65,7 +74,7 @@ impl<'a> Parent<'a> {
             if place.paths().iter().any(|az| fork_places::has_forks(az)) {
                 return Err(ForkError::HasForks(name.into()));
             }
-            self.with_writer(|volume| volume.handle.release_fork(id), |writer| writer.release_fork(id))?;
+            self.release(id)?;
         }
         let was_there = fork_places::delete(azs, &place)?;
         if was_there || pinned.is_some() { Ok(()) } else { Err(ForkError::Missing(name.into())) }
@@ -76,6 +85,21 @@ impl<'a> Parent<'a> {
             |volume| volume.hold_fork(fork.clone(), at.clone()),
             |writer| writer.hold_fork(&fork, at.clone()),
         )
+    }
+
+    fn release(self, id: Uuid) -> Result<(), ForkError> {
+        self.with_writer(|volume| volume.handle.release_fork(id), |writer| writer.release_fork(id))
+    }
+
+    fn data_key_now(self, azs: &Azs) -> Result<Option<KeyUse>, OpenError> {
+        let list = match self {
+            Parent::Here(_) => self.vault().list(),
+            Parent::Elsewhere(_, options) => {
+                let without_keys = options.clone().keys(None).caretaker(true);
+                Volume::open_read_only(Placement::from(azs.paths.clone()), &without_keys)?.inner.vault().list()
+            }
+        };
+        Ok(list.map(|list| list.newest))
     }
 
     fn azs(self) -> Result<&'a Azs, ForkError> {

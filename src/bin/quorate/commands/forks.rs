@@ -106,7 +106,8 @@ pub fn on_disks(path: &VolumePath) -> BTreeSet<String> {
 fn warn_of_unfinished(path: &VolumePath, forks: &[Fork]) {
     for name in on_disks(path).iter().filter(|name| !forks.iter().any(|fork| fork.name.as_ref() == Some(name))) {
         warn(format!(
-            "the fork {name} was not made or removed to the end: `quorate fork VOLUME {name} --remove` deletes it"
+            "the fork {name} cannot be opened, because it is unfinished or its state is of another history: \
+             `quorate fork VOLUME {name} --remove` deletes it"
         ));
     }
 }
