@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use quorate::Store;
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
@@ -45,11 +45,6 @@ impl Prepared {
         let to_remember = Mutex::new(to_remember);
         let store = store.clone();
         Ok(Prepared(Arc::new(Shared { launch, store, data, arguments, ping, to_remember, defaults, _tmpdir: tmpdir })))
-    }
-
-    /// The server's directory.
-    pub fn data(&self) -> &Path {
-        &self.0.data
     }
 
     /// The server's program with all of its options. It is ended when the thread that starts it ends.

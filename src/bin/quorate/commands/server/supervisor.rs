@@ -108,7 +108,7 @@ impl Server<'_> {
     fn run_once(&self, ctx: Context, wishes: &mut Option<Wishes>) -> Result<(), CliError> {
         let arguments = self.arguments;
         let cache = memory::cache(arguments.cache, 8);
-        let mut work = |ctx: &Context, store: &Store| {
+        let work = |ctx: &Context, store: &Store| {
             let wishes = match wishes {
                 Some(wishes) => wishes,
                 none => none.insert(Wishes::catch(false)?),
