@@ -39,6 +39,10 @@ const ACCEPTED: &str = "
     top a --count 2
     metrics a --listen 127.0.0.1:9187
     postgres a --replica
+    postgres a --bindir dir --password-file file
+    token a --user name --valid-for 1m
+    serve a --password-file file --tls-cert file --tls-key file --max-connections 9 --hold-timeout 1m --login-timeout 9s
+    serve a --tls-name name
     serve a --engine postgres --listen 127.0.0.1 --port 5432 --reader-port 5433 --readers 1..5 --sleep-after 5m
     serve a --user nobody --bindir dir --cache 1GiB --silent-after 2s
     cluster status a

@@ -16,7 +16,7 @@ from common import PATIENCE, QUORATE, Case, free_port, run, until
 
 PASSWORD = "a password for tests"
 # The directory of MySQL's programs, which Debian does not have.
-MYSQL = Path(os.environ.get("QUORATE_MYSQL", "/opt/mysql/bin"))
+MYSQL = Path(os.environ.get("QUORATE_MYSQL", "/var/cache/quorate-ci/mysql/bin"))
 
 
 class Serve(subprocess.Popen):

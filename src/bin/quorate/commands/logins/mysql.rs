@@ -6,7 +6,7 @@ use crate::cli_error::CliError;
 use crate::commands::server::Engine;
 use crate::commands::server::child::{output, output_unless};
 use crate::commands::server::launch::Launch;
-use crate::commands::server::process::Process;
+use crate::commands::server::process::ServerProcess;
 use crate::commands::server::site::Site;
 use crate::context::note;
 use std::path::Path;
@@ -101,7 +101,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), CliError> {
 }
 
 /// Waits a moment, and tells whether the server has ended.
-fn pause(setup: &LoginSetup<'_>, process: &mut Process) -> Result<Option<ExitStatus>, CliError> {
+fn pause(setup: &LoginSetup<'_>, process: &mut ServerProcess) -> Result<Option<ExitStatus>, CliError> {
     if (setup.is_stopped)() {
         return Err(CliError::new("the command was stopped"));
     }

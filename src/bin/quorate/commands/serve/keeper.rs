@@ -13,7 +13,7 @@ use super::server_log::ServerLog;
 use super::services::Services;
 use super::start::{ServeSetup, spawn};
 use crate::cli_error::CliError;
-use crate::commands::server::process::Process;
+use crate::commands::server::process::ServerProcess;
 use crate::context::{note, warn};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use quorate::{Backtrack, HandOverError, View, Volume};
@@ -97,7 +97,7 @@ impl Keeper {
 
 /// One life of the server.
 struct ServerRun {
-    process: Process,
+    process: ServerProcess,
     log: ServerLog,
     begun: Instant,
     /// What the driver gets once the server is ready.

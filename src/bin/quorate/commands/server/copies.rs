@@ -1,7 +1,7 @@
 //! Keeps the server of a copy apart from that of its origin.
 
 use super::kinds::ServerKind;
-use super::launch::{Launch, Role};
+use super::launch::{Launch, ServerRole};
 use super::outside::{PathRecord, check_files, named_paths, stored_paths};
 use super::records::{self, COPY, stored};
 use super::site::Site;
@@ -12,7 +12,7 @@ use std::ffi::OsString;
 
 /// Where a server's files come from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Origin {
+pub enum FileOrigin {
     /// This volume, or a base backup, which is meant to follow its source.
     Itself,
     /// Another volume, and no server has run on this one yet.
@@ -23,35 +23,35 @@ pub enum Origin {
     Temporary,
 }
 
-impl Origin {
-    pub fn of(store: &Store, kind: &ServerKind, role: Role) -> Result<Origin, CliError> {
+impl FileOrigin {
+    pub fn of(store: &Store, kind: &ServerKind, role: ServerRole) -> Result<FileOrigin, CliError> {
         let volume = store.volume().health().volume.to_string();
         let record = path_record(store, kind)?;
         let is_new_fork = store.volume().is_fork() && !record.names(&volume);
-        Ok(if role != Role::Own {
-            Origin::Temporary
+        Ok(if role != ServerRole::Own {
+            FileOrigin::Temporary
         } else if stored(store, kind, COPY)?.is_some_and(|named| named == volume.as_bytes()) {
-            Origin::Copy
+            FileOrigin::Copy
         } else if is_new_fork || record.is_new_copy(&volume) && stored(store, kind, "backup_label")?.is_none() {
-            Origin::NewCopy
+            FileOrigin::NewCopy
         } else {
-            Origin::Itself
+            FileOrigin::Itself
         })
     }
 
     /// The options that the user's outrank.
     pub fn options_before(self, kind: &ServerKind) -> impl Iterator<Item = &'static str> {
         let options = match self {
-            Origin::Itself => &[],
-            Origin::NewCopy | Origin::Copy => kind.in_copy,
-            Origin::Temporary => kind.temporary_defaults,
+            FileOrigin::Itself => &[],
+            FileOrigin::NewCopy | FileOrigin::Copy => kind.in_copy,
+            FileOrigin::Temporary => kind.temporary_defaults,
         };
         options.iter().copied()
     }
 
     /// The options that outrank the user's.
     pub fn options_after(self, kind: &ServerKind) -> impl Iterator<Item = &'static str> {
-        kind.in_copy.iter().chain(kind.in_temporary).copied().filter(move |_| self == Origin::Temporary)
+        kind.in_copy.iter().chain(kind.in_temporary).copied().filter(move |_| self == FileOrigin::Temporary)
     }
 }
 
@@ -65,7 +65,7 @@ pub fn keep_apart(
     launch: &Launch,
     store: &Store,
     site: &Site,
-    origin: Origin,
+    origin: FileOrigin,
     options: &[OsString],
     setting: impl Fn(&str) -> Option<String>,
 ) -> Result<(), CliError> {
@@ -73,13 +73,13 @@ pub fn keep_apart(
     let data = site.data(kind);
     let record = path_record(store, kind)?;
     let volume = store.volume().health().volume.to_string();
-    let is_temporary = origin == Origin::Temporary;
+    let is_temporary = origin == FileOrigin::Temporary;
     // A temporary copy overrules its stored settings.
     let mut named = if is_temporary { Vec::new() } else { stored_paths(kind.writing_settings, setting) };
     named.extend(named_paths(options));
     let keeps_logs = options.iter().any(|word| ["bin", "relay"].iter().any(|log| word.to_string_lossy().contains(log)));
     let mut checked = record.check_options(&volume, &named, is_temporary);
-    if is_temporary || origin == Origin::NewCopy || record.is_new_copy(&volume) {
+    if is_temporary || origin == FileOrigin::NewCopy || record.is_new_copy(&volume) {
         checked = checked.and_then(|()| check_files(site.files(), &data, keeps_logs));
     }
     if is_temporary {
@@ -93,12 +93,12 @@ pub fn keep_apart(
         remedy(COPY)
     );
     match origin {
-        Origin::NewCopy => {
+        FileOrigin::NewCopy => {
             records::replace(account, &data.join(COPY), &volume)?;
             warn(apart);
         }
-        Origin::Copy => note(apart),
-        Origin::Itself | Origin::Temporary => (),
+        FileOrigin::Copy => note(apart),
+        FileOrigin::Itself | FileOrigin::Temporary => (),
     }
     let new = record.with(&volume, &named);
     if new == record.0 { Ok(()) } else { records::replace(account, &data.join(PathRecord::FILE), &new) }

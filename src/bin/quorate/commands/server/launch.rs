@@ -2,7 +2,7 @@
 
 use super::account::Account;
 use super::child::{output, output_unless};
-use super::copies::{self, Origin};
+use super::copies::{self, FileOrigin};
 use super::kinds::{self, Engine, ServerKind};
 use super::process::Prepared;
 use super::programs::Programs;
@@ -18,7 +18,7 @@ use std::process::Command;
 
 /// What a server's files are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub enum ServerRole {
     /// Those of a volume that lasts.
     Own,
     /// A temporary copy. Its server takes the origin's options, and stays away from the origin's files and peers.
@@ -35,7 +35,7 @@ pub struct Launch {
     pub programs: Programs,
     /// On 127.0.0.1.
     pub port: u16,
-    pub role: Role,
+    pub role: ServerRole,
     /// The user's options.
     pub options: Vec<OsString>,
     /// Options of the form `--name=value`. The user's options and the server's stored settings outrank them.
@@ -48,7 +48,7 @@ pub struct Launch {
 
 impl Launch {
     /// Without any options.
-    pub fn new(kind: &'static ServerKind, account: Account, programs: Programs, port: u16, role: Role) -> Launch {
+    pub fn new(kind: &'static ServerKind, account: Account, programs: Programs, port: u16, role: ServerRole) -> Launch {
         let [defaults, required] = Default::default();
         Launch { kind, account, programs, port, role, options: Vec::new(), defaults, required, environment: Vec::new() }
     }
@@ -99,10 +99,10 @@ impl Launch {
         let kind = self.kind;
         let data = site.data(kind);
         self.own_files(site)?;
-        let origin = Origin::of(store, kind, self.role)?;
+        let origin = FileOrigin::of(store, kind, self.role)?;
         let remembered = records::remembered_options(store, kind)?;
         let of_user = match origin {
-            Origin::Itself => self.options.clone(),
+            FileOrigin::Itself => self.options.clone(),
             _ => options::inherited(&remembered, &self.options),
         };
         let place: Vec<String> = kinds::arguments(kind.options, &data, self.port).collect();
@@ -120,17 +120,17 @@ impl Launch {
         let setting = |name: &str| (kind.engine == Engine::Postgres).then(|| ask(&place, name)).flatten();
         if let Some(block_size) = setting("block_size").and_then(|size| size.parse().ok())
             && !site.cache_postgres(block_size)
-            && self.role == Role::Own
+            && self.role == ServerRole::Own
         {
             note("the kernel caches no tables: that needs Linux 6.18.3 or later, or a recent 6.6 or 6.12");
         }
         copies::keep_apart(self, store, site, origin, &of_user, setting)?;
-        if self.role == Role::Own && kind.engine == Engine::Postgres {
+        if self.role == ServerRole::Own && kind.engine == Engine::Postgres {
             let place_words: Vec<OsString> = place[2..].iter().map(OsString::from).collect();
             let given: Vec<OsString> = of_user.iter().cloned().chain(last.iter().map(OsString::from)).collect();
             warn_of_overruled(&options::left_out(&place_words, &given), |name| ask(&place[..2], name));
         }
-        if self.role == Role::Own
+        if self.role == ServerRole::Own
             && kind.engine != Engine::Postgres
             && records::stored(store, kind, "my.cnf")?.is_some()
         {
@@ -142,16 +142,16 @@ impl Launch {
         let mut arguments: Vec<OsString> = place.iter().chain(&defaults).map(OsString::from).collect();
         arguments.extend(buffers::options(kind, &chosen, setting).into_iter().map(OsString::from));
         arguments.extend(origin.options_before(kind).map(OsString::from));
-        arguments.extend((self.role == Role::ReadOnly).then(|| kind.read_only.into()));
+        arguments.extend((self.role == ServerRole::ReadOnly).then(|| kind.read_only.into()));
         arguments.extend(of_user.iter().cloned());
         arguments.extend(origin.options_after(kind).map(OsString::from));
-        let tmpdir = (self.role != Role::Own && kind.sweeps_tmpdir)
+        let tmpdir = (self.role != ServerRole::Own && kind.sweeps_tmpdir)
             .then(|| self.own_tmpdir(store, site, &of_user))
             .transpose()?;
         arguments.extend(tmpdir.iter().map(|own| format!("--tmpdir={}", own.0.display()).into()));
         arguments.extend(last.iter().map(OsString::from));
 
-        let to_remember = (self.role == Role::Own).then(|| self.to_remember(&of_user, &remembered));
+        let to_remember = (self.role == ServerRole::Own).then(|| self.to_remember(&of_user, &remembered));
         let to_remember = to_remember.filter(|new| *new != remembered);
         Prepared::new(self.clone(), store, data, arguments, to_remember, (file, tmpdir))
     }

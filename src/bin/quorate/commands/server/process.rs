@@ -17,9 +17,9 @@ use std::sync::Arc;
 
 /// A server that can be started, again and again. Drop it and its processes before their mount.
 #[derive(Clone)]
-pub struct Prepared(Arc<Shared>);
+pub struct Prepared(Arc<ServerStart>);
 
-struct Shared {
+struct ServerStart {
     launch: Launch,
     store: Store,
     data: PathBuf,
@@ -44,7 +44,16 @@ impl Prepared {
         let ping = launch.kind.ping.map(|program| launch.programs.path(program)).transpose()?;
         let to_remember = Mutex::new(to_remember);
         let store = store.clone();
-        Ok(Prepared(Arc::new(Shared { launch, store, data, arguments, ping, to_remember, defaults, _tmpdir: tmpdir })))
+        Ok(Prepared(Arc::new(ServerStart {
+            launch,
+            store,
+            data,
+            arguments,
+            ping,
+            to_remember,
+            defaults,
+            _tmpdir: tmpdir,
+        })))
     }
 
     /// The server's program with all of its options. It is ended when the thread that starts it ends.
@@ -70,16 +79,16 @@ impl Prepared {
     }
 
     /// Starts the server. It is ended when this thread ends.
-    pub fn start(&self) -> Result<Process, CliError> {
+    pub fn start(&self) -> Result<ServerProcess, CliError> {
         self.start_with(Stdio::inherit())
     }
 
     /// The same with another place for its log.
-    pub fn start_with(&self, stderr: Stdio) -> Result<Process, CliError> {
+    pub fn start_with(&self, stderr: Stdio) -> Result<ServerProcess, CliError> {
         let old_lock = self.lock_file()?;
         self.clear()?;
         let child = self.command().stderr(stderr).spawn().map_err(at_path(self.0.launch.programs.server()))?;
-        Ok(Process { prepared: self.clone(), child, old_lock, was_ready: false })
+        Ok(ServerProcess { prepared: self.clone(), child, old_lock, was_ready: false })
     }
 
     fn lock_file(&self) -> Result<Option<Vec<u8>>, CliError> {
@@ -88,7 +97,7 @@ impl Prepared {
 }
 
 /// A running server. Dropping it kills it.
-pub struct Process {
+pub struct ServerProcess {
     prepared: Prepared,
     child: Child,
     /// The lock file of the PostgreSQL before it, which the store may show for a moment more.
@@ -96,7 +105,7 @@ pub struct Process {
     was_ready: bool,
 }
 
-impl Process {
+impl ServerProcess {
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -110,7 +119,7 @@ impl Process {
     pub fn is_ready(&mut self) -> bool {
         if !self.was_ready && self.answers() {
             self.was_ready = true;
-            let Shared { launch, data, to_remember, .. } = &*self.prepared.0;
+            let ServerStart { launch, data, to_remember, .. } = &*self.prepared.0;
             if let Some(options) = to_remember.lock().take() {
                 let remembered = records::remember_options(&launch.account, data, &options);
                 remembered.unwrap_or_else(|e| warn(format!("the server's options are not remembered: {}", e.message)));
@@ -120,7 +129,7 @@ impl Process {
     }
 
     fn answers(&self) -> bool {
-        let Shared { launch, arguments, ping, data, .. } = &*self.prepared.0;
+        let ServerStart { launch, arguments, ping, data, .. } = &*self.prepared.0;
         let Some(ping) = ping else {
             // If the store cannot be read, the server ends.
             let lock = self.prepared.lock_file().ok().filter(|lock| *lock != self.old_lock).flatten();
@@ -180,13 +189,13 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
         self.kill().unwrap_or_else(|e| warn(e.message));
     }
 }
 
-impl Drop for Shared {
+impl Drop for ServerStart {
     fn drop(&mut self) {
         self.defaults.iter().for_each(DefaultsFile::warn_if_changed);
     }

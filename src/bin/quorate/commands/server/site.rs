@@ -20,12 +20,12 @@ const TRIES_MAX: usize = 10;
 /// A mounted store. Dropping it unmounts, and removes its directories.
 pub struct Site {
     mount: Mount,
-    place: Place,
+    place: MountPlace,
 }
 
 /// A mount point, in the directory of its volume. Each process has its own: one that was paused and fenced must not reach
 /// the files or the server of the next writer by their path.
-struct Place {
+struct MountPlace {
     home: PathBuf,
     at: PathBuf,
     /// A shared lock on `home`. It tells [`sweep`] that a process uses it, and the cleaners of /tmp, too.
@@ -37,7 +37,7 @@ impl Site {
     pub fn mount(store: &Store) -> Result<Site, CliError> {
         sweep();
         end_mounts_of(store)?;
-        let place = Place::take(&store.volume().health().volume.to_string())?;
+        let place = MountPlace::take(&store.volume().health().volume.to_string())?;
         let mount = Mount::new(store, &place.at, |notice| {
             if let Notice::Failed(_) | Notice::NotCommitted(_) | Notice::PartOfPage = notice {
                 warn(notice);
@@ -93,14 +93,14 @@ fn make(directory: &Path) -> Result<(), CliError> {
     }
 }
 
-impl Place {
-    fn take(volume: &str) -> Result<Place, CliError> {
+impl MountPlace {
+    fn take(volume: &str) -> Result<MountPlace, CliError> {
         let home = PathBuf::from(home_prefix() + volume);
         let mut locks = (0..TRIES_MAX).filter_map(|_| lock(&home).transpose());
         let not_own = || CliError::new(format!("{}: is not a directory of this user; remove it", home.display()));
         let lock = locks.next().ok_or_else(not_own)??;
         fs::set_permissions(&home, Permissions::from_mode(0o755)).map_err(at_path(&home))?;
-        let place = Place { at: home.join(format!("{LINK}-{}", std::process::id())), home, lock };
+        let place = MountPlace { at: home.join(format!("{LINK}-{}", std::process::id())), home, lock };
         make(&place.at)?;
         place.link()?;
         Ok(place)
@@ -127,7 +127,7 @@ fn lock(home: &Path) -> Result<Option<File>, CliError> {
     Ok((is_own(home) && home.metadata().is_ok_and(|found| found.ino() == inode)).then_some(lock))
 }
 
-impl Drop for Place {
+impl Drop for MountPlace {
     fn drop(&mut self) {
         let own = format!("{}.", std::process::id());
         let is_last = self.lock.try_lock().is_ok();

@@ -2,8 +2,8 @@
 
 use super::account::Account;
 use super::kinds::{MARIADB, POSTGRES, ServerKind};
-use super::launch::{Launch, Role};
-use super::process::Process;
+use super::launch::{Launch, ServerRole};
+use super::process::ServerProcess;
 use super::programs::Programs;
 use super::site::{self, Site};
 use super::{ServerArguments, ServerCommand};
@@ -97,11 +97,11 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
 }
 
 impl Server<'_> {
-    fn role(&self) -> Role {
+    fn role(&self) -> ServerRole {
         match self.arguments {
-            ServerArguments { replica: true, .. } => Role::ReadOnly,
-            ServerArguments { at: Some(_), .. } => Role::Temporary,
-            _ => Role::Own,
+            ServerArguments { replica: true, .. } => ServerRole::ReadOnly,
+            ServerArguments { at: Some(_), .. } => ServerRole::Temporary,
+            _ => ServerRole::Own,
         }
     }
 
@@ -113,7 +113,7 @@ impl Server<'_> {
                 Some(wishes) => wishes,
                 none => none.insert(Wishes::catch(false)?),
             };
-            if store.volume().health().history.window.is_none() && self.role() == Role::Own {
+            if store.volume().health().history.window.is_none() && self.role() == ServerRole::Own {
                 note("the volume keeps no past states but snapshots: `quorate window` lets --at name a time");
             }
             let site = Site::mount(store)?;
@@ -121,7 +121,7 @@ impl Server<'_> {
             served.and(site.unmount())
         };
         match self.role() {
-            Role::Own => with_store(ctx, &arguments.volume, cache, work),
+            ServerRole::Own => with_store(ctx, &arguments.volume, cache, work),
             _ => work(&ctx, &ctx.scratch_fork(&arguments.volume, arguments.at.as_deref(), cache)?),
         }
     }
@@ -131,7 +131,7 @@ impl Server<'_> {
         let programs = Programs::choose(kind, arguments.bindir.as_deref(), store)?;
         let mut launch = Launch::new(kind, self.account.clone(), programs, port, self.role());
         launch.options = arguments.options.clone();
-        if launch.role != Role::Own && launch.owner_of_files(site).is_none() {
+        if launch.role != ServerRole::Own && launch.owner_of_files(site).is_none() {
             return Err(CliError::new(match &arguments.at {
                 Some(at) => format!("the state {at} has no files of {}: name a later one", kind.name),
                 None => format!("the volume has no files of {}: run it without --replica first", kind.name),
@@ -156,7 +156,7 @@ impl Server<'_> {
     }
 
     /// Waits until the server has ended. Calls `ready` when it answers. One signal stops it, and a second one kills it.
-    fn watch(&self, process: &mut Process, wishes: &Wishes, ready: impl FnOnce()) -> Result<(), CliError> {
+    fn watch(&self, process: &mut ServerProcess, wishes: &Wishes, ready: impl FnOnce()) -> Result<(), CliError> {
         let name = self.kind.name;
         let mut ready = Some(ready);
         let mut is_stopping = false;

@@ -93,7 +93,7 @@ pub struct CrewProcess {
 }
 
 /// The settings with which each process starts.
-pub struct Launch {
+pub struct NodeLaunch {
     pub features: RoundFeatures,
     /// The volume that is written, and its standby.
     pub volumes: [VolumePath; 2],
@@ -105,7 +105,7 @@ pub struct Launch {
     pub logs: PathBuf,
 }
 
-impl Launch {
+impl NodeLaunch {
     /// This program with the round's global options, but for the keys.
     pub fn without_keys(&self) -> Command {
         // That name stays valid when the program's file is replaced.
@@ -179,7 +179,7 @@ impl Launch {
 }
 
 pub struct Crew {
-    pub launch: Launch,
+    pub launch: NodeLaunch,
     pub duties: Vec<Duty>,
     pub running: BTreeMap<Duty, CrewProcess>,
     board: Arc<Switchboard>,
@@ -190,7 +190,7 @@ pub struct Crew {
 }
 
 impl Crew {
-    pub fn new(launch: Launch, board: Arc<Switchboard>) -> Crew {
+    pub fn new(launch: NodeLaunch, board: Arc<Switchboard>) -> Crew {
         let duties = Duty::all_of(&launch.features);
         let down = BTreeMap::from([(Duty::Standby, Downtime::Operation)]);
         Crew { launch, duties, running: BTreeMap::new(), board, down, started: BTreeMap::new(), ended: Vec::new() }

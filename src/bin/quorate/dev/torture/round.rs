@@ -1,7 +1,7 @@
 //! One round of the torture test: a new volume, its processes and clients, and the episodes of a plan.
 
 use super::clients::{ClientThreads, Switchboard};
-use super::crew::{Crew, Downtime, Duty, Launch, TiedChild};
+use super::crew::{Crew, Downtime, Duty, NodeLaunch, TiedChild};
 use super::faults::OngoingFault;
 use super::grounds::Grounds;
 use super::mount_client::{MOUNT_POINT, MountThread};
@@ -86,7 +86,7 @@ impl<'t> TortureRound<'t> {
         time_line: &'t mut TimeLine,
     ) -> Result<TortureRound<'t>, Halt> {
         let mut random = Xorshift::new(!seed);
-        let launch = Launch {
+        let launch = NodeLaunch {
             features,
             volumes: [grounds.volume(0), grounds.volume(1)],
             url: Bucket::directory(grounds.bucket()).map_err(CliError::new)?.name().into(),

@@ -10,7 +10,7 @@ use crate::commands::serve::replica;
 use crate::commands::serve::start::{OpenAddress, ServeSetup};
 use crate::commands::server::child::output;
 use crate::commands::server::kinds::Engine;
-use crate::commands::server::launch::{Launch, Role};
+use crate::commands::server::launch::{Launch, ServerRole};
 use crate::commands::server::leftovers::fuse_mounts;
 use crate::commands::server::process::Prepared;
 use crate::commands::server::programs::Programs;
@@ -118,7 +118,8 @@ impl Tenure {
         let store = self.store()?;
         let programs = Programs::choose(setup.kind, choice.bindir.as_deref(), &store)?;
         let port = self.port.take().map_or_else(reserve_port, Ok)?;
-        let mut launch = Launch::new(setup.kind, setup.account.clone(), programs, self.port.insert(port).0, Role::Own);
+        let mut launch =
+            Launch::new(setup.kind, setup.account.clone(), programs, self.port.insert(port).0, ServerRole::Own);
         launch.options = choice.options.clone();
         launch.environment.extend(OF_SYSTEMD.map(|name| (name, None)));
         let of_tls = self.certificate.iter().flat_map(|files| setup.endpoint_config.server_options(files));

@@ -8,7 +8,7 @@ use super::source::ReplicaSource;
 use crate::cli_error::CliError;
 use crate::commands::server::child::output;
 use crate::commands::server::launch::Launch;
-use crate::commands::server::process::Process;
+use crate::commands::server::process::ServerProcess;
 use crate::commands::server::site::Site;
 use crossbeam_channel::Receiver;
 use parking_lot::Mutex;
@@ -83,7 +83,7 @@ struct RunningReplica<'a> {
     data: PathBuf,
     fork: &'a Store,
     session: Option<ClientSession>,
-    process: Process,
+    process: ServerProcess,
 }
 
 impl RunningReplica<'_> {

@@ -9,7 +9,7 @@ use super::standby::HotStandby;
 use crate::cli_error::CliError;
 use crate::commands::logins::cluster::Logins;
 use crate::commands::server::kinds::Engine;
-use crate::commands::server::launch::{Launch, Role};
+use crate::commands::server::launch::{Launch, ServerRole};
 use crate::commands::server::outside::{PathRecord, named_paths};
 use crate::context::warn;
 use parking_lot::Mutex;
@@ -79,7 +79,8 @@ impl ReplicaSource {
 
     /// How the replica's server runs. It takes those of the user's options that two servers can share from its files.
     pub(super) fn launch(&self, recipe: &dyn ReplicaRecipe, order: ReplicaOrder) -> Launch {
-        let mut launch = Launch { port: order.port, role: Role::Temporary, options: Vec::new(), ..self.launch.clone() };
+        let mut launch =
+            Launch { port: order.port, role: ServerRole::Temporary, options: Vec::new(), ..self.launch.clone() };
         self.logins.equip(&mut launch);
         launch.defaults.extend(recipe.defaults());
         launch.required.extend(recipe.required());
