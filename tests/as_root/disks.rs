@@ -59,9 +59,15 @@ fn a_full_az_does_not_stall_commits() {
             put(&volume, PageId::ROOT, n).unwrap().wait().unwrap();
             slowest = slowest.max(t.elapsed());
         }
-        let health = volume.health();
         println!("2000 commits in {:?}, slowest {slowest:?}", begun.elapsed());
         assert!(slowest < common::AT_ONCE, "{slowest:?}");
+        // A slot that has just freed its old log has that space, until more commits have used it up.
+        let deadline = Instant::now() + common::PATIENCE;
+        let mut health = volume.health();
+        while health.slots.iter().any(|s| s.slot.az() == 1 && !s.full) && Instant::now() < deadline {
+            put(&volume, PageId::ROOT, 2000).unwrap().wait().unwrap();
+            health = volume.health();
+        }
         for s in &health.slots {
             let full = s.slot.az() == 1;
             assert_eq!(s.full, full, "{s:?}");

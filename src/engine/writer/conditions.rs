@@ -234,7 +234,7 @@ fn facts_of(w: &Writer) -> (Facts, Option<Lsn>) {
     let why_away = |slot| engine.away(slot).map(|away| engine.fault(slot).unwrap_or_else(|| away.to_string()));
     let mut facts = Facts {
         unusable: Slot::ALL.into_iter().filter_map(|slot| Some((slot, why_away(slot)?))).collect(),
-        full: engine.full().iter().collect(),
+        full: engine.seen_full().iter().collect(),
         has_gaps: engine.quorum().live().iter().any(|slot| !engine.quorum().gaps(slot).is_empty()),
         repair: engine.repair_health(),
         is_held: true,

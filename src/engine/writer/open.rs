@@ -641,7 +641,7 @@ impl OpenVolume {
                 fault: engine.fault(slot),
                 scl: engine.quorum().cursor(slot),
                 gaps: engine.quorum().gaps(slot),
-                full: engine.full().contains(slot),
+                full: engine.seen_full().contains(slot),
                 write_calls: count(|m| &m.writes),
                 bytes_written: count(|m| &m.bytes_written),
                 bytes_read: count(|m| &m.bytes_read),

@@ -32,6 +32,8 @@ pub struct Replica {
     pub fault: Option<String>,
     /// The last allocation found no space.
     pub full: bool,
+    /// It was full, has punched holes since, and no allocation has shown yet whether they help.
+    pub may_be_full: bool,
     /// Bytes of space that one job allocates at most. They shrink on a disk that fills up, so that its last space is
     /// used, too.
     pub allocation: u64,
@@ -64,6 +66,7 @@ impl Replica {
             jobs: [false; JobKind::COUNT],
             fault: None,
             full: false,
+            may_be_full: false,
             allocation: ALLOCATION_MAX,
             merged: false,
             has_old_epochs: false,

@@ -113,6 +113,11 @@ impl Replicator {
     pub fn full(&self) -> SlotSet {
         self.replicas.full()
     }
+
+    /// The full slots, for the health and the conditions.
+    pub fn seen_full(&self) -> SlotSet {
+        self.space.seen_full(&self.replicas)
+    }
 }
 
 /// Superblocks.

@@ -128,6 +128,13 @@ impl SpaceAhead {
         }
     }
 
+    /// The slots that users are told are full. One that is asked again counts until it has got space.
+    pub fn seen_full(&self, replicas: &ReplicaSet) -> SlotSet {
+        let is_asked_again =
+            |slot: Slot| replicas[slot].may_be_full && replicas.quorum.allocated_to(slot) < self.target;
+        Slot::ALL.into_iter().filter(|slot| replicas[*slot].full || is_asked_again(*slot)).collect()
+    }
+
     /// A slot's disk had less space than it was asked for. It is asked again for half, and no slot goes further ahead
     /// than all can. False: there is no less to ask for, and the slot is full.
     pub fn ask_for_less(&mut self, slot: Slot, replicas: &mut ReplicaSet) -> bool {
@@ -164,7 +171,8 @@ impl ReplicaSet {
     /// The slot has punched holes, so its disk may have space again. Both slots of the disk are asked at once.
     pub fn gave_space_back(&mut self, slot: Slot) {
         for beside in self.quorum.live().iter().filter(|other| other.az() == slot.az()) {
-            self[beside].full = false;
+            let replica = &mut self[beside];
+            replica.may_be_full |= std::mem::take(&mut replica.full);
         }
     }
 
@@ -172,6 +180,7 @@ impl ReplicaSet {
     pub fn allocated(&mut self, slot: Slot, to: Lsn) {
         let replica = &mut self[slot];
         replica.full = false;
+        replica.may_be_full = false;
         replica.allocation = (replica.allocation * 2).min(ALLOCATION_MAX);
         self.quorum.allocated(slot, to);
         self.publish_space();
