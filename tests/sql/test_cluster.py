@@ -421,6 +421,17 @@ class FailOver(ClusterCase):
     def test_mysql(self):
         self.keep_ledger("mysql", 5)
 
+    def test_a_standby_cannot_move_the_endpoints_by_a_flag(self):
+        volume = self.served_volume()
+        self.serve(volume, "postgres", "--reader-port", free_port(), "--readers", 0, *SMALL)
+        settings = run(QUORATE, "settings", volume)
+        for flag, value in [("--port", free_port()), ("--reader-port", free_port()), ("--listen", "127.0.0.2")]:
+            self.assertIn("its standby cannot have", run(QUORATE, "serve", volume, flag, value, status=2))
+        self.assertEqual(run(QUORATE, "settings", volume), settings)
+        port = free_port()
+        run(QUORATE, "settings", volume, f"port={port}")
+        self.assertEqual(self.serve(volume, "postgres", "--port", port, *SMALL).facts["role"], "standby")
+
     def test_a_standby_that_cannot_start_its_server_gives_the_volume_back(self):
         volume = self.served_volume()
         good = self.serve(volume, "postgres", *SMALL)

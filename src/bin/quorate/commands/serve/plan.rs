@@ -96,6 +96,22 @@ pub fn addresses(settings: &Settings, engine: Engine) -> (SocketAddr, Option<Soc
     (writer, settings.parsed(Setting::ReaderPort).map(|port| SocketAddr::new(ip, port)))
 }
 
+/// Refuses flags that would make a standby listen elsewhere than the writer at `theirs`. They would be stored, so clients
+/// would lose their address at the next fail-over or start.
+pub fn check_standby(stored: &Settings, chosen: &Settings, engine: Engine, theirs: &str) -> Result<(), CliError> {
+    let (writer, reader) = addresses(chosen, engine);
+    let (stored_writer, stored_reader) = addresses(stored, engine);
+    let (ours, theirs) = match stored_reader.zip(reader) {
+        _ if writer != stored_writer && !theirs.ends_with(&format!("//{writer}")) => (writer, theirs.to_string()),
+        Some((stored, reader)) if stored.port() != reader.port() => (reader, stored.to_string()),
+        _ => return Ok(()),
+    };
+    Err(CliError::usage(format!(
+        "another `quorate serve` has the endpoint {theirs}, so its standby cannot have {ours}: leave --listen, --port and \
+         --reader-port out, or change them with `quorate settings` first"
+    )))
+}
+
 pub fn endpoint_arguments(settings: &Settings, given: &EndpointArguments) -> Result<EndpointArguments, CliError> {
     let tls_cert: Option<PathBuf> = settings.parsed(Setting::TlsCert);
     let tls_key: Option<PathBuf> = settings.parsed(Setting::TlsKey);

@@ -65,7 +65,7 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     let mut chosen = stored.clone();
     plan::enter_flags(arguments, &mut chosen)?;
     ctx.options = ctx.options.cache_bytes(memory::cache(plan::size(&chosen, Setting::Cache), 8));
-    let setup = Arc::new(set_up(ctx, arguments, &chosen, &passed)?);
+    let setup = Arc::new(set_up(ctx, arguments, (&stored, &chosen), &passed)?);
     let ctx = &setup.ctx;
 
     let options = ctx.options.clone().heir(0).silent_after(arguments.silent_after).address(setup.url() + MARK);
@@ -92,13 +92,17 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
 fn set_up(
     ctx: Context,
     arguments: &ServeArguments,
-    settings: &Settings,
+    (stored, settings): (&Settings, &Settings),
     passed: &[TcpListener],
 ) -> Result<ServeSetup, CliError> {
     let path = arguments.volume.clone();
     let reader = ctx.open_reader(&path)?;
     let volume = reader.health().volume.to_string();
     let engine = plan::engine(settings, &reader.view())?;
+    let running = reader.running_writer().map(|writer| writer.address());
+    if let Some(theirs) = running.as_ref().and_then(|address| address.strip_suffix(MARK)) {
+        plan::check_standby(stored, settings, engine, theirs)?;
+    }
     drop(reader);
     let kind = engine.kind();
     Programs::installed(kind, settings.parsed::<std::path::PathBuf>(Setting::Bindir).as_deref())?;
