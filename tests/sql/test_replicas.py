@@ -169,7 +169,10 @@ class Postgres(ReplicaCase):
                 os.kill(serve.status()["server_pid"], signal.SIGCONT)
         self.assert_same(serve, replica, "TABLE mark")
 
-        self.spoil(serve, replica, "SELECT pg_promote(false)")
+        self.assertIn('could not create file "promote"', serve.sql("SELECT pg_promote()", reader=True, status=3))
+        self.assertEqual(serve.sql(self.is_replica, reader=True), "t")
+        # A superuser can insist.
+        self.spoil(serve, replica, "COPY (SELECT WHERE false) TO PROGRAM 'rm promote'; SELECT pg_promote(false)")
         self.assertEqual(serve.sql(self.is_replica, reader=True), "t")
 
     def test_replicas_are_renewed_and_scaled_around_a_long_session(self):

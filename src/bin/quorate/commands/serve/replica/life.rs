@@ -60,8 +60,7 @@ pub fn live(
     // The mount is gone when the user reads of a file in it.
     let refusal = |e: CliError| ReplicaFailure::refusal(e.message.replace(&format!("{}/", site.files().display()), ""));
     let prepared = launch.prepare(&fork, &site).map_err(refusal)?;
-    let script = format!(r#"cd "$0" && {}"#, recipe.script());
-    output(launch.account.command(Path::new("sh")).args(["-c", &script]).arg(&data))?;
+    run_script(&launch, &data, recipe.script())?;
     let process = prepared.start()?;
     state.pid.store(process.pid(), Ordering::Relaxed);
     let mut running =
@@ -72,6 +71,11 @@ pub fn live(
     });
     running.session = None;
     lived.and(running.process.abort().map_err(ReplicaFailure::from))
+}
+
+fn run_script(launch: &Launch, data: &Path, script: &str) -> Result<(), CliError> {
+    let script = format!(r#"cd "$0" && {script}"#);
+    output(launch.account.command(Path::new("sh")).args(["-c", &script]).arg(data)).map(drop)
 }
 
 struct RunningReplica<'a> {
@@ -96,6 +100,9 @@ impl RunningReplica<'_> {
                 return Err(too_late("see its log above").into());
             }
             self.pause_until(Instant::now() + START_PAUSE)?;
+        }
+        if let Some(script) = self.recipe.script_when_ready() {
+            run_script(&self.launch, &self.data, script)?;
         }
         let mut session = self.source.open(&*self.recipe, &self.launch, &self.data, limit)?;
         self.recipe.follow(&mut session, limit)?;

@@ -65,6 +65,11 @@ pub trait ReplicaRecipe {
     /// Those that outrank all others.
     fn required(&self) -> Vec<String>;
 
+    /// The commands of the shell that run in that directory once the server answers, and before it gets clients.
+    fn script_when_ready(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Makes the server follow the writer, once it answers.
     fn follow(&mut self, replica: &mut ClientSession, limit: WaitLimit<'_>) -> Result<(), CliError>;
 

@@ -122,6 +122,12 @@ impl ReplicaRecipe for HotStandby {
         fixed.map(String::from).into_iter().chain(targets).chain([conninfo]).chain(self.of_writer.clone()).collect()
     }
 
+    /// A promoted replica would acknowledge writes, and lose them. A promotion begins by writing this file, which fails for
+    /// a link to itself. The server removes the name at its start.
+    fn script_when_ready(&self) -> Option<&'static str> {
+        Some("ln -s promote promote")
+    }
+
     /// It does so by its options.
     fn follow(&mut self, _: &mut ClientSession, _: WaitLimit<'_>) -> Result<(), CliError> {
         Ok(())
