@@ -33,6 +33,25 @@ def until(condition):
         time.sleep(0.05)
 
 
+def keys(value, at=""):
+    """Each path in a JSON value with its type, as `tests/vectors/command_keys.txt` has them."""
+    kinds = {type(None): "null", bool: "bool", int: "number", float: "number", str: "string", list: "array", dict: "object"}
+    yield f"{at} {kinds[type(value)]}"
+    if isinstance(value, list):
+        for item in value:
+            yield from keys(item, f"{at}[]")
+    if isinstance(value, dict):
+        for name, item in value.items():
+            yield from keys(item, f"{at}.{name}")
+
+
+def check_keys(command, printed):
+    """Checks that a command still prints all keys that scripts may rely on."""
+    lines = (Path(__file__).parent.parent / "vectors/command_keys.txt").read_text().splitlines()
+    known = {line.removeprefix(f"{command} ") for line in lines if line.startswith(f"{command} .")}
+    assert known and known <= set(keys(printed)), known - set(keys(printed))
+
+
 def free_port():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return listener.getsockname()[1]

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import psycopg2
 from cluster import MYSQL, ClusterCase
-from common import PATIENCE, QUORATE, free_port, run, until
+from common import PATIENCE, QUORATE, check_keys, free_port, run, until
 
 LONG = bool(os.environ.get("QUORATE_LONG"))
 SMALL = ["--", "-c", "shared_buffers=32MB"]
@@ -116,6 +116,7 @@ class Life(ClusterCase):
                 (2, ["--engine=postgres", "--readers=1"], "--reader-port"),
                 (2, ["--engine=postgres", "--port=7", "--reader-port=7"], "both endpoints"),
                 (1, ["--engine=postgres", "--bindir=/usr/share"], "has no postgres"),
+                (1, ["--engine=postgres", "--bindir=/nonexistent"], "--bindir takes"),
                 (1, ["--engine=postgres", "--port", taken.getsockname()[1]], "choose another port with --port"),
             ]:
                 self.assertIn(message, run(QUORATE, "serve", volume, *arguments, status=status))
@@ -165,6 +166,8 @@ class Life(ClusterCase):
         run(QUORATE, "snapshot", volume, "one")
         serve.sql("INSERT INTO t VALUES (2)")
         first = serve.replicas(1)[0]["number"]
+        check_keys("serve", serve.facts)
+        check_keys("cluster status", serve.status())
 
         self.assertIn("none", run(QUORATE, "backtrack", volume, "--to", "none", status=2))
         self.assertEqual(serve.status()["server_pid"], serve.facts["pid"])
@@ -261,6 +264,37 @@ class Life(ClusterCase):
         restored = self.dir / "restored"
         run(QUORATE, "--key", key, "restore", f"file://{self.dir}/bucket", restored, "--wait")
         self.assertEqual(self.serve(restored, "postgres", "--key", key, *SMALL).sql("SELECT count(*) FROM t"), "3")
+
+    def test_a_user_who_is_not_root_has_replicas_and_fail_over(self):
+        home, devices, program = self.dir / "home", self.dir / "dev", self.dir / "quorate"
+        shutil.copy(QUORATE, program)
+        for directory in home, devices:
+            directory.mkdir()
+        for path in home, self.password_file:
+            shutil.chown(path, "nobody")
+        # In this mount namespace /dev/fuse is open to all, as distributions have it.
+        script = 'mount -t tmpfs dev "$0" && mknod -m 666 "$0/fuse" c 10 229 && mount --bind "$0/fuse" /dev/fuse && echo && exec cat'
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        holder = self.enterContext(subprocess.Popen(["unshare", "--mount", "sh", "-c", script, devices], **pipes))
+        self.assertEqual(holder.stdout.readline(), b"\n")
+        as_user = ["nsenter", "--mount", "--target", holder.pid, "setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", program]
+        volume = home / "volume"
+        run(*as_user, "create", volume)
+        command = [*as_user, *self.command(volume, "postgres", "--reader-port", free_port(), *SMALL)[1:]]
+        first = self.spawn(volume, "postgres", command)
+        self.assertEqual(first.next_role(), "writer")
+        second = self.spawn(volume, "postgres", command)
+        self.assertEqual(second.next_role(), "standby")
+        first.sql("CREATE TABLE t AS SELECT 1 AS n")
+        first.replicas(1)
+        self.kill(first)
+        self.assertEqual(second.next_role(), "writer")
+        second.replicas(1)
+        self.assertEqual(second.sql("SELECT n, pg_is_in_recovery() FROM t", reader=True), "1|t")
+        run(*as_user, "cluster", "restart", volume)
+        self.stop(second)
+        self.assertNotIn(str(Path(second.facts["data"]).parents[1]), Path(f"/proc/{holder.pid}/mounts").read_text())
+        self.assertFalse(Path(second.facts["data"]).parents[1].exists())
 
     def test_full_disks_show_and_the_server_goes_on_when_there_is_room(self):
         disk = self.disk("disk", 4000, "xfs")

@@ -12,7 +12,7 @@ from datetime import datetime
 from pathlib import Path
 
 from cluster import MYSQL, PASSWORD, ClusterCase
-from common import OTHER_REMOTE, PATIENCE, QUORATE, REMOTE, free_port, run, until
+from common import OTHER_REMOTE, PATIENCE, QUORATE, REMOTE, check_keys, free_port, run, until
 
 ODD = "pä'ß \"\\ $$;#"
 SUPERUSER = {"postgres": "postgres", "mariadb": "root", "mysql": "root"}
@@ -82,6 +82,7 @@ class Logins(ClusterCase):
 
     def token(self, server, *more, user="app"):
         made = json.loads(run(QUORATE, "--json", "token", server.volume, "--user", user, *more))
+        check_keys("token", made)
         self.assertEqual(made["user"], user)
         return made["token"], datetime.fromisoformat(made["expires"]).timestamp()
 

@@ -175,6 +175,18 @@ class Postgres(ReplicaCase):
         self.spoil(serve, replica, "COPY (SELECT WHERE false) TO PROGRAM 'rm promote'; SELECT pg_promote(false)")
         self.assertEqual(serve.sql(self.is_replica, reader=True), "t")
 
+    @unittest.skipUnless(os.environ.get("QUORATE_LONG"), "it takes a minute")
+    def test_fifteen_replicas_share_the_connections(self):
+        serve = self.cluster(readers=15)
+        serve.replicas(15)
+        serve.sql("CREATE TABLE mark AS SELECT 7 AS n")
+        sessions = [self.enterContext(closing(serve.connect(reader=True))) for _ in range(30)]
+        serve.status_when(lambda now: [one["connections"] for one in now["replicas"]] == [2] * 15)
+        for session in sessions:
+            until(lambda session=session: ask(session, "SELECT to_regclass('mark')"))
+            self.assertEqual(ask(session, "SELECT n FROM mark WHERE pg_is_in_recovery()"), 7)
+        self.stop(serve)
+
     def test_replicas_are_renewed_and_scaled_around_a_long_session(self):
         serve = self.cluster(readers="1..2")
         [old] = serve.replicas(1)

@@ -85,8 +85,12 @@ pub fn keep_apart(
     if is_temporary {
         return checked;
     }
-    let remedy =
-        |file| format!("If this volume has replaced its origin, run `quorate rm VOLUME {}/{file}`", kind.directory);
+    let remedy = |file| {
+        format!(
+            "If this volume has replaced its origin, run `quorate rm VOLUME {}/{file}` while no server runs",
+            kind.directory
+        )
+    };
     checked.map_err(|e| CliError::new(format!("{}. {}", e.message, remedy(PathRecord::FILE))))?;
     let apart = format!(
         "the server's files come from another volume, so replication and subscriptions are off. {}",

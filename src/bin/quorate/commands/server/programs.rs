@@ -45,7 +45,10 @@ impl Programs {
     pub fn installed(kind: &'static ServerKind, bindir: Option<&Path>) -> Result<Vec<Programs>, CliError> {
         let servers: Vec<PathBuf> = match bindir {
             Some(named) => {
-                find_beside(&named.canonicalize().map_err(at_path(named))?, kind.server).into_iter().collect()
+                let advice = format!("--bindir takes the directory of {}", kind.server);
+                let real =
+                    named.canonicalize().map_err(|e| CliError::new(format!("{}: {e}; {advice}", named.display())))?;
+                find_beside(&real, kind.server).into_iter().collect()
             }
             None => usual_directories().map(|at| at.join(kind.server)).filter(|file| file.is_file()).collect(),
         };
