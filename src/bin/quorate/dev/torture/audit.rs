@@ -60,6 +60,9 @@ impl TortureRound<'_> {
 
     /// The lists as the writer has them, and the address of a commit that has them. The clients are paused.
     pub fn lists_of_writer(&mut self) -> Result<(Lists, u64), Halt> {
+        if let Some(cluster) = self.cluster() {
+            return self.lists_of_cluster(&cluster);
+        }
         self.persist("a commit and a read of all lists", |round| {
             let mut why = "no node runs".to_string();
             for line in round.writers() {
@@ -94,6 +97,9 @@ impl TortureRound<'_> {
     /// Opens a volume that no other process writes, reads all lists, and closes it.
     pub fn lists_of_copy(&mut self, volume: &OsStr) -> Result<Lists, Halt> {
         self.persist("a read of a copy", |round| {
+            if let Some(cluster) = round.cluster() {
+                return round.lists_of_served_copy(&cluster, volume);
+            }
             let mut command = round.crew.launch.command();
             command.args(["torture-node", "--open"]).arg(volume);
             let mut auditor = round.crew.launch.start(AUDITOR, command, Some(&round.board))?;

@@ -1,6 +1,7 @@
 //! The processes of a round. They are started again when they end, as a service manager would do it.
 
 use super::clients::{NodeLine, Switchboard};
+use super::cluster::TortureCluster;
 use super::plan::{BackupPlace, RoundFeatures};
 use super::{Breach, Halt};
 use crate::cli_error::{CliError, at_path};
@@ -25,6 +26,7 @@ pub enum Duty {
     /// Opens the store, in a round without heirs.
     Owner,
     Heir(u8),
+    Serve(u8),
     Reader,
     SqlWriter(usize),
     Backup,
@@ -38,6 +40,8 @@ impl Duty {
             Duty::Owner => "owner",
             Duty::Heir(0) => "heir-0",
             Duty::Heir(_) => "heir-1",
+            Duty::Serve(0) => "serve-0",
+            Duty::Serve(_) => "serve-1",
             Duty::Reader => "reader",
             Duty::SqlWriter(number) => super::sql_writers::NAMES[number],
             Duty::Backup => "backup",
@@ -47,10 +51,18 @@ impl Duty {
     }
 
     pub fn may_write(self) -> bool {
-        matches!(self, Duty::Owner | Duty::Heir(_))
+        matches!(self, Duty::Owner | Duty::Heir(_) | Duty::Serve(_))
+    }
+
+    /// Whether the process takes calls on its standard input.
+    fn is_node(self) -> bool {
+        !matches!(self, Duty::Backup | Duty::Standby | Duty::Serve(_))
     }
 
     fn all_of(features: &RoundFeatures) -> Vec<Duty> {
+        if features.cluster.is_some() {
+            return vec![Duty::Serve(0), Duty::Serve(1)];
+        }
         let all = [
             (!features.heirs, Duty::Owner),
             (features.heirs, Duty::Heir(0)),
@@ -90,6 +102,8 @@ pub struct CrewProcess {
     pub line: Option<Arc<NodeLine>>,
     /// It has lost its key since it began, so its reads may fail until it is started again.
     pub may_be_stuck: bool,
+    /// It is a `serve` that was seen in its cluster, and has not been asked to end.
+    pub has_endpoints: bool,
 }
 
 /// The settings with which each process starts.
@@ -103,6 +117,7 @@ pub struct NodeLaunch {
     pub clock_shift: i64,
     pub io_threads: bool,
     pub logs: PathBuf,
+    pub cluster: Option<Arc<TortureCluster>>,
 }
 
 impl NodeLaunch {
@@ -132,6 +147,10 @@ impl NodeLaunch {
         let [main, standby] = self.volumes.each_ref().map(VolumePath::to_argument);
         let mut command = if duty == Duty::Standby { self.without_keys() } else { self.command() };
         match duty {
+            Duty::Serve(_) => {
+                self.cluster.iter().for_each(|cluster| cluster.serve(&mut command, &main, None));
+                return command;
+            }
             Duty::Owner => command.args(["torture-node", "--open"]).arg(main),
             Duty::Heir(tier) => command.args(["torture-node", "--tier", &tier.to_string()]).arg(main),
             Duty::Reader => command.arg("torture-node").arg(main),
@@ -174,7 +193,7 @@ impl NodeLaunch {
         let no_start = |e| CliError::new(format!("cannot start the process {name}: {e}"));
         let mut child = TiedChild(command.stderr(self.log(name)?).spawn().map_err(no_start)?);
         let line = board.map(|board| NodeLine::new(name, board, child.0.stdin.take(), child.0.stdout.take()));
-        Ok(CrewProcess { child, line: line.transpose().map_err(no_start)?, may_be_stuck: false })
+        Ok(CrewProcess { child, line: line.transpose().map_err(no_start)?, may_be_stuck: false, has_endpoints: false })
     }
 }
 
@@ -182,6 +201,8 @@ pub struct Crew {
     pub launch: NodeLaunch,
     pub duties: Vec<Duty>,
     pub running: BTreeMap<Duty, CrewProcess>,
+    /// The ids of all processes that it has started.
+    pub pids: Vec<u32>,
     board: Arc<Switchboard>,
     down: BTreeMap<Duty, Downtime>,
     started: BTreeMap<Duty, Instant>,
@@ -192,8 +213,18 @@ pub struct Crew {
 impl Crew {
     pub fn new(launch: NodeLaunch, board: Arc<Switchboard>) -> Crew {
         let duties = Duty::all_of(&launch.features);
-        let down = BTreeMap::from([(Duty::Standby, Downtime::Operation)]);
-        Crew { launch, duties, running: BTreeMap::new(), board, down, started: BTreeMap::new(), ended: Vec::new() }
+        // A standby waits for the backup, and a `serve` for its settings.
+        let down = [Duty::Standby, Duty::Serve(0), Duty::Serve(1)].map(|duty| (duty, Downtime::Operation)).into();
+        Crew {
+            launch,
+            duties,
+            running: BTreeMap::new(),
+            pids: Vec::new(),
+            board,
+            down,
+            started: BTreeMap::new(),
+            ended: Vec::new(),
+        }
     }
 
     /// Looks for processes that have ended, and starts those that are missing.
@@ -201,8 +232,9 @@ impl Crew {
         for duty in self.duties.clone() {
             let process = self.running.get_mut(&duty);
             if let Some(status) = process.map(|p| p.child.0.try_wait()).transpose().map_err(CliError::new)?.flatten() {
+                let may_fail = !self.running[&duty].has_endpoints;
                 self.kill(duty);
-                if status.code() != Some(1) && !(status.success() && self.down.contains_key(&duty)) {
+                if !(status.code() == Some(1) && may_fail || status.success() && self.down.contains_key(&duty)) {
                     return Err(Breach::Heals.of(format!("{} has ended by itself ({status})", duty.name())));
                 } else if matches!(duty, Duty::Backup | Duty::Standby) {
                     self.hold(duty, Downtime::GaveUp);
@@ -210,8 +242,9 @@ impl Crew {
             }
             let is_due = self.started.get(&duty).is_none_or(|last| last.elapsed() > RESTART_PAUSE);
             if is_due && !self.running.contains_key(&duty) && !self.down.contains_key(&duty) {
-                let board = (!matches!(duty, Duty::Backup | Duty::Standby)).then_some(&self.board);
+                let board = duty.is_node().then_some(&self.board);
                 self.running.insert(duty, self.launch.start(duty.name(), self.launch.of_duty(duty), board)?);
+                self.pids.push(self.running[&duty].child.0.id());
                 self.started.insert(duty, Instant::now());
                 self.tell_clients();
             }
@@ -227,7 +260,9 @@ impl Crew {
 
     /// Whether a call that reads a list has no answer yet.
     pub fn is_busy(&self) -> bool {
-        self.running.values().filter_map(|process| process.line.as_ref()).chain(&self.ended).any(|line| line.is_busy())
+        let mut lines = self.running.values().filter_map(|process| process.line.as_ref()).chain(&self.ended);
+        lines.any(|line| line.is_busy())
+            || self.launch.cluster.iter().any(|cluster| cluster.traffic.lock().open_calls > 0)
     }
 
     pub fn line(&self, duty: Duty) -> Option<Arc<NodeLine>> {

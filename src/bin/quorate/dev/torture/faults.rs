@@ -34,6 +34,7 @@ pub struct OngoingFault {
 
 impl TortureRound<'_> {
     pub fn begin_fault(&mut self, fault: InjectedFault) -> Result<(), Halt> {
+        self.note_serving_writer()?;
         let az = self.random.index(3);
         let disk = self.grounds.disk(self.site, az);
         self.tell(format_args!("begin {} (disk {az}, writer {})", name_of(&fault), self.crew.writer().name()))?;
@@ -46,6 +47,10 @@ impl TortureRound<'_> {
             InjectedFault::KillMember => {
                 let member = self.any_member();
                 self.kill(member)
+            }
+            InjectedFault::KillServer | InjectedFault::KillReplica => {
+                self.kill_server(fault == InjectedFault::KillReplica)?;
+                Undoing::Nothing
             }
             InjectedFault::KillBackup => self.kill(Duty::Backup),
             InjectedFault::KillStandby => self.kill(Duty::Standby),
@@ -119,7 +124,8 @@ impl TortureRound<'_> {
     /// A node that is not the writer.
     fn any_member(&mut self) -> Duty {
         let is_member = |duty: &Duty| {
-            matches!(duty, Duty::Heir(_) | Duty::Reader | Duty::SqlWriter(_)) && *duty != self.crew.writer()
+            matches!(duty, Duty::Heir(_) | Duty::Serve(_) | Duty::Reader | Duty::SqlWriter(_))
+                && *duty != self.crew.writer()
         };
         let members: Vec<Duty> = self.crew.duties.iter().copied().filter(is_member).collect();
         // The plan chooses these faults only where there is a member.

@@ -2,10 +2,12 @@
 //!
 //! `plan` draws a round from a seed. `round` plays it: `crew` keeps the processes running, `faults` harms them and
 //! their `grounds`, and `operations` runs the operator's commands. `clients` call the `node`s and keep the `ledger`. `audit`
-//! and `history` check the first law, and `settle` the other two.
+//! and `history` check the first law, and `settle` the other two. With `--cluster` the processes and the clients are those
+//! of `cluster`.
 
 mod audit;
 mod clients;
+mod cluster;
 mod crew;
 mod faults;
 mod grounds;
@@ -25,6 +27,7 @@ mod timeline;
 mod wire;
 
 use crate::cli_error::{CliError, at_path};
+use crate::commands::server::Engine;
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::parse;
@@ -36,7 +39,7 @@ use clients::Switchboard;
 use grounds::Grounds;
 use ledger::{CallCounts, CallLedger};
 use parking_lot::Mutex;
-use plan::{InjectedFault, Operation, Repertoire, RoundPlan, name_of};
+use plan::{InjectedFault, Operation, Repertoire, RoundFeatures, RoundPlan, name_of};
 use round::TortureRound;
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
@@ -57,7 +60,7 @@ const RPO: Duration = Duration::from_secs(2);
 ///
 /// It touches only its own directories and processes, and needs up to 3 GiB of space and 2 GiB of memory.
 #[derive(clap::Args)]
-#[command(after_help = examples(&["quorate torture /disk-a,/disk-b,/disk-c --minutes 5"]))]
+#[command(after_help = examples(&["quorate torture /disk-a,/disk-b,/disk-c --minutes 5", "quorate torture /var/tmp --cluster postgres"]))]
 pub struct TortureArguments {
     /// Where to make the test's directories: one directory, or three separated by commas, on the disks to be tested
     #[arg(value_name = "DIRECTORY")]
@@ -68,6 +71,9 @@ pub struct TortureArguments {
     /// The seed of the first round. Each further round takes the next number [default: a random one]
     #[arg(long)]
     seed: Option<u64>,
+    /// Test `serve` with this server, which must be installed
+    #[arg(long, value_name = "ENGINE")]
+    cluster: Option<Engine>,
     /// Choose only among these faults, separated by commas
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Option<Vec<InjectedFault>>,
@@ -127,7 +133,7 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
         return Err(CliError::usage("the test draws its own keys: leave out --key, and unset QUORATE_KEY_FILE"));
     }
     let first_seed = arguments.seed.map_or_else(|| getrandom::u32().map(u64::from), Ok).map_err(CliError::new)?;
-    let (repertoire, untried) = repertoire(arguments);
+    let (repertoire, untried) = repertoire(arguments)?;
     let parents = arguments.under.0.paths().iter().map(|path| path.canonicalize().map_err(at_path(path)));
     let parents: Vec<PathBuf> = parents.collect::<Result<_, _>>()?;
     let svg = arguments.svg.clone().unwrap_or_else(|| parents[0].join(format!("torture-{first_seed}.svg")));
@@ -159,7 +165,9 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
         Err(Halt::Broken(law, _)) => format!("NOT OK: law {} is broken", *law as u8),
         Err(Halt::Error(_)) => "NOT FINISHED".into(),
     };
-    let picture = run.time_line.to_svg(&format!("quorate torture --seed {first_seed}. {verdict}"), begun.elapsed());
+    let cluster = arguments.cluster.map(|engine| format!("--cluster {} ", name_of(&engine))).unwrap_or_default();
+    let picture =
+        run.time_line.to_svg(&format!("quorate torture {cluster}--seed {first_seed}. {verdict}"), begun.elapsed());
     std::fs::write(&svg, picture).map_err(at_path(&svg))?;
     run.report(&verdict, &played, first_seed..=seed, &untried, &svg)?;
     let kept = format!("the logs and volumes are kept in {}", run.homes[0].display());
@@ -167,31 +175,49 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
         Ok(()) => run.homes.iter().try_for_each(|home| grounds::remove_tree(home)),
         Err(Halt::Error(e)) => Err(CliError::new(format!("{}; {kept}", e.message))),
         Err(Halt::Broken(law, what)) => Err(CliError::new(format!(
-            "law {} is broken: {what}; {kept}, and --seed {seed} plays this round's plan again",
+            "law {} is broken: {what}; {kept}, and {cluster}--seed {seed} plays this round's plan again",
             law as u8
         ))),
     }
 }
 
 /// The choices of this run, and the things that it cannot try, each with its reason.
-fn repertoire(arguments: &TortureArguments) -> (Repertoire, Vec<String>) {
+fn repertoire(arguments: &TortureArguments) -> Result<(Repertoire, Vec<String>), CliError> {
+    let cluster = arguments.cluster;
+    let most = RoundFeatures::most(cluster);
+    let faults = choose(arguments.faults.as_deref(), |fault| fault.fits(&most), cluster)?;
+    let mut operations = choose(arguments.operations.as_deref(), |operation| operation.fits(&most), cluster)?;
+    cluster.map(cluster::prepare).transpose()?;
     let mut untried = Vec::new();
-    let can_mount = grounds::own_mounts().inspect_err(|e| {
-        untried.push(format!("full disks, which need root or user namespaces ({e})"));
-    });
-    let fuse = mount_client::check_fuse(can_mount.is_ok());
+    let can_mount = match cluster {
+        // In a user namespace `fusermount3` cannot mount.
+        Some(_) if !rustix::process::geteuid().is_root() => Err("root".into()),
+        _ => grounds::own_mounts().map_err(|e| format!("root or user namespaces ({e})")),
+    };
+    untried.extend(can_mount.as_ref().err().map(|lack| format!("full disks, which need {lack}")));
+    let fuse = if cluster.is_some() { Ok(()) } else { mount_client::check_fuse(can_mount.is_ok()) };
     untried.extend(fuse.as_ref().err().map(|lack| format!("the mount, which needs {lack}")));
     let can_encrypt = cfg!(feature = "encrypt");
     let can_sql = cfg!(feature = "sqlite");
     untried.extend((!can_encrypt).then(|| "keys, which need the feature `encrypt`".into()));
-    untried.extend((!can_sql).then(|| "SQLite, which needs the feature `sqlite`".into()));
-    let faults = arguments.faults.clone().unwrap_or_else(|| InjectedFault::value_variants().to_vec());
-    let mut operations = arguments.operations.clone().unwrap_or_else(|| Operation::value_variants().to_vec());
+    untried.extend((!can_sql && cluster.is_none()).then(|| "SQLite, which needs the feature `sqlite`".into()));
     operations.retain(|operation| can_encrypt || !matches!(operation, Operation::AddKey | Operation::ReplaceKey));
-    (
-        Repertoire { faults, operations, can_encrypt, can_sql, can_mount: can_mount.is_ok(), can_fuse: fuse.is_ok() },
-        untried,
-    )
+    let can_mount = can_mount.is_ok();
+    Ok((Repertoire { faults, operations, cluster, can_encrypt, can_sql, can_mount, can_fuse: fuse.is_ok() }, untried))
+}
+
+/// The faults or operations that were named, or else all that this kind of run has.
+fn choose<T: ValueEnum>(
+    named: Option<&[T]>,
+    fits: impl Fn(&T) -> bool,
+    cluster: Option<Engine>,
+) -> Result<Vec<T>, CliError> {
+    if let Some(unfit) = named.into_iter().flatten().find(|one| !fits(one)) {
+        let why =
+            if cluster.is_some() { "is not tried with --cluster: leave one of them out" } else { "needs --cluster" };
+        return Err(CliError::usage(format!("{} {why}", name_of(unfit))));
+    }
+    Ok(named.unwrap_or(T::value_variants()).iter().filter(|one| fits(one)).cloned().collect())
 }
 
 impl TortureRun<'_> {

@@ -42,6 +42,7 @@ impl TortureRound<'_> {
     pub fn do_operation(&mut self, operation: Operation) -> Result<(), Halt> {
         let begun = self.now();
         self.tell(format_args!("begin {}", name_of(&operation)))?;
+        self.note_serving_writer()?;
         let done = match operation {
             Operation::HandOver => self.insist(&["hand-over".into(), self.volume()]).map(drop),
             Operation::Compact => self.insist(&["compact".into(), self.volume()]).map(drop),
@@ -57,6 +58,10 @@ impl TortureRound<'_> {
             Operation::BackupAnew => self.back_up_once(true),
             Operation::Switch => self.switch(),
             Operation::Promote => self.promote_after_disaster(),
+            Operation::Restart => self.insist(&["cluster".into(), "restart".into(), self.volume()]).map(drop),
+            Operation::Upgrade => self.upgrade(),
+            Operation::Readers => self.change_readers(),
+            Operation::Sleep => self.sleep(),
         };
         let now = self.now();
         self.time_line.add(LaneKind::Operation, name_of(&operation), begun..now);

@@ -1,10 +1,13 @@
 //! The plan of a round, as a pure function of its seed: the features that are on, and what happens to them.
 
+use crate::commands::server::Engine;
 use crate::dev::random::Xorshift;
 use clap::ValueEnum;
 
 /// The episodes of a round. Each round has a new volume, so this bounds the space and the ledger.
 const EPISODES: usize = 8;
+/// A list of fewer faults was asked for by name.
+const FEW_FAULTS: usize = 8;
 
 /// Something that happens to a volume, and lasts until the test ends it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
@@ -26,6 +29,8 @@ pub enum InjectedFault {
     BucketFull,
     ForeignFiles,
     ClockJump,
+    KillServer,
+    KillReplica,
 }
 
 /// Something that an operator does while faults last.
@@ -45,6 +50,10 @@ pub enum Operation {
     BackupAnew,
     Switch,
     Promote,
+    Restart,
+    Upgrade,
+    Readers,
+    Sleep,
 }
 
 /// A kill in the middle of an operation's command.
@@ -57,7 +66,7 @@ pub enum Jolt {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BackupPlace {
     Off,
-    /// By `Options::backup`.
+    /// By `Options::backup`, or by the setting of `serve`.
     InWriter,
     /// By `quorate backup run`.
     Beside,
@@ -79,6 +88,10 @@ pub struct RoundFeatures {
     pub standby: bool,
     /// The volume lies on file systems in memory, which the test can fill.
     pub small_disks: bool,
+    /// The heirs are `serve` processes with this server.
+    pub cluster: Option<Engine>,
+    /// Their servers stop when no client is connected.
+    pub sleeps: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,6 +112,7 @@ pub struct RoundPlan {
 pub struct Repertoire {
     pub faults: Vec<InjectedFault>,
     pub operations: Vec<Operation>,
+    pub cluster: Option<Engine>,
     pub can_encrypt: bool,
     pub can_sql: bool,
     pub can_mount: bool,
@@ -111,10 +125,12 @@ pub fn name_of(value: &impl ValueEnum) -> String {
 }
 
 impl InjectedFault {
-    fn fits(self, features: &RoundFeatures) -> bool {
+    pub fn fits(self, features: &RoundFeatures) -> bool {
         use InjectedFault::*;
         match self {
-            KillWriter | StopWriter | DiskAway | DiskWiped | DiskDamaged | ClockJump => true,
+            KillWriter | StopWriter | DiskAway | DiskWiped | DiskDamaged => true,
+            ClockJump => features.cluster.is_none(),
+            KillServer | KillReplica => features.cluster.is_some(),
             KillMember | StopMember => features.heirs || features.reader,
             KillBackup | StopBackup => features.shipping == BackupPlace::Beside,
             KillStandby | StopStandby => features.standby,
@@ -132,22 +148,26 @@ impl InjectedFault {
     fn group(self) -> u8 {
         use InjectedFault::*;
         match self {
-            KillWriter | StopWriter | KillMember | StopMember | ClockJump => 0,
+            KillWriter | StopWriter | KillMember | StopMember | ClockJump | KillServer => 0,
             KillBackup | StopBackup => 1,
             KillStandby | StopStandby => 2,
             DiskAway | DiskWiped | DiskDamaged | DiskFull | AllDisksFull => 3,
             BucketAway | BucketFull | ForeignFiles => 4,
+            KillReplica => 5,
         }
     }
 }
 
 impl Operation {
-    fn fits(self, features: &RoundFeatures) -> bool {
+    pub fn fits(self, features: &RoundFeatures) -> bool {
         use Operation::*;
         match self {
-            Compact | Rewind | AddKey | ReplaceKey | Clone | Fork | ThreeSlots => true,
+            Compact | Rewind | Clone | Fork => true,
+            AddKey | ReplaceKey | ThreeSlots => features.cluster.is_none(),
+            Restart | Upgrade | Readers => features.cluster.is_some(),
+            Sleep => features.sleeps,
             HandOver => features.heirs,
-            ReadPast => features.window,
+            ReadPast => features.window && features.cluster.is_none(),
             Restore => features.shipping != BackupPlace::Off,
             BackupOnce | BackupAnew => features.shipping == BackupPlace::Beside,
             Switch | Promote => features.standby,
@@ -156,11 +176,48 @@ impl Operation {
 }
 
 impl RoundFeatures {
+    /// The features that every fault and operation of this kind of run fits.
+    pub fn most(cluster: Option<Engine>) -> RoundFeatures {
+        let all = RoundFeatures {
+            encrypted: true,
+            packed: true,
+            staggered: true,
+            window: true,
+            heirs: true,
+            reader: true,
+            sql: true,
+            mount: true,
+            shipping: BackupPlace::Beside,
+            standby: true,
+            small_disks: true,
+            cluster: None,
+            sleeps: false,
+        };
+        cluster.map_or(all, |engine| all.in_cluster(engine, true))
+    }
+
+    /// `serve` has its own mount and backup, and its own defaults for compression and staggered writes.
+    fn in_cluster(self, engine: Engine, sleeps: bool) -> RoundFeatures {
+        RoundFeatures {
+            packed: false,
+            staggered: false,
+            heirs: true,
+            reader: false,
+            sql: false,
+            mount: false,
+            shipping: if self.shipping == BackupPlace::Off { BackupPlace::Off } else { BackupPlace::InWriter },
+            standby: false,
+            cluster: Some(engine),
+            sleeps,
+            ..self
+        }
+    }
+
     fn draw(random: &mut Xorshift, repertoire: &Repertoire) -> RoundFeatures {
         let shipping =
             [BackupPlace::Off, BackupPlace::InWriter, BackupPlace::Beside, BackupPlace::Beside][random.index(4)];
         let mut of_four = |chances: usize| random.index(4) < chances;
-        RoundFeatures {
+        let features = RoundFeatures {
             encrypted: of_four(2) && repertoire.can_encrypt,
             packed: of_four(2),
             staggered: of_four(2),
@@ -172,16 +229,20 @@ impl RoundFeatures {
             shipping,
             standby: of_four(3) && shipping != BackupPlace::Off,
             small_disks: of_four(1) && repertoire.can_mount,
-        }
+            cluster: None,
+            sleeps: false,
+        };
+        repertoire.cluster.map_or(features, |engine| features.in_cluster(engine, of_four(2)))
     }
 
     pub fn names(&self) -> Vec<&'static str> {
         let all = [
+            (self.cluster.is_some(), "cluster"),
             (self.encrypted, "encryption"),
             (self.packed, "compression"),
             (self.staggered, "staggered writes"),
             (self.window, "history window"),
-            (self.heirs, "heirs"),
+            (self.heirs && self.cluster.is_none(), "heirs"),
             (self.reader, "reader"),
             (self.sql, "SQLite"),
             (self.mount, "mount"),
@@ -189,6 +250,7 @@ impl RoundFeatures {
             (self.shipping == BackupPlace::Beside, "backup process"),
             (self.standby, "standby"),
             (self.small_disks, "small disks in memory"),
+            (self.sleeps, "sleep"),
         ];
         all.into_iter().filter_map(|(is_on, name)| is_on.then_some(name)).collect()
     }
@@ -197,7 +259,7 @@ impl RoundFeatures {
 impl RoundPlan {
     pub fn draw(seed: u64, repertoire: &Repertoire) -> RoundPlan {
         let mut random = Xorshift::new(seed);
-        let is_narrow = repertoire.faults.len() < InjectedFault::value_variants().len() / 2;
+        let is_narrow = repertoire.faults.len() < FEW_FAULTS;
         let has_place = |features: &RoundFeatures| {
             let has_faults = !is_narrow || repertoire.faults.iter().all(|fault| fault.fits(features));
             has_faults
@@ -263,7 +325,15 @@ mod tests {
     fn everything() -> Repertoire {
         let faults = InjectedFault::value_variants().to_vec();
         let operations = Operation::value_variants().to_vec();
-        Repertoire { faults, operations, can_encrypt: true, can_sql: true, can_mount: true, can_fuse: true }
+        Repertoire {
+            faults,
+            operations,
+            cluster: None,
+            can_encrypt: true,
+            can_sql: true,
+            can_mount: true,
+            can_fuse: true,
+        }
     }
 
     #[test]
@@ -280,7 +350,23 @@ mod tests {
             }
         }
         // Three slots are not combined with the five faults of disks.
-        assert_eq!(pairs.len(), InjectedFault::value_variants().len() * Operation::value_variants().len() - 5);
+        assert_eq!(pairs.len(), pairs_that_fit(None) - 5);
+    }
+
+    fn pairs_that_fit(cluster: Option<Engine>) -> usize {
+        let most = RoundFeatures::most(cluster);
+        let faults = InjectedFault::value_variants().iter().filter(|fault| fault.fits(&most));
+        faults.count() * Operation::value_variants().iter().filter(|operation| operation.fits(&most)).count()
+    }
+
+    #[test]
+    fn in_a_cluster_each_of_its_faults_meets_each_of_its_operations() {
+        let repertoire = Repertoire { cluster: Some(Engine::Postgres), ..everything() };
+        let episodes = (0..5000).flat_map(|seed| RoundPlan::draw(seed, &repertoire).episodes);
+        let pairs =
+            episodes.flat_map(|one| one.faults.into_iter().filter_map(move |fault| Some((fault, one.operation?))));
+        assert_eq!(pairs.collect::<BTreeSet<_>>().len(), pairs_that_fit(repertoire.cluster));
+        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 14, 14 * 10]);
     }
 
     #[test]

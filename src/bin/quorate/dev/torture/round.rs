@@ -1,6 +1,7 @@
 //! One round of the torture test: a new volume, its processes and clients, and the episodes of a plan.
 
 use super::clients::{ClientThreads, Switchboard};
+use super::cluster::TortureCluster;
 use super::crew::{Crew, Downtime, Duty, NodeLaunch, TiedChild};
 use super::faults::OngoingFault;
 use super::grounds::Grounds;
@@ -94,6 +95,7 @@ impl<'t> TortureRound<'t> {
             clock_shift: 0,
             io_threads: random.index(4) == 0,
             logs: grounds.file(""),
+            cluster: features.cluster.map(|engine| TortureCluster::new(engine, grounds)).transpose()?,
         };
         let mut options = ctx.options.clone().allow_volatile(ctx.allow_volatile || features.small_disks);
         options = options.page_size([4096, 16384][random.index(2)]).pg_size(64 << 20);
@@ -130,13 +132,33 @@ impl<'t> TortureRound<'t> {
     pub fn play(
         mut self,
         episodes: &[Episode],
-        mut goes_on: impl FnMut(&Episode) -> Result<bool, CliError>,
+        goes_on: impl FnMut(&Episode) -> Result<bool, CliError>,
     ) -> Result<(), Halt> {
+        if let Some(cluster) = self.cluster() {
+            let play = || {
+                self.start_cluster(&cluster)?;
+                self.play_episodes(episodes, goes_on)?;
+                self.end_cluster_clients(&cluster)?;
+                self.finish()?;
+                self.check_leftovers()
+            };
+            return play().inspect_err(|_| self.abandon_cluster(&cluster));
+        }
         let clients = ClientThreads::start(&self.board, self.random.next(), self.features().sql);
         let clients = clients.map_err(|e| CliError::new(format!("cannot start a thread: {e}")))?;
         let at = self.grounds.file(MOUNT_POINT);
         let mount = self.features().mount.then(|| MountThread::start(&self.board, at.clone(), self.random.next()));
         let mount = mount.transpose().map_err(at_path(&at))?;
+        self.play_episodes(episodes, goes_on)?;
+        drop((clients, mount));
+        self.finish()
+    }
+
+    fn play_episodes(
+        &mut self,
+        episodes: &[Episode],
+        mut goes_on: impl FnMut(&Episode) -> Result<bool, CliError>,
+    ) -> Result<(), Halt> {
         self.settle()?;
         for episode in episodes {
             if !goes_on(episode)? {
@@ -161,21 +183,18 @@ impl<'t> TortureRound<'t> {
         if self.features().shipping != BackupPlace::Off {
             self.restore()?;
         }
-        self.audit()?;
-        drop((clients, mount));
-        self.finish()
+        self.audit().map(drop)
     }
 
     /// Asks each process to end, and checks what is on the disks then.
-    fn finish(mut self) -> Result<(), Halt> {
+    fn finish(&mut self) -> Result<(), Halt> {
         for duty in self.crew.duties.clone() {
             self.crew.hold(duty, Downtime::Operation);
             match self.crew.line(duty) {
                 Some(line) => line.close(),
                 None => self.crew.signal(duty, Signal::TERM)?,
             }
-            let has_ended = |round: &mut Self| round.crew.running.get(&duty).map_or(Ok(()), |_| Err("it runs".into()));
-            self.persist(&format!("the end of {}", duty.name()), |round| Ok(has_ended(round)))?;
+            self.wait_for_end(duty)?;
         }
         self.insist(&["repair".into(), self.volume()])?;
         self.verify("after `repair` has succeeded")?;
@@ -189,6 +208,11 @@ impl<'t> TortureRound<'t> {
             }
         }
         Ok(())
+    }
+
+    pub fn wait_for_end(&mut self, duty: Duty) -> Result<(), Halt> {
+        let has_ended = |round: &mut Self| round.crew.running.get(&duty).map_or(Ok(()), |_| Err("it runs".into()));
+        self.persist(&format!("the end of {}", duty.name()), |round| Ok(has_ended(round)))
     }
 
     pub fn features(&self) -> RoundFeatures {
@@ -224,6 +248,7 @@ impl<'t> TortureRound<'t> {
             self.crew.tend()?;
             std::thread::sleep(TICK);
         }
+        self.check_refusals()?;
         let damage = self.board.ledger.lock().damage.take();
         damage.map_or(Ok(()), |what| Err(Breach::Keeps.of(format!("a node has met damaged data: {what}"))))
     }

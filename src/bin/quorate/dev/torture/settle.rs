@@ -26,10 +26,12 @@ struct CheckAnswer {
 
 /// The progress of the volume after the faults, as far as the clients can tell.
 #[derive(Default)]
-struct Recuperation {
+pub struct Recuperation {
     /// The end of the first list after a new commit, and that commit's address.
-    commit: Option<(ListEnd, u64)>,
-    is_shipped: bool,
+    pub commit: Option<(ListEnd, u64)>,
+    /// When that commit began, in a cluster.
+    pub begun: Duration,
+    pub is_shipped: bool,
 }
 
 impl TortureRound<'_> {
@@ -45,8 +47,14 @@ impl TortureRound<'_> {
         Ok(CheckAnswer { is_ok: output.status == Some(0), text: text(&facts["text"]), conditions })
     }
 
-    /// Waits until `info --check` tells of a fault that has just begun, if it is one that needs a person.
+    /// Waits until `info --check` tells of a fault that has just begun, if it is one that needs a person. In a cluster, half
+    /// of the writer's faults last until the other `serve` has taken over.
     pub fn expect_alarm(&mut self, fault: InjectedFault) -> Result<(), Halt> {
+        if let (Some(cluster), InjectedFault::KillWriter | InjectedFault::StopWriter) = (self.cluster(), fault)
+            && self.random.index(2) == 0
+        {
+            return self.expect_take_over(&cluster);
+        }
         let features = self.features();
         let of_standbys: &[bool] = match fault {
             InjectedFault::DiskAway | InjectedFault::KillBackup | InjectedFault::StopBackup => &[false],
@@ -123,6 +131,9 @@ impl TortureRound<'_> {
 
     /// The first thing that a client still misses, and the law that is broken if that stays so.
     fn lack(&mut self, progress: &mut Recuperation) -> Result<Option<(Breach, String)>, Halt> {
+        if let Some(cluster) = self.cluster() {
+            return Ok(self.lack_of_cluster(&cluster, progress)?.map(|lack| (Breach::Heals, lack)));
+        }
         let end = match progress.commit.map_or_else(|| self.append(CallKind::Commit), Ok) {
             Ok(commit) => progress.commit.insert(commit).0,
             Err(why) => return Ok(Some((Breach::Heals, format!("no commit succeeds: {why}")))),

@@ -1,0 +1,148 @@
+//! Rounds in which two `serve` processes run a database server. Its own client program keeps the ledger's first list in SQL.
+//!
+//! `sessions` has the clients, `steps` the faults and operations that only a cluster has, and `checks` its part of the laws.
+
+mod checks;
+mod sessions;
+mod steps;
+
+use super::grounds::Grounds;
+use super::plan::{BackupPlace, name_of};
+use super::round::TortureRound;
+use super::{Halt, RPO};
+use crate::cli_error::{CliError, at_path};
+use crate::commands::server::Engine;
+use crate::output::render;
+use parking_lot::Mutex;
+use sessions::ClusterTraffic;
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io::Write;
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+/// The ports of the endpoints. They lie below those that the kernel gives to connections, so they stay free while no `serve` runs.
+const PORTS: std::ops::Range<u16> = 10000..32000;
+const PORT_TRIES: usize = 100;
+
+/// The cluster of one round.
+pub struct TortureCluster {
+    engine: Engine,
+    client: PathBuf,
+    writer_port: u16,
+    reader_port: u16,
+    /// The port of a `serve` on a clone, a fork or a restored volume.
+    copy_port: u16,
+    password: String,
+    password_file: PathBuf,
+    pub traffic: Mutex<ClusterTraffic>,
+}
+
+/// Fails unless this machine can run a cluster. From now on the processes that a child leaves become children of this one.
+pub fn prepare(engine: Engine) -> Result<(), CliError> {
+    find_client(engine)?;
+    let fuse = File::options().read(true).write(true).open("/dev/fuse");
+    fuse.map_err(|e| {
+        CliError::new(format!("/dev/fuse: {e}; a cluster needs it, so load FUSE, or pass the device on"))
+    })?;
+    rustix::process::set_child_subreaper(Some(rustix::process::getpid())).map_err(CliError::new)
+}
+
+#[cfg(feature = "serve")]
+fn find_client(engine: Engine) -> Result<PathBuf, CliError> {
+    let kind = engine.kind();
+    let client = if engine == Engine::Postgres { "psql".into() } else { name_of(&engine) };
+    // Their errors name a flag that this command does not have.
+    let installed = crate::commands::server::programs::Programs::installed(kind, None).unwrap_or_default();
+    installed.first().and_then(|programs| programs.path(&client).ok()).ok_or_else(|| {
+        let server = kind.server;
+        CliError::new(format!(
+            "{server} or {client} was not found: install {} with its client, or add it to PATH",
+            kind.name
+        ))
+    })
+}
+
+#[cfg(not(feature = "serve"))]
+fn find_client(_: Engine) -> Result<PathBuf, CliError> {
+    Err(crate::help::not_built_in("serve"))
+}
+
+/// The first of three free ports in a row. The seed does not choose them, because runs with one seed may be side by side.
+fn free_ports() -> Result<u16, CliError> {
+    for _ in 0..PORT_TRIES {
+        let first = PORTS.start + (getrandom::u32().map_err(CliError::new)? as usize % PORTS.len()) as u16;
+        if (first..first + 3).all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()) {
+            return Ok(first);
+        }
+    }
+    Err(CliError::new(format!("127.0.0.1 has no free ports from {} to {}: is loopback up?", PORTS.start, PORTS.end)))
+}
+
+impl TortureCluster {
+    pub fn new(engine: Engine, grounds: &Grounds) -> Result<Arc<TortureCluster>, CliError> {
+        // Every user of the machine can reach the endpoints, and can see the seed.
+        let halves = [getrandom::u64().map_err(CliError::new)?, getrandom::u64().map_err(CliError::new)?];
+        let password = halves.map(|half| format!("{half:016x}")).concat();
+        let password_file = grounds.file("password");
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&password_file);
+        file.and_then(|mut file| file.write_all(password.as_bytes())).map_err(at_path(&password_file))?;
+        let port = free_ports()?;
+        Ok(Arc::new(TortureCluster {
+            engine,
+            client: find_client(engine)?,
+            writer_port: port,
+            reader_port: port + 1,
+            copy_port: port + 2,
+            password,
+            password_file,
+            traffic: Mutex::default(),
+        }))
+    }
+
+    /// Adds the arguments of a `serve`. `port` is for a copy, which has no settings.
+    pub fn serve(&self, command: &mut Command, volume: &OsStr, port: Option<u16>) {
+        command.arg("serve").arg(volume).args(["--engine", &name_of(&self.engine)]);
+        command.args(port.map(|port| format!("--port={port}"))).arg("--password-file").arg(&self.password_file);
+        let buffers =
+            if self.engine == Engine::Postgres { "--shared_buffers=32MB" } else { "--innodb-buffer-pool-size=32M" };
+        command.args(["--", buffers]);
+    }
+}
+
+impl TortureRound<'_> {
+    pub fn cluster(&self) -> Option<Arc<TortureCluster>> {
+        self.crew.launch.cluster.clone()
+    }
+
+    /// Gives the volume its settings, makes the tables, and starts the clients.
+    pub fn start_cluster(&mut self, cluster: &Arc<TortureCluster>) -> Result<(), Halt> {
+        let features = self.features();
+        let mut settings =
+            vec![format!("port={}", cluster.writer_port), format!("reader-port={}", cluster.reader_port)];
+        // Within a range of readers, replicas come and go with the clients' sessions.
+        settings.extend(["reader-connections=1", "cool-down=1s", "cache=64MiB"].map(String::from));
+        settings.extend(features.sleeps.then(|| "sleep-after=1s".into()));
+        if features.shipping != BackupPlace::Off {
+            settings.push(format!("backup={}", self.crew.launch.url));
+            settings.push(format!("backup-rpo={}", render::duration(RPO)));
+        }
+        self.change_settings(settings)?;
+        self.bring_up();
+        self.persist("the first start of the cluster", |round| {
+            round.query(cluster, cluster.writer_port, sessions::TABLES)
+        })?;
+        let log = self.crew.launch.log("clients")?;
+        let started = sessions::start(cluster, &self.board, log, self.random.next());
+        Ok(started.map_err(|e| CliError::new(format!("cannot start a thread: {e}")))?)
+    }
+
+    fn change_settings(&mut self, settings: Vec<String>) -> Result<(), Halt> {
+        let mut arguments = vec!["settings".into(), self.volume()];
+        arguments.extend(settings.into_iter().map(OsString::from));
+        self.insist(&arguments).map(drop)
+    }
+}
