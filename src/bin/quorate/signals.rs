@@ -25,15 +25,20 @@ pub fn tie(command: &mut Command) -> &mut Command {
 }
 
 /// The child gets no Ctrl-C, and gets `signal` when the thread that has started it ends.
+///
+/// It does not ignore that signal because this process does. A script's background jobs ignore SIGQUIT, and a server would miss it
+/// until it has set its handler.
 #[allow(unsafe_code, reason = "only the child itself can ask for a signal at its parent's death")]
 pub fn tie_with(command: &mut Command, signal: Signal) -> &mut Command {
     let parent = getpid();
     let ask = move || {
+        // SAFETY: the default action runs no code of this process. The call fails only for SIGKILL, which is never ignored.
+        unsafe { libc::signal(signal.as_raw(), libc::SIG_DFL) };
         set_parent_process_death_signal(Some(signal))?;
         // The parent may have died before that.
         if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
     };
-    // SAFETY: the closure makes two system calls, and neither allocates nor takes a lock.
+    // SAFETY: the closure makes three system calls, and neither allocates nor takes a lock.
     unsafe { command.process_group(0).pre_exec(ask) }
 }
 
@@ -57,4 +62,27 @@ pub fn stop_flag() -> Result<impl Fn() -> bool, CliError> {
     };
     std::thread::Builder::new().spawn(watch).map_err(|e| CliError::new(format!("cannot catch signals: {e}")))?;
     Ok(move || is_stopped.load(Ordering::SeqCst))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::process::{Pid, kill_process};
+    use std::os::unix::process::ExitStatusExt;
+
+    #[test]
+    #[allow(unsafe_code, reason = "only the child is to ignore the signal")]
+    fn a_child_gets_its_signal_although_its_parent_ignores_that() {
+        let ignore = || {
+            // SAFETY: it sets no handler.
+            unsafe { libc::signal(libc::SIGUSR1, libc::SIG_IGN) };
+            Ok(())
+        };
+        let mut command = Command::new("sleep");
+        // SAFETY: the closure makes one system call.
+        unsafe { command.arg("30").pre_exec(ignore) };
+        let mut child = tie_with(&mut command, Signal::USR1).spawn().unwrap();
+        kill_process(Pid::from_child(&child), Signal::USR1).unwrap();
+        assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGUSR1));
+    }
 }
