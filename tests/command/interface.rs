@@ -118,6 +118,7 @@ const ACCEPTED: &str = "
     bench scale a --seconds 1
     bench churn a --live-mib 8 --times 10 --minutes 0.1 --every-mib 1 --svg file
     torture directory --minutes 1 --seed 7 --svg file --faults kill-writer,disk-away --operations hand-over
+    torture directory --cluster postgres --faults kill-server,kill-replica --operations restart,upgrade,readers,sleep
     torture-node a --open --tier 1 --backup url --clock-shift 5
     ls a --settled
     completions bash

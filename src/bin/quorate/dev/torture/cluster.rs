@@ -107,9 +107,12 @@ impl TortureCluster {
     pub fn serve(&self, command: &mut Command, volume: &OsStr, port: Option<u16>) {
         command.arg("serve").arg(volume).args(["--engine", &name_of(&self.engine)]);
         command.args(port.map(|port| format!("--port={port}"))).arg("--password-file").arg(&self.password_file);
-        let buffers =
-            if self.engine == Engine::Postgres { "--shared_buffers=32MB" } else { "--innodb-buffer-pool-size=32M" };
-        command.args(["--", buffers]);
+        // Small buffers and logs are reused often, and copies of them are made soon.
+        command.arg("--").args(match self.engine {
+            Engine::Postgres => &["--shared_buffers=32MB"][..],
+            Engine::Mariadb => &["--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M"],
+            Engine::Mysql => &["--innodb-buffer-pool-size=32M", "--innodb-redo-log-capacity=16M"],
+        });
     }
 }
 
@@ -133,11 +136,25 @@ impl TortureRound<'_> {
         self.change_settings(settings)?;
         self.bring_up();
         self.persist("the first start of the cluster", |round| {
+            round.check_first_start()?;
             round.query(cluster, cluster.writer_port, sessions::TABLES)
         })?;
         let log = self.crew.launch.log("clients")?;
         let started = sessions::start(cluster, &self.board, log, self.random.next());
         Ok(started.map_err(|e| CliError::new(format!("cannot start a thread: {e}")))?)
+    }
+
+    /// A `serve` that fails before any fault lacks something on this machine, such as an account.
+    fn check_first_start(&self) -> Result<(), CliError> {
+        for duty in &self.crew.duties {
+            let log = self.grounds.file(&format!("{}.log", duty.name()));
+            // It is missing until the process has started.
+            let log = std::fs::read_to_string(log).unwrap_or_default();
+            if let Some(why) = log.lines().find_map(|line| line.strip_prefix("error: ")) {
+                return Err(CliError::new(format!("`quorate serve` does not start: {why}")));
+            }
+        }
+        Ok(())
     }
 
     fn change_settings(&mut self, settings: Vec<String>) -> Result<(), Halt> {

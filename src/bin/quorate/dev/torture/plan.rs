@@ -378,6 +378,12 @@ mod tests {
     }
 
     #[test]
+    fn the_cluster_of_ci_has_a_key_a_backup_and_sleep() {
+        let plan = RoundPlan::draw(11, &Repertoire { cluster: Some(Engine::Postgres), ..everything() });
+        assert_eq!(plan.features.names(), ["cluster", "encryption", "history window", "backup in the writer", "sleep"]);
+    }
+
+    #[test]
     fn named_faults_and_operations_get_their_features() {
         let asked =
             Repertoire { faults: vec![InjectedFault::BucketFull], operations: vec![Operation::Switch], ..everything() };
