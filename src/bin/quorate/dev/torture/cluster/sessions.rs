@@ -98,21 +98,21 @@ impl ClusterTraffic {
 }
 
 /// A client program. It ends at its first error, and with the thread that has started it.
-pub struct ClientSession {
+pub struct LedgerSession {
     input: ChildStdin,
     output: BufReader<PipeReader>,
     _child: TiedChild,
 }
 
-impl ClientSession {
+impl LedgerSession {
     /// Waits until it has logged in.
-    pub fn open(cluster: &TortureCluster, port: u16) -> Result<ClientSession, String> {
-        let spawned = ClientSession::spawn(cluster, port);
+    pub fn open(cluster: &TortureCluster, port: u16) -> Result<LedgerSession, String> {
+        let spawned = LedgerSession::spawn(cluster, port);
         let mut session = spawned.map_err(|e| format!("{}: {e}", cluster.client.display()))?;
         session.ask("").map(|_| session)
     }
 
-    fn spawn(cluster: &TortureCluster, port: u16) -> io::Result<ClientSession> {
+    fn spawn(cluster: &TortureCluster, port: u16) -> io::Result<LedgerSession> {
         let (password, options) = match cluster.engine {
             Engine::Postgres => ("PGPASSWORD", "--no-psqlrc --username=postgres -Aqtw --set=ON_ERROR_STOP=1"),
             _ => ("MYSQL_PWD", "--no-defaults --user=root -BNn --skip-reconnect"),
@@ -126,7 +126,7 @@ impl ClientSession {
         signals::tie(&mut command).stdin(Stdio::piped()).stdout(both.try_clone()?).stderr(both);
         let mut child = TiedChild(command.spawn()?);
         let input = child.0.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        Ok(ClientSession { input, output: BufReader::new(output), _child: child })
+        Ok(LedgerSession { input, output: BufReader::new(output), _child: child })
     }
 
     /// Runs statements whose rows hold only numbers.
@@ -188,7 +188,7 @@ impl ClusterClient {
     fn keep_session(&mut self) -> Result<(), String> {
         let port = if self.number < WRITERS { self.cluster.writer_port } else { self.cluster.reader_port };
         let begun = self.board.ledger.lock().now();
-        let opened = ClientSession::open(&self.cluster, port);
+        let opened = LedgerSession::open(&self.cluster, port);
         let mut session = opened.inspect_err(|why| self.cluster.traffic.lock().failed_to_connect(begun, why))?;
         for _ in 0..=self.random.index(SESSION_CALLS_MAX) {
             if self.cluster.traffic.lock().is_idle {
@@ -202,7 +202,7 @@ impl ClusterClient {
         Ok(())
     }
 
-    fn call_once(&mut self, session: &mut ClientSession) -> Result<(), String> {
+    fn call_once(&mut self, session: &mut LedgerSession) -> Result<(), String> {
         let writes = self.number < WRITERS;
         let (endpoint, call) = match self.random.index(4) {
             _ if !writes => ("the reader endpoint", NodeCall::of(CallKind::Read)),

@@ -2,7 +2,7 @@
 
 use super::TortureCluster;
 use super::checks::{children_of, serving};
-use super::sessions::{ClientSession, SqlRows};
+use super::sessions::{LedgerSession, SqlRows};
 use crate::cli_error::CliError;
 use crate::dev::torture::Halt;
 use crate::dev::torture::crew::{Downtime, Duty};
@@ -23,7 +23,7 @@ impl TortureRound<'_> {
         let cluster = cluster.clone();
         let statements = statements.to_owned();
         // The round may have given up waiting.
-        let ask = move || _ = sender.send(ClientSession::open(&cluster, port).and_then(|mut s| s.ask(&statements)));
+        let ask = move || _ = sender.send(LedgerSession::open(&cluster, port).and_then(|mut s| s.ask(&statements)));
         std::thread::Builder::new().spawn(ask).map_err(|e| CliError::new(format!("cannot start a thread: {e}")))?;
         self.persist("a query", |_| Ok(answer.try_recv().map_err(|_| "it has no answer".into())))
     }
