@@ -22,6 +22,8 @@ pub struct Superblocks {
     obsolete_below: u64,
     /// Gaps, or the scrub's progress, are not in the superblocks yet.
     outdated: bool,
+    /// Slots whose deferred writes the last round has listed as a gap.
+    deferred: SlotSet,
     updated_at: Duration,
     /// Bytes that were repaired since the last update.
     repaired: u64,
@@ -113,6 +115,12 @@ impl Superblocks {
         self.outdated = true;
     }
 
+    /// The round that has just begun lists deferred writes as gaps. An update is to follow them, or other processes would take
+    /// the copies for incomplete until the next checkpoint.
+    pub fn watch_deferred(&mut self, replicas: &ReplicaSet) {
+        self.deferred = replicas.behind_redo();
+    }
+
     pub fn repaired(&mut self, bytes: u64) {
         self.repaired += bytes;
         self.outdated |= self.repaired >= UPDATE_BYTES;
@@ -120,6 +128,10 @@ impl Superblocks {
 
     /// Writes gaps that have changed to the superblocks.
     pub fn update(&mut self, replicas: &mut ReplicaSet, scrub: ScrubMark) {
+        if self.deferred != SlotSet::NONE {
+            let still = self.deferred.and(replicas.behind_redo());
+            self.outdated |= std::mem::replace(&mut self.deferred, still) != still;
+        }
         if !self.outdated || replicas.now < self.updated_at + UPDATE_INTERVAL || replicas.closing {
             return;
         }
@@ -169,6 +181,13 @@ impl Superblocks {
 }
 
 impl ReplicaSet {
+    /// The live slots that are still to be written below the redo point.
+    fn behind_redo(&self) -> SlotSet {
+        let is_behind =
+            |slot: &Slot| self.quorum.cursor(*slot).is_some_and(|cursor| cursor < self[*slot].superblock.redo);
+        Slot::ALL.into_iter().filter(is_behind).collect()
+    }
+
     /// Writes the slot's next superblock. `whole`: the slot loses its join point.
     pub fn write_superblock(&mut self, slot: Slot, scrub: ScrubMark, whole: bool) {
         let superblock = Box::new(self.superblock(slot, scrub));
