@@ -44,6 +44,10 @@ pub enum Action {
     HandedOver,
     /// A server has refused a token.
     TokenRefused,
+    /// A named fork was made.
+    ForkCreated,
+    /// A named fork was removed.
+    ForkRemoved,
 }
 
 /// A file to which actions are appended. Several processes may share it.

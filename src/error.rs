@@ -14,6 +14,8 @@ pub(crate) const NO_WRITES: &str = "the volume takes no more writes: ";
 /// Begins the reason for that, if it is another writer.
 pub(crate) const TAKEN_OVER: &str = "another process has taken over";
 
+/// Refuses the pin of a named fork that was made with former keys.
+pub(crate) const FORMER_KEYS: &str = "the new fork has the volume's former keys";
 /// Refuses the backup of a fork.
 pub(crate) const NO_BACKUP_OF_FORK: &str = "a fork cannot be backed up: clone it into a volume of its own first";
 
@@ -151,6 +153,14 @@ pub enum OpenError {
     /// A clone was begun there, and did not finish. The directory holds no usable volume.
     #[error("{path}: holds a clone or restore that was not finished, so it is no copy: run the same clone again, or the same restore, which begins anew, or delete it", path = .0.printable())]
     UnfinishedClone(PathBuf),
+    /// The history with which the volume was to go on may not hold the states of these named forks. Nothing was changed.
+    #[error(
+        "the history that would go on may not hold the state of these forks: {}; save each with `quorate clone VOLUME \
+         TARGET --fork NAME --rescue`, and remove it with `quorate fork VOLUME NAME --remove`; if that cannot open the \
+         volume, delete `forks/NAME` in its three directories",
+        .0.join(", ")
+    )]
+    ForksAtRisk(Vec<String>),
     /// The directories hold a fork whose parent does not give the state that it began with.
     #[error("{path}: holds a fork, and {why}", path = path.printable())]
     Fork {

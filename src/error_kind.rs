@@ -268,6 +268,7 @@ impl OpenError {
             | Self::NotADirectory(_)
             | Self::NotEmpty(_)
             | Self::UnfinishedClone(_)
+            | Self::ForksAtRisk(_)
             | Self::FileSystem { .. } => Invalid,
         }
     }

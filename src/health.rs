@@ -402,6 +402,10 @@ pub struct HistoryHealth {
     pub held_by_window: u64,
     /// Bytes of log, in one copy, that snapshots, forks and the states before rewinds keep.
     pub held_by_snapshots: u64,
+    /// The part of `held_by_snapshots` that only forks keep, named ones and scratch forks.
+    pub held_by_forks: u64,
+    /// The number of named forks.
+    pub named_forks: usize,
     /// The snapshots, in the order in which they were taken.
     pub snapshots: Vec<Snapshot>,
 }

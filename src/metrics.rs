@@ -112,6 +112,9 @@ impl Health {
         let lag = self.members.iter().map(|member| member.bytes_behind).max().unwrap_or(0);
         let behind = |slot: &SlotHealth| slot.scl.map_or(0, |scl| self.vcl.0.saturating_sub(scl.0));
         let backup = |of: fn(&BackupHealth) -> f64| self.backup.iter().map(|backup| (None, of(backup))).collect();
+        // Without a key the forks are not known.
+        let is_unlocked = self.sealing.as_ref().is_none_or(|sealing| sealing.unlocked);
+        let with_key = |value: u64| if is_unlocked { one(value) } else { Vec::new() };
         let mut families = vec![
             ("writer", "1 if a process writes the volume", one(self.holder.is_some().into())),
             ("slots_whole", "Slots that have everything", one(self.whole() as u64)),
@@ -142,6 +145,8 @@ impl Health {
             ("live_bytes", "Live log in one copy", one(space.live)),
             ("dead_bytes", "Dead log in one copy", one(space.dead)),
             ("pinned_bytes", "Log that views, members and past states keep", one(space.pinned)),
+            ("named_forks", "Named forks", with_key(self.history.named_forks as u64)),
+            ("fork_held_bytes", "Log in one copy that only forks keep", with_key(self.history.held_by_forks)),
             ("disk_bytes", "Space on all slots", one(self.device_bytes)),
             ("log_bytes", "Log that counts for the limit", one(self.log_bytes)),
             ("log_max_bytes", "The limit", one(self.log_bytes_max)),

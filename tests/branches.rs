@@ -200,6 +200,60 @@ fn the_user_decides_between_three_slots_and_three() {
     }
 }
 
+#[test]
+fn a_branch_that_lacks_the_state_of_a_fork_is_chosen_only_after_its_removal() {
+    let (dir, options) = (common::dir(), Options::default());
+    let at = quorate::Placement::from(common::make_azs(dir.path()));
+    let slots = [0, 1, 2].map(|slot| common::slot(dir.path(), slot));
+    let change = |text: &[u8], forks: &[&str]| {
+        let volume = Volume::open(at.clone(), &options).unwrap();
+        common::patch(&volume, PageId::ROOT, 0, text);
+        forks.iter().for_each(|name| _ = volume.create_fork(name, None).unwrap());
+        volume.close().unwrap();
+    };
+    Volume::create(at.clone(), &options).unwrap().close().unwrap();
+    change(b"shared", &["old"]);
+    // A twin goes on apart, and three of its slots take the place of the volume's.
+    let twin = common::dir();
+    let azs_of_twin = common::azs(twin.path());
+    at.paths().iter().zip(&azs_of_twin).for_each(|(from, to)| common::copy(from, to));
+    let other = Volume::open(azs_of_twin, &options).unwrap();
+    other.create_fork("twice", None).unwrap();
+    other.close().unwrap();
+    change(b"before", &["new", "twice"]);
+    for (number, slot) in (0..).zip(&slots) {
+        std::fs::remove_dir_all(slot).unwrap();
+        common::copy(&common::slot(twin.path(), number), slot);
+    }
+    let branches = Volume::branches(at.clone(), &options).unwrap();
+    let epoch = branches.iter().find(|branch| branch.slots.contains(&Slot(0))).unwrap().epoch;
+    let refused = Volume::choose_branch(at.clone(), &options, epoch);
+    assert!(matches!(&refused, Err(OpenError::ForksAtRisk(names)) if names == &["new", "twice"]), "{refused:?}");
+    let read = |name: &str, options: &Options| {
+        let fork = Volume::open_read_only(at.fork(name).unwrap(), options).unwrap();
+        fork.view().read(PageId::ROOT).unwrap()[..6].to_vec()
+    };
+    for name in ["new", "twice"] {
+        assert_eq!(read(name, &options.clone().rescue(true)), b"before");
+        at.fork(name).unwrap().paths().iter().for_each(|az| std::fs::remove_dir_all(az).unwrap());
+    }
+    assert_eq!(Volume::choose_branch(at.clone(), &options, epoch).unwrap().len(), 3);
+    assert_eq!(read("old", &options), b"shared");
+}
+
+#[test]
+fn a_new_fork_does_not_replace_one_of_another_branch() {
+    let (restored, options) = (Restored::new(2), Options::default());
+    restored.commit(b"after!");
+    restored.plug_in();
+    let own = restored.placement().fork("trial").unwrap().paths()[2].clone();
+    std::fs::create_dir_all(&own).unwrap();
+    let volume = Volume::open(restored.placement(), &options).unwrap();
+    assert!(matches!(volume.create_fork("trial", None), Err(quorate::ForkError::Exists(_))) && own.exists());
+    volume.remove_fork("trial").unwrap();
+    volume.close().unwrap();
+}
+
 mod as_root {
     use super::*;
     use std::os::unix::fs::{MetadataExt, chown};

@@ -319,8 +319,10 @@ fn health_has_every_field() {
     fields!(
         health.history,
         cut_short: bool,
+        held_by_forks: u64,
         held_by_snapshots: u64,
         held_by_window: u64,
+        named_forks: usize,
         oldest: Lsn,
         snapshots: Vec<Snapshot>,
         window: Option<Duration>,

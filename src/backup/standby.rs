@@ -139,8 +139,8 @@ impl Volume {
     /// is read from the bucket until it has arrived.
     ///
     /// # Errors
-    /// [`RemoteError::Ahead`] if the directories hold a volume with commits of its own that nothing has replaced, and the
-    /// errors of a bucket and of [`Volume::create`].
+    /// [`RemoteError::Ahead`] if the directories hold a volume with commits of its own that nothing has replaced,
+    /// [`OpenError::ForksAtRisk`] if it might lose named forks, and the errors of a bucket and of [`Volume::create`].
     pub fn follow(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Standby, BackupError> {
         let (at, signal) = (at.into(), Arc::<Signal>::default());
         Volume::end_lingering(&at, options);

@@ -102,8 +102,13 @@ impl Volume {
         at.map(|point| self.handle.writer.find(|finder| find_state(finder, &point))).transpose()
     }
 
-    pub(super) fn hold_fork(&self, fork: ForkPin, at: Option<Point>) -> Result<(), HistoryError> {
-        self.handle.hold_fork(fork, self.found(at)?)
+    pub(super) fn hold_fork(
+        &self,
+        fork: ForkPin,
+        at: Option<Point>,
+        data_key: Option<u32>,
+    ) -> Result<(), HistoryError> {
+        self.handle.hold_fork(fork, self.found(at)?, data_key)
     }
 }
 
@@ -132,7 +137,7 @@ impl Reader {
 
     fn held_base(&self, azs: &Azs, id: Uuid, at: Option<Point>, options: &Options) -> Result<ForkBase, ForkError> {
         let locks = DirectoryLocks::of_fork(azs.present(), id)?;
-        Parent::Elsewhere(self, options).hold(ForkPin { id, name: None }, at)?;
+        Parent::Elsewhere(self, options).hold(ForkPin { id, name: None }, at, None)?;
         let newer = Volume::open_read_only(Placement::from(azs.paths.clone()), options)?;
         let lost = || HistoryError::Late("the slots in reach do not show that the state is held".into());
         Ok(newer.inner.held_base(id, locks).ok_or_else(lost)??)
@@ -148,7 +153,8 @@ impl Reader {
         Parent::Elsewhere(self, options).create(name, at)
     }
 
-    /// Does what [`Volume::remove_fork`] does, in the same way.
+    /// Does what [`Volume::remove_fork`] does, in the same way. A volume that was given up for a standby cannot release the
+    /// state, so there only the fork's files are deleted.
     ///
     /// # Errors
     /// Those of `Volume::remove_fork`; the writer cannot be asked.

@@ -117,6 +117,7 @@ impl Volume {
     ///
     /// # Errors
     /// There is no such branch, fewer than three slots have it, or a process has the volume open for writing.
+    /// [`OpenError::ForksAtRisk`] if the branch does not hold the state of a named fork. That check needs the key.
     pub fn choose_branch(
         at: impl Into<Placement>,
         options: &Options,

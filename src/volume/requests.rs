@@ -214,10 +214,12 @@ pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String,
                 None => Ok(numbers(&[0])),
             }
         }
-        ["hold_fork", fork, kind, at] => {
+        ["hold_fork", fork, kind, at, data_key] => {
             let fork = ForkPin::decode(fork).ok_or("the request names no fork")?;
             let at = (kind != "newest").then(|| decode_point(kind, at)).transpose()?;
-            volume.hold_fork(fork, at).map(|()| String::new()).map_err(|e| e.to_string())
+            let data_key = fork.name.as_ref().map(|_| data_key.parse()).transpose();
+            let data_key = data_key.map_err(|_| "the request names no data key")?;
+            volume.hold_fork(fork, at, data_key).map(|()| String::new()).map_err(|e| e.to_string())
         }
         ["release_fork", id] => {
             let id = id.parse().map_err(|_| "the request names no fork")?;
@@ -496,9 +498,10 @@ impl RunningWriter {
     }
 
     /// Has the process pin a past state for a fork, or the newest one.
-    pub(super) fn hold_fork(&self, fork: &ForkPin, at: Option<Point>) -> Result<(), AskError> {
+    pub(super) fn hold_fork(&self, fork: &ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), AskError> {
         let (kind, at) = at.map_or(("newest", "-".into()), encode_point);
-        self.ask(&["hold_fork", &fork.encode(), kind, &at]).map(drop)
+        let data_key = data_key.map_or("-".into(), |number| number.to_string());
+        self.ask(&["hold_fork", &fork.encode(), kind, &at, &data_key]).map(drop)
     }
 
     pub(super) fn release_fork(&self, id: uuid::Uuid) -> Result<(), AskError> {

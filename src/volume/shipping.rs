@@ -78,7 +78,10 @@ pub(super) fn begin(volume: &OpenVolume) {
             w.backup.shipper_ended(match result {
                 Ok(Ok(_)) if !w.tickets.is_over() => Ok(()),
                 Ok(Err(BackupError::Remote(e))) => Err(e),
-                _ => Err(w.backup.late("the volume or its backup has ended")),
+                _ => Err(match w.tickets.ended() {
+                    Some(why) => w.backup.late(&format!("this writer ships no more, because it has ended: {why}")),
+                    None => w.backup.late("the backup has ended"),
+                }),
             });
         };
         if let Err(e) = panics::spawn("quorate-backup", None, run) {

@@ -83,6 +83,57 @@ fn a_restored_volume_tells_that_its_forks_are_missing() {
     assert_eq!(ok(&["forks", &restored]), "");
 }
 
+#[test]
+fn the_removal_of_a_fork_heeds_its_own_protection_and_is_audited() {
+    let dir = common::dir();
+    let (db, trail) = (&volume(&dir), dir.path().join("audit"));
+    ok(&["fork", db, "trial", "--audit", text(&trail)]);
+    ok(&["settings", db, "protection=on", "--fork", "trial"]);
+    fails(&["fork", db, "trial", "--remove"], 1, &["has deletion protection"]);
+    ok(&["fork", db, "trial", "--remove", "--destroy", "--audit", text(&trail)]);
+    let lines = fs::read_to_string(trail).unwrap();
+    let of_fork = lines.lines().map(json).filter(|line| line["subject"] == "trial" && line["outcome"] == "ok");
+    assert_eq!(of_fork.map(|line| line["action"].clone()).collect::<Vec<_>>(), ["ForkCreated", "ForkRemoved"]);
+}
+
+#[test]
+fn info_tells_that_log_is_kept_for_a_scratch_fork_also_after_its_end() {
+    let dir = common::dir();
+    let options = quorate::Options::default().page_size(4096).pg_size(64 << 20);
+    let parent = quorate::Store::create(dir.path(), &options).unwrap();
+    parent.replace_file("file", &vec![1; 9 << 20][..]).unwrap().1.wait().unwrap();
+    let fork = parent.scratch_fork(&options).unwrap();
+    parent.replace_file("file", &vec![2; 9 << 20][..]).unwrap().1.wait().unwrap();
+    parent.wait_freed().unwrap();
+    assert!(parent.volume().compact(common::PATIENCE));
+    parent.close().unwrap();
+    drop(fork);
+    let info = ok(&["info", text(dir.path())]);
+    assert!(info.contains("kept only for forks") && !info.contains("rewind"), "{info}");
+}
+
+#[test]
+fn the_advice_of_a_refused_follow_saves_the_fork_and_lets_the_volume_follow() {
+    let dir = common::dir();
+    let db = &volume(&dir);
+    let [bucket, far, saved] = ["bucket", "far", "saved"].map(|name| text(&dir.path().join(name)).to_string());
+    let bucket = &format!("file://{bucket}");
+    ok(&["backup", "run", db, bucket, "--once", "--plain"]);
+    ok(&["follow", &far, "--from", bucket, "--once"]);
+    ok(&["promote", &far]);
+    ok(&["fork", db, "trial"]);
+    ok(&["put", db, "t", "own", "3", "--fork", "trial"]);
+    assert!(run(&["backup", "run", db, bucket, "--once", "--plain"]).err.contains("given up for a standby"));
+    let check = run(&["info", db, "--check"]).out;
+    assert!(check.contains("volume_fenced") && !check.contains("backup run"), "{check}");
+    let follow = ["follow", db, "--from", bucket, "--once"];
+    fails(&follow, 1, &["these forks: trial;", "--fork NAME --rescue", "NAME --remove"]);
+    ok(&["clone", db, &saved, "--fork", "trial", "--rescue"]);
+    ok(&["fork", db, "trial", "--remove"]);
+    ok(&follow);
+    assert_eq!((ok(&["forks", db]), ok(&["scan", &saved, "t"])), (String::new(), "new\t2\nold\t1\nown\t3\n".into()));
+}
+
 #[cfg(feature = "mount")]
 mod as_root {
     use super::*;

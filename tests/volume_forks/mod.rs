@@ -3,6 +3,8 @@
 mod lives;
 mod named;
 mod pages;
+#[cfg(all(feature = "backup", feature = "encrypt"))]
+mod standbys;
 mod stores;
 
 use crate::common::{self, PATIENCE};

@@ -33,6 +33,9 @@ fn a_closed_fork_holds_its_state_until_it_is_removed() {
     overwrite_and_compact(&parent, &pages, 2);
     let [listed] = &parent.forks()[..] else { panic!() };
     assert!(listed.name.as_deref() == Some("trial") && listed.held > 4 << 20 && listed.device_bytes > Some(0));
+    let metrics = parent.health().prometheus();
+    assert!(metrics.contains(&format!("\nquorate_fork_held_bytes {}\n", listed.held)), "{metrics}");
+    assert!(metrics.contains("\nquorate_named_forks 1\n"), "{metrics}");
     let fork = Volume::open(at.fork("trial").unwrap(), &options()).unwrap();
     assert!(fork.is_fork() && !parent.is_fork() && have_only(&fork, &pages, 1));
     assert!(matches!(parent.create_fork("trial", None), Err(ForkError::Exists(_))));
@@ -113,6 +116,37 @@ fn members_follow_a_fork_and_take_it_over_and_its_clone_stands_alone() {
     let clone = Store::open(other.path(), &options()).unwrap();
     assert!(has_both_notes(&clone) && !clone.volume().is_fork());
     clone.read().unwrap().verify().unwrap();
+}
+
+#[cfg(feature = "encrypt")]
+#[test]
+fn a_change_of_keys_beside_the_making_of_a_fork_leaves_no_fork_with_former_keys() {
+    use quorate::{Keys, Secret};
+    let key = |byte| Keys::secret(Secret::new(&[byte; 32]));
+    let (_dir, at, parent) = new_volume(&options().keys(key(0)));
+    let (mut random, mut present) = (Random::seeded(), 0u8);
+    let begun = std::time::Instant::now();
+    parent.create_fork("trial", None).unwrap();
+    let micros = begun.elapsed().as_micros() as u64;
+    parent.remove_fork("trial").unwrap();
+    for _ in 0..common::cases(8, 100) {
+        let (made, changed) = std::thread::scope(|scope| {
+            let made = scope.spawn(|| parent.create_fork("trial", None));
+            std::thread::sleep(Duration::from_micros(random.below(micros)));
+            let changed = parent.rekey(key(present + 1));
+            (made.join().unwrap(), changed)
+        });
+        present += u8::from(changed.is_ok());
+        assert!(made.is_ok() || changed.is_ok(), "{made:?} {changed:?}");
+        assert_eq!(parent.forks().len(), usize::from(made.is_ok()), "{made:?}");
+        // Both succeed only if the fork began after the change, and so has the new key.
+        if made.is_ok() {
+            Volume::open(at.fork("trial").unwrap(), &options().keys(key(present))).unwrap().close().unwrap();
+            parent.remove_fork("trial").unwrap();
+        }
+    }
+    let keyless = Volume::open_read_only(at, &options().caretaker(true)).unwrap();
+    assert!(!keyless.health().prometheus().contains("\nquorate_named_forks"));
 }
 
 #[test]

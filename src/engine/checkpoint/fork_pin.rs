@@ -34,7 +34,11 @@ impl ForkPin {
 
 impl Pin {
     pub fn is_snapshot(&self) -> bool {
-        !self.is_undo() && !self.name.starts_with(PREFIX)
+        !self.is_undo() && !self.is_fork()
+    }
+
+    pub fn is_fork(&self) -> bool {
+        self.name.starts_with(PREFIX)
     }
 }
 
@@ -42,6 +46,11 @@ impl Retention {
     /// The pins of forks, oldest first.
     pub fn forks(&self) -> impl Iterator<Item = (ForkPin, &Pin)> {
         self.pins.iter().filter_map(|pin| Some((ForkPin::decode(&pin.name)?, pin)))
+    }
+
+    /// The identities and the names of the named forks.
+    pub fn named_forks(&self) -> impl Iterator<Item = (Uuid, String)> {
+        self.forks().filter_map(|(fork, _)| Some((fork.id, fork.name?)))
     }
 
     /// Adds the pin of a fork, unless it is there. A pin with an address must be of a state that is kept.
@@ -53,9 +62,10 @@ impl Retention {
             let oldest = self.bases.first().map_or(pin.lsn, |base| base.redo);
             return Err(HistoryError::NotKept { what: format!("LSN {}", pin.lsn), oldest });
         }
-        // A creation that was killed may have left a pin of this name, which was not final when its directories were deleted.
         let name_of = |pin: &Pin| ForkPin::decode(&pin.name).and_then(|fork| fork.name);
-        self.pins.retain(|other| name_of(other).is_none() || name_of(other) != name_of(&pin));
+        if let Some(name) = name_of(&pin).filter(|name| self.named_forks().any(|(_, other)| other == *name)) {
+            return Err(HistoryError::Exists(name));
+        }
         if self.pins.len() >= PINS_MAX - PINS_LEFT {
             return Err(HistoryError::TooManyForks(self.pins.len()));
         }
@@ -84,9 +94,10 @@ mod tests {
         let mut past =
             Retention { bases: vec![RestoreBase { redo: Lsn(8192), ..Default::default() }], ..Default::default() };
         assert!(matches!(past.hold_fork(pin(1, None, 4096)), Err(HistoryError::NotKept { .. })));
-        for again in [pin(9, Some("trial"), 0), pin(1, Some("trial"), 8192), pin(2, None, 0), pin(2, None, 0)] {
+        for again in [pin(1, Some("trial"), 8192), pin(2, None, 0), pin(2, None, 0)] {
             past.hold_fork(again).unwrap();
         }
+        assert!(matches!(past.hold_fork(pin(9, Some("trial"), 0)), Err(HistoryError::Exists(_))));
         assert_eq!(past.pins[0].name, "\u{1}00000000-0000-0000-0000-000000000001 trial");
         assert_eq!(past.forks().map(|(fork, _)| fork.name).collect::<Vec<_>>(), [Some("trial".into()), None]);
         assert!(past.snapshot(&past.pins[0].name).is_none());

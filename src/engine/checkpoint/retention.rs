@@ -234,6 +234,12 @@ impl Retention {
         held
     }
 
+    /// The retained bytes that forks need, and no other pin.
+    pub fn bytes_retained_by_forks(&self) -> u64 {
+        let is_theirs = |r: &&RetainedRange| self.pins_need(r) && self.pins.iter().all(|p| p.is_fork() || !p.needs(r));
+        self.retained.iter().filter(is_theirs).map(|r| r.range.to - r.range.from).sum()
+    }
+
     /// The retained bytes that one pin needs; others may need them, too.
     pub fn bytes_retained_by(&self, pin: &Pin) -> u64 {
         self.retained.iter().filter(|r| pin.needs(r)).map(|r| r.range.to - r.range.from).sum()

@@ -3,6 +3,7 @@
 use crate::engine::format::superblock::Geometry;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::reader::{ReadOnlyVolume, open};
+use crate::engine::recovery::choose::branches;
 use crate::engine::seal::vault::Vault;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
@@ -13,6 +14,9 @@ use crate::placement::Placement;
 use std::any::Any;
 use std::sync::Arc;
 use uuid::Uuid;
+
+const NOT_HELD: &str = "its parent does not hold its state: it was removed, never finished, or made in another history; \
+    remove it, or try `--rescue`";
 
 /// The base of the volume in these AZs. None if it is no fork, and without a key.
 pub(crate) fn base_of(
@@ -33,13 +37,25 @@ pub(crate) fn base_of(
     let turn = DirectoryLocks::of_opening(present)?;
     let locks = DirectoryLocks::of_fork(present, geometry.volume)?;
     drop(turn);
-    let volume = open(&Placement::from(parent), &Options { branch: None, ..options.clone() }).map_err(|e| match e {
+    let volume = open_holder(&Placement::from(parent), geometry.volume, options).map_err(|e| match e {
         OpenError::Key(_) => e,
         other => refuse(format!("its parent cannot be read: {other}")),
     })?;
-    let gone = || refuse("its parent does not hold its state: it was removed, or never finished; remove it".into());
+    let gone = || refuse(NOT_HELD.into());
     let base = volume.held_base(geometry.volume, locks).ok_or_else(gone)?;
     Ok(Some(Arc::new(base.map_err(|e| refuse(format!("its parent's state cannot be read: {e}")))?)))
+}
+
+/// Opens the parent. A rescue takes another branch of it, if only that one holds the fork's state.
+fn open_holder(parent: &Placement, fork: Uuid, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
+    let holds = |volume: &ReadOnlyVolume| volume.past.forks().any(|(pin, _)| pin.id == fork);
+    let options = Options { branch: None, ..options.clone() };
+    let in_work = open(parent, &options);
+    if !options.rescue || in_work.as_ref().is_ok_and(holds) {
+        return in_work;
+    }
+    let mut all = branches(parent, &options)?.into_iter();
+    all.find_map(|branch| open(parent, &options.clone().branch(branch.epoch)).ok().filter(holds)).map_or(in_work, Ok)
 }
 
 impl ReadOnlyVolume {

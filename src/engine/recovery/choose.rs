@@ -2,8 +2,10 @@
 
 use crate::engine::checkpoint::retention::NO_STAMPS;
 use crate::engine::quorum::READ_QUORUM;
+use crate::engine::recovery::forks_kept;
 use crate::engine::recovery::rescue::rescue;
 use crate::engine::recovery::survey::Survey;
+use crate::engine::slot::fork_places;
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::{Azs, with_path};
 use crate::engine::slot::set_aside::set_aside;
@@ -72,6 +74,13 @@ pub(crate) fn set_other_branches_aside(
     // Held until the directories are renamed, so that no process opens the volume meanwhile.
     let _locks = Locks::take(&azs, epoch, false, "")?;
     locks::give_way(&azs, epoch, 0)?;
+    if !branch.apart.is_empty() && !fork_places::names(&azs).is_empty() {
+        let workers = start(&azs, &options.clone().branch(branch.epoch))?;
+        let chosen = rescue(&*workers)?;
+        // Without a key the manifest shows no pins.
+        chosen.survey.vault.check_key()?;
+        forks_kept::check(&azs, &chosen.newest().past(), options)?;
+    }
     let aside = |slot| {
         let path = azs.slot(slot);
         set_aside(&path).map_err(|source| OpenError::Io { path, source })

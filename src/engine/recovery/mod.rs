@@ -20,6 +20,7 @@ pub(crate) mod claim;
 pub(crate) mod complete_tail;
 pub(crate) mod create;
 pub(crate) mod decision;
+pub(crate) mod forks_kept;
 pub(crate) mod lost_record;
 pub(crate) mod missing;
 pub(crate) mod open;

@@ -86,6 +86,11 @@ impl Vault {
         Err(KeyError::Limit("this build lacks the feature `encrypt`"))
     }
 
+    /// The number of the newest data key; [`PLAIN`] if there is none.
+    pub fn newest_number(&self) -> u32 {
+        self.list().map_or(PLAIN, |list| list.newest.number)
+    }
+
     pub fn is_locked(&self) -> bool {
         self.locked.get().is_some()
     }

@@ -4,6 +4,7 @@
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::Geometry;
+use crate::engine::recovery::forks_kept;
 use crate::engine::recovery::recover::recover;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::remote::calls::Calls;
@@ -16,6 +17,7 @@ use crate::engine::shipping::states::StoredState;
 use crate::engine::shipping::{Outcome, judge};
 use crate::engine::slot::backup_files;
 use crate::engine::slot::condition_files;
+use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::start;
 use crate::engine::writer::open::{new_directories, new_id};
@@ -155,6 +157,7 @@ impl Following {
             if (has_more || !local.is_recovered) && !is_given_up && !is_replaced {
                 return Err(RemoteError::Ahead { bucket, common }.into());
             }
+            self.check_forks(has_more || !local.is_recovered)?;
             self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
             // From here on the volume cannot be a writer again by accident.
             let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };
@@ -162,6 +165,21 @@ impl Following {
             backup_files::write(&self.mirror.azs, &fence)?;
         }
         self.jump(common)
+    }
+
+    /// Fails if the bucket's history may not hold the states of a former writer's named forks.
+    fn check_forks(&self, discards_log: bool) -> Outcome<()> {
+        let Mirror { azs, options, .. } = &self.mirror;
+        if fork_places::names(azs).is_empty() {
+            return Ok(());
+        }
+        let state = StoredState::newest(&self.log)?;
+        // A sealed manifest shows no pins. The bucket has got them all if it has got all log.
+        if state.keyring().is_some() && !discards_log {
+            return Ok(());
+        }
+        let past = state.outline.map(|outline| outline.manifest.past).unwrap_or_default();
+        Ok(forks_kept::check(azs, &past, options)?)
     }
 
     /// The end of the log that a volume and the bucket share, and whether that is all of the bucket's.

@@ -10,6 +10,7 @@ use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at
 use crate::error::OpenError;
 use crate::lsn::Slot;
 use crate::placement::{FORKS, Placement};
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -183,6 +184,14 @@ pub(crate) fn delete(parent: &Azs, fork: &Placement) -> Result<bool, OpenError> 
 /// Whether named forks lie in this AZ.
 pub(crate) fn has_forks(az: &Path) -> bool {
     fs::read_dir(az.join(FORKS)).is_ok_and(|mut all| all.next().is_some())
+}
+
+/// The names of the forks that have a directory in an AZ that is in reach.
+pub(crate) fn names(parent: &Azs) -> BTreeSet<String> {
+    let at = Placement::from(parent.paths.clone());
+    let listed = parent.present().into_iter().flatten().flat_map(|az| fs::read_dir(az.join(FORKS)));
+    let names = listed.flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| at.fork(name).is_ok()).collect()
 }
 
 /// The bytes that all copies of a fork take on the disks.

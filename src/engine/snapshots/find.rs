@@ -31,6 +31,7 @@ pub struct StateFinder<'a> {
 }
 
 /// A state, and the checkpoint from which it is made.
+#[derive(Clone)]
 pub struct FoundState {
     pub moment: Moment,
     pub base: RestoreBase,

@@ -43,6 +43,8 @@ pub(crate) fn health(past: &Retention) -> HistoryHealth {
         cut_short: past.cut_short,
         held_by_window: held.window,
         held_by_snapshots: held.pins,
+        held_by_forks: past.bytes_retained_by_forks(),
+        named_forks: past.named_forks().count(),
         snapshots: snapshots(past),
     }
 }

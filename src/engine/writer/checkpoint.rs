@@ -118,6 +118,9 @@ impl Checkpoint {
         let mut undo = false;
         if let Some(ask) = ask.into() {
             undo = matches!(ask, RetentionChange::Undo);
+            if let RetentionChange::HoldFork { data_key: Some(number), .. } = ask {
+                w.check_data_key(number)?;
+            }
             ask.apply(&mut past, wall_us, age_us)?;
         }
         let Some(FrozenLayer { redo, layer: frozen, map, stamps }) = w.checkpointer.freeze(w) else { return Ok(None) };
@@ -194,6 +197,11 @@ impl Checkpoint {
             phase: CheckpointPhase::Victims(0),
             keys: None,
         }
+    }
+
+    /// The retention after this checkpoint.
+    pub fn past(&self) -> &Retention {
+        &self.past
     }
 
     /// The checkpoint restores an older state.

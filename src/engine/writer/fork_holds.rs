@@ -1,7 +1,9 @@
 //! The parent's side of forks: it pins the states that they began with, and releases those of scratch forks that have
 //! ended.
 
+use crate::audit::Action;
 use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::checkpoint::retention::Retention;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
@@ -10,7 +12,7 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::checkpoint::Checkpoint;
 use crate::engine::writer::open::OpenVolume;
 use crate::engine::writer::rewind::RetentionChange;
-use crate::error::{ForkError, HistoryError};
+use crate::error::{FORMER_KEYS, ForkError, HistoryError};
 use crate::keys::KeyError;
 use parking_lot::Mutex;
 use std::sync::atomic::Ordering;
@@ -105,27 +107,72 @@ impl Writer {
         if self.geometry.is_fork {
             return Err(KeyError::Limit("a fork has the keys of its parent; clone it into a volume of its own"));
         }
-        match self.timeline.retention.lock().forks().any(|(fork, _)| fork.name.is_some()) {
+        Ok(())
+    }
+
+    /// Fails if a named fork has a pin, or gets one by the checkpoint under way.
+    pub fn check_no_named_forks(&self, running: Option<&Checkpoint>) -> Result<(), KeyError> {
+        let has_one = |past: &Retention| past.named_forks().next().is_some();
+        match running.map(Checkpoint::past).is_some_and(has_one) || has_one(&self.timeline.retention.lock()) {
             true => {
                 Err(KeyError::Limit("the volume has named forks, which share them; remove or clone the forks first"))
             }
             false => Ok(()),
         }
     }
+
+    /// Fails if a change of keys has begun since the newest data key had this number.
+    pub fn check_data_key(&self, number: u32) -> Result<(), KeyError> {
+        if self.vault().newest_number() == number { Ok(()) } else { Err(KeyError::Limit(FORMER_KEYS)) }
+    }
 }
 
 impl OpenVolume {
-    /// Pins a state for a fork: the newest one, unless another is given.
-    pub fn hold_fork(&self, fork: ForkPin, state: Option<FoundState>) -> Result<(), HistoryError> {
+    /// Pins a state for a fork: the newest one, unless another is given. A named fork was made under `data_key`.
+    pub fn hold_fork(
+        &self,
+        fork: ForkPin,
+        state: Option<FoundState>,
+        data_key: Option<u32>,
+    ) -> Result<(), HistoryError> {
         let w = &*self.writer;
         w.check_open()?;
         self.commit_queued()?;
-        let ended = w.forks.ended(w, self.azs());
-        w.checkpoint_with(RetentionChange::HoldFork { fork, state, ended }, w.history_deadline())
+        let hold = || {
+            let ended = [w.forks.ended(w, self.azs()), self.replaced_by(&fork)?].concat();
+            let change = RetentionChange::HoldFork { fork: fork.clone(), state: state.clone(), ended, data_key };
+            w.checkpoint_with(change, w.history_deadline())
+        };
+        let held = match hold() {
+            // The request of a creation that was killed has got its pin meanwhile.
+            Err(HistoryError::Exists(_)) => hold(),
+            held => held,
+        };
+        if let Some(name) = &fork.name {
+            w.record(Action::ForkCreated, name, held.as_ref().err().map(ToString::to_string));
+        }
+        held
+    }
+
+    /// The pins of this name that killed creations have left. Only a creation that is still at work may replace them,
+    /// because a late request would take the pin of a fork that was made since.
+    fn replaced_by(&self, fork: &ForkPin) -> Result<Vec<Uuid>, HistoryError> {
+        let (Some(name), Some(azs)) = (&fork.name, self.azs()) else { return Ok(Vec::new()) };
+        let named: Vec<(Uuid, String)> = self.writer.timeline.retention.lock().named_forks().collect();
+        if !fork_places::unused(azs, vec![fork.id]).is_empty() {
+            return Err(HistoryError::Late("the process that made the fork has ended".into()));
+        }
+        Ok(named.into_iter().filter(|(id, other)| other == name && *id != fork.id).map(|(id, _)| id).collect())
     }
 
     pub fn release_fork(&self, id: Uuid) -> Result<(), HistoryError> {
-        self.writer.checkpoint_with(RetentionChange::ReleaseForks(vec![id]), self.writer.history_deadline())
+        let w = &*self.writer;
+        let named = w.timeline.retention.lock().named_forks().find(|(other, _)| *other == id);
+        let released = w.checkpoint_with(RetentionChange::ReleaseForks(vec![id]), w.history_deadline());
+        if let Some((_, name)) = named {
+            w.record(Action::ForkRemoved, &name, released.as_ref().err().map(ToString::to_string));
+        }
+        released
     }
 
     /// Releases the states of scratch forks that have ended, within `most`.
@@ -146,7 +193,7 @@ impl OpenVolume {
         let locks = self.azs().map(|azs| DirectoryLocks::of_fork(azs.present(), id)).transpose()?;
         w.forks.0.lock().own.push(id);
         let own = OwnFork { id, writer: Arc::downgrade(&self.writer), locks };
-        self.hold_fork(ForkPin { id, name: None }, state)?;
+        self.hold_fork(ForkPin { id, name: None }, state, None)?;
         Ok(w.timeline.look_back(w, |finder, _| {
             let lost = || HistoryError::Late("the fork's state was not kept: please report this".into());
             let (_, pin) = finder.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(lost)?;

@@ -56,6 +56,9 @@ impl WriterKeys {
         if change.is_some() {
             return Ok(false);
         }
+        // No checkpoint can begin to pin a fork until the vault has the new keys.
+        let running = w.checkpointer.running.lock();
+        w.check_no_named_forks(running.as_ref())?;
         let ring = new.clone().after(w.vault().ring().as_deref(), w.replication.kept_from())?;
         *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, w.number)?), filler: None });
         w.vault().set_ring(Some(ring));

@@ -31,6 +31,8 @@ pub(crate) enum RetentionChange {
         fork: ForkPin,
         state: Option<FoundState>,
         ended: Vec<Uuid>,
+        /// The number of the data key that the volume must still have. None for a scratch fork.
+        data_key: Option<u32>,
     },
     ReleaseForks(Vec<Uuid>),
 }
@@ -60,7 +62,7 @@ impl RetentionChange {
             }
             RetentionChange::Window(window) => past.window = window,
             RetentionChange::Alone(window) => past.drop_all_but_newest(window),
-            RetentionChange::HoldFork { fork, state, ended } => {
+            RetentionChange::HoldFork { fork, state, ended, .. } => {
                 let mut new = pin(fork.encode());
                 if let Some(FoundState { moment, base }) = state {
                     new = Pin {

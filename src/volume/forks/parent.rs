@@ -4,15 +4,20 @@
 //! without a pin are refused by every open, and deleted by the next creation or removal of that name.
 
 use crate::ErrorKind;
+use crate::audit::Action;
 use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::recovery::choose::branches;
 use crate::engine::seal::vault::Vault;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::open::OpenVolume;
-use crate::error::{AskError, ForkError, HistoryError, NO_WRITES, OpenError};
-use crate::keys::KeyUse;
+use crate::error::{AskError, FORMER_KEYS, ForkError, HistoryError, NO_WRITES, OpenError};
+use crate::event::Event;
+use crate::keys::KeyError;
+use crate::lsn::Lsn;
 use crate::options::Options;
 use crate::placement::Placement;
+use crate::remote::RemoteError;
 use crate::states::Fork;
 use crate::volume::Volume;
 use crate::volume::history::Point;
@@ -35,10 +40,12 @@ impl<'a> Parent<'a> {
     pub fn create(self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         let azs = self.azs()?;
         let place = Placement::from(azs.paths.clone()).fork(name)?;
-        let data_key = self.vault().list().map(|list| list.newest);
+        let data_key = self.vault().newest_number();
         let options = self.options_of_fork(azs)?;
         let _alone = DirectoryLocks::of_change(azs)?;
-        if self.find(name)?.is_some() {
+        // Directories without a pin may be those of a fork that another branch holds.
+        let has_branches = || branches(&Placement::from(azs.paths.clone()), &options).map(|all| all.len() > 1);
+        if self.find(name)?.is_some() || fork_places::names(azs).contains(name) && has_branches()? {
             return Err(ForkError::Exists(name.into()));
         }
         fork_places::delete(azs, &place)?;
@@ -46,13 +53,8 @@ impl<'a> Parent<'a> {
             let fork = OpenVolume::create_fork(&place, &options)?;
             fork.close(options.stall_max)?;
             let id = fork.writer.geometry.volume;
-            self.hold(ForkPin { id, name: Some(name.into()) }, at)?;
-            // Only the pin keeps the parent's keys from changing.
-            if self.data_key_now(azs)? != data_key {
-                self.release(id)?;
-                return Err(ForkError::KeysChanged);
-            }
-            Ok(())
+            let _at_work = DirectoryLocks::of_fork(azs.present(), id)?;
+            self.hold(ForkPin { id, name: Some(name.into()) }, at, Some(data_key))
         });
         if made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown) && matches!(self.find(name), Ok(None)) {
             // The first error is the one to tell.
@@ -74,32 +76,31 @@ impl<'a> Parent<'a> {
             if place.paths().iter().any(|az| fork_places::has_forks(az)) {
                 return Err(ForkError::HasForks(name.into()));
             }
-            self.release(id)?;
+            match (self.release(id), self) {
+                (Err(e), Parent::Elsewhere(_, options)) if is_given_up(&e) => {
+                    return remove_files(azs, &place, name, options)?.then_some(()).ok_or(e);
+                }
+                (released, _) => released?,
+            }
         }
         let was_there = fork_places::delete(azs, &place)?;
         if was_there || pinned.is_some() { Ok(()) } else { Err(ForkError::Missing(name.into())) }
     }
 
-    pub fn hold(self, fork: ForkPin, at: Option<Point>) -> Result<(), ForkError> {
-        self.with_writer(
-            |volume| volume.hold_fork(fork.clone(), at.clone()),
-            |writer| writer.hold_fork(&fork, at.clone()),
-        )
+    pub fn hold(self, fork: ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), ForkError> {
+        let held = self.with_writer(
+            |volume| volume.hold_fork(fork.clone(), at.clone(), data_key),
+            |writer| writer.hold_fork(&fork, at.clone(), data_key),
+        );
+        held.map_err(|e| match e {
+            ForkError::History(HistoryError::Key(KeyError::Limit(FORMER_KEYS))) => ForkError::KeysChanged,
+            ForkError::Ask(AskError::Refused { why, .. }) if why.contains(FORMER_KEYS) => ForkError::KeysChanged,
+            other => other,
+        })
     }
 
     fn release(self, id: Uuid) -> Result<(), ForkError> {
         self.with_writer(|volume| volume.handle.release_fork(id), |writer| writer.release_fork(id))
-    }
-
-    fn data_key_now(self, azs: &Azs) -> Result<Option<KeyUse>, OpenError> {
-        let list = match self {
-            Parent::Here(_) => self.vault().list(),
-            Parent::Elsewhere(_, options) => {
-                let without_keys = options.clone().keys(None).caretaker(true);
-                Volume::open_read_only(Placement::from(azs.paths.clone()), &without_keys)?.inner.vault().list()
-            }
-        };
-        Ok(list.map(|list| list.newest))
     }
 
     fn azs(self) -> Result<&'a Azs, ForkError> {
@@ -169,8 +170,13 @@ impl<'a> Parent<'a> {
         };
         check_may_write(options)?;
         let at = Placement::from(self.azs()?.paths.clone());
-        let options =
-            Options { window: None, on_event: None, backup: None, caretaker: false, door: true, ..options.clone() };
+        let of_caller = options.clone();
+        let options = Options { window: None, backup: None, caretaker: false, door: true, ..options.clone() };
+        let options = options.on_event(move |event| {
+            if matches!(event, Event::Audited { .. }) {
+                of_caller.deliver(*event);
+            }
+        });
         let begun = Instant::now();
         let mut refused_by = None;
         loop {
@@ -205,6 +211,21 @@ impl<'a> Parent<'a> {
     }
 }
 
+/// Whether the parent takes no writer, because a standby has replaced it.
+fn is_given_up(e: &ForkError) -> bool {
+    use RemoteError::{Fenced, Switching};
+    matches!(e, ForkError::Open(OpenError::Standby(_) | OpenError::Backup(Fenced { .. } | Switching { .. })))
+}
+
+/// Removes a fork whose pin must stay. Returns whether it had files.
+fn remove_files(azs: &Azs, fork: &Placement, name: &str, options: &Options) -> Result<bool, OpenError> {
+    let was_there = fork_places::delete(azs, fork)?;
+    if was_there {
+        options.record(Action::ForkRemoved, (0, Lsn::NONE), name, None, |event| options.deliver(event));
+    }
+    Ok(was_there)
+}
+
 fn check_may_write(options: &Options) -> Result<(), OpenError> {
     if options.rescue { Err(OpenError::Options("a rescue or a branch can only be read".into())) } else { Ok(()) }
 }
@@ -217,5 +238,33 @@ fn is_of_change(e: &AskError) -> bool {
         }
         AskError::Io { source, .. } => source.kind() != std::io::ErrorKind::PermissionDenied,
         other => matches!(other, AskError::NoDoor { .. } | AskError::Opening { .. }),
+    }
+}
+
+#[cfg(all(test, not(quorate_loom)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pin_is_refused_to_a_creation_that_has_ended_or_has_former_keys() {
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let options = Options::default();
+        let volume = Volume::create(dir.path(), &options).unwrap();
+        volume.create_fork("trial", None).unwrap();
+        let reader = Volume::open_read_only(dir.path(), &options).unwrap();
+        let late = ForkPin { id: Uuid::from_u128(9), name: Some("trial".into()) };
+        for parent in [Parent::Here(&volume), Parent::Elsewhere(&reader, &options)] {
+            let data_key = parent.vault().newest_number();
+            let ended = parent.hold(late.clone(), None, Some(data_key)).unwrap_err();
+            assert!(ended.to_string().contains("has ended"), "{ended}");
+            let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
+            assert!(matches!(parent.hold(late.clone(), None, Some(data_key + 1)), Err(ForkError::KeysChanged)));
+        }
+        Volume::open(Placement::from(dir.path()).fork("trial").unwrap(), &options).unwrap().close().unwrap();
+
+        let parent = Parent::Here(&volume);
+        let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
+        parent.hold(late.clone(), None, Some(parent.vault().newest_number())).unwrap();
+        assert_eq!((volume.forks().len(), parent.find("trial").unwrap().unwrap().0), (1, late.id));
     }
 }

@@ -39,10 +39,14 @@ pub struct ForkArguments {
 
 pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     let ForkArguments { volume: path, name, at, remove } = arguments;
-    path.0.fork(name).map_err(CliError::usage)?;
+    let own = VolumePath(path.0.fork(name).map_err(CliError::usage)?);
     let reader = ctx.open_reader(path)?;
     if *remove {
         Protection::read(ctx, path)?.check("remove a fork")?;
+        // A fork that cannot be read must still be removable.
+        if let Ok(protection) = Protection::read(ctx, &own) {
+            protection.check("remove it")?;
+        }
         reader.remove_fork(name, &ctx.options)?;
         return ctx.print(json!({ "removed": name }), format_args!("removed the fork {name}"));
     }
@@ -116,7 +120,8 @@ fn warn_of_unfinished(path: &VolumePath, forks: &[Fork]) {
 pub fn warn_of_missing(reader: &Reader) {
     for name in reader.forks().into_iter().filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| fork.name) {
         warn(format!(
-            "the fork {name} has no files, as after a restore: `quorate fork VOLUME {name} --remove` releases its state"
+            "the fork {name} has no files, as after a restore or a promotion: `quorate fork VOLUME {name} --remove` \
+             releases its state, also on standbys that have its files"
         ));
     }
 }

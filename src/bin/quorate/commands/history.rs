@@ -312,8 +312,8 @@ pub fn info_facts(h: &HistoryHealth) -> Value {
         "snapshots": h.snapshots.len() })
 }
 
-/// The line of `quorate info` about the history window and the snapshots; none if there is neither.
-pub fn info_line(h: &HistoryHealth, has_forks: bool) -> Option<String> {
+/// The line of `quorate info` about the past states that are kept; none if there are none.
+pub fn info_line(h: &HistoryHealth) -> Option<String> {
     let mut parts = Vec::new();
     if let Some(time) = h.window {
         let time = render::duration(time);
@@ -321,17 +321,15 @@ pub fn info_line(h: &HistoryHealth, has_forks: bool) -> Option<String> {
         let cut_short = if h.cut_short { ", cut short by its limit of bytes" } else { "" };
         parts.push(format!("window {time}, from LSN {} on{cut_short}{held}", h.oldest));
     }
-    match (h.snapshots.len(), at_least(h.held_by_snapshots)) {
+    let by_others = h.held_by_snapshots.saturating_sub(h.held_by_forks);
+    match (h.snapshots.len(), at_least(by_others)) {
         (0, None) => (),
-        (0, Some(held)) if has_forks => parts.push(format!("forks hold {held}")),
-        (count, Some(held)) if has_forks => {
-            parts.push(format!("{} and forks hold {held}", render::count(count, "snapshot")))
-        }
         (0, Some(held)) => parts.push(format!("{held} kept to undo a rewind")),
         (count, None) => parts.push(render::count(count, "snapshot")),
         (1, Some(held)) => parts.push(format!("1 snapshot holds {held}")),
         (many, Some(held)) => parts.push(format!("{many} snapshots hold {held}")),
     }
+    parts.extend(at_least(h.held_by_forks).map(|held| format!("{held} kept only for forks")));
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 

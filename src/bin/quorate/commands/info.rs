@@ -87,7 +87,7 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
         None => (),
     }
     space_chart::print(ctx, health)?;
-    if let Some(text) = history::info_line(&health.history, !reader.forks().is_empty()) {
+    if let Some(text) = history::info_line(&health.history) {
         line("history", text)?;
     }
     forks::info_line(reader).map_or(Ok(()), |text| line("forks", text))?;

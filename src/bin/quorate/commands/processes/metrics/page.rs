@@ -28,7 +28,7 @@ pub fn render(path: &VolumePath, reading: &Reading, cluster: Html) -> String {
             copies(reading, health),
             backup(reading, health),
             forks(path, reading, health),
-            volume(health, !reading.forks.is_empty()),
+            volume(health),
         ]);
     }
     let sections = Html::from_iter(sections);
@@ -128,8 +128,8 @@ fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
     section("Forks", [all])
 }
 
-fn volume(health: &Health, has_forks: bool) -> Html {
-    let history = history::info_line(&health.history, has_forks);
+fn volume(health: &Health) -> Html {
+    let history = history::info_line(&health.history);
     let [live, all] = [health.space.live, health.device_bytes].map(render::bytes);
     let mut facts = vec![
         ("Identity", element("code", "", [text(health.volume)])),
