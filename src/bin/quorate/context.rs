@@ -2,13 +2,13 @@
 
 use crate::cli_error::{CliError, SecondTry};
 use crate::commands::repair::branches;
+use crate::input::misnamed;
 use crate::input::unsettled::{self, StateChoice};
 use crate::input::volume_path::VolumePath;
-use crate::input::{misnamed, past_state};
 use crate::output;
 use crate::output::{copies, progress};
 use quorate::printable::printable;
-use quorate::{CloseError, Options, Reader, RunningWriter, Store, Volume};
+use quorate::{CloseError, Options, Reader, RunningWriter, Volume};
 use serde_json::Value;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -137,15 +137,16 @@ impl Context {
     }
 
     /// Opens a scratch fork of the state that `at` names, or of the newest one, beside a writer or without one.
-    pub fn scratch_fork(&self, path: &VolumePath, at: Option<&str>, cache: u64) -> Result<Store, CliError> {
+    #[cfg(feature = "mount")]
+    pub fn scratch_fork(&self, path: &VolumePath, at: Option<&str>, cache: u64) -> Result<quorate::Store, CliError> {
         let reader = self.open_state(path)?;
-        let point = at.map(|text| past_state::find(&reader, text)).transpose()?.map(|found| found.point);
+        let point = at.map(|text| crate::input::past_state::find(&reader, text)).transpose()?.map(|found| found.point);
         // The fork and its parent have a cache each.
         let fork = reader.scratch_fork(point, &self.options.clone().cache_bytes(cache / 2))?;
         if let Some(why) = fork.why_unheld() {
             warn(format!("the volume does not hold this state, so reads fail once a writer has freed it: {why}"));
         }
-        Ok(Store::over(fork)?)
+        Ok(quorate::Store::over(fork)?)
     }
 
     /// Opens a volume for writing, runs `work` on it, and closes it even if `work` failed.

@@ -4,6 +4,7 @@ pub use super::Engine;
 use rustix::process::Signal;
 use std::path::Path;
 
+#[cfg(feature = "serve")]
 impl Engine {
     pub fn kind(self) -> &'static ServerKind {
         match self {
@@ -131,6 +132,7 @@ pub const MARIADB: ServerKind = ServerKind {
     abort: Signal::KILL,
 };
 
+#[cfg(feature = "serve")]
 pub const MYSQL: ServerKind = ServerKind {
     engine: Engine::Mysql,
     name: "MySQL",
