@@ -176,7 +176,7 @@ class Logins(ClusterCase):
         server.sql("GRANT quorate_token TO app, other")
         self.assertIn("x'\\", run(QUORATE, "token", volume, "--user", "x'\\", status=1))
         self.assertIn("15m", run(QUORATE, "token", volume, "--user", "app", "--valid-for", "16m", status=2))
-        server.replicas(1)
+        [replica] = server.replicas(1)
 
         long, end = self.token(server)
         self.assertAlmostEqual(end, time.time() + 900, delta=PATIENCE)
@@ -197,7 +197,7 @@ class Logins(ClusterCase):
             self.refuses(server, short, reader, user="app")
         self.assertGreaterEqual(time.time(), end)
         self.assertEqual(session.communicate("SELECT 2;", timeout=PATIENCE)[0], "2\n")
-        self.assertEqual(len(server.replicas(1)), 1)
+        self.assertEqual(server.replicas(1)[0]["number"], replica["number"], server.log())
 
         # A token ends while no process runs.
         short, end = self.token(server, "--valid-for", "2s")

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import tempfile
 import threading
+import time
 import unittest
 from contextlib import closing
 from pathlib import Path
@@ -292,7 +293,17 @@ class BinaryLog(ReplicaCase):
         self.assert_same(serve, replica, rows)
         write = "SET SESSION TRANSACTION READ WRITE; DELETE FROM d.mark"
         self.assertIn("read-only", serve.sql(write, reader=True, status=1))
-        self.assertEqual(serve.sql("SELECT @@event_scheduler", reader=True), "DISABLED")
+        self.assertIn(serve.sql("SELECT @@event_scheduler", reader=True), ["OFF", "DISABLED"])
+        # An event runs on the writer alone. The replica hears of this one when its time is over.
+        os.kill(replica["pid"], signal.SIGSTOP)
+        try:
+            serve.sql("CREATE EVENT d.once ON SCHEDULE AT NOW() + INTERVAL 2 SECOND DO INSERT INTO d.old VALUES (1)")
+            until(lambda: serve.sql("SHOW EVENTS FROM d") == "")
+            time.sleep(1.5)
+        finally:
+            os.kill(replica["pid"], signal.SIGCONT)
+        serve.sql("CREATE EVENT d.daily ON SCHEDULE EVERY 1 DAY DO DO 1; DROP EVENT d.daily")
+        self.assert_same(serve, replica, rows)
 
         self.spoil(serve, replica, "STOP REPLICA SQL_THREAD")
         os.kill(serve.status()["server_pid"], signal.SIGKILL)

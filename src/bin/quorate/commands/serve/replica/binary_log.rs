@@ -26,13 +26,16 @@ const FIRST_ID: u32 = 0x7100_0000;
 /// The buffers for MyISAM and for Aria, and the parts of the memory limit of which all replicas get one for each.
 const SMALL_BUFFER: (u64, u64) = (16 << 20, 32);
 /// The options of both engines. Nothing reads the fork after a crash, so nothing is flushed.
-const OPTIONS: &str = "--read-only --event-scheduler=DISABLED --innodb-flush-log-at-trx-commit=0 --sync-binlog=0 \
+const OPTIONS: &str = "--read-only --innodb-flush-log-at-trx-commit=0 --sync-binlog=0 \
     --binlog-expire-logs-seconds=0 --relay-log=quorate-relay --relay-log-index=quorate-relay.index --relay-log-purge=ON \
     --max-relay-log-size=16M --relay-log-space-limit=64M --sync-relay-log=0";
-const MARIADB_OPTIONS: &str = "--log-slave-updates=OFF --slave-skip-errors=OFF --rpl-semi-sync-slave-enabled=OFF \
+/// With the scheduler `DISABLED`, a statement on an event would stop replication. A replica drops an event that is over by
+/// itself, so the writer's `DROP EVENT` may find none: that is error 1539.
+const MARIADB_OPTIONS: &str = "--event-scheduler=OFF --slave-skip-errors=1539 --log-slave-updates=OFF \
+    --rpl-semi-sync-slave-enabled=OFF \
     --master-info-file=quorate-master.info --relay-log-info-file=quorate-relay.info --init-slave=";
-const MYSQL_OPTIONS: &str = "--super-read-only --log-replica-updates=OFF --replica-skip-errors=OFF \
-    --replica-preserve-commit-order=ON --init-replica=";
+const MYSQL_OPTIONS: &str = "--super-read-only --event-scheduler=DISABLED --log-replica-updates=OFF \
+    --replica-skip-errors=OFF --replica-preserve-commit-order=ON --init-replica=";
 /// Administrators write in spite of `read_only`, so they lose that right. Those who get it later meet a default for
 /// transactions, which must not be set before the thread that applies has started.
 const MARIADB_READ_ONLY: &str = "DELIMITER //
