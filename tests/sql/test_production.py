@@ -3,6 +3,7 @@
 import http.client
 import json
 import socket
+import time
 from pathlib import Path
 
 from browser import Browser
@@ -79,6 +80,9 @@ class Services(ClusterCase):
         first.sql("INSERT INTO t VALUES (3)")
         self.stop(first)
         self.assertNotIn("has not ended", first.log())
+        # After the backup's rpo, log that is not shipped would count as late.
+        time.sleep(2.5)
+        self.assertEqual(json.loads(run(QUORATE, "--json", "backup", "status", volume))["backup"]["bytes_left"], 0)
         self.assertEqual(run(QUORATE, "info", volume, "--check"), "OK: six whole copies")
 
         restored = self.dir / "restored"

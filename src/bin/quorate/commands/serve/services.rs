@@ -62,7 +62,7 @@ impl RunningServices {
         }
         if OF_BACKUP.into_iter().any(is_changed) {
             self.backup = None;
-            self.backup = self.start_backup();
+            self.backup = start_backup(&self.ctx, &self.path, &self.settings);
         }
     }
 
@@ -86,31 +86,39 @@ impl RunningServices {
             Ok(())
         })
     }
+}
 
-    fn start_backup(&self) -> Option<ServiceThread> {
-        let url = self.settings.get(Setting::Backup)?.to_string();
-        let ctx = self.ctx.clone();
-        let path = self.path.clone();
-        let settings = self.settings.clone();
-        ServiceThread::start("backup", move |stopped| {
-            let bucket = backup::bucket(&url)?;
-            let is_plain = settings.is_on(Setting::BackupPlain);
-            let plan = Backup::to(bucket.clone()).plain(is_plain);
-            let plan = settings.time(Setting::BackupRpo).into_iter().fold(plan, Backup::rpo);
-            let plan = settings.time(Setting::BackupKeep).into_iter().fold(plan, Backup::keep);
-            backup::warn_before_shipping(&ctx, &path, &bucket, is_plain)?;
-            let options = backup::telling_of(&ctx, false, Some(path.clone()));
-            match quorate::backup::ship(path.0.clone(), &plan, &options, || is_stopped(stopped, Duration::ZERO)) {
-                Err(quorate::backup::BackupError::Remote(quorate::RemoteError::Plain { bucket })) => {
-                    Err(CliError::new(format!(
-                        "the volume is not encrypted, so its pages do not go to {bucket}: give it a key, or set \
-                         backup-plain=on with `quorate settings`"
-                    )))
-                }
-                shipped => Ok(shipped.map(drop)?),
-            }
-        })
+/// Ships what the close of the volume has written. Otherwise the backup of a stopped cluster would count as late.
+pub fn ship_rest(ctx: &Context, path: &VolumePath) {
+    match settings::read(ctx, path) {
+        Ok(settings) => drop(start_backup(ctx, path, &settings)),
+        Err(e) => warn(format!("backup: {}", e.message)),
     }
+}
+
+fn start_backup(ctx: &Context, path: &VolumePath, settings: &Settings) -> Option<ServiceThread> {
+    let url = settings.get(Setting::Backup)?.to_string();
+    let ctx = ctx.clone();
+    let path = path.clone();
+    let settings = settings.clone();
+    ServiceThread::start("backup", move |stopped| {
+        let bucket = backup::bucket(&url)?;
+        let is_plain = settings.is_on(Setting::BackupPlain);
+        let plan = Backup::to(bucket.clone()).plain(is_plain);
+        let plan = settings.time(Setting::BackupRpo).into_iter().fold(plan, Backup::rpo);
+        let plan = settings.time(Setting::BackupKeep).into_iter().fold(plan, Backup::keep);
+        backup::warn_before_shipping(&ctx, &path, &bucket, is_plain)?;
+        let options = backup::telling_of(&ctx, false, Some(path.clone()));
+        match quorate::backup::ship(path.0.clone(), &plan, &options, || is_stopped(stopped, Duration::ZERO)) {
+            Err(quorate::backup::BackupError::Remote(quorate::RemoteError::Plain { bucket })) => {
+                Err(CliError::new(format!(
+                    "the volume is not encrypted, so its pages do not go to {bucket}: give it a key, or set \
+                         backup-plain=on with `quorate settings`"
+                )))
+            }
+            shipped => Ok(shipped.map(drop)?),
+        }
+    })
 }
 
 /// Waits for the stop for at most this time.

@@ -6,7 +6,7 @@ use super::driver::{ClusterDriver, DriverMessage};
 use super::endpoint::EndpointConfig;
 use super::keeper::{Keeper, KeeperOrder};
 use super::plan::{self, ServerChoice};
-use super::{ServeArguments, listeners, role, systemd};
+use super::{ServeArguments, listeners, role, services, systemd};
 use crate::cli_error::CliError;
 use crate::commands::logins::cluster::Logins;
 use crate::commands::mount::memory;
@@ -19,7 +19,7 @@ use crate::input::misnamed;
 use crate::input::volume_path::VolumePath;
 use crate::signals::stop_signals;
 use crossbeam_channel::Sender;
-use quorate::Volume;
+use quorate::{MemberInfo, Volume};
 use signal_hook::consts::{SIGCHLD, SIGHUP};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -85,7 +85,11 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
         ClusterDriver::new(setup.clone(), keeper, messages, (stored, chosen), choice).run(&inbox)
     };
     let result = serve();
+    let is_last = member.writer().is_ok_and(|volume| !volume.health().members.iter().any(MemberInfo::can_take_over));
     member.leave().unwrap_or_else(warn);
+    if is_last && result.is_ok() {
+        services::ship_rest(ctx, path);
+    }
     result
 }
 
