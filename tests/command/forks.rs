@@ -43,6 +43,11 @@ fn commands_work_on_a_fork_and_leave_its_parent_alone() {
     assert!(run(&["clone", db, &other]).err.contains("forks (trial), and they are not cloned"));
     assert_eq!(ok(&["forks", &other]), "");
 
+    assert!(ok(&["fork", db, "second", "--fork", "trial"]).contains("--fork trial/second"));
+    assert_eq!(json(&ok(&["info", db, "--fork", "trial/second", "--json"]))["is_fork"], true);
+    fails(&["settings", db, &format!("backup={bucket}"), "--fork", "trial"], 2, &["cannot be backed up"]);
+    ok(&["fork", db, "second", "--remove", "--fork", "trial"]);
+
     ok(&["fork", db, "trial", "--remove"]);
     fails(&["fork", db, "trial", "--remove"], 1, &["there is no fork"]);
     assert_eq!(ok(&["forks", db]), "");

@@ -26,6 +26,7 @@ fn changes_are_made_all_or_none_beside_a_writer() {
     ok(&["settings", at, "port=5433", "sleep-after=5m"]);
     fails(&["settings", at, "port=1", "readers=16"], 2, &["readers", "0 to 15"]);
     fails(&["settings", at, "prot=1"], 2, &["no setting \"prot\"", "protection"]);
+    fails(&["settings", at, "reader-port=5433"], 2, &["would both be 5433"]);
     fails(&["settings", at, "port"], 2, &["NAME=VALUE"]);
     ok(&["settings", at, "sleep-after="]);
     assert_eq!([value(at, "port"), value(at, "sleep_after")], ["5433".into(), Value::Null]);
@@ -80,15 +81,15 @@ fn a_killed_change_leaves_the_old_settings_or_the_new_ones() {
     let dir = common::dir();
     let at = text(dir.path());
     ok(&["create", at]);
-    ok(&["settings", at, "port=1", "reader-port=1"]);
+    ok(&["settings", at, "port=1", "max-connections=1"]);
     for round in 2..common::cases(30, 300) {
-        let changes = [format!("port={round}"), format!("reader-port={round}")];
+        let changes = [format!("port={round}"), format!("max-connections={round}")];
         let mut child = command(&["settings", at, &changes[0], &changes[1]]).stdout(Stdio::null()).spawn().unwrap();
         std::thread::sleep(Duration::from_millis(round % 30 * 2));
         child.kill().unwrap();
         let is_done = child.wait().unwrap().success();
         let all = json(&ok(&["settings", at, "--json"]));
-        assert!(all["port"].is_string() && all["port"] == all["reader_port"], "{all}");
+        assert!(all["port"].is_string() && all["port"] == all["max_connections"], "{all}");
         assert!(!is_done || all["port"].as_str() == Some(&round.to_string()), "{all}");
     }
 }

@@ -42,6 +42,8 @@ pub struct Context {
     pub staggers: bool,
     /// Deletion protection does not hold the command back.
     pub destroys: bool,
+    /// The named fork for which VOLUME stands.
+    pub fork: Option<String>,
     /// The audit trail in `options`.
     pub audit: Option<quorate::backup::Audit>,
     /// The branch that is read, by the beginning of its name.
@@ -61,6 +63,7 @@ impl Context {
             packs: false,
             staggers: false,
             destroys: false,
+            fork: None,
             audit: None,
             branch: None,
         }

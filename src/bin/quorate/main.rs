@@ -106,6 +106,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     let ctx = Context::new(cli.global.json, cli.global.threads, cli.global.allow_volatile);
     let mut ctx = ctx.with_branch(cli.global.branch.clone());
     ctx.destroys = cli.global.destroy;
+    ctx.fork = cli.global.fork.clone();
     ctx.key_files = cli.global.key_files;
     if ctx.key_files.is_empty() {
         ctx.key_files.extend(std::env::var_os(keys::VARIABLE).filter(|name| !name.is_empty()).map(Into::into));

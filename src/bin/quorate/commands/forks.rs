@@ -52,6 +52,7 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     }
     let point = at.as_deref().map(|text| past_state::find(&reader, text)).transpose()?.map(|found| found.point);
     let fork = reader.create_fork(name, point, &ctx.options)?;
+    let name = ctx.fork.as_ref().map_or_else(|| name.clone(), |parent| format!("{parent}/{name}"));
     ctx.print(facts(&fork), format_args!("forked the state at LSN {}; use it with --fork {name}", fork.lsn))
 }
 
@@ -196,7 +197,9 @@ pub fn naming_fork(command: Command, name: &str) -> Command {
         let name = name.to_string();
         let parse = move |text: std::ffi::OsString| match VolumePath::parse(&text)? {
             volume if volume.url().is_some() => Err("a backup has no forks: leave --fork out".to_string()),
-            volume => existing(&volume, &name).map_err(|e| e.to_string()),
+            volume => {
+                name.split('/').try_fold(volume, |parent, name| existing(&parent, name)).map_err(|e| e.to_string())
+            }
         };
         if arg.get_id() == "volume" { arg.value_parser(OsStringValueParser::new().try_map(parse)) } else { arg }
     };

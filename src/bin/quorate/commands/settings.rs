@@ -51,6 +51,7 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
         for (setting, text) in &changes {
             if text.is_empty() { settings.unset(*setting) } else { settings.set(*setting, text)? }
         }
+        check(ctx, settings, &named)?;
         let loss = before.loss_by(settings, health.backup.is_some());
         loss.map_or(Ok(()), |loss| Protection::of(ctx, path, &before).check(loss))
     })?;
@@ -63,6 +64,17 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
         note("the volume keeps log for its backup until `quorate backup stop` ends that");
     }
     print(ctx, &settings, &named)
+}
+
+/// Refuses changes with which `serve` cannot work.
+fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), CliError> {
+    if let Some(port) = settings.get(Setting::Port).filter(|port| settings.get(Setting::ReaderPort) == Some(*port)) {
+        return Err(CliError::usage(format!("port and reader-port would both be {port}: choose two ports")));
+    }
+    if ctx.fork.is_some() && changed.contains(&Setting::Backup) && settings.get(Setting::Backup).is_some() {
+        return Err(CliError::usage("a fork cannot be backed up: make a volume of it with `quorate clone`"));
+    }
+    Ok(())
 }
 
 /// Adds what only the settings can tell: that they are damaged, or that their backup has not begun.
