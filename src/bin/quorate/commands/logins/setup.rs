@@ -53,7 +53,12 @@ impl LoginSetup<'_> {
     /// The password that the superuser gets, if any. It tells the user where that is.
     pub(super) fn password_of(&self, superuser: &str, has_one: bool) -> Result<Option<Password>, CliError> {
         let password = match self.given {
-            Some(given) => given.clone(),
+            Some(given) => {
+                if let Some(file) = Password::made_earlier(self.directories).filter(|file| *file != given.file) {
+                    note(format!("{} has an earlier password, which may no longer work", file.display()));
+                }
+                given.clone()
+            }
             None if has_one => {
                 let earlier = Password::made_earlier(self.directories);
                 let place = earlier.map(|file| format!("; its first one is in {}", file.display()));
