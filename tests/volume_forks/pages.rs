@@ -1,6 +1,6 @@
 //! The pages of forks against a model, and their versions.
 
-use super::{PAGE, have_only, new_pages, options};
+use super::{PAGE, have_only, new_pages, new_volume, options};
 use crate::common::{self, PATIENCE, Random};
 use quorate::{PageId, Point, ReadError, View, Volume, WriteError};
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,4 +139,17 @@ fn a_commit_that_fits_the_parent_fits_its_fork() {
     }
     mtr.commit().unwrap().wait().unwrap();
     pages.iter().for_each(|page| assert_eq!(fork.read(*page).unwrap()[..3], [9, b'x', 9]));
+}
+
+/// A fork's state is read from the disks at once, where two slots may still wait for the newest commits.
+#[test]
+fn a_fork_takes_no_deferred_copy_for_a_bad_one() {
+    let (_dir, _, volume) = new_volume(&options().stagger(true));
+    for round in 0..100 {
+        let page = new_pages(&volume, 1, round)[0];
+        volume.empty_cache();
+        let fork = volume.scratch_fork(None, &options()).unwrap();
+        assert_eq!(fork.read(page).unwrap()[0], round);
+    }
+    assert_eq!(volume.health().bad_copies, 0);
 }

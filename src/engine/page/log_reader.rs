@@ -33,6 +33,8 @@ pub struct LogReader {
     history: RwLock<EpochHistory>,
     /// Slots that are asked last, because they are unavailable or have a gap. One bit a slot.
     last: AtomicU8,
+    /// From this address on a live slot may still wait for its write.
+    unwritten: AtomicU64,
     /// Number of reads so far.
     reads: AtomicU64,
     /// A slot on which a read timed out is asked last until `reads` reaches this number.
@@ -150,6 +152,7 @@ impl LogReader {
             dirs,
             history: RwLock::new(history),
             last,
+            unwritten: AtomicU64::new(Lsn::MAX.0),
             reads,
             hung_until,
             bad_copies: AtomicU64::new(0),
@@ -185,6 +188,11 @@ impl LogReader {
     pub fn set_read_last(&self, slots: SlotSet) {
         let bits = slots.iter().fold(0, |bits, s| bits | 1 << s.0);
         self.last.store(bits, Ordering::Relaxed);
+    }
+
+    /// A slot that lacks a record from `lsn` on may only be behind, so its copy does not count as bad.
+    pub fn set_unwritten(&self, lsn: Lsn) {
+        self.unwritten.store(lsn.0, Ordering::Relaxed);
     }
 
     /// Sets the function that is called when a read meets a bad copy. Only the first call counts.
@@ -297,11 +305,13 @@ impl LogReader {
 
     fn record_by(&self, order: impl Iterator<Item = Slot>, lsn: Lsn, hint: usize) -> Result<OwnedRecord, ReadFaults> {
         let mut faults = ReadFaults::new();
+        // The slots may catch up during the reads.
+        let is_on_all_slots = lsn.0 < self.unwritten.load(Ordering::Relaxed);
         for slot in order {
             let Some(dir) = &self.dirs[slot.index()] else { continue };
             match self.record_in_segment(&**dir, lsn, hint) {
                 Ok(record) => {
-                    if !faults.is_empty() {
+                    if !faults.is_empty() && is_on_all_slots {
                         self.report_bad_copies(lsn, &faults);
                     }
                     return Ok(record);

@@ -123,7 +123,9 @@ impl Replication {
         w.reads.pages.reader.set_read_last(replicator.read_last());
         self.gathers_until_us.store(replicator.gathers_until().as_micros() as u64, Ordering::Relaxed);
         self.idle.store(idle, Ordering::SeqCst);
-        self.slow.set(replicator.lowest_cursor());
+        let lowest = replicator.lowest_cursor();
+        w.reads.pages.reader.set_unwritten(lowest);
+        self.slow.set(lowest);
         if replicator.has_events() {
             self.events_pending.store(true, Ordering::SeqCst);
         }
