@@ -114,7 +114,11 @@ impl Reads {
     /// The page's newest version below `at`.
     pub fn read(&self, page: PageId, at: impl Fn() -> Lsn) -> Result<Page, ReadError> {
         let read = || {
-            let Some(head) = self.pages.newest(page, &at)? else { return self.read_newest_inherited(page, &at) };
+            let head = match self.pages.newest(page, &at)? {
+                Some(head) => head,
+                None if self.pages.reader.geometry().is_fork => return self.read_newest_inherited(page, &at),
+                None => return Err(ReadError::NoSuchPage(page)),
+            };
             let (bytes, lsn) = self.pages.known_version(page, head)?;
             Ok(Page::new(page, lsn, bytes))
         };
