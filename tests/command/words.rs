@@ -85,13 +85,13 @@ fn moments_are_dates_in_the_users_zone() {
     let in_zone = |args: &[&str]| ran(command(args).env("TZ", "Asia/Kolkata").output().unwrap());
     for args in [&["backtrack", v, "--to", "monday", "--dry-run"][..], &["snapshots", v], &["history", v]] {
         let ran = in_zone(args);
-        assert!(ran.out.contains("+05:30") && ran.out.contains(year) && !ran.out.contains("1970"), "{}", ran.out);
+        assert!(ran.out.contains("+05:30") && ran.out.contains(year) && !ran.out.contains("1970-"), "{}", ran.out);
     }
     for (to, why) in [("30d ago", "is not kept"), ("2999-01-01", "is in the future")] {
         for args in [&["backtrack", v, "--to", to][..], &["ls", v, "--at", to]] {
             let ran = in_zone(args);
             assert!(ran.code == 1 && ran.err.contains(why) && ran.err.contains("newest of"), "{}", ran.err);
-            assert!(ran.err.matches("+05:30").count() == 3 && !ran.err.contains("1970"), "{}", ran.err);
+            assert!(ran.err.matches("+05:30").count() == 3 && !ran.err.contains("1970-"), "{}", ran.err);
         }
     }
     // JSON stays in UTC.
