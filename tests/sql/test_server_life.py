@@ -124,7 +124,7 @@ class Life(Case):
         self.assertEqual(called("--bindir", self.dir / "own"), {"own/initdb", "own/postgres"})
         with mock.patch.dict("os.environ", PATH=f"{self.dir}/newer:{self.dir}/own:{os.environ['PATH']}"):
             self.assertEqual(called(), {"own/postgres"})
-        for directory, message in [("newer", "99.1"), ("volume", "has no postgres"), ("nowhere", "check the path")]:
+        for directory, message in [("newer", "99.1"), ("volume", "has no postgres"), ("nowhere", "--bindir takes")]:
             refusal = run(QUORATE, "postgres", volume, "--port", free_port(), "--bindir", self.dir / directory, status=1)
             self.assertIn(message, refusal)
 
