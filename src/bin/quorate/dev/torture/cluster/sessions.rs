@@ -64,7 +64,7 @@ fn is_refusal(messages: &str) -> bool {
     messages.contains("Connection refused") || messages.contains("Can't connect to")
 }
 
-/// What the clients and the round share.
+/// The state that the clients and the round share.
 #[derive(Default)]
 pub struct ClusterTraffic {
     /// The clients end their sessions, and open none.
