@@ -167,31 +167,6 @@ fn reads_of_a_hot_page_never_go_back() {
     assert!(reads > 1000, "{reads}");
 }
 
-/// A checkpoint's superblocks list what a deferred copy still lacks. Other processes take that for a gap.
-#[test]
-fn a_deferred_copy_has_no_gap_once_it_is_written() {
-    let dir = common::in_memory();
-    let options = Options::default().stagger(true).allow_volatile(true);
-    let volume = Volume::create(dir.path(), &options).unwrap();
-    let has_gaps = || {
-        let health = Volume::open_read_only(dir.path(), &options).unwrap().health();
-        health.slots.iter().any(|slot| !slot.gaps.is_empty())
-    };
-    // It takes a checkpoint that is faster than the delay of the copy. The fork stays, because its end causes another one.
-    let _fork = (0..=u8::MAX).find_map(|round| {
-        common::patch(&volume, PageId::ROOT, 0, &[round]);
-        let fork = volume.scratch_fork(None, &options).unwrap();
-        has_gaps().then_some(fork)
-    });
-    let begun = std::time::Instant::now();
-    while has_gaps() {
-        assert!(begun.elapsed() < std::time::Duration::from_secs(30), "{:#?}", volume.health());
-        // An idle volume would make a checkpoint, too.
-        common::patch(&volume, PageId::ROOT, 0, b"busy");
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
-}
-
 #[test]
 fn a_staggered_commit_and_its_filler_reach_all_six_slots_without_another_call() {
     let dir = common::dir();

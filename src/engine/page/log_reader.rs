@@ -33,8 +33,8 @@ pub struct LogReader {
     history: RwLock<EpochHistory>,
     /// Slots that are asked last, because they are unavailable or have a gap. One bit a slot.
     last: AtomicU8,
-    /// From this address on a live slot may still wait for its write.
-    unwritten: AtomicU64,
+    /// The address from which each slot may still wait for its write.
+    unwritten: [AtomicU64; SLOTS],
     /// Number of reads so far.
     reads: AtomicU64,
     /// A slot on which a read timed out is asked last until `reads` reaches this number.
@@ -152,7 +152,7 @@ impl LogReader {
             dirs,
             history: RwLock::new(history),
             last,
-            unwritten: AtomicU64::new(Lsn::MAX.0),
+            unwritten: [const { AtomicU64::new(Lsn::MAX.0) }; SLOTS],
             reads,
             hung_until,
             bad_copies: AtomicU64::new(0),
@@ -190,9 +190,9 @@ impl LogReader {
         self.last.store(bits, Ordering::Relaxed);
     }
 
-    /// A slot that lacks a record from `lsn` on may only be behind, so its copy does not count as bad.
-    pub fn set_unwritten(&self, lsn: Lsn) {
-        self.unwritten.store(lsn.0, Ordering::Relaxed);
+    /// A live slot that lacks a record from its cursor on is only behind, so its copy does not count as bad.
+    pub fn set_cursor(&self, slot: Slot, cursor: Option<Lsn>) {
+        self.unwritten[slot.index()].store(cursor.unwrap_or(Lsn::MAX).0, Ordering::Relaxed);
     }
 
     /// Sets the function that is called when a read meets a bad copy. Only the first call counts.
@@ -305,13 +305,17 @@ impl LogReader {
 
     fn record_by(&self, order: impl Iterator<Item = Slot>, lsn: Lsn, hint: usize) -> Result<OwnedRecord, ReadFaults> {
         let mut faults = ReadFaults::new();
-        // The slots may catch up during the reads.
-        let is_on_all_slots = lsn.0 < self.unwritten.load(Ordering::Relaxed);
+        let mut behind = SlotSet::NONE;
         for slot in order {
             let Some(dir) = &self.dirs[slot.index()] else { continue };
+            // The slot may catch up during the read.
+            if lsn.0 >= self.unwritten[slot.index()].load(Ordering::Relaxed) {
+                behind.insert(slot);
+            }
             match self.record_in_segment(&**dir, lsn, hint) {
                 Ok(record) => {
-                    if !faults.is_empty() && is_on_all_slots {
+                    if !faults.is_empty() {
+                        faults.retain(|(slot, _)| !behind.contains(*slot));
                         self.report_bad_copies(lsn, &faults);
                     }
                     return Ok(record);

@@ -9,7 +9,7 @@ use crate::engine::writer::replicator::stagger::LATE;
 use crate::engine::writer::slow_slots::SlowSlots;
 use crate::engine::writer::tickets::{Awaited, Parked, Waiter};
 use crate::error::WriteError;
-use crate::lsn::{Lsn, format};
+use crate::lsn::{Lsn, Slot, format};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -123,9 +123,10 @@ impl Replication {
         w.reads.pages.reader.set_read_last(replicator.read_last());
         self.gathers_until_us.store(replicator.gathers_until().as_micros() as u64, Ordering::Relaxed);
         self.idle.store(idle, Ordering::SeqCst);
-        let lowest = replicator.lowest_cursor();
-        w.reads.pages.reader.set_unwritten(lowest);
-        self.slow.set(lowest);
+        for slot in Slot::ALL {
+            w.reads.pages.reader.set_cursor(slot, replicator.quorum().cursor(slot));
+        }
+        self.slow.set(replicator.lowest_cursor());
         if replicator.has_events() {
             self.events_pending.store(true, Ordering::SeqCst);
         }

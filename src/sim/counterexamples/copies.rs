@@ -1,6 +1,6 @@
 //! How many copies an acknowledgement needs, and how an unavailable slot rejoins.
 
-use crate::sim::scenario::{Passed, Testbed, ensure};
+use crate::sim::scenario::{Passed, Testbed, ensure, slots};
 
 /// x is on A, B and C, and the writer is killed. A reader that reaches D, E and F must not miss an acknowledged x.
 pub fn a_commit_needs_four_copies() -> Passed {
@@ -58,4 +58,33 @@ pub fn a_rejoin_writes_over_no_group_that_verifies() -> Passed {
     testbed.open("ABCD")?;
     testbed.power_cut();
     testbed.read_only("AEF").map(drop)
+}
+
+/// A checkpoint ends while F still waits for x, because it is slow or its copy is deferred.
+pub fn a_slot_that_was_behind_lists_no_gap_once_it_is_written() -> Passed {
+    let testbed = Testbed::new();
+    let w = testbed.create()?;
+    w.append(&[(1, 1)])?;
+    w.checkpoint("ABCDE")?;
+    ensure(w.is_live("F") && testbed.lists_gaps("F"), "script: F is not behind")?;
+    w.land_on("ABCDEF")?;
+    w.tick(1100)?;
+    ensure(!testbed.lists_gaps("F"), "other processes take F for incomplete")
+}
+
+/// F still waits for x, and then A's copy of x is damaged.
+pub fn a_read_tells_damage_from_a_slot_that_is_behind() -> Passed {
+    let testbed = Testbed::new();
+    let w = testbed.create()?;
+    let x = w.append(&[(1, 1)])?;
+    w.land_on("ABCDE")?;
+    let reader = &w.shared.reads.pages.reader;
+    let reports_damage = |asked_last: &str| {
+        reader.set_read_last(slots(asked_last));
+        w.drop_cache();
+        w.check_newest().map(|()| !reader.take_bad_copies().is_empty())
+    };
+    ensure(!reports_damage("ABCDE")?, "F counts as damaged")?;
+    testbed.corrupt_log("A", x.begin + 1000);
+    ensure(reports_damage("BCDEF")?, "the damage of A is not reported")
 }

@@ -214,6 +214,16 @@ counterexamples! {
 }
 
 #[test]
+fn a_slot_that_was_behind_lists_no_gap_once_it_is_written() {
+    copies::a_slot_that_was_behind_lists_no_gap_once_it_is_written().unwrap();
+}
+
+#[test]
+fn a_read_tells_damage_from_a_slot_that_is_behind() {
+    copies::a_read_tells_damage_from_a_slot_that_is_behind().unwrap();
+}
+
+#[test]
 fn fence_checks_by_workers_need_no_pause() {
     overtaken::fence_checks_by_workers_need_no_pause().unwrap();
 }

@@ -675,6 +675,11 @@ impl Testbed {
         Slot::ALL.into_iter().filter(speaks).collect()
     }
 
+    /// Whether the slot's newest superblock lists a gap.
+    pub fn lists_gaps(&self, name: &str) -> bool {
+        newest_superblock(&self.0.disks.lock().files[slot(name).index()]).is_some_and(|s| !s.gaps.is_empty())
+    }
+
     /// The slot's join point, as its newest superblock says.
     pub fn join(&self, name: &str) -> Option<Join> {
         newest_superblock(&self.0.disks.lock().files[slot(name).index()]).map(|s| s.join)

@@ -132,9 +132,6 @@ impl Replicator {
     /// where redo begins with it. `clean`: where the log ends after a clean close.
     pub fn begin_round(&mut self, manifest: Option<(Lsn, Lsn)>, clean: Option<Lsn>) {
         self.superblocks.begin_round(&mut self.replicas, manifest, clean, self.repair.scrub_mark());
-        if self.stagger.is_some() {
-            self.superblocks.watch_deferred(&self.replicas);
-        }
     }
 
     /// No write of the log that was appended so far is put off any more. The next pump begins those that were.

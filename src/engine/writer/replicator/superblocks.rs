@@ -22,8 +22,9 @@ pub struct Superblocks {
     obsolete_below: u64,
     /// Gaps, or the scrub's progress, are not in the superblocks yet.
     outdated: bool,
-    /// Slots whose deferred writes the last round has listed as a gap.
-    deferred: SlotSet,
+    /// Slots whose slow or deferred writes the last round has listed as a gap. An update follows these writes, or other
+    /// processes would take the copies for incomplete until the next checkpoint.
+    behind: SlotSet,
     updated_at: Duration,
     /// Bytes that were repaired since the last update.
     repaired: u64,
@@ -52,6 +53,7 @@ impl Superblocks {
             }
             replica.superblock.clean = clean;
         }
+        self.behind = replicas.behind_redo();
         // A slot whose worker is still writing an older version does not count in this round.
         let is_idle = |slot: &Slot| !replicas[*slot].has_job(JobKind::WriteSuperblock);
         let waiting: SlotSet = replicas.quorum.live().iter().filter(is_idle).collect();
@@ -115,12 +117,6 @@ impl Superblocks {
         self.outdated = true;
     }
 
-    /// The round that has just begun lists deferred writes as gaps. An update is to follow them, or other processes would take
-    /// the copies for incomplete until the next checkpoint.
-    pub fn watch_deferred(&mut self, replicas: &ReplicaSet) {
-        self.deferred = replicas.behind_redo();
-    }
-
     pub fn repaired(&mut self, bytes: u64) {
         self.repaired += bytes;
         self.outdated |= self.repaired >= UPDATE_BYTES;
@@ -128,9 +124,9 @@ impl Superblocks {
 
     /// Writes gaps that have changed to the superblocks.
     pub fn update(&mut self, replicas: &mut ReplicaSet, scrub: ScrubMark) {
-        if self.deferred != SlotSet::NONE {
-            let still = self.deferred.and(replicas.behind_redo());
-            self.outdated |= std::mem::replace(&mut self.deferred, still) != still;
+        if self.behind != SlotSet::NONE {
+            let still = self.behind.and(replicas.behind_redo());
+            self.outdated |= std::mem::replace(&mut self.behind, still) != still;
         }
         if !self.outdated || replicas.now < self.updated_at + UPDATE_INTERVAL || replicas.closing {
             return;
