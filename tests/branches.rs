@@ -202,7 +202,17 @@ fn the_user_decides_between_three_slots_and_three() {
 
 #[test]
 fn a_branch_that_lacks_the_state_of_a_fork_is_chosen_only_after_its_removal() {
-    let (dir, options) = (common::dir(), Options::default());
+    choose_beside_forks(Options::default());
+}
+
+#[test]
+#[cfg(feature = "encrypt")]
+fn a_choice_beside_encrypted_forks_needs_the_key() {
+    choose_beside_forks(Options::default().keys(quorate::Keys::secret(quorate::Secret::new(&[7; 32]))));
+}
+
+fn choose_beside_forks(options: Options) {
+    let dir = common::dir();
     let at = quorate::Placement::from(common::make_azs(dir.path()));
     let slots = [0, 1, 2].map(|slot| common::slot(dir.path(), slot));
     let change = |text: &[u8], forks: &[&str]| {
@@ -229,6 +239,18 @@ fn a_branch_that_lacks_the_state_of_a_fork_is_chosen_only_after_its_removal() {
     let epoch = branches.iter().find(|branch| branch.slots.contains(&Slot(0))).unwrap().epoch;
     let refused = Volume::choose_branch(at.clone(), &options, epoch);
     assert!(matches!(&refused, Err(OpenError::ForksAtRisk(names)) if names == &["new", "twice"]), "{refused:?}");
+    assert!(Volume::choose_branch(at.clone(), &Options::default().caretaker(true), epoch).is_err());
+    // Forks that cannot be listed may be at risk, too.
+    for az in at.paths() {
+        std::fs::rename(az.join("forks"), az.join("hidden")).unwrap();
+        std::os::unix::fs::symlink("forks", az.join("forks")).unwrap();
+    }
+    let refused = Volume::choose_branch(at.clone(), &options, epoch);
+    assert!(matches!(&refused, Err(OpenError::Io { path, .. }) if path.ends_with("forks")), "{refused:?}");
+    for az in at.paths() {
+        std::fs::remove_file(az.join("forks")).unwrap();
+        std::fs::rename(az.join("hidden"), az.join("forks")).unwrap();
+    }
     let read = |name: &str, options: &Options| {
         let fork = Volume::open_read_only(at.fork(name).unwrap(), options).unwrap();
         fork.view().read(PageId::ROOT).unwrap()[..6].to_vec()

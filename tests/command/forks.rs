@@ -72,6 +72,39 @@ fn the_check_verify_and_repair_cover_the_copies_of_forks() {
 }
 
 #[test]
+fn forks_that_cannot_be_listed_are_not_taken_for_none() {
+    let dir = common::dir();
+    let db = &volume(&dir);
+    let spoil = |az: &str| std::os::unix::fs::symlink("forks", dir.path().join("db").join(az).join("forks")).unwrap();
+    spoil("az-0");
+    ok(&["verify", db]);
+    spoil("az-1");
+    for command in ["verify", "repair"] {
+        let ran = run(&[command, db]);
+        assert!(ran.code == 1 && ran.err.contains("the forks cannot be listed"), "{}", ran.err);
+    }
+    let check = run(&["info", db, "--check"]);
+    assert!(check.code > 0 && check.out.contains("the forks cannot be listed"), "{}", check.out);
+}
+
+#[test]
+fn a_fork_whose_settings_are_damaged_may_be_protected() {
+    let dir = common::dir();
+    let db = &volume(&dir);
+    ok(&["fork", db, "trial"]);
+    ok(&["settings", db, "protection=on", "--fork", "trial"]);
+    fails(&["fork", db, "trial", "--remove"], 1, &["has deletion protection"]);
+    for slot in 0..6 {
+        fs::write(dir.path().join(format!("db/az-{}/forks/trial/slot-{slot}/settings", slot / 2)), "damaged").unwrap();
+    }
+    fails(&["fork", db, "trial", "--remove"], 1, &["may be protected", "--destroy"]);
+    ok(&["fork", db, "trial", "--remove", "--destroy"]);
+    // A killed creation leaves such a directory.
+    fs::create_dir_all(dir.path().join("db/az-0/forks/unfinished")).unwrap();
+    ok(&["fork", db, "unfinished", "--remove"]);
+}
+
+#[test]
 fn a_restored_volume_tells_that_its_forks_are_missing() {
     let dir = common::dir();
     let db = &volume(&dir);

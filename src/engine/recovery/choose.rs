@@ -74,7 +74,7 @@ pub(crate) fn set_other_branches_aside(
     // Held until the directories are renamed, so that no process opens the volume meanwhile.
     let _locks = Locks::take(&azs, epoch, false, "")?;
     locks::give_way(&azs, epoch, 0)?;
-    if !branch.apart.is_empty() && !fork_places::names(&azs).is_empty() {
+    if !branch.apart.is_empty() && !fork_places::names(&azs)?.is_empty() {
         let workers = start(&azs, &options.clone().branch(branch.epoch))?;
         let chosen = rescue(&*workers)?;
         // Without a key the manifest shows no pins.

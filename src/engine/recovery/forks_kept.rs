@@ -17,7 +17,7 @@ pub(crate) fn check(azs: &Azs, goes_on: &Retention, options: &Options) -> Result
         // Each history may have made a fork of this name.
         pin.is_some_and(|(fork, _)| identity(azs, name, options).is_none_or(|id| id == fork.id))
     };
-    let lost: Vec<String> = fork_places::names(azs).into_iter().filter(|name| !is_held(name)).collect();
+    let lost: Vec<String> = fork_places::names(azs)?.into_iter().filter(|name| !is_held(name)).collect();
     if lost.is_empty() { Ok(()) } else { Err(OpenError::ForksAtRisk(lost)) }
 }
 

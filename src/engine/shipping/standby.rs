@@ -170,7 +170,7 @@ impl Following {
     /// Fails if the bucket's history may not hold the states of a former writer's named forks.
     fn check_forks(&self, discards_log: bool) -> Outcome<()> {
         let Mirror { azs, options, .. } = &self.mirror;
-        if fork_places::names(azs).is_empty() {
+        if fork_places::names(azs)?.is_empty() {
             return Ok(());
         }
         let state = StoredState::newest(&self.log)?;

@@ -181,17 +181,29 @@ pub(crate) fn delete(parent: &Azs, fork: &Placement) -> Result<bool, OpenError> 
     Ok(was_there)
 }
 
+/// The entries of an AZ's directory of forks.
+fn entries(az: &Path) -> Result<Vec<fs::DirEntry>, OpenError> {
+    let forks = az.join(FORKS);
+    match fs::read_dir(&forks) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed.and_then(Iterator::collect).map_err(io_at(&forks)),
+    }
+}
+
 /// Whether named forks lie in this AZ.
-pub(crate) fn has_forks(az: &Path) -> bool {
-    fs::read_dir(az.join(FORKS)).is_ok_and(|mut all| all.next().is_some())
+pub(crate) fn has_forks(az: &Path) -> Result<bool, OpenError> {
+    Ok(!entries(az)?.is_empty())
 }
 
 /// The names of the forks that have a directory in an AZ that is in reach.
-pub(crate) fn names(parent: &Azs) -> BTreeSet<String> {
+pub(crate) fn names(parent: &Azs) -> Result<BTreeSet<String>, OpenError> {
     let at = Placement::from(parent.paths.clone());
-    let listed = parent.present().into_iter().flatten().flat_map(|az| fs::read_dir(az.join(FORKS)));
-    let names = listed.flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| at.fork(name).is_ok()).collect()
+    let mut names = BTreeSet::new();
+    for az in parent.present().into_iter().flatten() {
+        names.extend(entries(az)?.iter().filter_map(|entry| entry.file_name().into_string().ok()));
+    }
+    names.retain(|name| at.fork(name).is_ok());
+    Ok(names)
 }
 
 /// The bytes that all copies of a fork take on the disks.

@@ -45,7 +45,7 @@ impl<'a> Parent<'a> {
         let _alone = DirectoryLocks::of_change(azs)?;
         // Directories without a pin may be those of a fork that another branch holds.
         let has_branches = || branches(&Placement::from(azs.paths.clone()), &options).map(|all| all.len() > 1);
-        if self.find(name)?.is_some() || fork_places::names(azs).contains(name) && has_branches()? {
+        if self.find(name)?.is_some() || fork_places::names(azs)?.contains(name) && has_branches()? {
             return Err(ForkError::Exists(name.into()));
         }
         fork_places::delete(azs, &place)?;
@@ -73,8 +73,10 @@ impl<'a> Parent<'a> {
             if fork_places::unused(azs, vec![id]).is_empty() {
                 return Err(ForkError::InUse(name.into()));
             }
-            if place.paths().iter().any(|az| fork_places::has_forks(az)) {
-                return Err(ForkError::HasForks(name.into()));
+            for (az, own) in azs.present().into_iter().zip(place.paths()) {
+                if az.is_some() && fork_places::has_forks(own)? {
+                    return Err(ForkError::HasForks(name.into()));
+                }
             }
             match (self.release(id), self) {
                 (Err(e), Parent::Elsewhere(_, options)) if is_given_up(&e) => {

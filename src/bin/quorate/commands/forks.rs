@@ -2,6 +2,7 @@
 
 use crate::cli_error::CliError;
 use crate::commands::protection::Protection;
+use crate::commands::settings;
 use crate::context::{Context, note, warn};
 use crate::help::examples;
 use crate::input::past_state;
@@ -13,6 +14,8 @@ use clap::{Arg, Command};
 use quorate::{Fork, ForkError, Reader};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::path::Path;
 
 /// Make a writable fork of a state, without a copy; or remove one
 ///
@@ -43,9 +46,12 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     let reader = ctx.open_reader(path)?;
     if *remove {
         Protection::read(ctx, path)?.check("remove a fork")?;
-        // A fork that cannot be read must still be removable.
-        if let Ok(protection) = Protection::read(ctx, &own) {
-            protection.check("remove it")?;
+        // An unfinished fork has too few slots to read settings from.
+        if settings::may_exist(&own) {
+            let unknown = |e: CliError| {
+                CliError::new(format!("{}. So the fork may be protected: add --destroy to remove it anyway", e.message))
+            };
+            Protection::read(ctx, &own).map_err(unknown)?.check("remove it")?;
         }
         reader.remove_fork(name, &ctx.options)?;
         return ctx.print(json!({ "removed": name }), format_args!("removed the fork {name}"));
@@ -79,7 +85,7 @@ pub fn list(ctx: &Context, arguments: &ForksArguments) -> Result<(), CliError> {
         let name = fork.name.as_deref().unwrap_or("(scratch)");
         ctx.print(facts(fork), format_args!("{:>16}  {time}  {own:23}  {held:16}  {name}", fork.lsn.0))?;
     }
-    warn_of_unfinished(&arguments.volume, &forks);
+    warn_of_unfinished(&on_disks(&arguments.volume)?, &forks);
     Ok(())
 }
 
@@ -101,15 +107,34 @@ pub fn info_line(reader: &Reader) -> Option<String> {
     parts.into_iter().flatten().reduce(|all, part| format!("{all}; {part}"))
 }
 
-/// The names of the forks that have a directory. It needs no key.
-pub fn on_disks(path: &VolumePath) -> BTreeSet<String> {
-    let any = path.0.fork("any").map(|fork| fork.paths().to_vec()).unwrap_or_default();
-    let entries = any.iter().filter_map(|fork| fork.parent()?.read_dir().ok()).flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| path.0.fork(name).is_ok()).collect()
+/// The names of the forks that have a directory. It needs no key, and bears one disk that fails.
+pub fn on_disks(path: &VolumePath) -> Result<BTreeSet<String>, CliError> {
+    let any = path.0.fork("any")?;
+    let mut names = BTreeSet::new();
+    let mut has_failed = false;
+    for directory in any.paths().iter().filter_map(|fork| fork.parent()) {
+        match names_in(directory) {
+            Ok(listed) => names.extend(listed.into_iter().filter(|name| path.0.fork(name).is_ok())),
+            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => (),
+            Err(e) if has_failed => {
+                let advice = "check its disk and its permissions";
+                return Err(CliError::new(format!(
+                    "{}: the forks cannot be listed: {e}; {advice}",
+                    directory.display()
+                )));
+            }
+            Err(_) => has_failed = true,
+        }
+    }
+    Ok(names)
 }
 
-fn warn_of_unfinished(path: &VolumePath, forks: &[Fork]) {
-    for name in on_disks(path).iter().filter(|name| !forks.iter().any(|fork| fork.name.as_ref() == Some(name))) {
+fn names_in(directory: &Path) -> io::Result<Vec<String>> {
+    directory.read_dir()?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+}
+
+fn warn_of_unfinished(on_disks: &BTreeSet<String>, forks: &[Fork]) {
+    for name in on_disks.iter().filter(|name| !forks.iter().any(|fork| fork.name.as_ref() == Some(name))) {
         warn(format!(
             "the fork {name} cannot be opened, because it is unfinished or its state is of another history: \
              `quorate fork VOLUME {name} --remove` deletes it"
@@ -129,9 +154,10 @@ pub fn warn_of_missing(reader: &Reader) {
 
 /// Tells that a command leaves the named forks out. `what` ends the sentence "they are not".
 pub fn note_left_out(path: &VolumePath, what: &str) {
-    let names = Vec::from_iter(on_disks(path));
-    if !names.is_empty() {
-        note(format!("the volume has forks ({}), and they are not {what}", names.join(", ")));
+    match on_disks(path).map(Vec::from_iter) {
+        Ok(names) if names.is_empty() => (),
+        Ok(names) => note(format!("the volume has forks ({}), and they are not {what}", names.join(", "))),
+        Err(e) => warn(e.message),
     }
 }
 
@@ -144,13 +170,13 @@ fn existing(path: &VolumePath, name: &str) -> Result<VolumePath, ForkError> {
 }
 
 /// The named forks that have files, each with its directories. Without a key unfinished ones are among them.
-pub fn with_files(reader: &Reader, path: &VolumePath) -> Vec<(String, VolumePath)> {
-    let mut names = on_disks(path);
+pub fn with_files(reader: &Reader, path: &VolumePath) -> Result<Vec<(String, VolumePath)>, CliError> {
+    let mut names = on_disks(path)?;
     if !names.is_empty() && is_readable(reader) {
         let forks = reader.forks();
         names.retain(|name| forks.iter().any(|fork| fork.name.as_ref() == Some(name)));
     }
-    names.into_iter().filter_map(|name| Some((name.clone(), existing(path, &name).ok()?))).collect()
+    Ok(names.into_iter().filter_map(|name| Some((name.clone(), existing(path, &name).ok()?))).collect())
 }
 
 /// Whether the reader knows which forks the volume holds.
@@ -165,18 +191,19 @@ pub fn and_on_forks(
     work: &dyn Fn(&VolumePath) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let result = work(path);
-    if on_disks(path).is_empty() {
-        return result;
-    }
+    let names = match on_disks(path) {
+        Ok(names) if !names.is_empty() => names,
+        listed => return result.and(listed.map(drop)),
+    };
     let reader = match ctx.open_reader(path) {
         Ok(reader) => reader,
         Err(e) => return result.and(Err(e)),
     };
     if is_readable(&reader) {
-        warn_of_unfinished(path, &reader.forks());
+        warn_of_unfinished(&names, &reader.forks());
     }
     let mut failures = Vec::new();
-    for (name, fork) in with_files(&reader, path) {
+    for (name, fork) in with_files(&reader, path)? {
         ctx.print(json!({ "fork": name }), format_args!("fork {name}:"))?;
         if let Err(e) = and_on_forks(ctx, &fork, work) {
             failures.push(format!("fork {name}: {}", if e.message.is_empty() { "see above" } else { &e.message }));

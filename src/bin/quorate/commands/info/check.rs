@@ -37,7 +37,11 @@ fn with_those_of_forks(ctx: &Context, path: &VolumePath) -> Vec<Condition> {
         Err(e) => return vec![unreadable(&e.message, e.is_of_key)],
     };
     let mut all = conditions_of(super::health(ctx, path, &reader));
-    for (name, fork) in forks::with_files(&reader, path) {
+    let forks = forks::with_files(&reader, path).unwrap_or_else(|e| {
+        all.push(unreadable(&e.message, false));
+        Vec::new()
+    });
+    for (name, fork) in forks {
         for mut condition in with_those_of_forks(ctx, &fork) {
             condition.cause = format!("fork {name}: {}", condition.cause);
             all.push(condition);

@@ -50,7 +50,7 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
     if new[0] == new[1] || new[1] == new[2] || new[0] == new[2] {
         return Err(CliError::usage("a directory is named twice: name three different ones"));
     }
-    if !crate::commands::forks::on_disks(path).is_empty() {
+    if !crate::commands::forks::on_disks(path)?.is_empty() {
         return Err(quorate::ReplaceError::HasForks(old.clone()).into());
     }
     finish_interrupted_step(ctx, path, old, &new)?;

@@ -117,9 +117,13 @@ fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
         [text(fork.name.as_deref().unwrap_or("(scratch)")), time(fork.time), own, text(render::bytes(fork.held))]
     };
     let all = if health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked) {
-        let names = Vec::from_iter(forks::on_disks(path));
-        let names = if names.is_empty() { "none".into() } else { names.join(", ") };
-        remark(&format!("Without a key only the names of lasting forks are known: {names}."))
+        match forks::on_disks(path).map(Vec::from_iter) {
+            Ok(names) => {
+                let names = if names.is_empty() { "none".into() } else { names.join(", ") };
+                remark(&format!("Without a key only the names of lasting forks are known: {names}."))
+            }
+            Err(e) => remark(&e.message),
+        }
     } else if reading.forks.is_empty() {
         remark("The volume has no fork.")
     } else {
