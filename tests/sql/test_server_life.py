@@ -7,7 +7,7 @@ import re
 import signal
 import subprocess
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from unittest import mock
 
@@ -74,6 +74,37 @@ class Life(Case):
         self.assertEqual(server.wait(PATIENCE), 1)
         self.assertEqual(psql(server, "INSERT INTO t VALUES (2); SELECT count(*) FROM t WHERE n = 2"), "2", heir.log())
         self.assertFalse(home.exists() or is_mounted(home))
+
+    def test_postgres_stops_while_it_recovers_from_a_crash(self):
+        volume = self.volume()
+        server = self.serve("postgres", volume)
+
+        def is_paused_in_recovery():
+            psql(server, "DROP TABLE IF EXISTS t; CREATE TABLE t AS SELECT generate_series(1, 300000)")
+            seen = len(server.log())
+            os.kill(int(psql(server, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'")), signal.SIGKILL)
+            until(lambda: "was interrupted" in server.log()[seen:])
+            startup = int(re.search(r"\[(\d+)\].* was interrupted", server.log()[seen:])[1])
+            with suppress(ProcessLookupError):
+                os.kill(startup, signal.SIGSTOP)
+                if "redo done" not in server.log()[seen:]:
+                    return True
+                os.kill(startup, signal.SIGCONT)
+            until(lambda: "ready to accept" in server.log()[seen:])
+            return False
+
+        until(is_paused_in_recovery)
+        server.terminate()
+        self.assertEqual(server.wait(PATIENCE), 1)
+        self.assertIn("was stopped while it recovered", server.log())
+        server = self.serve("postgres", volume)
+        self.assertEqual(psql(server, "SELECT count(*) FROM t"), "300000")
+
+        os.kill(server.facts["pid"], signal.SIGSTOP)
+        server.terminate()
+        until(lambda: "is still stopping" in server.log())
+        os.kill(server.facts["pid"], signal.SIGCONT)
+        self.assertEqual(server.wait(PATIENCE), 0, server.log())
 
     def test_postgres_takes_its_own_settings_and_tells_of_those_that_it_cannot(self):
         volume = self.volume()

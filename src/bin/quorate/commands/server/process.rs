@@ -14,6 +14,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// A server that can be started, again and again. Drop it and its processes before their mount.
 #[derive(Clone)]
@@ -131,16 +132,33 @@ impl ServerProcess {
     fn answers(&self) -> bool {
         let ServerStart { launch, arguments, ping, data, .. } = &*self.prepared.0;
         let Some(ping) = ping else {
-            // If the store cannot be read, the server ends.
-            let lock = self.prepared.lock_file().ok().filter(|lock| *lock != self.old_lock).flatten();
-            let status = lock.as_deref().and_then(|text| text.split(|byte| *byte == b'\n').nth(7));
-            return matches!(status.map(<[u8]>::trim_ascii), Some(b"ready" | b"standby"));
+            return matches!(self.postgres_status().as_deref(), Some("ready" | "standby"));
         };
         // It also succeeds if the login is refused.
         let mut ping = launch.account.command(ping);
         let socket = data.join(options::value_of(arguments, "socket").unwrap_or_default());
         ping.args(["--no-defaults", "--protocol=socket", "--connect-timeout=3", "--user=root", "--socket"]);
         output(ping.arg(socket).arg("ping")).is_ok()
+    }
+
+    /// What PostgreSQL says of itself in its lock file.
+    fn postgres_status(&self) -> Option<String> {
+        // If the store cannot be read, the server ends.
+        let lock = self.prepared.lock_file().ok().filter(|lock| *lock != self.old_lock).flatten()?;
+        String::from_utf8_lossy(&lock).lines().nth(7).map(|status| status.trim().into())
+    }
+
+    /// Whether PostgreSQL recovers by itself from the crash of a session. It then refuses clients, although its lock file
+    /// says that it is ready. False if `pg_isready` cannot tell. It waits for 3 s at most.
+    pub fn is_recovering(&self) -> bool {
+        const REFUSES_CLIENTS: i32 = 1;
+        let Launch { account, programs, port, .. } = &self.prepared.0.launch;
+        let refuses = |program: PathBuf| {
+            let mut ask = account.command(&program);
+            ask.args(["--host=127.0.0.1", "--username=postgres", "--dbname=postgres", "--timeout=3"]);
+            ask.arg(format!("--port={port}")).output().is_ok_and(|ran| ran.status.code() == Some(REFUSES_CLIENTS))
+        };
+        self.postgres_status().as_deref() == Some("ready") && programs.path("pg_isready").is_ok_and(refuses)
     }
 
     /// Asks for a clean shutdown, and does not wait. A server that is not ready yet is aborted: it has nothing to save, and
@@ -157,9 +175,7 @@ impl ServerProcess {
     }
 
     /// Ends the server at once, but lets it tell its clients, and remove its sockets and shared memory.
-    #[cfg(feature = "serve")]
     pub fn abort(&mut self) -> Result<(), CliError> {
-        use std::time::{Duration, Instant};
         /// After this time it is killed.
         const ABORT_MAX: Duration = Duration::from_secs(1);
         let begun = Instant::now();

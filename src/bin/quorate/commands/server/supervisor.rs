@@ -18,10 +18,12 @@ use serde_json::json;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;
 use std::cell::{Cell, RefCell};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The pause between two questions whether the server is ready.
 const READY_PAUSE: Duration = Duration::from_millis(20);
+/// The user is told of a stop that takes longer. It goes on, because large buffers take any time to write.
+const SLOW_STOP: Duration = Duration::from_secs(10);
 
 /// What signals have asked for.
 struct Wishes {
@@ -160,6 +162,7 @@ impl Server<'_> {
         let name = self.kind.name;
         let mut ready = Some(ready);
         let mut is_stopping = false;
+        let mut slow_at = None;
         loop {
             match process.ended()? {
                 Some(status) if status.success() || is_stopping && ready.is_some() => return Ok(()),
@@ -174,7 +177,15 @@ impl Server<'_> {
                     "{name} was killed by a second signal: it recovers at its next start"
                 )));
             } else if !is_stopping && (wishes.stops.get() > 0 || wishes.refresh.get()) {
+                // A PostgreSQL that is asked to stop now can wait for its checkpointer for ever.
+                if process.is_recovering() {
+                    process.abort()?;
+                    return Err(CliError::new(format!(
+                        "{name} was stopped while it recovered from a crash: it recovers at its next start"
+                    )));
+                }
                 is_stopping = true;
+                slow_at = Some(Instant::now() + SLOW_STOP);
                 process.stop()?;
             } else if let Some(ready) = ready.take_if(|_| !is_stopping && process.is_ready()) {
                 ready();
@@ -182,10 +193,14 @@ impl Server<'_> {
             if ready.is_none() && wishes.reload.take() {
                 process.reload()?;
             }
-            if ready.is_some() {
+            if slow_at.take_if(|at| Instant::now() >= *at).is_some() {
+                note(format!("{name} is still stopping: a second Ctrl-C or SIGTERM kills it"));
+            }
+            let polls = ready.is_some() || slow_at.is_some();
+            if polls {
                 std::thread::sleep(READY_PAUSE);
             }
-            wishes.collect(ready.is_none());
+            wishes.collect(!polls);
         }
     }
 }
