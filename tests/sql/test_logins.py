@@ -128,7 +128,11 @@ class Logins(ClusterCase):
         self.stop(server)
 
         run(QUORATE, "rm", restored, f"{engine}/quorate.logins")
-        self.lets_in(self.serve(restored, engine), PASSWORD)
+        file.rename(restored / "password")
+        server = self.serve(restored, engine)
+        self.lets_in(server, PASSWORD)
+        self.assertIn(f"{restored}/password has an earlier password", server.log())
+        self.assertIn("CREATE USER", run(QUORATE, "token", restored, "--user", "nobody", status=1))
 
     def check_open_volume(self, engine, accounts):
         """`serve` closes the files of an old command, also after a rewind to them. So does that command, if asked."""

@@ -50,7 +50,14 @@ impl TokenOrder<'_> {
         ))?;
         let most = if engine == Engine::Mysql { 2 } else { 8 };
         match found.split('\t').collect::<Vec<_>>()[..] {
-            [_, "0", ..] => return Err(self.no_member()),
+            [_, "0", ..] => {
+                let count =
+                    sql(&format!("{SESSION}SELECT COUNT(*) FROM mysql.user WHERE CAST(User AS BINARY) = {name}"))?;
+                return Err(match count.as_str() {
+                    "0" => CliError::new(format!("there is no account {user:?}: create it with CREATE USER")),
+                    _ => self.no_member(),
+                });
+            }
             ["ON", _, count, _] if count.parse().is_ok_and(|count: u32| count < most) => (),
             ["ON", _, _, wait] => {
                 return Err(CliError::new(format!(
