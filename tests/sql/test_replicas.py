@@ -61,8 +61,8 @@ class ReplicaCase(ClusterCase):
     def trouble(self, serve, text):
         serve.status_when(lambda now: text in (now["replica_trouble"] or "") and not now["replicas"])
 
-    def renew_under_load(self, serve, *scripts):
-        """Kills the replica, and returns the next one.
+    def renew_under_load(self, serve, *scripts, kills=True):
+        """Kills the replica, or has a reload renew it. Returns the next one.
 
         Meanwhile each script runs again and again in a session of its own, with a new number for `#`. None may fail. After
         the fork they take only five more turns, so that the replica catches up on a slow machine, too.
@@ -85,7 +85,10 @@ class ReplicaCase(ClusterCase):
         for thread in threads:
             thread.start()
         try:
-            os.kill(old["pid"], signal.SIGKILL)
+            if kills:
+                os.kill(old["pid"], signal.SIGKILL)
+            else:
+                serve.send_signal(signal.SIGHUP)
             serve.status_when(lambda now: any(one["number"] > old["number"] and one["pid"] for one in now["replicas"]))
             is_forked.set()
             new = self.successor(serve, old)
@@ -286,8 +289,9 @@ class BinaryLog(ReplicaCase):
         inserts = [f"INSERT INTO d.{name} VALUES (#)" for name in engines]
         schema = "USE d; CREATE TABLE new AS SELECT # AS n; INSERT INTO new SELECT n FROM old; DROP TABLE old; RENAME TABLE new TO old"
         rows = "".join(f"SELECT count(*), sum(n) FROM d.{name};" for name in [*engines, "old"])
-        for _ in range(20 if "QUORATE_LONG" in os.environ else 1):
-            replica = self.renew_under_load(serve, *inserts, inserts[0], schema)
+        # Each kill doubles the pause before the next replica, up to a minute.
+        for turn in range(20 if "QUORATE_LONG" in os.environ else 1):
+            replica = self.renew_under_load(serve, *inserts, inserts[0], schema, kills=turn < 3)
             self.assert_same(serve, replica, rows)
         serve.sql("FLUSH BINARY LOGS")
         self.assert_same(serve, replica, rows)

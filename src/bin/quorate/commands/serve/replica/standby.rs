@@ -85,7 +85,8 @@ impl ReplicaRecipe for HotStandby {
         let level = settings.text("default_transaction_isolation")?.replace("serializable", "repeatable read");
         self.of_writer.push(format!("--default_transaction_isolation={level}"));
         self.position(writer, limit)?;
-        // The replica replays all since the last checkpoint before it answers.
+        // The replica replays all since the last checkpoint before it answers. Without a new one it starts a little sooner
+        // under light load, but that log has no bound below `max_wal_size`.
         writer.ask("CHECKPOINT;", limit)?;
         Ok(fork()?)
     }
