@@ -158,6 +158,19 @@ class Life(ClusterCase):
         until(lambda: is_gone(server))
         self.assertEqual(serve.sql("SELECT 1"), "1")
 
+    def test_a_server_that_hangs_is_reported(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        os.kill(serve.facts["pid"], signal.SIGSTOP)
+        with ThreadPoolExecutor() as pool:
+            try:
+                answer = pool.submit(serve.sql, "SELECT 1")
+                until(lambda: "answered no new connection" in conditions(serve.volume).get("server_down", ""))
+            finally:
+                os.kill(serve.facts["pid"], signal.SIGCONT)
+            self.assertEqual(answer.result(), "1")
+        until(lambda: "server_down" not in conditions(serve.volume))
+        self.assertEqual(serve.status()["crashes"], 0)
+
     def test_restarts_and_rewinds_are_pauses(self):
         volume = self.served_volume()
         run(QUORATE, "window", volume, "1h")

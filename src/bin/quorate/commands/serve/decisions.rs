@@ -18,6 +18,9 @@ const SETTLE: Duration = Duration::from_millis(200);
 const STOP_MAX: Duration = Duration::from_secs(60);
 /// A start that takes longer counts as trouble. It goes on, because a recovery may take any time.
 pub const SLOW_START: Duration = Duration::from_secs(60);
+/// A server that answers no new connection for this time counts as trouble. It goes on, because it may only be slow, and its
+/// sessions may still work.
+pub const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The pause after the second failure in a row. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -49,6 +52,8 @@ pub struct ClusterLoad {
     pub on_reader_endpoint: usize,
     /// The connections since the start. It shows those that came and went between two steps.
     pub admitted: u64,
+    /// Since this time the writer's server has been tried, and has not answered.
+    pub silent_since: Option<Duration>,
     pub replicas: BTreeMap<u32, ReplicaLoad>,
 }
 
@@ -104,6 +109,8 @@ pub enum ClusterAction {
         is_final: bool,
     },
     ReportSlowStart,
+    /// The running server answers no new connection, or that is over.
+    ReportSilence(bool),
     Rewind,
     FreeMemory,
     StartReplica(u32),
@@ -171,6 +178,9 @@ pub struct Decisions {
     /// None while there are connections.
     idle_since: Option<Duration>,
     admitted: u64,
+    /// The time from which the server's silence counts as trouble.
+    silent_at: Option<Duration>,
+    is_silent: bool,
     replicas: ReplicaPlanner,
     routes: ClusterRoutes,
 }
@@ -186,6 +196,8 @@ impl Decisions {
             failures: 0,
             idle_since: None,
             admitted: 0,
+            silent_at: None,
+            is_silent: false,
             replicas: ReplicaPlanner::default(),
             routes: ClusterRoutes::default(),
         }
@@ -194,6 +206,7 @@ impl Decisions {
     /// Returns the actions in their order. New routes come first, so nothing is stopped that still gets connections.
     pub fn step(&mut self, now: Duration, event: ClusterEvent, load: &ClusterLoad) -> Vec<ClusterAction> {
         let mut actions = Vec::new();
+        self.watch_silence(now, event, load, &mut actions);
         self.take_in(now, event, &mut actions);
         self.watch_idleness(now, load);
         while let Some(next) = self.advance(now, &mut actions) {
@@ -217,7 +230,8 @@ impl Decisions {
             ClusterPhase::Stopping { kill_at } => kill_at,
             _ => None,
         };
-        own.into_iter().chain(self.replicas.deadline()).min()
+        let silence = self.silent_at.filter(|_| !self.is_silent);
+        own.into_iter().chain(silence).chain(self.replicas.deadline()).min()
     }
 
     pub fn policy(&self) -> &ClusterPolicy {
@@ -250,6 +264,11 @@ impl Decisions {
     /// Whether a replica has failed, and fewer run than are wanted.
     pub fn lacks_replicas(&self) -> bool {
         self.replicas.is_failing()
+    }
+
+    /// A replica that has lagged for so long that it is being renewed.
+    pub fn overdue_replica(&self) -> Option<u32> {
+        self.replicas.overdue()
     }
 
     /// Whether the process writes the volume, and is not about to give it up.
@@ -307,6 +326,23 @@ impl Decisions {
         actions.push(ClusterAction::ReportFailure { is_final: self.is_new });
         if self.failures.is_multiple_of(FAILURES_TO_HAND_OVER) && !self.reasons.any() {
             actions.push(ClusterAction::HandOver);
+        }
+    }
+
+    /// A silent server that is told to stop counts as silent until it has ended.
+    fn watch_silence(
+        &mut self,
+        now: Duration,
+        event: ClusterEvent,
+        load: &ClusterLoad,
+        actions: &mut Vec<ClusterAction>,
+    ) {
+        let has_ended = event == ClusterEvent::ServerEnded;
+        let is_tried = self.routes.has_writer && !has_ended;
+        self.silent_at = load.silent_since.filter(|_| is_tried).map(|since| since + SILENCE_MAX);
+        let is_silent = self.silent_at.is_some_and(|at| now >= at);
+        if (is_tried || has_ended) && std::mem::replace(&mut self.is_silent, is_silent) != is_silent {
+            actions.push(ClusterAction::ReportSilence(is_silent));
         }
     }
 

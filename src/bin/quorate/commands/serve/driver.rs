@@ -151,6 +151,7 @@ impl ClusterDriver {
             connections: counts.on_writer_endpoint + counts.on_reader_endpoint + requests,
             on_reader_endpoint: counts.on_reader_endpoint,
             admitted: counts.admitted,
+            silent_since: counts.writer_silent_since.map(|since| since.saturating_duration_since(self.begun)),
             replicas: self.replica_loads(counts),
         }
     }

@@ -56,8 +56,8 @@ pub fn metrics(status: &ClusterStatus) -> String {
 /// The sections of the status page.
 pub fn sections(status: &ClusterStatus) -> Html {
     let tone = match status.server {
-        ServerState::Running => Tone::Good,
-        ServerState::Failed => Tone::Critical,
+        ServerState::Running if status.trouble.is_none() => Tone::Good,
+        ServerState::Running | ServerState::Failed => Tone::Critical,
         _ => Tone::Plain,
     };
     let counts = [render::count(status.crashes, "failure"), render::count(status.wakes, "wake-up")];

@@ -41,6 +41,10 @@ impl PlannedReplica {
     fn is_in_use(&self) -> bool {
         matches!(self.state, ReplicaState::Serving | ReplicaState::Lagging)
     }
+
+    fn is_overdue(&self, now: Duration) -> bool {
+        self.state == ReplicaState::Lagging && now >= self.lags_since + LAGGING_MAX
+    }
 }
 
 #[derive(Clone, Default, Debug)]
@@ -52,6 +56,7 @@ pub struct ReplicaPlanner {
     surplus: Option<(Duration, usize)>,
     failures: u32,
     is_failing: bool,
+    overdue: Option<u32>,
     next_start: Duration,
     deadline: Option<Duration>,
 }
@@ -63,6 +68,10 @@ impl ReplicaPlanner {
 
     pub fn is_failing(&self) -> bool {
         self.is_failing
+    }
+
+    pub fn overdue(&self) -> Option<u32> {
+        self.overdue
     }
 
     pub fn deadline(&self) -> Option<Duration> {
@@ -127,6 +136,7 @@ impl ReplicaPlanner {
             }
         }
         self.drain_surplus(load);
+        self.overdue = self.all.iter().find(|(_, replica)| replica.is_overdue(now)).map(|(number, _)| *number);
         let is_lacking = mode == ReplicaMode::Scale && self.count(|r| r.is_in_use() && !r.is_old) < self.wanted;
         if self.count(PlannedReplica::is_in_use) >= self.wanted && !is_lacking {
             self.is_failing = false;
@@ -183,5 +193,5 @@ fn judge(replica: &mut PlannedReplica, now: Duration, policy: &ClusterPolicy, me
         replica.lags_since = now;
     }
     replica.state = if lags { ReplicaState::Lagging } else { ReplicaState::Serving };
-    replica.is_old |= measured.own_bytes >= policy.reader_bytes / 2 || lags && now >= replica.lags_since + LAGGING_MAX;
+    replica.is_old |= measured.own_bytes >= policy.reader_bytes / 2 || replica.is_overdue(now);
 }

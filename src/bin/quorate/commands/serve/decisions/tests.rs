@@ -247,13 +247,11 @@ fn a_replica_that_lags_is_left_out_and_at_last_renewed() {
     table.replica(1, 0, 1001, 0).rows(&[(1000, Look, &[open(&[])])]);
     table.replica(1, 0, 501, 0).rows(&[(2000, Look, &[])]);
     table.replica(1, 0, 500, 0).rows(&[(3000, Look, &[open(&[1])])]);
-    table.replica(1, 0, 5000, 0).replica(2, 0, 0, 0).rows(&[
-        (4000, Look, &[open(&[])]),
-        (63_999, Look, &[]),
-        (64_000, Look, &[StartReplica(2)]),
-        (65_000, ReplicaReady(2), &[open(&[2])]),
-        (66_000, Look, &[StopReplica(1)]),
-    ]);
+    table.replica(1, 0, 5000, 0).replica(2, 0, 0, 0).rows(&[(4000, Look, &[open(&[])]), (63_999, Look, &[])]);
+    assert_eq!(table.decisions.overdue_replica(), None);
+    assert_eq!(table.rows(&[(64_000, Look, &[StartReplica(2)])]).decisions.overdue_replica(), Some(1));
+    table.rows(&[(65_000, ReplicaReady(2), &[open(&[2])]), (66_000, Look, &[StopReplica(1)])]);
+    assert_eq!(table.decisions.overdue_replica(), None);
 }
 
 #[test]
@@ -288,4 +286,22 @@ fn a_slow_start_is_reported_once_and_goes_on() {
     let mut table = Table::new(policy(0, 0, None));
     table.rows(&[(0, Promoted, &[hold(), Take, StartServer])]).waits_until(Some(60_000));
     table.rows(&[(60_000, Look, &[ReportSlowStart])]).waits_until(None).rows(&[(99_000, ServerReady, &[open(&[])])]);
+}
+
+#[test]
+fn a_silent_server_is_reported_until_it_answers_or_has_ended() {
+    let mut table = Table::running(policy(0, 0, None));
+    table.load.silent_since = Some(ms(1000));
+    table.rows(&[(1000, Look, &[])]).waits_until(Some(11_000));
+    table.rows(&[(11_000, Look, &[ReportSilence(true)]), (12_000, Look, &[])]).waits_until(None);
+    table.load.silent_since = None;
+    table.rows(&[(13_000, Look, &[ReportSilence(false)])]);
+    table.load.silent_since = Some(ms(20_000));
+    table.rows(&[(30_000, Look, &[ReportSilence(true)]), (31_000, Restart, &[hold()])]);
+    table.load.silent_since = None;
+    table.rows(&[
+        (31_200, Look, &[StopServer]),
+        (91_200, Look, &[KillServer]),
+        (91_300, ServerEnded, &[ReportSilence(false), StartServer]),
+    ]);
 }

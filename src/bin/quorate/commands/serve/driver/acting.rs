@@ -5,7 +5,7 @@ use super::replicas::KeptReplica;
 use super::{ClusterDriver, WriterTerm};
 use crate::cli_error::CliError;
 use crate::commands::serve::control::ControlSocket;
-use crate::commands::serve::decisions::{ClusterAction, SLOW_START};
+use crate::commands::serve::decisions::{ClusterAction, SILENCE_MAX, SLOW_START};
 use crate::commands::serve::keeper::KeeperOrder;
 use crate::commands::serve::report::ServerState;
 use crate::commands::serve::requests::{self, ClusterAccess};
@@ -36,6 +36,16 @@ impl ClusterDriver {
                 warn(&why);
                 self.status.trouble = Some(why);
             }
+            ClusterAction::ReportSilence(true) => {
+                let why = format!(
+                    "{} has answered no new connection for over {} s: if it hangs, run `quorate cluster restart`",
+                    self.setup.kind.name,
+                    SILENCE_MAX.as_secs()
+                );
+                warn(&why);
+                self.status.trouble = Some(why);
+            }
+            ClusterAction::ReportSilence(false) => self.status.trouble = None,
             ClusterAction::Rewind => self.rewind(),
             ClusterAction::FreeMemory => {
                 note("the servers sleep until the next connection");

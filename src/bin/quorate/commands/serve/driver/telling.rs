@@ -66,6 +66,10 @@ impl ClusterDriver {
         };
         status.replicas = self.decisions.replica_states().map(replica).collect();
         status.replica_trouble.take_if(|_| !self.decisions.lacks_replicas());
+        if let Some(number) = self.decisions.overdue_replica() {
+            let why = || format!("replica {number} has been left out for over a minute, because it lags");
+            status.replica_trouble.get_or_insert_with(why);
+        }
         let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());
         let status = &self.status;
         let has_new_trouble = (&before.trouble, &before.replica_trouble) != (&status.trouble, &status.replica_trouble);

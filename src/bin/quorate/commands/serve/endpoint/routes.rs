@@ -32,6 +32,8 @@ pub struct ConnectionCounts {
     pub admitted: u64,
     /// All that got an error from the endpoints, since the start.
     pub refused: u64,
+    /// Since this time the writer has been tried, and has not answered.
+    pub writer_silent_since: Option<Instant>,
 }
 
 impl ConnectionCounts {
@@ -96,6 +98,8 @@ struct RoutedServer {
     port: u16,
     /// Set from a failure to the next success.
     paused_until: Option<Instant>,
+    /// Set from a try to the next answer of any kind.
+    silent_since: Option<Instant>,
     doubts: u64,
     settled_doubts: u64,
 }
@@ -196,10 +200,18 @@ impl Routes {
         };
         // A server that has failed is tried by one connection in each pause.
         server.paused_until = server.paused_until.map(|_| now + pause);
+        server.silent_since.get_or_insert(now);
         let doubt = Some(server.doubts).filter(|doubts| *doubts > server.settled_doubts);
         let destination = Destination { port: server.port, is_replica: port != writer, doubt };
         self.set_stage(visit, VisitStage::Trying(destination.port));
         Route::Try(destination)
+    }
+
+    /// The server has answered a try, perhaps with a refusal.
+    pub fn hear(&mut self, port: u16) {
+        if let Some((server, _)) = self.server(port) {
+            server.silent_since = None;
+        }
     }
 
     /// The server has taken the connection. Returns whether it had failed before, so that others can follow now.
@@ -251,7 +263,12 @@ impl Routes {
     }
 
     pub fn counts(&self) -> ConnectionCounts {
-        let mut counts = ConnectionCounts { admitted: self.admitted, refused: self.refused, ..Default::default() };
+        let mut counts = ConnectionCounts {
+            admitted: self.admitted,
+            refused: self.refused,
+            writer_silent_since: self.writer.and_then(|writer| writer.silent_since),
+            ..Default::default()
+        };
         for visitor in self.visitors.values() {
             counts.arriving += usize::from(matches!(visitor.stage, VisitStage::Arrived | VisitStage::Trying(_)));
             counts.held += usize::from(visitor.stage == VisitStage::Held);

@@ -88,6 +88,9 @@ impl ClientVisit {
                 Route::Try(destination) => {
                     let until = if destination.is_replica { Instant::now() + REPLICA_PAUSE } else { deadline };
                     let answered = timeout_at(until.into(), attempt(destination)).await;
+                    if answered.is_ok() {
+                        self.proxy.state.lock().routes.hear(destination.port);
+                    }
                     match answered.unwrap_or_else(|_| Err(io::Error::other("it does not answer"))) {
                         Ok((wire, answer)) => {
                             if self.proxy.count(|state| state.routes.join(self.number, destination)) {

@@ -94,6 +94,7 @@ impl ModelWorld {
                 assert!(is_drained || is_over_bound || self.server != Some(ModelLife::Ready), "a session is ended");
                 assert!(self.replicas.insert(number, ModelLife::Stopping).is_some());
             }
+            ClusterAction::ReportSilence(is_silent) => assert!(!is_silent || self.server.is_some()),
             ClusterAction::ReportSlowStart => assert_eq!(self.server, Some(ModelLife::Starting)),
             ClusterAction::FreeMemory => assert!(self.is_quiet()),
             ClusterAction::HandOver | ClusterAction::ReportFailure { .. } => assert!(self.server.is_none()),
