@@ -83,11 +83,12 @@ fn a_rewind_happens_as_a_whole_or_not_at_all() {
     let volume = Volume::create(dir.path(), &options()).unwrap();
     let mut mtr = volume.begin();
     (1..=PAGES).for_each(|page| assert_eq!(mtr.alloc().unwrap(), PageId(page)));
-    mtr.commit().unwrap().wait().unwrap();
+    let first = mtr.commit().unwrap();
+    first.wait().unwrap();
     volume.close().unwrap();
     let (mut now, mut next, mut hit) = (0, 1, 0);
     // The acknowledged states, and those before each rewind.
-    let mut known: BTreeMap<Lsn, u64> = BTreeMap::new();
+    let mut known: BTreeMap<Lsn, u64> = BTreeMap::from([(first.lsn(), 0)]);
     // Snapshots, and the numbers of their states.
     let mut named: BTreeMap<String, u64> = BTreeMap::new();
     for kill in 0..kills {
