@@ -607,3 +607,23 @@ fn a_slot_that_rejoins_gets_no_write_after_the_close() {
         assert!([2, 3].map(names) == closed && common::bytes_below(&at) == bytes, "round {round}: {closed:?}");
     }
 }
+
+#[test]
+fn a_commit_that_waits_in_vain_for_space_on_lost_slots_ends_the_writer() {
+    let dir = common::in_memory();
+    let options = quorate::Options::default().allow_volatile(true).stall_max(Duration::from_secs(3));
+    let azs = common::make_azs(dir.path());
+    let volume = quorate::Volume::create(azs.clone(), &options).unwrap();
+    // A filler that waits would end the writer, too.
+    std::thread::sleep(Duration::from_secs(1));
+    fs::remove_dir_all(&azs[0]).unwrap();
+    fs::remove_dir_all(&azs[1]).unwrap();
+    let mut mtr = volume.begin();
+    // More than a new writer has allocated.
+    for _ in 0..(6 << 20) / volume.page_size() {
+        let page = mtr.alloc().unwrap();
+        mtr.put(page, vec![7; volume.page_size()]);
+    }
+    let refused = mtr.commit().and_then(|commit| commit.wait()).unwrap_err();
+    assert!(volume.health().ended.is_some(), "{refused}");
+}
