@@ -69,6 +69,9 @@ fn the_check_verify_and_repair_cover_the_copies_of_forks() {
     assert!(ok(&["repair", db]).contains("fork trial:\n"));
     ok(&["verify", db]);
     ok(&["info", db, "--check"]);
+    (0..3).for_each(|az| fs::remove_dir_all(dir.path().join(format!("db/az-{az}/forks"))).unwrap());
+    let check = run(&["info", db, "--check"]);
+    assert!(check.code == 1 && check.out.contains("the fork trial has no files"), "{}", check.out);
 }
 
 #[test]

@@ -101,6 +101,31 @@ fn a_fork_survives_the_loss_of_each_disk_in_turn() {
 }
 
 #[test]
+fn an_open_fork_fills_a_new_disk_once_its_parent_has() {
+    let (dir, at, trial) = with_trial();
+    let fork = Store::open(trial.clone(), &options()).unwrap();
+    for (key, az) in (10..).zip(common::azs(dir.path())) {
+        fs::remove_dir_all(&az).unwrap();
+        fs::create_dir(&az).unwrap();
+        fork.insert(NOTES, key, "on four slots").unwrap().wait().unwrap();
+        assert!(!az.join("forks").exists());
+        let parent = Volume::open(at.clone(), &options()).unwrap();
+        assert!(parent.wait_repaired(PATIENCE));
+        parent.close().unwrap();
+        let begun = std::time::Instant::now();
+        while !(az.join("forks/trial").exists() && fork.volume().wait_repaired(PATIENCE)) {
+            assert!(begun.elapsed() < PATIENCE, "{:#?}", fork.volume().health());
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+    }
+    assert!(matches!(Volume::open(trial.clone(), &options()), Err(OpenError::Locked { .. })));
+    fork.close().unwrap();
+    assert!(Volume::open_read_only(trial.clone(), &options()).unwrap().verify().is_clean());
+    let fork = Store::open(trial, &options()).unwrap();
+    assert!(has_both_notes(&fork) && (10..13).all(|key| note(&fork, key).is_some()));
+}
+
+#[test]
 fn members_follow_a_fork_and_take_it_over_and_its_clone_stands_alone() {
     let (dir, _, trial) = with_trial();
     let first = Store::open(trial.clone(), &options()).unwrap();

@@ -107,7 +107,7 @@ struct OpenFile {
 /// The nearest directory above a missing slot's that is there.
 struct Above {
     dir: OwnedFd,
-    /// Names from there to the slot: 1 in its AZ; 2 if the AZ's directory is missing, too.
+    /// Names from there to the slot: 1 in its AZ; 2 if the AZ's directory is missing, too; 3 in the AZ of a fork's parent.
     names: u8,
 }
 
@@ -339,16 +339,25 @@ impl FileDir {
         }
     }
 
-    /// Opens the AZ's directory; or if that is missing on a new disk, the disk's mount point.
+    /// Opens the AZ's directory; or if that is missing on a new disk, the disk's mount point or the AZ of a fork's parent.
     fn open_above(&self) -> io::Result<Above> {
         let Some(az) = self.path.parent() else { return Err(io::ErrorKind::NotFound.into()) };
         match (open_dir(az), az.parent()) {
             (Err(Errno::NOENT), Some(disk)) if !az.is_symlink() => {
+                if let Some(dir) = self.open_parent_az(disk) {
+                    return Ok(Above { dir, names: 3 });
+                }
                 let dir = open_dir(disk)?;
                 if is_new_disk(&dir) { Ok(Above { dir, names: 2 }) } else { Err(io::ErrorKind::NotFound.into()) }
             }
             (az, _) => Ok(Above { dir: az?, names: 1 }),
         }
+    }
+
+    /// The AZ that `forks` lies in, if the fork's parent has this slot there. Without it the AZ may lack its disk.
+    fn open_parent_az(&self, forks: &Path) -> Option<OwnedFd> {
+        let az = open_dir(forks.parent().filter(|_| forks.ends_with(crate::placement::FORKS))?).ok()?;
+        rustix::fs::openat(&az, self.path.file_name()?, DIRECTORY, Mode::empty()).ok().map(|_| az)
     }
 
     /// Makes the slot's directory, durably, and the AZ's if it is missing.

@@ -11,7 +11,7 @@ use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Arg, Command};
-use quorate::{Fork, ForkError, Reader};
+use quorate::{Condition, ConditionKind, Fork, ForkError, Reader};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -142,13 +142,27 @@ fn warn_of_unfinished(on_disks: &BTreeSet<String>, forks: &[Fork]) {
     }
 }
 
-/// Warns of forks whose state the volume holds, although their files are gone.
+/// A condition for each fork whose state the volume holds, although its files are gone.
+pub fn missing(reader: &Reader) -> Vec<Condition> {
+    let condition = |name: String| {
+        let cause = format!("the fork {name} has no files: they are lost, or a restore or a standby has left them out");
+        let mut condition = Condition::new(ConditionKind::SlotUnavailable, cause);
+        condition.action =
+            format!("`quorate fork VOLUME {name} --remove` releases its state, also on standbys that have its files");
+        condition
+    };
+    reader
+        .forks()
+        .into_iter()
+        .filter(|fork| fork.device_bytes == Some(0))
+        .filter_map(|fork| fork.name)
+        .map(condition)
+        .collect()
+}
+
 pub fn warn_of_missing(reader: &Reader) {
-    for name in reader.forks().into_iter().filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| fork.name) {
-        warn(format!(
-            "the fork {name} has no files, as after a restore or a promotion: `quorate fork VOLUME {name} --remove` \
-             releases its state, also on standbys that have its files"
-        ));
+    for Condition { cause, action, .. } in missing(reader) {
+        warn(format!("{cause}; {action}"));
     }
 }
 
