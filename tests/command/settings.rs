@@ -156,3 +156,24 @@ fn a_backup_that_is_set_must_run_and_no_copy_of_the_volume_inherits_it() {
         assert_eq!(value(text(&copy), "backup"), Value::Null);
     }
 }
+
+#[test]
+fn missing_copies_are_reported_and_repaired_also_in_a_fork_and_beside_a_writer() {
+    let dir = common::dir();
+    let at = text(dir.path());
+    ok(&["create", at]);
+    ok(&["fork", at, "trial"]);
+    ok(&["settings", at, "protection=on"]);
+    ok(&["settings", at, "protection=on", "--fork", "trial"]);
+    let writer = Volume::open(dir.path(), &Options::default()).unwrap();
+    for slot in ["az-0/slot-0", "az-0/forks/trial/slot-0"] {
+        let file = dir.path().join(slot).join("settings");
+        fs::remove_file(&file).unwrap();
+        let check = run(&["info", at, "--check"]);
+        assert!(check.code == 1 && check.out.contains("missing or damaged on 1 of six slots"), "{}", check.out);
+        ok(&["repair", at, "--wait"]);
+        assert!(file.exists());
+        ok(&["info", at, "--check"]);
+    }
+    writer.close().unwrap();
+}

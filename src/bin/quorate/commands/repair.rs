@@ -10,7 +10,7 @@ pub mod verify;
 
 use crate::cli_error::{CliError, SecondTry};
 use crate::commands::info::check;
-use crate::commands::{forks, info};
+use crate::commands::{forks, info, settings};
 use crate::context::{CHANGE_MAX, Context, close, warn};
 use crate::help::examples;
 use crate::input::shared::{DAY, VOLUME};
@@ -106,7 +106,20 @@ pub fn repair(ctx: &Context, arguments: &RepairArguments) -> Result<(), CliError
     upstream.iter().try_for_each(|url| set_upstream(ctx, path, url))?;
     let start = Instant::now();
     let left = || timeout.saturating_sub(start.elapsed());
-    forks::and_on_forks(ctx, path, &|path| repair_one(ctx, path, wait, &left))
+    with_settings_and_forks(ctx, path, &|path| repair_one(ctx, path, wait, &left))
+}
+
+/// New slots get their settings before the next fork is begun, which may fail or wait.
+fn with_settings_and_forks(
+    ctx: &Context,
+    path: &VolumePath,
+    work: &dyn Fn(&VolumePath) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    forks::and_on_forks(ctx, path, &|path| {
+        let result = work(path);
+        settings::mend(ctx, path);
+        result
+    })
 }
 
 fn repair_one(ctx: &Context, path: &VolumePath, wait: bool, left: &dyn Fn() -> Duration) -> Result<(), CliError> {
@@ -162,7 +175,7 @@ pub struct ScrubArguments {
 /// `quorate scrub`: compares all copies now, in the process that has the volume open for writing, or else in this one.
 pub fn scrub(ctx: &Context, arguments: &ScrubArguments) -> Result<(), CliError> {
     let ScrubArguments { volume: path } = arguments;
-    forks::and_on_forks(ctx, path, &|path| scrub_one(ctx, path))
+    with_settings_and_forks(ctx, path, &|path| scrub_one(ctx, path))
 }
 
 fn scrub_one(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {

@@ -77,20 +77,33 @@ fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), 
     Ok(())
 }
 
-/// Adds what only the settings can tell: that they are damaged, or that their backup has not begun.
+/// Adds what only the settings can tell: that they are damaged or lack copies, or that their backup has not begun.
 pub fn add_conditions(ctx: &Context, path: &VolumePath, health: &mut Health) {
-    let (kind, cause, action) = match read(ctx, path) {
+    let settings = match read(ctx, path) {
+        Ok(settings) => settings,
         // Too few slots answer, and a condition says so.
         Err(_) if health.rescue.is_some() => return,
-        Err(e) => (ConditionKind::CopiesDamaged, e.message, "`quorate settings` works again once that is done"),
-        Ok(settings) => {
-            let own = health.backup.as_ref().map(|backup| backup.bucket.as_str());
-            let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-            let Some(url) = settings.get(Setting::Backup).filter(|url| own != Some(url) && !is_standby) else { return };
-            let action = "start `quorate serve`, whose messages tell of a failure, or remove the setting `backup`";
-            (ConditionKind::BackupStopped, format!("the settings name a backup in {url}, which has not begun"), action)
+        Err(e) => {
+            let action = "`quorate settings` works again once that is done";
+            return add_condition(health, ConditionKind::CopiesDamaged, e.message, action);
         }
     };
+    // A volume without settings needs no second look, which waits for a disk that hangs.
+    let lacking = if settings == Settings::default() { 0 } else { copies::lacking(path, health) };
+    if lacking > 0 {
+        let cause = format!("the settings are missing or damaged on {lacking} of six slots");
+        add_condition(health, ConditionKind::CopiesDamaged, cause, "run `quorate repair`");
+    }
+    let own = health.backup.as_ref().map(|backup| backup.bucket.as_str());
+    let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
+    if let Some(url) = settings.get(Setting::Backup).filter(|url| own != Some(url) && !is_standby) {
+        let cause = format!("the settings name a backup in {url}, which has not begun");
+        let action = "start `quorate serve`, whose messages tell of a failure, or remove the setting `backup`";
+        add_condition(health, ConditionKind::BackupStopped, cause, action);
+    }
+}
+
+fn add_condition(health: &mut Health, kind: ConditionKind, cause: String, action: &str) {
     if health.condition(kind).is_none() {
         let mut condition = Condition::new(kind, cause);
         condition.action = action.into();

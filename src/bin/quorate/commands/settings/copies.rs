@@ -89,6 +89,14 @@ pub fn is_uneven(path: &VolumePath) -> bool {
     record::agreed(&copies).is_none() && copies.iter().any(|copy| copy.record().is_some())
 }
 
+/// The number of good slots without settings, if another slot has some.
+pub fn lacking(path: &VolumePath, health: &Health) -> usize {
+    let copies = look(path);
+    let has_some = copies.iter().filter_map(SettingsCopy::record).any(|record| record.volume == health.volume);
+    let lacks = |number: usize| matches!(copies[number], SettingsCopy::Absent | SettingsCopy::Damaged);
+    good_slots(path, health).iter().filter(|(number, _)| has_some && lacks(*number)).count()
+}
+
 /// Gives the settings to slots that lack them, because they are new or were away.
 pub fn mend(ctx: &Context, path: &VolumePath) {
     if !is_uneven(path) {
