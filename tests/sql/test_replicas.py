@@ -173,6 +173,14 @@ class Postgres(ReplicaCase):
                 os.kill(serve.status()["server_pid"], signal.SIGCONT)
         self.assert_same(serve, replica, "TABLE mark")
 
+        # It follows, and takes no connection.
+        os.kill(replica["pid"], signal.SIGSTOP)
+        try:
+            serve.status_when(lambda now: now["replicas"][0]["lag_seconds"] > 13)
+        finally:
+            os.kill(replica["pid"], signal.SIGCONT)
+        serve.status_when(lambda now: now["replicas"][0]["lag_seconds"] < 1)
+
         self.assertIn('could not create file "promote"', serve.sql("SELECT pg_promote()", reader=True, status=3))
         self.assertEqual(serve.sql(self.is_replica, reader=True), "t")
         # A superuser can insist.

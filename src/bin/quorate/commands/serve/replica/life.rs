@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 const START_MAX: Duration = Duration::from_secs(300);
 /// The longest wait for the answer to a measurement.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// The time between two checks that the server takes new connections.
+const LOGIN_PERIOD: Duration = Duration::from_secs(10);
 /// The pause between two looks at a server that starts.
 const START_PAUSE: Duration = Duration::from_millis(40);
 /// The first pause between two questions whether a sample has arrived. Each further one is half as long again.
@@ -121,13 +123,28 @@ impl RunningReplica<'_> {
     }
 
     fn watch(&mut self) -> Result<(), ReplicaFailure> {
+        let mut logged_in = Instant::now();
         while !self.state.is_stopped() {
+            if logged_in.elapsed() >= LOGIN_PERIOD {
+                self.try_login();
+                logged_in = Instant::now();
+            }
             let end = Instant::now() + PERIOD;
             // A measurement that fails shows as lag.
             self.measure(end)?;
             self.pause_until(end)?;
         }
         Ok(())
+    }
+
+    /// A server can follow the writer, and still answer no new connection. Its old session is given up then, so its lag grows.
+    /// A refusal is an answer: the server may only be full.
+    fn try_login(&mut self) {
+        let state = self.state;
+        let limit = WaitLimit { until: Instant::now() + ANSWER_MAX, is_stopped: &|| state.is_stopped() };
+        if self.source.open(&*self.recipe, &self.launch, &self.data, limit).is_err() && limit.is_reached() {
+            self.session = None;
+        }
     }
 
     /// Takes a sample of the writer, and asks the replica until it has applied that or `end` has come. Returns why one of
