@@ -278,6 +278,20 @@ class Life(ClusterCase):
         run(QUORATE, "--key", key, "restore", f"file://{self.dir}/bucket", restored, "--wait")
         self.assertEqual(self.serve(restored, "postgres", "--key", key, *SMALL).sql("SELECT count(*) FROM t"), "3")
 
+    def test_a_standby_that_is_locked_out_frees_the_port_when_the_writer_ends(self):
+        volume, key = self.served_volume(), self.dir / "key"
+        first = self.serve(volume, "postgres", *SMALL)
+        second = self.serve(volume, "postgres", *SMALL)
+        run(QUORATE, "key", "new", key)
+        run(QUORATE, "key", "set", volume, key)
+        first.sql("CREATE TABLE t(n int)")
+        until(lambda: "member_stuck" in conditions(volume))
+        self.assertIsNone(second.poll())
+        self.stop(first)
+        self.assertEqual(second.wait(PATIENCE), 1)
+        self.assertIn("key", json.loads(second.log().splitlines()[-1])["error"])
+        self.assertIn("refused", first.sql("SELECT 1", status=2))
+
     def test_a_user_who_is_not_root_has_replicas_and_fail_over(self):
         home, devices, program = self.dir / "home", self.dir / "dev", self.dir / "quorate"
         shutil.copy(QUORATE, program)

@@ -61,7 +61,10 @@ pub fn watch(member: Member, driver: Sender<DriverMessage>) -> Result<RoleWatch,
                 Err(not_here) => not_here,
             };
             let health = member.health();
-            if let Some(stuck) = health.stuck.filter(|stuck| stuck.kind == StuckKind::Diverged) {
+            // Without a writer, one that lacks the key would keep the ports, and clients would wait for ever.
+            let has_writer = matches!(not_here, NotHere::Elsewhere { .. });
+            let is_hopeless = |kind| kind == StuckKind::Diverged || kind == StuckKind::LockedOut && !has_writer;
+            if let Some(stuck) = health.stuck.filter(|stuck| is_hopeless(stuck.kind)) {
                 return tell(RoleNews::Hopeless(stuck.to_string()));
             }
             if health.trouble != last_trouble && !is_over.load(Ordering::SeqCst) {
