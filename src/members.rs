@@ -170,7 +170,7 @@ pub enum FollowError {
 pub enum HandOverError {
     /// No member has a tier, or each such member is stuck.
     #[error(
-        "no heir has joined the volume as a fail-over candidate, or each is stuck: start a process with `Options::heir`, or `quorate run --heir`"
+        "no heir has joined the volume as a fail-over candidate, or each is stuck: start a process with `Options::heir`, `quorate run --heir`, or a second `quorate serve`"
     )]
     NoHeir,
     /// The time is over. This process goes on writing, unless the heir has claimed the volume.

@@ -68,8 +68,9 @@ fn lines(status: &Value) -> Vec<String> {
 
     let mut rows = vec![("serve".into(), format!("process {}", status["pid"]))];
     rows.extend(list("standbys").iter().map(|pid| ("standby".into(), format!("process {pid}"))));
+    let verb = if status["server"] == "failed" { "has" } else { "is" };
     let server =
-        format!("{} is {}{}", text(&status["engine"]), text(&status["server"]), process(&status["server_pid"]));
+        format!("{} {verb} {}{}", text(&status["engine"]), text(&status["server"]), process(&status["server_pid"]));
     rows.push(("server".into(), format!("{server}; {}", count(&status["crashes"], "failure"))));
     rows.extend(status["data"].as_str().map(|data| ("files".into(), data.into())));
     rows.push(("writer".into(), endpoint(&status["writer"])));

@@ -85,9 +85,10 @@ pub fn keep_apart(
     if is_temporary {
         return checked;
     }
+    let fork = if store.volume().is_fork() { " --fork NAME" } else { "" };
     let remedy = |file| {
         format!(
-            "If this volume has replaced its origin, run `quorate rm VOLUME {}/{file}` while no server runs",
+            "If this volume has replaced its origin, run `quorate rm VOLUME {}/{file}{fork}` while no server runs",
             kind.directory
         )
     };
