@@ -624,6 +624,6 @@ fn a_commit_that_waits_in_vain_for_space_on_lost_slots_ends_the_writer() {
         let page = mtr.alloc().unwrap();
         mtr.put(page, vec![7; volume.page_size()]);
     }
-    let refused = mtr.commit().and_then(|commit| commit.wait()).unwrap_err();
-    assert!(volume.health().ended.is_some(), "{refused}");
+    mtr.commit().and_then(|commit| commit.wait()).unwrap_err();
+    crate::members::until(|| volume.health().ended.is_some());
 }

@@ -8,7 +8,6 @@ use crate::engine::writer::alloc::Alloc;
 use crate::engine::writer::cleaner::throttle::CREDIT_WAIT;
 use crate::engine::writer::content::MtrContent;
 use crate::engine::writer::prepare::{AppendError, PreparedMtr};
-use crate::engine::writer::tickets::EndReason;
 use crate::error::WriteError;
 use crate::lsn::Lsn;
 use crate::printable::readable;
@@ -171,6 +170,7 @@ impl Appender {
                             return Err(WriteError::OutOfSpace { needed: end.0.saturating_sub(w.front.tail().0) });
                         }
                     }
+                    w.replication.lock(w).commit_waits_for_space();
                     // Other threads may have appended past `end` meanwhile.
                     end.0.saturating_sub(w.front.tail().0).max(1)
                 }
@@ -185,13 +185,6 @@ impl Appender {
                     return Err(WriteError::OutOfSpace { needed });
                 }
                 let why = format!("fewer than four slots could be written for {}", readable(w.options.stall_max));
-                // Nothing was appended, so the replicator sees no stall, and each further commit would wait as long.
-                let live = w.replicator().quorum().live().len();
-                if live < WRITE_QUORUM {
-                    w.tickets.end(EndReason::Stalled(why.clone()));
-                    w.notify();
-                    w.background.wake_now();
-                }
                 return Err(WriteError::ReadOnly(why));
             }
             w.background.wake();

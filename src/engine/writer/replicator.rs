@@ -191,7 +191,9 @@ impl Replicator {
             }
         }
         self.pump(now);
-        let (quorum, tail) = (&self.replicas.quorum, self.replicas.log.tail());
+        self.stall.has_unappended = self.stall.has_unappended && self.lacks_slots();
+        let quorum = &self.replicas.quorum;
+        let tail = self.replicas.log.tail() + u64::from(self.stall.has_unappended);
         if self.stall.lasts_too_long(quorum.vcl(), tail, self.replicas.tickets.wants_check_after(), now) {
             let able = quorum.live().iter().filter(|slot| quorum.busy(*slot).is_none()).count();
             let limits = self.replicas.disk.limits().map_or_else(Vec::new, |limits| limits.now());

@@ -94,6 +94,16 @@ impl Replicator {
         self.space.want(end, urgent, &mut self.replicas, now)
     }
 
+    /// A commit cannot be appended yet. If lost slots are the cause, that is a stall, too.
+    pub fn commit_waits_for_space(&mut self) {
+        self.stall.has_unappended = self.lacks_slots();
+    }
+
+    /// Fewer than four slots are live, and freeing space would not help.
+    pub(super) fn lacks_slots(&self) -> bool {
+        self.replicas.quorum.live().len() < WRITE_QUORUM && !self.has_full_disk()
+    }
+
     /// Space up to `end` would be of use, but nothing waits for it.
     pub fn offer_space(&mut self, end: Lsn, now: Duration) {
         self.space.offer(end, &mut self.replicas, now);

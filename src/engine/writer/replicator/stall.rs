@@ -10,6 +10,8 @@ const STEPS: u32 = 16;
 pub struct StallWatch {
     max: Duration,
     stall: Option<Stall>,
+    /// A commit has got no space, because slots are lost. It counts as a byte behind the log's tail until they are back.
+    pub has_unappended: bool,
 }
 
 struct Stall {
@@ -23,7 +25,7 @@ struct Stall {
 
 impl StallWatch {
     pub fn new(max: Duration) -> StallWatch {
-        StallWatch { max, stall: None }
+        StallWatch { max, stall: None, has_unappended: false }
     }
 
     /// True if VCL stands still for too long below the log's `tail`. Slots that hang are no sign of a stall: they stay
