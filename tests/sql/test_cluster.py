@@ -292,6 +292,13 @@ class Life(ClusterCase):
         self.assertIn("key", json.loads(second.log().splitlines()[-1])["error"])
         self.assertIn("refused", first.sql("SELECT 1", status=2))
 
+    def test_a_stop_fails_without_four_copies(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        for az in "az-1", "az-2":
+            shutil.rmtree(Path(serve.volume, az).rename(self.dir / az), ignore_errors=True)
+        serve.terminate()
+        self.assertEqual(serve.wait(PATIENCE), 1, serve.log())
+
     def test_a_user_who_is_not_root_has_replicas_and_fail_over(self):
         home, devices, program = self.dir / "home", self.dir / "dev", self.dir / "quorate"
         shutil.copy(QUORATE, program)

@@ -25,7 +25,7 @@ use crate::commands::settings::{Setting, Settings};
 use crate::context::{note, warn};
 use changes::{ChangeReply, ChangeStage, PendingChange};
 use crossbeam_channel::{Receiver, Sender};
-use quorate::Volume;
+use quorate::{Condition, ConditionKind, Volume};
 use replicas::KeptReplica;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -185,7 +185,12 @@ impl ClusterDriver {
             }
             RoleNews::Lost => {
                 self.offered = None;
-                let why = self.term.as_ref().and_then(|term| term.volume.health().ended);
+                let health = self.term.as_ref().map(|term| term.volume.health());
+                let no_quorum = health.as_ref().and_then(|health| health.condition(ConditionKind::NoWriteQuorum));
+                if let Some(Condition { cause, action, .. }) = no_quorum.filter(|_| self.is_stopping) {
+                    self.error = Some(CliError::new(format!("the stop was not clean: {cause}; {action}")));
+                }
+                let why = health.and_then(|health| health.ended);
                 note(format!(
                     "this process no longer writes the volume: {}",
                     why.as_deref().unwrap_or("it was replaced")
