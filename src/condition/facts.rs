@@ -226,6 +226,10 @@ impl Facts {
                         readable(*rpo)
                     );
                     holds(ConditionKind::BackupLate, *lag - *rpo, cause);
+                } else if lag == rpo && !self.is_held {
+                    // The lag stands still there after a clock that was ahead. A writer would count on from it.
+                    let cause = format!("{bucket} lacks a commit whose age is not known, because a clock was ahead");
+                    holds(ConditionKind::BackupLate, Duration::ZERO, cause);
                 }
                 if let Some(why) = trouble {
                     holds(ConditionKind::BackupFailing, Duration::ZERO, format!("the backup has failed: {why}"));
@@ -332,7 +336,9 @@ mod tests {
             (|f| f.log_bytes = (86, 100), "log_near_limit"),
             (|f| f.is_cut_short = true, "history_cut_short"),
             (|f| f.limits = vec![Limit::Files], "limit_reached"),
-            (|f| f.backup = backup(10, None), ""),
+            (|f| (f.backup, f.is_held) = (backup(10, None), true), ""),
+            (|f| f.backup = backup(9, None), ""),
+            (|f| f.backup = backup(10, None), "backup_late"),
             (|f| f.backup = backup(11, Some("denied")), "backup_late backup_failing"),
             (
                 |f| f.backup = backup(0, None).map(|b| BackupHealth { not_deleted: Some("denied".into()), ..b }),

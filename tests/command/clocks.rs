@@ -41,6 +41,32 @@ fn a_clock_that_was_wrong_once_costs_no_state_and_is_told() {
     }
 }
 
+#[test]
+#[ignore = "needs faketime"]
+#[cfg(feature = "encrypt")]
+fn a_clock_that_was_ahead_hides_no_late_backup() {
+    let dir = common::dir();
+    let paths = ["volume", "old", "new"].map(|name| dir.path().join(name));
+    let [volume, old, new] = paths.each_ref().map(|path| text(path));
+    let url = format!("file://{}/bucket", text(dir.path()));
+    ok(&["key", "new", old]);
+    ok(&["key", "new", new]);
+    ok(&["create", volume, "--key", old]);
+    at("+60d", &["backup", "run", volume, &url, "--once", "--rpo", "1s", "--key", old]);
+    at("+60d", &["put", volume, "t", "k", "v", "--key", old]);
+    for key in [&[][..], &["--key", old]] {
+        let check = run(&[&["info", volume, "--check"], key].concat());
+        assert!(check.code == 1 && check.out.contains("[backup_late]"), "{}", check.out);
+    }
+    ok(&["key", "set", volume, new, "--key", old]);
+    let writer = quorate::Volume::open(volume, &quorate::Options::default().keys(quorate::Keys::file(new))).unwrap();
+    let refused = run(&["reseal", volume, "--key", new]);
+    assert!(refused.code == 1 && refused.err.contains("kept for a backup that is late"), "{}", refused.err);
+    writer.close().unwrap();
+    ok(&["backup", "run", volume, &url, "--once", "--key", new]);
+    ok(&["info", volume, "--check"]);
+}
+
 /// Three terms shipped it, the second with a clock that was ahead. A fourth has begun anew, and has no piece.
 #[test]
 fn the_stored_bucket_with_a_step_of_the_clock_and_a_stand_in_is_read() {

@@ -211,7 +211,8 @@ pub fn reseal(mut ctx: Context, arguments: &ResealArguments) -> Result<(), CliEr
 fn wait(ctx: &Context, turn: impl Fn() -> Result<(bool, Health), CliError>) -> Result<(), CliError> {
     let (mut progress, mut last) = (Spinner::new(ctx, "reseal"), (Instant::now(), u64::MAX));
     while let (false, health) = turn()? {
-        let unshipped = health.backup.as_ref().is_some_and(|backup| backup.lag > backup.rpo);
+        // After a clock that was ahead, a reader's lag stands still at the objective.
+        let unshipped = health.backup.as_ref().is_some_and(|backup| backup.lag >= backup.rpo);
         let now = sealing(health)?;
         let left = now.old_bytes - now.held_bytes;
         progress.show(&facts(&now), &format!("{} left", render::bytes(left)))?;
