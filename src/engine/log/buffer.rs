@@ -81,7 +81,19 @@ pub struct Reservation {
     pub end: Lsn,
     /// The VDL known now, for the record that ends the MTR.
     pub vdl: Lsn,
-    frames: Vec<Arc<Frame>>,
+    frames: ReservedFrames,
+}
+
+/// The frames of an MTR. Nearly always there is one, which takes no allocation.
+struct ReservedFrames {
+    first: Arc<Frame>,
+    others: Vec<Arc<Frame>>,
+}
+
+impl ReservedFrames {
+    fn at(&self, base: Lsn) -> Option<&Arc<Frame>> {
+        if self.first.base() == base { Some(&self.first) } else { self.others.iter().find(|f| f.base() == base) }
+    }
 }
 
 /// The space that an append leaves to appends which free space.
@@ -159,9 +171,7 @@ impl LogBuffer {
     pub fn fill_with(&self, of: &Reservation, index: usize, encode: impl FnOnce(&mut [u8], u32, Lsn)) {
         let (lsn, len) = of.records[index];
         let base = lsn.floor(format::FRAME);
-        let Some(frame) = of.frames.iter().find(|f| f.base() == base) else {
-            unreachable!("a reservation holds the frames of its records")
-        };
+        let Some(frame) = of.frames.at(base) else { unreachable!("a reservation holds the frames of its records") };
         // SAFETY: the range belongs to this reservation, which is not published: `publish` takes it by value.
         #[allow(unsafe_code)]
         unsafe {
@@ -433,7 +443,7 @@ impl AppendGuard<'_> {
     }
 
     /// Checks that an MTR with records of these lengths fits, and returns the frames in which it will lie.
-    fn frames_for(&self, lengths: &[u64], headroom: Headroom) -> Result<Vec<Arc<Frame>>, ReserveError> {
+    fn frames_for(&self, lengths: &[u64], headroom: Headroom) -> Result<ReservedFrames, ReserveError> {
         let (log, state, block) = (self.log, &*self.state, self.log.block);
         if state.shut {
             return Err(ReserveError::Shut);
@@ -460,14 +470,14 @@ impl AppendGuard<'_> {
         if end.ceil(format::FRAME) > state.vdl.floor(format::FRAME) + ring::SPAN {
             return Err(ReserveError::Ring);
         }
-        // Nearly always one.
-        let mut frames = Vec::with_capacity(1);
-        while base <= last {
-            frames.push(match log.ring.get(base) {
-                Some(frame) => frame,
-                None => log.ring.open(base).map_err(|_| ReserveError::Ring)?,
-            });
+        let frame_at = |base| match log.ring.get(base) {
+            Some(frame) => Ok(frame),
+            None => log.ring.open(base).map_err(|_| ReserveError::Ring),
+        };
+        let mut frames = ReservedFrames { first: frame_at(base)?, others: Vec::new() };
+        while base < last {
             base = base + format::FRAME;
+            frames.others.push(frame_at(base)?);
         }
         Ok(frames)
     }
