@@ -616,8 +616,8 @@ fn a_commit_that_waits_in_vain_for_space_on_lost_slots_ends_the_writer() {
     let volume = quorate::Volume::create(azs.clone(), &options).unwrap();
     // A filler that waits would end the writer, too.
     std::thread::sleep(Duration::from_secs(1));
-    fs::remove_dir_all(&azs[0]).unwrap();
-    fs::remove_dir_all(&azs[1]).unwrap();
+    common::lose_az(&azs[0]);
+    common::lose_az(&azs[1]);
     let mut mtr = volume.begin();
     // More than a new writer has allocated.
     for _ in 0..(6 << 20) / volume.page_size() {

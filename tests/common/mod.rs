@@ -478,3 +478,11 @@ impl Drop for Raise<'_> {
         self.0.store(true, std::sync::atomic::Ordering::SeqCst);
     }
 }
+
+/// Deletes an AZ beside a writer. It is renamed first, or the writer could make its slots again meanwhile.
+pub fn lose_az(az: &Path) {
+    let aside = az.with_extension("lost");
+    std::fs::rename(az, &aside).unwrap();
+    // A call that is under way can still make a file there.
+    crate::members::until(|| std::fs::remove_dir_all(&aside).is_ok());
+}

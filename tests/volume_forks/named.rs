@@ -105,7 +105,7 @@ fn an_open_fork_fills_a_new_disk_once_its_parent_has() {
     let (dir, at, trial) = with_trial();
     let fork = Store::open(trial.clone(), &options()).unwrap();
     for (key, az) in (10..).zip(common::azs(dir.path())) {
-        fs::remove_dir_all(&az).unwrap();
+        common::lose_az(&az);
         fs::create_dir(&az).unwrap();
         fork.insert(NOTES, key, "on four slots").unwrap().wait().unwrap();
         assert!(!az.join("forks").exists());
