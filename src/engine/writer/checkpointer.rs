@@ -3,9 +3,9 @@
 use crate::bugs::seeded_bug;
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::overlay::Layer;
-use crate::engine::writer::Writer;
 use crate::engine::writer::checkpoint::{Checkpoint, CheckpointStep};
 use crate::engine::writer::rewind::RetentionChange;
+use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{HistoryError, WriteError};
 use crate::lsn::Lsn;
 use parking_lot::Mutex;
@@ -125,7 +125,7 @@ impl Checkpointer {
     }
 
     /// Both layers of the overlay are full: nothing may be appended until the older one is in the page table.
-    pub fn overlay_is_full(&self, w: &Writer) -> bool {
+    pub fn overlay_is_full(&self, w: &WriterCore) -> bool {
         let map = w.reads.pages.map();
         map.frozen.is_some() && map.current.bytes() > w.options.overlay_bytes
     }

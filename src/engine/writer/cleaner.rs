@@ -14,7 +14,7 @@ use crate::engine::checkpoint::retention;
 use crate::engine::cleaner::liveness::{self, ExtentUsage, Liveness, LivenessSum};
 use crate::engine::cleaner::queue::CleanedQueue;
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::engine::writer::Writer;
+use crate::engine::writer::{Writer, WriterCore};
 use crate::error::WriteError;
 use crate::health::Space;
 use crate::lsn::{Lsn, format};
@@ -599,13 +599,13 @@ impl Cleaner {
     }
 
     /// The generation of the oldest page index that a view needs.
-    fn oldest_map(&self, w: &Writer) -> Option<u64> {
+    fn oldest_map(&self, w: &WriterCore) -> Option<u64> {
         let views = w.reads.views.lock().oldest();
         views.iter().filter_map(|view| view.map()).map(|map| map.generation).min()
     }
 
     /// The unit of cleaning.
-    fn unit(&self, w: &Writer, r: &CleanerState) -> u64 {
+    fn unit(&self, w: &WriterCore, r: &CleanerState) -> u64 {
         if r.unit > 0 { r.unit } else { w.options.reclaim_unit }
     }
 
@@ -615,7 +615,7 @@ impl Cleaner {
     }
 
     /// See [`Space::reserve`].
-    fn reserve(&self, w: &Writer, r: &CleanerState) -> u64 {
+    fn reserve(&self, w: &WriterCore, r: &CleanerState) -> u64 {
         let unit = self.unit(w, r);
         (Self::cleaned_max(unit, r.estimate.live) + 2) * unit + w.options.checkpoint_bytes
     }
@@ -627,7 +627,7 @@ impl Cleaner {
     }
 
     /// The log is in too many pieces: each epoch leaves one, however short it was.
-    fn has_many_pieces(&self, w: &Writer, kept: &[EpochEntry]) -> bool {
+    fn has_many_pieces(&self, w: &WriterCore, kept: &[EpochEntry]) -> bool {
         kept.len() > w.options.epochs_told
     }
 

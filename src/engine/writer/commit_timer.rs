@@ -1,6 +1,6 @@
 //! Counts commits, and times one at a time from its call to its acknowledgement.
 
-use crate::engine::writer::Writer;
+use crate::engine::writer::WriterCore;
 use crate::lsn::Lsn;
 use crate::metrics::CommitTimes;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ impl CommitTimer {
         }
     }
 
-    pub fn acknowledged(&self, w: &Writer) {
+    pub fn acknowledged(&self, w: &WriterCore) {
         let is_over = || (1..w.tickets.vdl().0).contains(&self.timed.load(Relaxed));
         if let Some(mut state) = is_over().then(|| self.state.lock()).filter(|_| is_over()) {
             let time = w.clock.now().saturating_sub(state.0);

@@ -3,8 +3,8 @@
 
 use crate::engine::format::patch::Patch;
 use crate::engine::page::fork_base::{ForkBase, INHERITED};
-use crate::engine::writer::Writer;
 use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
+use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
 use crate::lsn::{Lsn, PageId, format};
 use bytes::Bytes;
@@ -55,7 +55,7 @@ pub(super) fn append(w: &Writer, content: &MtrContent) -> Result<Lsn, WriteError
     Ok(end)
 }
 
-fn has_record(w: &Writer, page: PageId) -> Result<bool, ReadError> {
+fn has_record(w: &WriterCore, page: PageId) -> Result<bool, ReadError> {
     let look = || w.reads.pages.newest(page, || Lsn::MAX).map(|head| head.is_some());
     // A checkpoint may have freed the node that the first look was led to.
     look().or_else(|_| look())
@@ -104,7 +104,7 @@ fn unmarked(w: &Writer, base: &ForkBase, content: &MtrContent) -> Result<BTreeSe
     Ok(all)
 }
 
-fn logged_bytes(w: &Writer, content: &MtrContent, first: &FirstChanges) -> usize {
+fn logged_bytes(w: &WriterCore, content: &MtrContent, first: &FirstChanges) -> usize {
     let others = content.changes.iter().filter(|change| !first.contains_key(&change.page));
     let whole = first.values().filter(|change| matches!(change, FirstChange::Patched | FirstChange::Replaced));
     others.map(|change| change.what.payload().len() + RECORD).sum::<usize>()
@@ -133,7 +133,7 @@ fn copy_ahead(w: &Writer, base: &ForkBase, content: &MtrContent, first: &FirstCh
 
 /// The MTR with one image in place of all changes of each page of the parent.
 fn with_whole_pages(
-    w: &Writer,
+    w: &WriterCore,
     base: &ForkBase,
     content: &MtrContent,
     first: &FirstChanges,

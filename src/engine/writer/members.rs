@@ -4,7 +4,7 @@ use crate::bugs::seeded_bug;
 use crate::engine::cleaner::holds::{HeldCheckpoints, Hold};
 use crate::engine::disk::shared_memory::{stop_heart, wake_all};
 use crate::engine::log::board::Board;
-use crate::engine::writer::Writer;
+use crate::engine::writer::{Writer, WriterCore};
 use crate::event::Event;
 use crate::lsn::Lsn;
 use parking_lot::Mutex;
@@ -66,7 +66,7 @@ impl Members {
     }
 
     /// The generation of the oldest checkpoint whose freed log is kept for members.
-    pub fn oldest_held(&self, w: &Writer, now: Duration) -> Option<u64> {
+    pub fn oldest_held(&self, w: &WriterCore, now: Duration) -> Option<u64> {
         let holds: Vec<Hold> = self.holds.lock().values().copied().collect();
         self.held.lock().oldest(&holds, now, w.options.view_time)
     }

@@ -9,7 +9,8 @@
 //! | [`Timeline`] | past states that are kept, and rewinds |
 //! | [`TailMerge`] | what an open left to be merged |
 //!
-//! Each part owns its state. A method that needs other parts gets the whole writer as `w`.
+//! Each part owns its state. A method gets what all parts share, the [`WriterCore`], as `w`, or the whole writer if it
+//! needs other parts. A new part takes the core and the peers that it names.
 
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::format::superblock::Geometry;
@@ -85,27 +86,32 @@ pub(crate) mod timeline;
 pub(crate) mod view_limits;
 pub(crate) mod wake;
 
-/// An open volume that takes writes.
-pub(crate) struct Writer {
+/// What all parts of a writer share. It leads to none of them.
+pub(crate) struct WriterCore {
     pub geometry: Geometry,
-    /// This writer's epoch.
-    pub number: u64,
     pub options: Options,
     pub clock: Arc<dyn VolumeClock>,
-    pub opened_at: Duration,
     /// The log in memory.
     pub front: Arc<LogBuffer>,
     /// The reading side: pages and views.
     pub reads: Arc<Reads>,
     /// Commits that wait for VDL.
     pub tickets: Arc<CommitTickets>,
+    /// Tells waiting threads that something moved.
+    pub progress: Progress,
+    pub background: BackgroundWaker,
+}
+
+/// An open volume that takes writes.
+pub(crate) struct Writer {
+    pub core: WriterCore,
+    /// This writer's epoch.
+    pub number: u64,
+    pub opened_at: Duration,
     /// Watches and members that wait for a newer state.
     pub notices: notices::Notices,
     /// Runs the replicator for tasks.
     pumper: Arc<pool::Pool>,
-    /// Tells waiting threads that something moved.
-    pub progress: Progress,
-    pub background: BackgroundWaker,
     pub appender: Appender,
     pub replication: Replication,
     pub checkpointer: Checkpointer,
@@ -128,6 +134,15 @@ pub(crate) struct Writer {
     /// None on real disks, where threads bring what is waited for.
     #[cfg(feature = "sim")]
     driver: Option<Arc<dyn Driver>>,
+}
+
+impl std::ops::Deref for Writer {
+    type Target = WriterCore;
+
+    #[inline]
+    fn deref(&self) -> &WriterCore {
+        &self.core
+    }
 }
 
 /// An open's result, from which [`Writer::new`] makes a writer.
@@ -163,18 +178,20 @@ impl Writer {
     pub fn new(parts: WriterParts, replicator: Replicator) -> Writer {
         let begin = replicator.quorum().begin();
         Writer {
-            geometry: parts.geometry,
             number: parts.number,
-            options: parts.options,
             opened_at: parts.clock.now(),
-            clock: parts.clock,
-            front: parts.front,
-            reads: parts.reads,
-            tickets: parts.tickets,
+            core: WriterCore {
+                geometry: parts.geometry,
+                options: parts.options,
+                clock: parts.clock,
+                front: parts.front,
+                reads: parts.reads,
+                tickets: parts.tickets,
+                progress: Progress::new(),
+                background: BackgroundWaker::new(),
+            },
             notices: notices::Notices::new(),
             pumper: pool::Pool::new("quorate-pump", 1),
-            progress: Progress::new(),
-            background: BackgroundWaker::new(),
             appender: Appender::new(begin, parts.next_page),
             replication: Replication::new(replicator),
             checkpointer: Checkpointer::new(parts.redo, parts.pages, parts.unnamed),

@@ -1,7 +1,7 @@
 //! Wakes those who wait for a newer durable state. They are kept apart from commits, because a commit that is waited for
 //! keeps the background thread awake, and ends the gathering of a group.
 
-use crate::engine::writer::Writer;
+use crate::engine::writer::WriterCore;
 use crate::engine::writer::tickets::{CommitTickets, Waiter};
 use crate::lsn::Lsn;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,7 @@ impl Notices {
 
     /// Wakes `waker` when VDL reaches `lsn` or the volume ends. The caller must look at both again after this call.
     /// Returns the key for [`Notices::forget`].
-    pub fn register(&self, w: &Writer, lsn: Lsn, waker: Waker) -> Option<(Lsn, u64)> {
+    pub fn register(&self, w: &WriterCore, lsn: Lsn, waker: Waker) -> Option<(Lsn, u64)> {
         if !self.is_used.swap(true, Ordering::SeqCst) {
             w.background.wake_now();
         }

@@ -15,10 +15,10 @@ use crate::engine::page::fork_base::INHERITED;
 use crate::engine::page::overlay::PageVersion;
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::seal::sealer::Sealer;
-use crate::engine::writer::Writer;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::content::{ChangeKind, MtrContent};
 use crate::engine::writer::fold::{DEPTH_MAX, Folded, fold};
+use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
 use crate::lsn::{Lsn, PageId, format};
 use crate::spans;
@@ -178,7 +178,7 @@ impl Appender {
     /// relocated. A page that changed is a conflict.
     fn expected_heads(
         &self,
-        w: &Writer,
+        w: &WriterCore,
         content: &MtrContent,
         heads: &ByPage<Option<PageHead>>,
     ) -> Result<Vec<(PageId, Lsn)>, AppendError> {
@@ -424,7 +424,7 @@ impl Appender {
 
     /// Puts the new version of each cached page into the cache. The old one is dropped later, when the new one is
     /// durable and no view needs it.
-    fn cache_changed(&self, w: &Writer, changed: &[ChangedPage], planned: &[PlannedRecord]) {
+    fn cache_changed(&self, w: &WriterCore, changed: &[ChangedPage], planned: &[PlannedRecord]) {
         let pages = &w.reads.pages;
         let mut replaced = Vec::with_capacity(changed.len());
         for ChangedPage { before, records } in changed {
@@ -461,7 +461,7 @@ fn after_record(before: CachedPage, record: &PlannedRecord, lsn: Lsn, page_size:
 
 /// The steps down the chains of the pages to which the MTR adds deltas, as far as the cache knows them.
 fn known_steps(
-    w: &Writer,
+    w: &WriterCore,
     content: &MtrContent,
     heads: &ByPage<Option<PageHead>>,
     folds: &ByPage<Folded>,

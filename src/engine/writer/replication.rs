@@ -3,11 +3,11 @@
 
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
-use crate::engine::writer::Writer;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::stagger::LATE;
 use crate::engine::writer::slow_slots::SlowSlots;
 use crate::engine::writer::tickets::{Awaited, Parked, Waiter};
+use crate::engine::writer::{Writer, WriterCore};
 use crate::error::WriteError;
 use crate::lsn::{Lsn, Slot, format};
 use parking_lot::{Mutex, RwLock};
@@ -133,7 +133,7 @@ impl Replication {
     }
 
     /// Reports bad copies that reads met, so that they are repaired.
-    pub fn hand_over_bad_copies(&self, w: &Writer, replicator: &mut Replicator) {
+    pub fn hand_over_bad_copies(&self, w: &WriterCore, replicator: &mut Replicator) {
         w.reads.pages.reader.take_bad_copies().into_iter().for_each(|lsn| replicator.report_bad_copy(lsn));
     }
 
@@ -154,7 +154,7 @@ impl Replication {
     }
 
     /// The volume turned read-only at VDL: a later recovery may drop newer versions, so no read may see them.
-    fn hide_above_vdl(&self, w: &Writer) {
+    fn hide_above_vdl(&self, w: &WriterCore) {
         let _append = w.front.lock();
         let map = w.reads.pages.map();
         let vdl = w.tickets.vdl();
@@ -279,13 +279,13 @@ impl Replication {
     }
 
     /// The bytes of all extents that hold log, and the limit.
-    pub fn log_bytes(&self, w: &Writer, tail: Lsn) -> (u64, u64) {
+    pub fn log_bytes(&self, w: &WriterCore, tail: Lsn) -> (u64, u64) {
         let held = extent_count(&self.kept.read(), tail);
         (held * format::EXTENT, w.options.extents_max() * format::EXTENT)
     }
 
     /// The error for an MTR that is refused because the log has reached its limit.
-    pub fn volume_full(&self, w: &Writer, tail: Lsn) -> WriteError {
+    pub fn volume_full(&self, w: &WriterCore, tail: Lsn) -> WriteError {
         let (holds, most) = self.log_bytes(w, tail);
         WriteError::VolumeFull { holds, most }
     }

@@ -326,7 +326,7 @@ impl ScriptedWriter {
     /// Sets how long a close waits for slots that lack something.
     pub fn set_whole_max(&mut self, time: Duration) -> Passed {
         let shared = Arc::get_mut(&mut self.shared).ok_or("script: the writer is in use")?;
-        shared.options.whole_max = time;
+        shared.core.options.whole_max = time;
         Ok(())
     }
 

@@ -13,10 +13,10 @@ use crate::engine::page::cached::CachedPage;
 use crate::engine::page::log_reader::{OwnedRecord, ReadPart};
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::engine::writer::Writer;
 use crate::engine::writer::cleaner::Cleaner;
 use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent, RelocatedPage};
 use crate::engine::writer::prepare::{AppendError, PreparedMtr, TABLE_ROOM};
+use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
 use crate::lsn::{Lsn, PageId, format};
 use std::collections::{HashMap, HashSet};
@@ -374,7 +374,7 @@ impl Cleaner {
 
     /// The page is known to have nothing in the extent, without a read. In a mostly dead extent that is true for most
     /// pages.
-    fn has_left(&self, w: &Writer, page: PageId, extent: LogRange) -> bool {
+    fn has_left(&self, w: &WriterCore, page: PageId, extent: LogRange) -> bool {
         let pages = &w.reads.pages;
         let head = pages.newest(page, || Lsn::MAX);
         head.is_ok_and(|head| head.is_none_or(|head| clears(pages.with_cached_depth(head), extent)))
@@ -384,7 +384,7 @@ impl Cleaner {
     /// read again, and nothing is read if nothing of the page can lie in the extent.
     pub(super) fn chain(
         &self,
-        w: &Writer,
+        w: &WriterCore,
         page: PageId,
         extent: LogRange,
         part: Option<&ReadPart>,
