@@ -1,6 +1,7 @@
 //! Decides how space is reclaimed: which extent of the log is cleaned next, which live records must be relocated, and
 //! when the cleaned extent can be punched. `writer::cleaner` reads and appends the records.
 
+pub(crate) mod choice;
 pub(crate) mod holds;
 pub(crate) mod liveness;
 pub(crate) mod queue;

@@ -11,6 +11,9 @@ pub use self::throttle::WriteThrottle;
 use crate::bugs::seeded_bug;
 use crate::engine::checkpoint::freed::{self, FreedRanges, LogRange};
 use crate::engine::checkpoint::retention;
+use crate::engine::cleaner::choice::{
+    self, CleanerFacts, CleanerJob, KEPT_PER_LIVE, LEAST_DEAD, LEAST_DEAD_NARROW, SpacePressure,
+};
 use crate::engine::cleaner::liveness::{self, ExtentUsage, Liveness, LivenessSum};
 use crate::engine::cleaner::queue::CleanedQueue;
 use crate::engine::quorum::epochs::EpochEntry;
@@ -29,14 +32,8 @@ mod reseal;
 mod sampling;
 pub(super) mod throttle;
 
-/// The cleaner works while the log is larger than this share of what is live, plus one extent.
-const KEPT_PER_LIVE: (u64, u64) = (6, 5);
-/// An extent is cleaned only if at least 1/`LEAST_DEAD` of it is dead.
-const LEAST_DEAD: u64 = 8;
-/// The same, when a caller asked for all space that can be reclaimed.
+/// Replaces [`LEAST_DEAD`] when a caller asked for all space that can be reclaimed.
 const LEAST_DEAD_ASKED: u64 = 32;
-/// The same for single frames: a frame must free more than the checkpoint takes that frees it.
-const LEAST_DEAD_NARROW: u64 = 6;
 /// While commits are made the cleaner rests this many times as long as its step took.
 const REST: u32 = 3;
 /// While commits are made the cleaner appends no more if this much log is not durable yet.
@@ -372,54 +369,73 @@ impl Cleaner {
                 return Ok(CleanerStep::More);
             }
         }
-        let (share, slack, least_dead) = match r.requested {
-            true if narrow => ((1, 1), 0, LEAST_DEAD_NARROW),
-            true => ((1, 1), 0, r.least_dead),
-            false => (KEPT_PER_LIVE, unit, LEAST_DEAD),
+        let pressure = SpacePressure {
+            sum,
+            unit,
+            largest_unit: w.options.reclaim_unit,
+            requested: r.requested.then_some(r.least_dead),
+            narrow,
+            is_urgent: r.sampling_lags || self.has_many_pieces(w, &kept),
         };
-        let is_over = |slack: u64| sum.kept > sum.live / share.1 * share.0 + slack;
-        let is_urgent = r.sampling_lags || self.has_many_pieces(w, &kept);
-        r.put_off = is_over(slack) && !is_over(w.options.reclaim_unit) && !is_urgent && !narrow && self.can_wait(w, r);
-        let wanted = is_urgent || is_over(slack) && !r.put_off;
-        // Without space little is relocated before it is freed.
-        let most = if narrow { 1 } else { Self::cleaned_max(unit, r.estimate.live) };
-        let full = r.queue.waiting().count() as u64 >= most || retention_is_full;
+        r.put_off = pressure.may_put_off() && self.can_wait(w, r);
         let freed = w.replication.freed(w);
-        let below = if r.requested { r.requested_below } else { Lsn::MAX };
-        let may =
-            |s: &ExtentUsage| s.run.from < below && !r.unreadable.contains(&s.run.from) && !freed.is_full_for(s.run);
-        let old = self
-            .next_old(w, r, &kept, unit)
-            .filter(|run| run.to <= held_from && !r.unreadable.contains(&run.from) && !freed.is_full_for(*run));
-        // A volume that is short of space reclaims first.
-        if let Some(run) = old.filter(|_| !full && !narrow && !self.throttle.is_on()) {
-            r.extent = Some(ExtentCleaner::new(run, 0, &kept, w.geometry.block()));
-            return Ok(CleanerStep::More);
+        let facts = CleanerFacts {
+            pressure,
+            put_off: r.put_off,
+            extents: &extents,
+            liveness: &r.liveness,
+            unreadable: &r.unreadable,
+            freed: &freed,
+            requested_below: r.requested_below,
+            spared,
+            held_from,
+            old: self.next_old(w, r, &kept, unit),
+            is_throttled: self.throttle.is_on(),
+            waiting: r.queue.waiting().count() as u64,
+            waiting_max: Self::cleaned_max(unit, r.estimate.live),
+            retention_is_full,
+            samples_are_due: more,
+            redo_lags: redo < r.redo_wanted && r.checkpoint_turns > 0,
+        };
+        let job = choice::choose(&facts);
+        Ok(Self::begin_job(w, r, job, &kept, progress))
+    }
+
+    /// Notes the chosen job in the state, for the next steps.
+    fn begin_job(
+        w: &WriterCore,
+        r: &mut CleanerState,
+        job: CleanerJob,
+        kept: &[EpochEntry],
+        progress: u64,
+    ) -> CleanerStep {
+        match job {
+            CleanerJob::Reseal(run) => {
+                r.extent = Some(ExtentCleaner::new(run, 0, kept, w.geometry.block()));
+                CleanerStep::More
+            }
+            CleanerJob::Clean { run, dead } => {
+                seeded_bug!(SampleTrusted: if dead == 256 {
+                    r.queue.add_cleaned(run, w.front.tail());
+                    return CleanerStep::More;
+                });
+                r.extent = Some(ExtentCleaner::new(run, dead, kept, w.geometry.block()));
+                CleanerStep::More
+            }
+            CleanerJob::Sample => CleanerStep::More,
+            CleanerJob::AdvanceRedo => {
+                r.checkpoint_turns -= 1;
+                CleanerStep::Checkpoint
+            }
+            CleanerJob::FreeCleaned => CleanerStep::Checkpoint,
+            CleanerJob::Idle => {
+                r.idle_at = Some(progress);
+                if std::mem::take(&mut r.requested) {
+                    r.nothing_at = Some(progress);
+                }
+                CleanerStep::Idle
+            }
         }
-        if let Some(extent) =
-            r.liveness.victim(&extents, least_dead, |s| may(s) && s.run.to <= spared).filter(|_| wanted && !full)
-        {
-            let dead = r.liveness.dead_share(&extent);
-            seeded_bug!(SampleTrusted: if dead == 256 {
-                r.queue.add_cleaned(extent.run, w.front.tail());
-                return Ok(CleanerStep::More);
-            });
-            r.extent = Some(ExtentCleaner::new(extent.run, dead, &kept, w.geometry.block()));
-            return Ok(CleanerStep::More);
-        }
-        if more && !full {
-            return Ok(CleanerStep::More);
-        }
-        if r.requested && redo < r.redo_wanted && r.checkpoint_turns > 0 {
-            r.checkpoint_turns -= 1;
-            return Ok(CleanerStep::Checkpoint);
-        }
-        if r.queue.waiting().next().is_some() {
-            return Ok(CleanerStep::Checkpoint);
-        }
-        let requested = std::mem::replace(&mut r.requested, false);
-        (r.idle_at, r.nothing_at) = (Some(progress), if requested { Some(progress) } else { r.nothing_at });
-        Ok(CleanerStep::Idle)
     }
 
     /// Whether commits are being made, and the log's bound has room for a full queue of cleaned units.

@@ -1,0 +1,197 @@
+//! Chooses the cleaner's next job. `writer::cleaner` gathers the facts, and does the job.
+
+use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
+use crate::engine::cleaner::liveness::{ExtentUsage, Liveness, LivenessSum};
+use crate::lsn::Lsn;
+use std::collections::BTreeSet;
+
+/// The cleaner works while the log is larger than this share of what is live, plus one extent.
+pub const KEPT_PER_LIVE: (u64, u64) = (6, 5);
+/// An extent is cleaned only if at least 1/`LEAST_DEAD` of it is dead.
+pub const LEAST_DEAD: u64 = 8;
+/// The same for single frames: a frame must free more than the checkpoint takes that frees it.
+pub const LEAST_DEAD_NARROW: u64 = 6;
+
+/// How much space is needed.
+pub struct SpacePressure {
+    /// The sum over the extents that may be cleaned.
+    pub sum: LivenessSum,
+    /// The unit of cleaning.
+    pub unit: u64,
+    pub largest_unit: u64,
+    /// A caller waits for the extents of which at least one part in this many is dead.
+    pub requested: Option<u64>,
+    /// Space is so short that single frames are cleaned.
+    pub narrow: bool,
+    /// The log grows faster than it is sampled, or is in too many pieces.
+    pub is_urgent: bool,
+}
+
+impl SpacePressure {
+    /// Cleaning is due, but by so little that it may wait for a pause between commits.
+    pub fn may_put_off(&self) -> bool {
+        self.is_due() && !self.is_over(self.largest_unit) && !self.is_urgent && !self.narrow
+    }
+
+    fn is_due(&self) -> bool {
+        self.is_over(if self.requested.is_some() { 0 } else { self.unit })
+    }
+
+    fn is_over(&self, slack: u64) -> bool {
+        let share = if self.requested.is_some() { (1, 1) } else { KEPT_PER_LIVE };
+        self.sum.kept > self.sum.live / share.1 * share.0 + slack
+    }
+
+    fn least_dead(&self) -> u64 {
+        match self.requested {
+            Some(_) if self.narrow => LEAST_DEAD_NARROW,
+            Some(least) => least,
+            None => LEAST_DEAD,
+        }
+    }
+}
+
+/// All that the choice depends on.
+pub struct CleanerFacts<'a> {
+    pub pressure: SpacePressure,
+    /// Cleaning waits for a pause between commits.
+    pub put_off: bool,
+    /// The extents that are neither cleaned already nor held for the backup.
+    pub extents: &'a [ExtentUsage],
+    pub liveness: &'a Liveness,
+    /// The first addresses of extents that could not be read.
+    pub unreadable: &'a BTreeSet<Lsn>,
+    pub freed: &'a FreedRanges,
+    /// A request is only for extents below this address.
+    pub requested_below: Lsn,
+    /// The pages above this address are about to be freed.
+    pub spared: Lsn,
+    /// The backup needs the log from this address on.
+    pub held_from: Lsn,
+    /// The next range that an older key has sealed.
+    pub old: Option<LogRange>,
+    /// Appends wait for the cleaner.
+    pub is_throttled: bool,
+    /// The number of cleaned ranges that wait for a checkpoint.
+    pub waiting: u64,
+    pub waiting_max: u64,
+    /// Past states can keep no more ranges.
+    pub retention_is_full: bool,
+    pub samples_are_due: bool,
+    /// A request is worth another checkpoint to move the redo point.
+    pub redo_lags: bool,
+}
+
+/// What the cleaner does next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CleanerJob {
+    /// Empty a range that an older key has sealed.
+    Reseal(LogRange),
+    /// Empty a range of which `dead`/256 is thought to be dead.
+    Clean {
+        run: LogRange,
+        dead: u64,
+    },
+    /// Take more samples.
+    Sample,
+    /// Take a checkpoint, so that more log lies below the redo point.
+    AdvanceRedo,
+    /// Take a checkpoint that frees what was cleaned.
+    FreeCleaned,
+    Idle,
+}
+
+pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
+    let pressure = &facts.pressure;
+    let requested = pressure.requested.is_some();
+    // Without space little is relocated before it is freed.
+    let most = if pressure.narrow { 1 } else { facts.waiting_max };
+    let full = facts.waiting >= most || facts.retention_is_full;
+    let can_free = |run: LogRange| !facts.unreadable.contains(&run.from) && !facts.freed.is_full_for(run);
+    let old = facts.old.filter(|run| run.to <= facts.held_from && can_free(*run));
+    // A volume that is short of space reclaims first.
+    if let Some(run) = old.filter(|_| !full && !pressure.narrow && !facts.is_throttled) {
+        return CleanerJob::Reseal(run);
+    }
+    let wanted = pressure.is_urgent || pressure.is_due() && !facts.put_off;
+    let below = if requested { facts.requested_below } else { Lsn::MAX };
+    let may = |extent: &ExtentUsage| extent.run.from < below && can_free(extent.run) && extent.run.to <= facts.spared;
+    match facts.liveness.victim(facts.extents, pressure.least_dead(), may) {
+        Some(extent) if wanted && !full => {
+            CleanerJob::Clean { run: extent.run, dead: facts.liveness.dead_share(&extent) }
+        }
+        _ if facts.samples_are_due && !full => CleanerJob::Sample,
+        _ if requested && facts.redo_lags => CleanerJob::AdvanceRedo,
+        _ if facts.waiting > 0 => CleanerJob::FreeCleaned,
+        _ => CleanerJob::Idle,
+    }
+}
+
+#[cfg(all(test, not(quorate_loom)))]
+mod tests {
+    use super::CleanerJob::{AdvanceRedo, Clean, FreeCleaned, Idle, Reseal, Sample};
+    use super::*;
+    use crate::lsn::format::{EXTENT, FRAME};
+
+    const RUN: LogRange = LogRange { from: Lsn(EXTENT), to: Lsn(2 * EXTENT) };
+    type Change = fn(&mut CleanerFacts<'_>);
+
+    #[test]
+    fn the_facts_decide_the_job() {
+        let old: Change = |f| f.old = Some(RUN);
+        let narrow: Change = |f| f.pressure.narrow = true;
+        let within_bound: Change = |f| f.pressure.sum.live = EXTENT - FRAME;
+        let requested: Change = |f| f.pressure.requested = Some(LEAST_DEAD);
+        let clean = Clean { run: RUN, dead: 128 };
+        let table: &[(&[Change], CleanerJob)] = &[
+            (&[], clean),
+            (&[|f| f.put_off = true], Idle),
+            (&[|f| f.spared = RUN.from], Idle),
+            (&[|f| f.retention_is_full = true], Idle),
+            (&[|f| f.waiting = 1], clean),
+            (&[|f| f.waiting = 1, narrow], FreeCleaned),
+            (&[|f| f.waiting = 2, |f| f.samples_are_due = true, old], FreeCleaned),
+            (&[within_bound, |f| f.redo_lags = true], Idle),
+            (&[within_bound, requested], clean),
+            (&[within_bound, |f| f.pressure.is_urgent = true], clean),
+            (&[within_bound, |f| f.samples_are_due = true], Sample),
+            (&[requested, |f| f.requested_below = RUN.from, |f| f.redo_lags = true], AdvanceRedo),
+            (&[old], Reseal(RUN)),
+            (&[old, narrow], clean),
+            (&[old, |f| f.is_throttled = true], clean),
+            (&[old, |f| f.held_from = RUN.from, |f| f.extents = &[]], Idle),
+        ];
+        let extents = [ExtentUsage { run: RUN, bytes: EXTENT }];
+        let mut liveness = Liveness::default();
+        liveness.record(RUN.from, 100, 50, 0);
+        for (row, (changes, want)) in table.iter().enumerate() {
+            let mut facts = CleanerFacts {
+                pressure: SpacePressure {
+                    sum: liveness.sum(&extents),
+                    unit: FRAME,
+                    largest_unit: EXTENT,
+                    requested: None,
+                    narrow: false,
+                    is_urgent: false,
+                },
+                put_off: false,
+                extents: &extents,
+                liveness: &liveness,
+                unreadable: &BTreeSet::new(),
+                freed: &FreedRanges::default(),
+                requested_below: Lsn::MAX,
+                spared: Lsn::MAX,
+                held_from: Lsn::MAX,
+                old: None,
+                is_throttled: false,
+                waiting: 0,
+                waiting_max: 2,
+                retention_is_full: false,
+                samples_are_due: false,
+                redo_lags: false,
+            };
+            changes.iter().for_each(|change| change(&mut facts));
+            assert_eq!(choose(&facts), *want, "row {row}");
+        }
+    }
+}
