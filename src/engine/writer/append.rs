@@ -4,13 +4,12 @@
 use crate::engine::format::record::RecordFields;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
+use crate::engine::writer::admission::{AppendAdmission, AppendVerdict, AppendWait, SpaceSupply};
 use crate::engine::writer::alloc::Alloc;
-use crate::engine::writer::cleaner::throttle::CREDIT_WAIT;
 use crate::engine::writer::content::MtrContent;
 use crate::engine::writer::prepare::{AppendError, PreparedMtr};
 use crate::error::WriteError;
 use crate::lsn::Lsn;
-use crate::printable::readable;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -76,50 +75,23 @@ impl Appender {
         content: &MtrContent,
         mut prepare: impl FnMut() -> Result<PreparedMtr, AppendError>,
     ) -> Result<Lsn, WriteError> {
-        let makes_room = content.makes_room(w.geometry.page_size as usize);
-        let bytes = content.bytes() as u64;
-        let begun = w.clock.now();
-        let deadline = begun.saturating_add(w.options.stall_max);
-        let (mut requested_room, mut log_is_full) = (false, false);
-        let (mut counted_wait, mut is_last_try) = (false, false);
+        let mut admission = AppendAdmission::new(w, content);
         loop {
             let turn = w.progress.turn();
-            if w.cleaner.throttle.is_on() && w.clock.now() < begun + CREDIT_WAIT {
-                // The log would grow faster than space is reclaimed.
-                w.background.wake();
-                w.wait_for_progress(turn, Duration::from_millis(10));
-                w.check_open()?;
-                continue;
-            }
-            // A late backup holds only new writes, and not those that were answered before.
-            if w.backup.holds_commits() && (!content.uses_set_aside || w.backup.is_paused()) {
-                w.wait_for_progress(turn, Duration::from_millis(100));
-                w.check_open()?;
-                if w.clock.now() < deadline {
-                    continue;
-                }
-                return Err(WriteError::Backup(w.backup.late("run the backup, or end it with `quorate backup stop`")));
-            }
-            if w.replication.slow.must_wait(self.appended() + bytes, w.clock.now()) {
-                w.wait_for_progress(turn, Duration::from_millis(5));
-                w.check_open()?;
-                continue;
-            }
-            if w.checkpointer.overlay_is_full(w) {
-                // The checkpoint under way should end first, because the overlay takes memory. After `stall_max` the
-                // append goes on without it.
-                w.background.wake_now();
-                w.wait_for_progress(turn, Duration::from_millis(20));
-                w.check_open()?;
-                if w.clock.now() < deadline {
-                    continue;
+            if let Some(reason) =
+                admission.must_wait(self, &w.cleaner.throttle, &w.backup, &w.replication.slow, &w.checkpointer)
+            {
+                Self::wait(w, reason, turn)?;
+                match admission.after_wait(reason, &w.backup) {
+                    AppendVerdict::Go => (),
+                    AppendVerdict::Wait(_) => continue,
+                    AppendVerdict::Refuse(e) => return Err(e),
                 }
             }
-            // Bytes of space that are missing; 0 if only the ring is full.
-            let needed = match prepare() {
+            let failure = match prepare() {
                 Ok(prepared) => {
                     let begin = prepared.begin();
-                    w.commit_timer.appended(begin, begun);
+                    w.commit_timer.appended(begin, admission.begun);
                     let end = self.finish(w, prepared);
                     w.cleaner.throttle.appended(end - begin);
                     w.front.wait_published(end, w.options.stall_max);
@@ -127,72 +99,39 @@ impl Appender {
                     w.background.wake();
                     return Ok(end);
                 }
-                Err(AppendError::Wrong(e)) => return Err(e),
-                Err(AppendError::Again) => {
-                    w.front.wait_published(w.front.tail(), Duration::from_millis(1));
-                    w.check_open()?;
-                    continue;
-                }
-                Err(AppendError::Paused) => {
-                    w.background.wake();
-                    w.wait_for_progress(turn, Duration::from_millis(20));
-                    w.check_open()?;
-                    if w.clock.now() < deadline {
-                        continue;
-                    }
-                    let why = format!("a rewind or a hand-over has taken more than {}", readable(w.options.stall_max));
-                    return Err(WriteError::ReadOnly(why));
-                }
-                Err(AppendError::RingFull) => 0,
-                Err(AppendError::Full) => {
-                    if !std::mem::replace(&mut requested_room, true) {
-                        w.cleaner.request_room(w);
-                    }
-                    if !w.cleaner.may_reclaim(w) {
-                        // The cleaner may have made room and ended since `prepare`.
-                        if std::mem::replace(&mut is_last_try, true) {
-                            return Err(w.replication.volume_full(w, w.front.tail()));
-                        }
-                        continue;
-                    }
-                    log_is_full = true;
-                    1
-                }
-                Err(AppendError::Space(end)) => {
-                    if !std::mem::replace(&mut counted_wait, true) {
-                        self.space_waits.fetch_add(1, Ordering::Relaxed);
-                    }
-                    if !w.replication.lock(w).want_space(end, makes_room || content.uses_set_aside, w.clock.now()) {
-                        if !std::mem::replace(&mut requested_room, true) {
-                            w.cleaner.request_room(w);
-                        }
-                        if !w.cleaner.may_reclaim(w) && w.cleaner.exhausted.swap(true, Ordering::Relaxed) {
-                            return Err(WriteError::OutOfSpace { needed: end.0.saturating_sub(w.front.tail().0) });
-                        }
-                    }
-                    w.replication.lock(w).commit_waits_for_space();
-                    // Other threads may have appended past `end` meanwhile.
-                    end.0.saturating_sub(w.front.tail().0).max(1)
-                }
+                Err(failure) => failure,
             };
-            w.check_open()?;
-            if w.clock.now() >= deadline {
-                if log_is_full {
-                    return Err(w.replication.volume_full(w, w.front.tail()));
+            match admission.after_failure(failure, self, w) {
+                AppendVerdict::Go => (),
+                AppendVerdict::Wait(reason) => {
+                    Self::wait(w, reason, turn)?;
+                    if let AppendVerdict::Refuse(e) = admission.after_wait(reason, &w.backup) {
+                        return Err(e);
+                    }
                 }
-                // Disks that are gone or hang allocate no space either.
-                if needed > 0 && (requested_room || w.replicator().has_full_disk()) {
-                    return Err(WriteError::OutOfSpace { needed });
-                }
-                let why = format!("fewer than four slots could be written for {}", readable(w.options.stall_max));
-                return Err(WriteError::ReadOnly(why));
+                AppendVerdict::Refuse(e) => return Err(e),
             }
-            w.background.wake();
-            if needed == 0 {
-                w.replication.wait_decided(w, w.tickets.vdl() + 1, Duration::from_millis(100));
-            } else {
-                w.wait_for_progress(turn, Duration::from_millis(100));
+        }
+    }
+
+    /// Wakes the thread that can end the reason, and waits once.
+    fn wait(w: &Writer, reason: AppendWait, turn: u64) -> Result<(), WriteError> {
+        match reason {
+            AppendWait::Credit | AppendWait::Pause | AppendWait::Ring | AppendWait::Space => w.background.wake(),
+            AppendWait::Overlay => w.background.wake_now(),
+            AppendWait::Backup | AppendWait::SlowSlot | AppendWait::Publication => (),
+        }
+        match reason {
+            AppendWait::Publication => {
+                w.front.wait_published(w.front.tail(), reason.longest());
             }
+            AppendWait::Ring => w.replication.wait_decided(w, w.tickets.vdl() + 1, reason.longest()),
+            _ => w.wait_for_progress(turn, reason.longest()),
+        }
+        match reason {
+            // The admission has checked before these waits.
+            AppendWait::Ring | AppendWait::Space => Ok(()),
+            _ => w.check_open(),
         }
     }
 
@@ -245,5 +184,39 @@ impl Appender {
             Ok(_) => None,
             Err(_) => Some(w.options.idle_after),
         }
+    }
+}
+
+impl SpaceSupply for Writer {
+    fn check_writable(&self) -> Result<(), WriteError> {
+        self.check_open()
+    }
+
+    fn want_space(&self, end: Lsn, uses_set_aside: bool) -> bool {
+        self.replicator().want_space(end, uses_set_aside, self.clock.now())
+    }
+
+    fn commit_waits(&self) {
+        self.replicator().commit_waits_for_space();
+    }
+
+    fn has_full_disk(&self) -> bool {
+        self.replicator().has_full_disk()
+    }
+
+    fn request_room(&self) {
+        self.cleaner.request_room(self);
+    }
+
+    fn may_reclaim(&self) -> bool {
+        self.cleaner.may_reclaim(self)
+    }
+
+    fn mark_exhausted(&self) -> bool {
+        self.cleaner.exhausted.swap(true, Ordering::Relaxed)
+    }
+
+    fn volume_full(&self) -> WriteError {
+        self.replication.volume_full(self, self.front.tail())
     }
 }

@@ -44,6 +44,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+mod admission;
 pub(crate) mod alloc;
 pub(crate) mod append;
 pub(crate) mod background;

@@ -1,0 +1,234 @@
+//! Decides whether an append goes on, waits, or is refused. The appender does the waiting.
+
+use crate::engine::writer::WriterCore;
+use crate::engine::writer::append::Appender;
+use crate::engine::writer::backup_watch::BackupWatch;
+use crate::engine::writer::checkpointer::Checkpointer;
+use crate::engine::writer::cleaner::throttle::{CREDIT_WAIT, WriteThrottle};
+use crate::engine::writer::content::MtrContent;
+use crate::engine::writer::prepare::AppendError;
+use crate::engine::writer::slow_slots::SlowSlots;
+use crate::error::WriteError;
+use crate::lsn::Lsn;
+use crate::printable::readable;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// What an append does next.
+pub(super) enum AppendVerdict {
+    Go,
+    Wait(AppendWait),
+    Refuse(WriteError),
+}
+
+/// What an append waits for.
+#[derive(Clone, Copy)]
+pub(super) enum AppendWait {
+    /// The log would grow faster than space is reclaimed.
+    Credit,
+    /// The backup is late, or a standby is being promoted.
+    Backup,
+    /// The ring would drop what a slow slot lacks.
+    SlowSlot,
+    /// The checkpoint under way should end first, because the overlay takes memory.
+    Overlay,
+    /// An earlier MTR is not published yet.
+    Publication,
+    /// A rewind or a hand-over is under way.
+    Pause,
+    /// The ring is full.
+    Ring,
+    /// Space must be allocated or reclaimed.
+    Space,
+}
+
+impl AppendWait {
+    /// The time after which the append looks again.
+    pub fn longest(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::Publication => 1,
+            Self::SlowSlot => 5,
+            Self::Credit => 10,
+            Self::Overlay | Self::Pause => 20,
+            Self::Backup | Self::Ring | Self::Space => 100,
+        })
+    }
+}
+
+/// What an append without room needs of the slots and the cleaner. Their answers depend on the requests before, so
+/// they cannot be gathered ahead.
+pub(super) trait SpaceSupply {
+    /// Fails if the volume takes no writes.
+    fn check_writable(&self) -> Result<(), WriteError>;
+    /// Asks the slots to allocate up to `end`. False if they have no room.
+    fn want_space(&self, end: Lsn, uses_set_aside: bool) -> bool;
+    /// Tells the slots that a commit waits for them.
+    fn commit_waits(&self);
+    /// Whether a slot's disk is full.
+    fn has_full_disk(&self) -> bool;
+    /// Asks the cleaner for space.
+    fn request_room(&self);
+    /// Whether requested space may still be reclaimed.
+    fn may_reclaim(&self) -> bool;
+    /// Notes that the cleaner can gain nothing. Returns whether that was known.
+    fn mark_exhausted(&self) -> bool;
+    /// The error for a log that has reached its limit.
+    fn volume_full(&self) -> WriteError;
+}
+
+/// The admission of one MTR, over all its attempts.
+pub(super) struct AppendAdmission<'a> {
+    core: &'a WriterCore,
+    content: &'a MtrContent,
+    makes_room: bool,
+    bytes: u64,
+    pub begun: Duration,
+    deadline: Duration,
+    requested_room: bool,
+    log_is_full: bool,
+    counted_wait: bool,
+    is_last_try: bool,
+}
+
+impl<'a> AppendAdmission<'a> {
+    #[inline(always)]
+    pub fn new(core: &'a WriterCore, content: &'a MtrContent) -> AppendAdmission<'a> {
+        let makes_room = content.makes_room(core.geometry.page_size as usize);
+        let bytes = content.bytes() as u64;
+        let begun = core.clock.now();
+        let deadline = begun.saturating_add(core.options.stall_max);
+        AppendAdmission {
+            core,
+            content,
+            makes_room,
+            bytes,
+            begun,
+            deadline,
+            requested_room: false,
+            log_is_full: false,
+            counted_wait: false,
+            is_last_try: false,
+        }
+    }
+
+    /// The first reason to wait before an attempt. Every commit passes here.
+    #[inline(always)]
+    pub fn must_wait(
+        &self,
+        appender: &Appender,
+        throttle: &WriteThrottle,
+        backup: &BackupWatch,
+        slow: &SlowSlots,
+        checkpointer: &Checkpointer,
+    ) -> Option<AppendWait> {
+        if throttle.is_on() && self.core.clock.now() < self.begun + CREDIT_WAIT {
+            return Some(AppendWait::Credit);
+        }
+        // A late backup holds only new writes, and not those that were answered before.
+        if backup.holds_commits() && (!self.content.uses_set_aside || backup.is_paused()) {
+            return Some(AppendWait::Backup);
+        }
+        if slow.must_wait(appender.appended() + self.bytes, self.core.clock.now()) {
+            return Some(AppendWait::SlowSlot);
+        }
+        checkpointer.overlay_is_full(self.core).then_some(AppendWait::Overlay)
+    }
+
+    /// Whether the append may wait again if the reason lasts.
+    pub fn after_wait(&self, reason: AppendWait, backup: &BackupWatch) -> AppendVerdict {
+        match reason {
+            // After `stall_max` the append goes on without the checkpoint.
+            AppendWait::Overlay if self.is_late() => AppendVerdict::Go,
+            AppendWait::Backup if self.is_late() => {
+                let late = backup.late("run the backup, or end it with `quorate backup stop`");
+                AppendVerdict::Refuse(WriteError::Backup(late))
+            }
+            AppendWait::Pause if self.is_late() => self.stalled("a rewind or a hand-over has taken more than"),
+            _ => AppendVerdict::Wait(reason),
+        }
+    }
+
+    /// Asks for the space that a failed attempt lacked, and decides whether there is another attempt.
+    pub fn after_failure(
+        &mut self,
+        failure: AppendError,
+        appender: &Appender,
+        supply: &impl SpaceSupply,
+    ) -> AppendVerdict {
+        match failure {
+            AppendError::Wrong(e) => AppendVerdict::Refuse(e),
+            AppendError::Again => AppendVerdict::Wait(AppendWait::Publication),
+            AppendError::Paused => AppendVerdict::Wait(AppendWait::Pause),
+            AppendError::RingFull => self.without_room(0, supply),
+            AppendError::Full => self.at_log_limit(supply),
+            AppendError::Space(end) => {
+                if !std::mem::replace(&mut self.counted_wait, true) {
+                    appender.space_waits.fetch_add(1, Ordering::Relaxed);
+                }
+                self.not_allocated(end, supply)
+            }
+        }
+    }
+
+    fn at_log_limit(&mut self, supply: &impl SpaceSupply) -> AppendVerdict {
+        self.request_room_once(supply);
+        if supply.may_reclaim() {
+            self.log_is_full = true;
+            return self.without_room(1, supply);
+        }
+        // The cleaner may have made room and ended since the attempt.
+        if std::mem::replace(&mut self.is_last_try, true) {
+            return AppendVerdict::Refuse(supply.volume_full());
+        }
+        AppendVerdict::Go
+    }
+
+    fn not_allocated(&mut self, end: Lsn, supply: &impl SpaceSupply) -> AppendVerdict {
+        if !supply.want_space(end, self.makes_room || self.content.uses_set_aside) {
+            self.request_room_once(supply);
+            if !supply.may_reclaim() && supply.mark_exhausted() {
+                return AppendVerdict::Refuse(WriteError::OutOfSpace { needed: self.missing(end) });
+            }
+        }
+        supply.commit_waits();
+        // Other threads may have appended past `end` meanwhile.
+        self.without_room(self.missing(end).max(1), supply)
+    }
+
+    /// `needed` bytes of space are missing; 0 if only the ring is full.
+    fn without_room(&self, needed: u64, supply: &impl SpaceSupply) -> AppendVerdict {
+        if let Err(e) = supply.check_writable() {
+            return AppendVerdict::Refuse(e);
+        }
+        if !self.is_late() {
+            return AppendVerdict::Wait(if needed == 0 { AppendWait::Ring } else { AppendWait::Space });
+        }
+        if self.log_is_full {
+            return AppendVerdict::Refuse(supply.volume_full());
+        }
+        // Disks that are gone or hang allocate no space either.
+        if needed > 0 && (self.requested_room || supply.has_full_disk()) {
+            return AppendVerdict::Refuse(WriteError::OutOfSpace { needed });
+        }
+        self.stalled("fewer than four slots could be written for")
+    }
+
+    fn request_room_once(&mut self, supply: &impl SpaceSupply) {
+        if !std::mem::replace(&mut self.requested_room, true) {
+            supply.request_room();
+        }
+    }
+
+    fn missing(&self, end: Lsn) -> u64 {
+        end.0.saturating_sub(self.core.front.tail().0)
+    }
+
+    fn is_late(&self) -> bool {
+        self.core.clock.now() >= self.deadline
+    }
+
+    /// A refusal whose message ends with the time that the append has waited.
+    fn stalled(&self, why: &str) -> AppendVerdict {
+        AppendVerdict::Refuse(WriteError::ReadOnly(format!("{why} {}", readable(self.core.options.stall_max))))
+    }
+}
