@@ -223,7 +223,8 @@ fn another_process_reads_what_is_durable() {
 #[ignore = "long: .ci/tests runs it"]
 fn removing_makes_room_on_a_full_volume() {
     let dir = common::dir();
-    let options = Options::default().max_bytes(128 << 20).checkpoint_bytes(16 << 20).stall_max(common::PATIENCE);
+    let options =
+        Options::default().pack(false).max_bytes(128 << 20).checkpoint_bytes(16 << 20).stall_max(common::PATIENCE);
     let store = Store::create(dir.path(), &options).unwrap();
     let is_full = |e: &StoreError| matches!(e, StoreError::Write(WriteError::VolumeFull { .. }));
     let fill = || {

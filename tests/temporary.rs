@@ -128,7 +128,7 @@ fn it_can_be_backed_up() {
 #[ignore = "takes long"]
 fn it_is_full_at_its_limit_and_gives_memory_back() {
     const BLOBS: Table<u64, &[u8]> = Table::new("blobs");
-    let store = Store::temporary_with(&Options::default().max_bytes(128 << 20)).unwrap();
+    let store = Store::temporary_with(&Options::default().pack(false).max_bytes(128 << 20)).unwrap();
     let blob = vec![7; 1 << 20];
     let full = (0..200).find_map(|key| store.insert(BLOBS, key, &blob[..]).err());
     assert!(matches!(full, Some(StoreError::Write(WriteError::VolumeFull { .. }))), "{full:?}");

@@ -360,7 +360,7 @@ fn a_member_watches_across_fail_overs() {
 
 #[test]
 fn a_watch_that_nobody_reads_holds_no_old_state() {
-    let options = Options::default().checkpoint_bytes(1 << 20).view_max(Duration::from_secs(1), 1 << 30);
+    let options = Options::default().pack(false).checkpoint_bytes(1 << 20).view_max(Duration::from_secs(1), 1 << 30);
     let store = Store::temporary_with(&options).unwrap();
     let [mut idle, mut unread] = [1..2, 2..3].map(|keys| store.watch_range(NUMBERS, keys).unwrap());
     put(&store, 2, 2);
@@ -379,7 +379,7 @@ fn a_watch_that_nobody_reads_holds_no_old_state() {
 
 #[test]
 fn a_watch_keeps_up_with_checkpoints_and_a_small_overlay() {
-    let options = Options::default().page_size(4096).checkpoint_bytes(1 << 20).overlay_bytes(1 << 20);
+    let options = Options::default().pack(false).page_size(4096).checkpoint_bytes(1 << 20).overlay_bytes(1 << 20);
     let store = Store::temporary_with(&options).unwrap();
     let mut watch = store.watch(NUMBERS).unwrap();
     put(&store, 1, 1);

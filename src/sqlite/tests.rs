@@ -227,7 +227,7 @@ fn the_journal_mode_persist_becomes_truncate() {
 
 #[test]
 fn a_full_volume_refuses_the_whole_transaction() {
-    let (_dir, store) = store_with(Options::default().max_bytes(128 << 20));
+    let (_dir, store) = store_with(Options::default().pack(false).max_bytes(128 << 20));
     let db = open(&store, "CREATE TABLE t(n, x); INSERT INTO t VALUES (1, 1)");
     let large = "INSERT INTO t VALUES (2, printf('%.1000000c', 'x'));".repeat(200);
     let full = db.execute_batch(&format!("BEGIN; {large} COMMIT")).unwrap_err();

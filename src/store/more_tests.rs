@@ -7,9 +7,10 @@ use std::time::Duration;
 
 const NUMBERS: Table<u64, u64> = Table::new("numbers");
 
+/// It does not pack, because tests count the bytes of its log.
 fn store_of(page_size: u32) -> (tempfile::TempDir, Store) {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let store = Store::create(dir.path(), &Options::default().page_size(page_size)).unwrap();
+    let store = Store::create(dir.path(), &Options::default().page_size(page_size).pack(false)).unwrap();
     (dir, store)
 }
 

@@ -26,7 +26,8 @@ impl FullVolume {
         let volume = azs.iter().map(|az| text(az)).collect::<Vec<_>>().join(",");
         ok(&["create", &volume, "--pg-size", "64MiB"]);
         let file = dir.path().join("file");
-        std::fs::write(&file, (0..6_000_000_u32).map(|i| (i / 7).wrapping_mul(i) as u8).collect::<Vec<u8>>()).unwrap();
+        let mut random = common::Random::seeded();
+        std::fs::write(&file, (0..6_000_000).map(|_| random.below(256) as u8).collect::<Vec<u8>>()).unwrap();
         FullVolume { disks, volume, file, dir }
     }
 

@@ -51,7 +51,7 @@ fn the_advice_for_a_standby_works() {
     let follow = ["follow", standby, "--from", &url, "--once"];
     fs::write(file, vec![7; 200_000]).unwrap();
     ok(&["create", volume]);
-    ok(&["import", volume, file]);
+    ok(&["import", volume, file, "--no-pack"]);
     ok(&["backup", "run", volume, &url, "--once"]);
     ok(&follow);
     let slot = paths[1].join("az-0/slot-0");

@@ -133,7 +133,7 @@ fn a_restore_that_has_lost_its_directory_is_critical() {
     let (dir, a, url) = site();
     let (b, file) = (at(&dir, "b"), at(&dir, "file"));
     fs::write(&file, vec![7; 12 << 20]).unwrap();
-    ok(&["import", &a, &file]);
+    ok(&["import", &a, &file, "--no-pack"]);
     ok(&["backup", "run", &a, &url, "--once"]);
     let options = Options::default().whole_max(Duration::ZERO);
     let archive = Archive::open(Bucket::url(&url).unwrap(), &options).unwrap();

@@ -140,7 +140,7 @@ fn the_removal_of_a_fork_heeds_its_own_protection_and_is_audited() {
 #[test]
 fn info_tells_that_log_is_kept_for_a_scratch_fork_also_after_its_end() {
     let dir = common::dir();
-    let options = quorate::Options::default().page_size(4096).pg_size(64 << 20);
+    let options = quorate::Options::default().pack(false).page_size(4096).pg_size(64 << 20);
     let parent = quorate::Store::create(dir.path(), &options).unwrap();
     parent.replace_file("file", &vec![1; 9 << 20][..]).unwrap().1.wait().unwrap();
     let fork = parent.scratch_fork(&options).unwrap();

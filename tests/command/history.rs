@@ -100,7 +100,7 @@ mod as_root {
         ok(&["create", v, "--page-size", "4KiB", "--pg-size", "64MiB"]);
         let file = dir.path().join("file");
         std::fs::write(&file, vec![7; 1 << 20]).unwrap();
-        ok(&["import", v, text(&file), "--name", "a"]);
+        ok(&["import", v, text(&file), "--name", "a", "--no-pack"]);
         ok(&["snapshot", v, "monday"]);
         ok(&["rm", v, "a"]);
         let cloned = |to: &Path| {

@@ -13,7 +13,7 @@ fn a_restore_goes_on_from_a_bucket_that_has_moved() {
     let [old, new, empty] = ["old", "new", "empty"].map(|name| format!("file://{}", at(name)));
     fs::write(&file, vec![7; 20 << 20]).unwrap();
     ok(&["create", &a]);
-    ok(&["import", &a, &file]);
+    ok(&["import", &a, &file, "--no-pack"]);
     ok(&["backup", "run", &a, &old, "--once"]);
     // Without the second piece no restore becomes whole before the bucket moves.
     let pieces = fs::read_dir(at(&format!("old/log/{:016x}", !1u64))).unwrap();

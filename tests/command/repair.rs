@@ -416,7 +416,7 @@ fn a_terminal_shows_the_wait_for_a_slot_that_lacks_something() {
     ok(&["create", &v]);
     let file = dir.path().join("file");
     fs::write(&file, vec![7; 32 << 20]).unwrap();
-    ok(&["import", &v, text(&file)]);
+    ok(&["import", &v, text(&file), "--no-pack"]);
     for (args, code, says) in [(["rm", &v, "missing"], 1, "no such file"), (["snapshot", &v, "one"], 0, "one at LSN")] {
         // On a busy machine the slot may have everything before the command begins to wait.
         let shown = (0..10).any(|_| {

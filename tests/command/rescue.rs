@@ -15,7 +15,7 @@ fn files_are_exported_from_two_slots_and_losses_are_named() {
     let page = |n: u64| (n << 32 | 0xABCD).to_le_bytes().repeat(4096 / 8);
     fs::write(&a, (0..20).flat_map(page).collect::<Vec<u8>>()).unwrap();
     fs::write(&b, b"another file").unwrap();
-    ok(&["import", v, text(&a), text(&b)]);
+    ok(&["import", v, text(&a), text(&b), "--no-pack"]);
     for s in [0, 2, 3, 5] {
         fs::remove_dir_all(at.join(format!("az-{}/slot-{s}", s / 2))).unwrap();
     }

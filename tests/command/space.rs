@@ -85,9 +85,9 @@ fn a_load_gives_the_space_of_its_sorted_runs_back() {
     let v = text(&at);
     ok(&["create", v]);
     // A table that has entries is merged with the new ones, as several runs are.
-    ok(&["put", v, "table", "key", "value"]);
+    ok(&["put", v, "table", "key", "value", "--no-pack"]);
     fs::write(&file, entries(10_000, 2000)).unwrap();
-    ok(&["load", v, "table", text(&file)]);
+    ok(&["load", v, "table", text(&file), "--no-pack"]);
     let live = pages(&at, "a load") as u64 * (16 << 10);
     let on_disks = json(&ok(&["compact", v, "--json"]))["before"].as_u64().unwrap();
     // Log is reclaimed in units of 8 MiB, and one of them has both runs and live pages.

@@ -162,7 +162,7 @@ fn the_sixteenth_member_follows_the_files_until_there_is_room() {
 fn a_members_view_of_tables_outlives_reclaiming_and_the_writer() {
     const T: Table<u64, &[u8]> = Table::new("t");
     let dir = common::dir();
-    let store = Store::create(dir.path(), &Options::default().checkpoint_bytes(4 << 20)).unwrap();
+    let store = Store::create(dir.path(), &Options::default().pack(false).checkpoint_bytes(4 << 20)).unwrap();
     let fill = |byte| store.insert(T, 1, &vec![byte; 4 << 20][..]).unwrap().wait().unwrap();
     fill(1);
     let member = Store::join(dir.path(), &heir(0)).unwrap();

@@ -16,8 +16,9 @@ const BLOBS: Table<u64, &[u8]> = Table::new("blobs");
 
 type Notes = BTreeMap<u64, String>;
 
+/// Without packing, because the tests look for their notes in the log, and fill disks with repeated bytes.
 fn options() -> Options {
-    Options::default().page_size(4096).pg_size(64 << 20)
+    Options::default().pack(false).page_size(4096).pg_size(64 << 20)
 }
 
 fn create(at: &Path) -> Store {

@@ -145,7 +145,7 @@ mod as_root {
             let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
             let disks = ["a", "b", "c"].map(|name| SmallDisk::new(dir.path().join(name)));
             let at = Placement::new(disks.each_ref().map(|disk| disk.0.join("az")));
-            let options = Options::default().allow_volatile(true).pg_size(64 << 20);
+            let options = Options::default().pack(false).allow_volatile(true).pg_size(64 << 20);
             let store = Store::create(at.clone(), &options).unwrap();
             let (files, a) = queue_without_thread(&store);
             let answered = "x".repeat(400_000);

@@ -121,6 +121,7 @@ impl<'t> TortureRound<'t> {
         if features.encrypted {
             round.keys = vec![round.new_key()?];
         }
+        let options = options.pack(features.packed);
         let store = Store::create(grounds.volume(0).0, &options.keys(crate::commands::keys::named(&round.keys)?));
         let store = store.map_err(CliError::from)?;
         node::create_lists(&store)?;
