@@ -57,7 +57,8 @@ pub struct Options {
     pub(crate) door: bool,
     pub(crate) on_event: Option<OnEvent>,
     pub(crate) branch: Option<u64>,
-    pub(crate) pack: bool,
+    /// None leaves it to the store.
+    pub(crate) pack: Option<bool>,
     pub(crate) keys: Option<Keys>,
     pub(crate) caretaker: bool,
     pub(crate) tier: Option<u8>,
@@ -131,7 +132,7 @@ impl Default for Options {
             door: true,
             on_event: None,
             branch: None,
-            pack: false,
+            pack: None,
             keys: None,
             caretaker: false,
             tier: None,
@@ -381,10 +382,13 @@ impl Options {
 
     /// Packs page images and long deltas with LZ4, where that saves an eighth. Packed pages are read whatever this says.
     ///
-    /// Off by default. On an encrypted volume the length of a packed page tells something of its contents.
+    /// By default a [`Store`](crate::Store) without a key packs, and tries few pages of data that does not pack. One that was
+    /// made with `pack(false)` or before release 0.3.0 does not, and neither does a volume of pages. `true` tries every page.
+    ///
+    /// On an encrypted volume the length of a packed page tells something of its contents.
     #[doc(alias = "compress")]
     pub fn pack(mut self, pack: bool) -> Options {
-        self.pack = pack;
+        self.pack = Some(pack);
         self
     }
 

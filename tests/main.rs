@@ -45,6 +45,7 @@ mod members;
 mod obvious_lines;
 mod old_volumes;
 mod opening;
+mod packing;
 mod panics;
 mod public_api;
 mod reclaim;

@@ -34,6 +34,7 @@ const LIMBO: u8 = 2;
 const DRAFT: u8 = 3;
 const JOURNAL: u8 = 4;
 const TREE: u8 = 5;
+const PACKS: u8 = 6;
 
 /// The counter of tables: the last number that was given to one.
 const TABLES: u8 = 0;
@@ -193,6 +194,16 @@ impl Catalogue {
         first[..ROOT_AT].copy_from_slice(MARK);
         first[ROOT_AT..FIRST_PAGE_USED].copy_from_slice(&self.tree.root.0.to_le_bytes());
         Ok(())
+    }
+
+    /// Notes that the store packs its pages by default. Releases that do not know the entry pass over it.
+    pub fn set_packs(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
+        self.put(pages, &own_key::<(u8,)>(&(PACKS,)), &[])
+    }
+
+    /// Whether the store packs its pages by default.
+    pub fn packs(&self, pages: &impl ReadPages) -> Result<bool, StoreError> {
+        Ok(self.get(pages, &own_key::<(u8,)>(&(PACKS,)))?.is_some())
     }
 
     fn get(&self, pages: &impl ReadPages, key: &[u8]) -> Result<Option<bytes::Bytes>, StoreError> {

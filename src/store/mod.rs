@@ -198,6 +198,9 @@ impl Inner {
         }
         let catalogue = Catalogue::make(&mut edit)?;
         catalogue.take_first_page(&mut edit)?;
+        if self.volume.may_pack() {
+            catalogue.set_packs(&mut edit)?;
+        }
         // A commit that is built on it comes later in the log.
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(catalogue)
@@ -231,6 +234,10 @@ impl Store {
         let store = Store::unopened(volume);
         let inner = &store.inner;
         let catalogue = inner.catalogue()?;
+        // A store with a damaged catalogue still opens.
+        if inner.volume.may_pack() && matches!(catalogue.packs(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
+            inner.volume.pack_by_default();
+        }
         // An earlier process may have left something. If the catalogue cannot be read, the merge reports that.
         inner.free_soon();
         let oldest = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).map(|all| all.first().copied());

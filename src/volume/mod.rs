@@ -215,6 +215,16 @@ impl Volume {
         self.handle.writer.appended()
     }
 
+    /// False if it was opened with `pack(false)`.
+    pub(crate) fn may_pack(&self) -> bool {
+        self.handle.writer.options.pack != Some(false)
+    }
+
+    /// Packs pages from now on, unless the options forbid it or the volume has a key.
+    pub(crate) fn pack_by_default(&self) {
+        self.handle.writer.packer.make_default();
+    }
+
     /// The pages of journals lie above this address, and will be freed soon. None if there are none.
     pub(crate) fn expect_frees_from(&self, from: Option<Lsn>) {
         let writer = &self.handle.writer;

@@ -85,7 +85,7 @@ pub struct Global {
     /// Record opens, snapshots, rewinds and the like in this file [default: $QUORATE_AUDIT_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     pub audit: Option<PathBuf>,
-    /// Compress written pages with LZ4 [default for sqlite, postgres and mariadb without a key]
+    /// Compress written pages with LZ4 [default without a key for SQL and for new stores]
     #[arg(long, global = true)]
     pub pack: bool,
     /// Do not compress written pages

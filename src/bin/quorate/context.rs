@@ -36,7 +36,7 @@ pub struct Context {
     pub state: StateChoice,
     /// The keys in `options`, as the command line names them.
     pub key_files: Vec<std::path::PathBuf>,
-    /// Whether `options` pack pages.
+    /// Whether `options` ask for packed pages. A store may pack without that.
     pub packs: bool,
     /// Whether `options` stagger the writes of small commits.
     pub staggers: bool,

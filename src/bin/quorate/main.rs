@@ -116,7 +116,10 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     // The length of a packed page would tell something of encrypted contents.
     ctx.packs = cli.global.pack || is_sql && ctx.key_files.is_empty() && !cli.global.no_pack;
     ctx.staggers = cli.global.stagger || is_sql && !cli.global.no_stagger;
-    ctx.options = ctx.options.pack(ctx.packs).stagger(ctx.staggers);
+    ctx.options = ctx.options.stagger(ctx.staggers);
+    if ctx.packs || cli.global.no_pack {
+        ctx.options = ctx.options.pack(ctx.packs);
+    }
     if let Some(path) = cli.global.audit.or(std::env::var_os(AUDIT).filter(|name| !name.is_empty()).map(Into::into)) {
         let audit = quorate::backup::Audit::open(&path).map_err(cli_error::at_path(&path))?;
         let unrecorded = |event: &Event| matches!(event, Event::Audited { recorded: false, .. });

@@ -48,6 +48,12 @@ pub fn without_zeros(plain: &[u8]) -> Option<Bytes> {
     Some(packed.into())
 }
 
+/// Whether `packed` saves an eighth of what [`without_zeros`] would leave of `plain`.
+pub fn saves_more_than_zeros(plain: &[u8], packed: &[u8]) -> bool {
+    let left = plain.len() - longest_zeros(plain).len();
+    packed.len() <= left - left / 8
+}
+
 /// The longest run of zeros, in steps of [`STEP`] bytes.
 fn longest_zeros(bytes: &[u8]) -> Range<usize> {
     let (mut longest, mut from) = (0..0, 0);

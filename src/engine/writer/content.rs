@@ -160,12 +160,12 @@ impl MtrContent {
 
     /// The packed payload of each change, or an empty list. An MTR near the limit of its length is not packed, so that
     /// the limit does not depend on the contents.
-    pub fn packed(&self) -> &[Option<Bytes>] {
+    pub fn packed(&self, pack: impl Fn(&[u8]) -> Option<Bytes>) -> &[Option<Bytes>] {
         let plain = self.bytes() + 128 * self.changes.len();
         if plain < pack::LEN_MIN || plain as u64 > format::MTR_MAX / 16 * 15 || !self.moved.is_empty() {
             return &[];
         }
-        self.packed.get_or_init(|| self.changes.iter().map(|c| pack::pack(c.what.payload())).collect())
+        self.packed.get_or_init(|| self.changes.iter().map(|c| pack(c.what.payload())).collect())
     }
 
     /// The same where only images are packed, and only by leaving out their longest run of zeros.

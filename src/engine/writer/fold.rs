@@ -47,8 +47,8 @@ pub struct Folded {
 impl Folded {
     fn new(w: &Writer, over: Option<Lsn>, page: Bytes, merged: Option<(Lsn, Patch)>) -> Folded {
         let packed = match &merged {
-            Some((_, patch)) => w.packs().then(|| pack::pack(&patch.payload)).flatten(),
-            None if w.packs() => pack::pack(&page),
+            Some((_, patch)) => w.packs().then(|| w.pack(&patch.payload)).flatten(),
+            None if w.packs() => w.pack(&page),
             None => pack::without_zeros(&page),
         };
         Folded { over, packed, page, merged }

@@ -73,6 +73,7 @@ pub(crate) mod locking;
 mod members;
 pub(crate) mod notices;
 pub(crate) mod open;
+mod packer;
 pub(crate) mod pool;
 pub(crate) mod prepare;
 pub(crate) mod reflink_clone;
@@ -114,6 +115,7 @@ pub(crate) struct Writer {
     /// Runs the replicator for tasks.
     pumper: Arc<pool::Pool>,
     pub appender: Appender,
+    pub packer: packer::Packer,
     pub replication: Replication,
     pub checkpointer: Checkpointer,
     pub cleaner: Cleaner,
@@ -194,6 +196,7 @@ impl Writer {
             notices: notices::Notices::new(),
             pumper: pool::Pool::new("quorate-pump", 1),
             appender: Appender::new(begin, parts.next_page),
+            packer: Default::default(),
             replication: Replication::new(replicator),
             checkpointer: Checkpointer::new(parts.redo, parts.pages, parts.unnamed),
             cleaner: Cleaner::new(),
@@ -223,11 +226,6 @@ impl Writer {
     #[cfg(not(feature = "sim"))]
     pub fn drive(&self) -> bool {
         false
-    }
-
-    /// Whether payloads are packed.
-    pub fn packs(&self) -> bool {
-        self.options.pack
     }
 
     /// The volume is simulated.

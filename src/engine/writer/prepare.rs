@@ -233,7 +233,7 @@ impl Appender {
         }
         let (folds, freed) = (fold(w, content, &heads)?, content.freed());
         let packed = match w.packs() {
-            true => content.packed(),
+            true => content.packed(|plain| w.pack(plain)),
             false if content.hands_over_images => content.without_zeros(),
             false => &[],
         };

@@ -1,0 +1,101 @@
+//! Decides which payloads are packed.
+//!
+//! [`Options::pack`](crate::Options::pack) has all of them tried, or none. Without it a store packs by default. That must
+//! cost little on data that does not pack, so it tries fewer payloads after each miss.
+
+use crate::engine::format::pack;
+use crate::engine::writer::Writer;
+use bytes::Bytes;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32};
+
+/// Misses in a row after which the next payload is still tried.
+const FREE_MISSES: u32 = 4;
+/// The most payloads between two tries. The period is a prime, so that the tries do not keep to one page of like MTRs.
+const SKIPPED_MAX: u32 = 30;
+
+/// Packing by default. Threads may overwrite each other's counts, which only moves the next try.
+#[derive(Default)]
+pub(crate) struct Packer {
+    is_default: AtomicBool,
+    /// Tries in a row that were not worth their time.
+    misses: AtomicU32,
+    /// Payloads before the next try.
+    to_skip: AtomicU32,
+}
+
+impl Packer {
+    /// From now on payloads are packed, unless the options forbid it or the volume has a key.
+    pub fn make_default(&self) {
+        self.is_default.store(true, Relaxed);
+    }
+
+    /// A payload that is skipped still loses its zeros.
+    fn pack_or_skip(&self, plain: &[u8]) -> Option<Bytes> {
+        if plain.len() < pack::LEN_MIN {
+            return None;
+        }
+        if let Some(left) = self.to_skip.load(Relaxed).checked_sub(1) {
+            self.to_skip.store(left, Relaxed);
+            return pack::without_zeros(plain);
+        }
+        let packed = pack::pack(plain);
+        let is_hit = packed.as_ref().is_some_and(|packed| pack::saves_more_than_zeros(plain, packed));
+        let misses = if is_hit { 0 } else { self.misses.load(Relaxed).saturating_add(1) };
+        self.misses.store(misses, Relaxed);
+        self.to_skip.store(misses.saturating_sub(FREE_MISSES).min(SKIPPED_MAX), Relaxed);
+        packed
+    }
+}
+
+impl Writer {
+    /// Whether payloads are packed.
+    pub fn packs(&self) -> bool {
+        // The length of a packed page would tell something of encrypted contents. An open volume can get a key.
+        self.options.pack.unwrap_or_else(|| self.packer.is_default.load(Relaxed) && self.vault().ring().is_none())
+    }
+
+    /// The packed payload, in a volume that [packs](Writer::packs).
+    pub fn pack(&self, plain: &[u8]) -> Option<Bytes> {
+        if self.options.pack == Some(true) { pack::pack(plain) } else { self.packer.pack_or_skip(plain) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: [u8; 4096] = [b'a'; 4096];
+
+    /// A page that begins with `len` bytes that do not pack, and ends with zeros.
+    fn noise(len: u32) -> Vec<u8> {
+        let mut page: Vec<u8> = (0..len / 4).flat_map(|n| crc32fast::hash(&n.to_le_bytes()).to_le_bytes()).collect();
+        page.resize(4096, 0);
+        page
+    }
+
+    #[test]
+    fn noise_is_seldom_tried_and_text_behind_it_is_soon_packed() {
+        for len in [4096, 2048] {
+            let packer = Packer::default();
+            let page = noise(len);
+            let mut tries = 0;
+            for _ in 0..2000 {
+                tries += u32::from(packer.to_skip.load(Relaxed) == 0);
+                assert_eq!(packer.pack_or_skip(&page).is_some(), len < 4096);
+            }
+            assert!(tries < 100, "{tries} tries of {len} bytes");
+            (0..SKIPPED_MAX).for_each(|_| drop(packer.pack_or_skip(&TEXT)));
+            assert!((0..100).all(|_| packer.pack_or_skip(&TEXT).is_some()));
+        }
+    }
+
+    #[test]
+    fn text_between_a_few_misses_is_packed() {
+        let packer = Packer::default();
+        for _ in 0..10 {
+            assert!((0..FREE_MISSES).all(|_| packer.pack_or_skip(&noise(4096)).is_none()));
+            assert!(packer.pack_or_skip(&TEXT).is_some());
+        }
+    }
+}
