@@ -135,6 +135,8 @@ table! {
         "bring the bucket back and run `quorate repair`, with `--upstream URL` if it has moved";
     MergeStuck, "merge_stuck", Warning, "entries of the write buffer cannot be merged into their tables",
         "make room, or bring a missing disk back; after a loss go back to an earlier state, or restore the backup";
+    ColdStuck, "cold_stuck", Warning, "cold log cannot change its form, and new log takes the space of six copies",
+        "remove the cause, and the volume goes on by itself; watch the free space until then";
     MountStuck, "mount_stuck", Critical, "the mount cannot commit writes that it has answered",
         "remove the cause, and the mount tries again; if the writer has ended, stop the programs and mount again";
     ServerDown, "server_down", Critical, "`quorate serve` cannot keep its database server running",

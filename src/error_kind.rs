@@ -2,6 +2,7 @@
 
 #[cfg(feature = "backup")]
 use crate::backup::{BackupError, TokenError};
+use crate::cold::ColdError;
 use crate::error::{
     AskError, CloseError, ForkError, HistoryError, NO_WRITES, OpenError, ReadError, ReplaceError, SlotFault,
     SlotFaults, SuperFault, TAKEN_OVER, WriteError,
@@ -130,7 +131,7 @@ fn wrapped_by<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e (dyn Error + '
 fn of_this_crate(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
     return_kind_of!(error: StoreError, OpenError, ReadError, WriteError, CloseError, HistoryError);
     return_kind_of!(error: ReplaceError, AskError, SlotFault, SuperFault, KeyError, RemoteError, ForkError);
-    return_kind_of!(error: DecodeError, EncodeError, NotHere, Stuck, FollowError, HandOverError);
+    return_kind_of!(error: DecodeError, EncodeError, NotHere, Stuck, FollowError, HandOverError, ColdError);
     #[cfg(feature = "backup")]
     return_kind_of!(error: BackupError, TokenError);
     #[cfg(feature = "sqlite")]
@@ -399,6 +400,18 @@ impl ForkError {
             Self::InUse(_) => Retry,
             Self::KeysChanged => Reopen,
             Self::Name(_) | Self::Exists(_) | Self::HasForks(_) | Self::NoDirectories => Invalid,
+        }
+    }
+}
+
+impl ColdError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Write(error) => error.kind(),
+            Self::NoRoom { .. } => Full,
+            Self::Stuck(_) => Unavailable,
+            Self::Name(_) | Self::Temporary | Self::NoHoles(_) => Invalid,
         }
     }
 }

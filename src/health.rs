@@ -1,5 +1,6 @@
 //! The state of an open volume, as plain numbers.
 
+use crate::cold::ColdHealth;
 use crate::condition::{Condition, ConditionKind, Severity};
 use crate::error::{ReadError, describe_holder};
 use crate::keys::Sealing;
@@ -179,6 +180,8 @@ pub struct Health {
     pub space: Space,
     /// Bytes that all six slots take on their devices.
     pub device_bytes: u64,
+    /// The form of cold log, and how much of `device_bytes` copies and fragments take.
+    pub cold: ColdHealth,
     /// Bytes of log in one copy, counted in extents of 64 MiB.
     pub log_bytes: u64,
     /// The limit of `log_bytes`: see [`Options::max_bytes`](crate::Options::max_bytes). A reader says 64 TiB, because the
@@ -259,6 +262,7 @@ impl Health {
             memory_bytes_max: 0,
             space: Space::default(),
             device_bytes: 0,
+            cold: ColdHealth::default(),
             log_bytes: 0,
             log_bytes_max: 0,
             space_waits: 0,

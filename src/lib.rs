@@ -20,6 +20,8 @@ mod bugs;
 #[doc(hidden)]
 pub mod bugs;
 #[cfg(not(quorate_loom))]
+mod cold;
+#[cfg(not(quorate_loom))]
 mod condition;
 mod engine;
 #[cfg(not(quorate_loom))]
@@ -94,6 +96,7 @@ pub use lsn::{EpochNumber, Lsn, PageId, Slot};
 #[cfg(not(quorate_loom))]
 pub use crate::{
     audit::Action,
+    cold::{Cold, ColdError, ColdHealth},
     condition::{Condition, ConditionKind, Severity},
     error::{
         AskError, Branches, CloseError, CommitId, ForkError, HistoryError, OpenError, ReadError, ReplaceError,

@@ -2,6 +2,7 @@
 
 use crate::audit::{Action, Audit};
 use crate::bucket::Bucket;
+use crate::cold::Cold;
 use crate::error::OpenError;
 use crate::event::Event;
 use crate::keys::Keys;
@@ -44,6 +45,8 @@ pub struct Options {
     pub(crate) view_bytes: u64,
     /// None: the volume keeps the window that it has.
     pub(crate) window: Option<Window>,
+    /// None: the volume keeps the form that it has.
+    pub(crate) cold: Option<Cold>,
     pub(crate) allow_volatile: bool,
     pub(crate) allow_remote: bool,
     pub(crate) rescue: bool,
@@ -120,6 +123,7 @@ impl Default for Options {
             view_time: Duration::from_secs(24 * 3600),
             view_bytes: format::PG_DEFAULT,
             window: None,
+            cold: None,
             allow_volatile: false,
             allow_remote: false,
             rescue: false,
@@ -191,6 +195,14 @@ impl Options {
     /// ```
     pub fn max_bytes(mut self, bytes: u64) -> Options {
         self.max_bytes = bytes;
+        self
+    }
+
+    /// The form of cold log: see [`Volume::set_cold`](crate::Volume::set_cold). The volume remembers it, and an open without
+    /// this option changes nothing. A new volume has six full copies by default. A clone, a restore and a new standby do
+    /// as their origin does. A temporary volume always has full copies.
+    pub fn cold(mut self, cold: Cold) -> Options {
+        self.cold = Some(cold);
         self
     }
 

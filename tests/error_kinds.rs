@@ -284,7 +284,7 @@ fn errors_can_be_sent_to_other_threads() {
     }
     fn check<E: Error + Send + Sync + 'static>(_kind: fn(&E) -> ErrorKind) {}
     // The other errors are parts of these.
-    check!(StoreError, AskError, HandOverError, quorate::ReplaceError);
+    check!(StoreError, AskError, HandOverError, quorate::ReplaceError, quorate::ColdError);
     #[cfg(feature = "backup")]
     check!(quorate::backup::BackupError, quorate::backup::TokenError);
     #[cfg(feature = "sqlite")]

@@ -22,6 +22,7 @@ mod backup;
 mod bad_input;
 mod bounds;
 mod branches;
+mod cold;
 #[cfg(feature = "cli")]
 mod command;
 mod common;

@@ -166,6 +166,11 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Entries of the write buffer cannot be merged into their tables. Make room, or bring a missing disk back."}
+      - alert: QuorateColdStuck
+        expr: quorate_condition{name="cold_stuck"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Cold log cannot change its form, and new log takes the space of six copies. Remove the cause, and watch the free space."}
       - alert: QuorateMountFull
         expr: quorate_condition{name="mount_full"} == 1
         for: 0m

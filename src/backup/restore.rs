@@ -26,7 +26,7 @@ impl Archive {
     /// end before the backup's retention deletes the state.
     ///
     /// The new volume has an identity of its own, and the snapshots that the state had. It is encrypted if the options
-    /// have keys.
+    /// have keys. It keeps cold log as the original did, unless [`Options::cold`] says otherwise.
     ///
     /// # Errors
     /// Those of [`Archive::find`] and [`Volume::create`]. After an error or a kill the directories may hold an unfinished
@@ -47,7 +47,13 @@ impl Archive {
         target.history = target.history.succeed(state.lsn, number, reach(state.lsn));
         let (azs, first_locks) = new_directories(&to, &options, 1, true)?;
         let upstream = Upstream { url: log.calls.0.own_url(), follows: false, trouble: None, term: log.line.term };
-        let mut mirror = Mirror::new(azs, Geometry { volume, ..log.line.geometry }, upstream, &options)?;
+        let mut mirror = Mirror::new(
+            azs,
+            Geometry { volume, ..log.line.geometry },
+            upstream,
+            self.states.newest.cold(&options),
+            &options,
+        )?;
         mirror.show(target, Lsn::NONE, true, log)?;
         log.forget_pieces();
         let mode = OpenMode { overrules: BY_FORCE, is_clone: true, keys: Some(&vault), ..OpenMode::default() };

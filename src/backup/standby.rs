@@ -4,7 +4,7 @@ use crate::audit::Action;
 use crate::bucket::Bucket;
 use crate::condition::facts::Facts;
 use crate::condition::status::{ProcessStatus, STATUS};
-use crate::condition::{Condition, ConditionList, panics};
+use crate::condition::{Condition, ConditionKind, ConditionList, panics};
 use crate::engine::disk::door::{self, Door};
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
@@ -74,6 +74,7 @@ struct SignalState {
     /// As it was after the thread's last step.
     health: StandbyHealth,
     facts: Facts,
+    cold_stuck: Option<Condition>,
     list: ConditionList,
     /// The last time at which the standby had everything, or its start.
     level_at: Option<Instant>,
@@ -93,7 +94,12 @@ impl SignalState {
     fn found(&mut self) -> Vec<Condition> {
         self.facts.is_held = !self.health.stopped;
         self.facts.standby_lag.0 = self.level_at.map_or(Duration::ZERO, |at| at.elapsed());
-        self.facts.conditions(crate::states::wall_now()).into_iter().chain(panics::first()).collect()
+        self.facts
+            .conditions(crate::states::wall_now())
+            .into_iter()
+            .chain(panics::first())
+            .chain(self.cold_stuck.clone())
+            .collect()
     }
 
     /// The health now. The events are left to the thread.
@@ -244,6 +250,8 @@ fn enter(state: &mut SignalState, following: &Following, level: Option<SystemTim
         standby_lag: (Duration::ZERO, mirror.options.poll.1),
         ..Facts::default()
     };
+    let stuck = mirror.coding.trouble.as_ref();
+    state.cold_stuck = stuck.map(|why| Condition::new(ConditionKind::ColdStuck, why.to_string()));
     state.health = StandbyHealth {
         lsn: last.map_or(mirror.end, |last| last.state),
         committed: last.map(|last| time_of(last.stamp.saturating_mul(1_000_000))),
@@ -286,7 +294,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             if !fills && std::mem::take(&mut has_filled) {
                 following.mirror.publish()?;
             }
-            Outcome::Ok(fills)
+            Outcome::Ok(fills || following.mirror.code()?)
         };
         let stepped = step();
         pause = if following.mirror.end > before { options.poll.0 } else { pause };

@@ -31,7 +31,7 @@ use crate::engine::recovery::unsettled::LastChanges;
 use crate::engine::recovery::verify;
 use crate::engine::slot::condition_files;
 use crate::engine::slot::locks;
-use crate::engine::slot::placement::{Azs, az_health, device_bytes};
+use crate::engine::slot::placement::{Azs, az_health, cold_health, device_bytes};
 use crate::engine::slot::possible_gaps;
 use crate::engine::slot::superblock_io;
 use crate::engine::slot::workers::{Workers, start};
@@ -151,6 +151,7 @@ pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, 
     let base = parent::base_of(&recovered.survey.geometry, &azs, &recovered.survey.vault, options)?;
     let mut volume = ReadOnlyVolume::new(recovered, settled, dirs, ReaderSlots::Real { workers, azs }, options)?;
     volume.reads.base.store(base);
+    volume.reads.pages.reader.source.set_read_last(SlotSet::ALL.minus(volume.recovered.survey.ours()));
     volume.note_missing(missing);
     volume.is_rescue = is_rescue;
     Ok(volume)
@@ -210,7 +211,7 @@ impl ReadOnlyVolume {
         let visible_map = (recovered.at(settled).0.lsn != recovered.at(visible).0.lsn)
             .then(|| Arc::new(redo_map(&recovered, visible, visible)));
         let reader = recovered.survey.reader(dirs, &recovered.history);
-        reader.set_read_last(SlotSet::ALL.minus(recovered.survey.ours()));
+        reader.source.set_read_last(SlotSet::ALL.minus(recovered.survey.ours()));
         let past = recovered.at(settled).0.past();
         let reads = Arc::new(Reads::new(Pages::new(reader, None, options.cache_bytes, map)));
         let epochs_told = options.epochs_told;
@@ -547,6 +548,7 @@ impl ReadOnlyVolume {
             memory_bytes: self.reads.memory(),
             memory_bytes_max: 0,
             space: self.space(),
+            cold: cold_health(real.into_iter().flat_map(|(_, azs)| azs.slots()), self.recovered.survey.cold()),
             device_bytes: real.map_or(0, |(_, azs)| Slot::ALL.iter().map(|s| device_bytes(&azs.slot(*s))).sum()),
             log_bytes: extent_count(&r.kept(), r.log_end.vcl) * format::EXTENT,
             log_bytes_max: format::EXTENTS_MAX * format::EXTENT,
@@ -554,7 +556,7 @@ impl ReadOnlyVolume {
             checkpointing: false,
             history: report::health(&self.past),
             views: self.reads.views.lock().count(),
-            bad_copies: self.reads.pages.reader.bad_copies.load(Ordering::Relaxed),
+            bad_copies: self.reads.pages.reader.source.bad_copies.load(Ordering::Relaxed),
             repair: r.survey.newest_superblock().map(|s| repair_health(s, &slots, &r.kept())).unwrap_or_default(),
             recovery_bytes: r.bytes_read,
             sealing: report::sealing(&r.survey.vault, &r.kept(), &self.past, r.log_end.end),

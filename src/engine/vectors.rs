@@ -159,6 +159,7 @@ fn the_log_buffer_seals_the_groups_of_the_vectors() {
 
 fn manifest() -> Manifest {
     Manifest {
+        cold: Default::default(),
         freed: FreedRanges::default(),
         redo: Lsn(0x4000_0F00),
         next_page: 12,
@@ -260,6 +261,7 @@ fn runs_match_their_vectors() {
 
 fn superblock(version: u64, join: Join) -> Superblock {
     Superblock {
+        cold: Default::default(),
         upstream: None,
         format: 1,
         geometry: Geometry {

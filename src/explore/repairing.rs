@@ -37,7 +37,7 @@ impl SearchState {
         // A gap of a slot that lacks nothing makes no difference.
         for slot in ours.iter().filter(|slot| !lacking[slot.index()].is_empty()) {
             let dir = ModelDir { world: &self.world, disk: &self.slot(slot).disk, end };
-            let gaps = missing(&dir, history.entries(), looked_at, &GEOMETRY);
+            let gaps = missing(&dir, history.entries(), looked_at, &GEOMETRY, None);
             in_files[slot.index()] = gaps.map_err(|e| format!("A1: the files of slot {slot} cannot be read: {e}"))?;
         }
         let newest = Slot::ALL.map(|slot| {

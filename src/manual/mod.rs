@@ -45,6 +45,7 @@ modules! {
     monitoring
     replace_a_disk
     full_disks
+    cold
     #[cfg(any(feature = "backup", not(doctest)))]
     backup
     stores

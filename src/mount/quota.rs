@@ -3,9 +3,12 @@
 //! In a log an overwrite takes new space, too. So pages may fill only a part of the disks, and a page counts whole even
 //! while it has only zeros.
 
+use crate::cold::Cold;
 use crate::condition::ConditionKind;
 use crate::engine::disk::limits::start_thread;
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::slot::reserve::COLD_MAX;
 use crate::mount::error::CallError;
 use crate::store::Store;
 use crate::store::error::StoreError;
@@ -80,8 +83,15 @@ impl RoomWatch {
             Some((slot.path.metadata().ok()?.dev(), disk.f_bavail * disk.f_frsize))
         });
         let slots: Vec<_> = slots.collect();
-        let taken = health.space.allocated.max(health.device_bytes / slots.len().max(1) as u64);
-        let on_disks = if volume.is_in_memory() { u64::MAX } else { taken + room(&slots) };
+        let reserved = if health.cold.present == Cold::Off { 0 } else { health.cold.reserve_bytes };
+        let taken =
+            health.space.allocated.max(health.device_bytes.saturating_sub(reserved) / slots.len().max(1) as u64);
+        // With a slot away new log stays in full copies.
+        let is_coded = health.cold.wanted == health.cold.present && health.whole() == health.slots.len();
+        let per_byte = if is_coded { Cold::Off.cost() / health.cold.wanted.cost() } else { 1 };
+        let own = health.device_bytes / slots.len().max(1) as u64;
+        let in_fragments = (own + room(&slots)).saturating_sub(COLD_MAX + 2 * STRIPE) * per_byte;
+        let on_disks = if volume.is_in_memory() { u64::MAX } else { in_fragments.max(taken + room(&slots)) };
         let log = on_disks.min(health.log_bytes_max);
         let past = health.history.held_by_window + health.history.held_by_snapshots;
         // The log grows to 1.35 times the pages with their deltas.

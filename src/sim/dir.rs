@@ -47,6 +47,13 @@ impl SimDir {
         Ok(w)
     }
 
+    /// The same for a file. A look for fragments where there are none draws no fault, so that it leaves a run as it is.
+    fn reads_file(&self, name: FileName) -> io::Result<MutexGuard<'_, Disks>> {
+        let exists =
+            || self.world.lock().files_of(self.process, self.slot).0.is_some_and(|files| files.contains_key(&name));
+        if matches!(name, FileName::Cold(_)) && !exists() { Err(io::ErrorKind::NotFound.into()) } else { self.reads() }
+    }
+
     /// Begins a call that writes. Fails as [`SimDir::reads`] does.
     fn writes(&self) -> io::Result<MutexGuard<'_, Disks>> {
         let mut w = self.world.lock();
@@ -178,7 +185,7 @@ impl SlotDir for SimDir {
     }
 
     fn read_with(&self, name: FileName, offset: u64, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let mut w = self.reads()?;
+        let mut w = self.reads_file(name)?;
         let file = w.reach(self.process, self.slot, false)?.get(&name).ok_or(io::ErrorKind::NotFound)?;
         if file.read_with(offset, len, f) { Ok(()) } else { Err(eio()) }
     }
@@ -191,7 +198,7 @@ impl SlotDir for SimDir {
     }
 
     fn holes(&self, name: FileName, range: Range<u64>, most: usize) -> io::Result<Vec<Range<u64>>> {
-        let mut w = self.reads()?;
+        let mut w = self.reads_file(name)?;
         let file = w.reach(self.process, self.slot, false)?.get(&name).ok_or(io::ErrorKind::NotFound)?;
         Ok(file.holes(range, most))
     }
@@ -337,7 +344,7 @@ impl WriterDisk for SimDisk {
     }
 
     /// Reports replaced directories, after a random delay.
-    fn lost(&mut self, _needs: &dyn Fn(u64) -> bool) -> SlotSet {
+    fn lost(&mut self, _needs: &dyn Fn(FileName) -> bool) -> SlotSet {
         let mut w = self.world.lock();
         let now = w.directories;
         let process = &w.processes[self.process];

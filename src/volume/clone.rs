@@ -61,12 +61,14 @@ impl View {
         self.copy_to(&to, &self.options_of_clone(options)?)
     }
 
-    /// A clone has the page size of its origin, and its keys unless it is given others.
+    /// A clone has the page size of its origin, and its keys and its form of cold log unless it is given others.
     fn options_of_clone(&self, options: &Options) -> Result<Options, KeyError> {
         let vault = &self.state().reads().pages.reader.vault;
         vault.check_key()?;
         let keys = if options.keys.is_some() { options.keys.clone() } else { vault.fitting_keys()? };
-        Ok(Options { page_size: self.page_size() as u32, keys, backup: None, ..options.clone() })
+        let own = self.origin().map(|origin| origin.writer.replicator().cold().wanted);
+        let cold = options.cold.or(own).or(Some(self.state().reads().pages.reader.cold));
+        Ok(Options { page_size: self.page_size() as u32, keys, cold, backup: None, ..options.clone() })
     }
 
     /// As [`clone_to`](View::clone_to), if the clone can share its blocks with this volume. None if the pages would

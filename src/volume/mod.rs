@@ -1,6 +1,7 @@
 //! The public face of the engine: thin types that callers hold.
 
 pub(crate) mod clone;
+mod cold;
 pub(crate) mod commit;
 pub(crate) mod feed;
 mod forks;

@@ -3,6 +3,7 @@
 //!
 //! A request is the name of a method of [`Volume`] and its arguments, one a line. An answer is one line with numbers.
 
+use crate::cold::{Cold, ColdHealth};
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::disk::door;
 use crate::engine::disk::haste::hurry;
@@ -273,6 +274,20 @@ pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String,
         ["upstream", url] => {
             let set = crate::bucket::Bucket::url(url).and_then(|bucket| volume.set_upstream(bucket));
             set.map(|()| String::new()).map_err(|e| e.to_string())
+        }
+        ["set_cold", cold] => {
+            let set = cold.parse().and_then(|cold| volume.set_cold(cold));
+            set.map(|()| String::new()).map_err(|e| e.to_string())
+        }
+        ["wait_cold", micros, to] => {
+            let [micros, to] = parse(&[micros, to])?;
+            let w = &volume.handle.writer;
+            let done = w.wait_cold(Lsn(to).min(w.appended()), Duration::from_micros(micros).min(TURN));
+            let done = done.map_err(|e| e.to_string())?;
+            let Health { cold, device_bytes, .. } = volume.health();
+            let forms = [u8::from(done), cold.wanted.number(), cold.present.number()].map(u64::from);
+            let bytes = [cold.bytes_left, cold.copy_bytes, cold.fragment_bytes, cold.reserve_bytes, device_bytes];
+            Ok(numbers(&[&forms[..], &bytes].concat()))
         }
         ["scrub"] => {
             volume.scrub();
@@ -565,6 +580,30 @@ impl RunningWriter {
     /// [`AskError`].
     pub fn compact(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
         self.ask_state("compact", most, health)
+    }
+
+    /// See [`Volume::set_cold`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn set_cold(&self, cold: Cold) -> Result<(), AskError> {
+        self.ask(&["set_cold", &cold.to_string()]).map(drop)
+    }
+
+    /// See [`Volume::wait_cold`]; it is for the log below `health.tail`. Waits for half a second at most, and enters the
+    /// progress into `health`.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn wait_cold(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
+        let request = ["wait_cold", &most.min(TURN).as_micros().to_string(), &health.tail.to_string()];
+        let [done, wanted, present, bytes_left, copy_bytes, fragment_bytes, reserve_bytes, all] =
+            self.ask_numbers(&request)?;
+        let [wanted, present] = [wanted, present].map(|number| Cold::from_number(number).unwrap_or_default());
+        health.cold =
+            ColdHealth { wanted, present, bytes_left, trouble: None, copy_bytes, fragment_bytes, reserve_bytes };
+        health.device_bytes = all;
+        Ok(done == 1)
     }
 
     fn ask_state(&self, request: &str, most: Duration, health: &mut Health) -> Result<bool, AskError> {

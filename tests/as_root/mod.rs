@@ -1,6 +1,7 @@
 //! Disks that are full, hang, die, lose their power or are not mounted, and file systems of each kind: all on loop
 //! devices.
 
+mod cold;
 #[cfg(feature = "cli")]
 mod command;
 mod disks;

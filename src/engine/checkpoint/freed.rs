@@ -118,8 +118,13 @@ impl FreedRanges {
 
     /// The history's entries without the freed ranges. One epoch may be in several pieces, or absent.
     pub fn kept(&self, history: &EpochHistory) -> Vec<EpochEntry> {
+        self.outside(history.entries())
+    }
+
+    /// The entries without these ranges.
+    pub fn outside(&self, entries: &[EpochEntry]) -> Vec<EpochEntry> {
         let mut kept = Vec::new();
-        for entry in history.entries() {
+        for entry in entries {
             let mut from = entry.begin;
             let first = self.0.partition_point(|r| r.to <= from);
             for range in self.0[first..].iter().take_while(|r| r.from < entry.end) {

@@ -1,6 +1,7 @@
 //! The manifest: the record that ends a checkpoint, and from which recovery starts. This file encodes and decodes it.
 //! The format page of the manual has the layout.
 
+use crate::cold::Cold;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::checkpoint::page_table::{TOP_MAX, TableRoot};
 use crate::engine::checkpoint::pending::RUNS_MAX;
@@ -60,6 +61,9 @@ pub struct Manifest {
     /// The retained states, without this checkpoint as a base. A pin whose base is this checkpoint has 0 for the base's
     /// address, which is known only once the manifest is appended: see [`Manifest::past_at`].
     pub past: Retention,
+    /// The form of cold log that was chosen. It is only the default of a restore or a new standby, and stands in the
+    /// record and not in the payload.
+    pub cold: Cold,
 }
 
 impl Manifest {
@@ -130,6 +134,7 @@ impl Manifest {
             age_us: raw.age_us.get(),
             rewound: Lsn(raw.rewound.get()),
             past,
+            cold: Cold::Off,
         })
     }
 
@@ -153,6 +158,7 @@ mod tests {
     #[test]
     fn a_manifest_decodes_to_what_was_encoded() {
         let m = Manifest {
+            cold: Default::default(),
             redo: Lsn(8192),
             next_page: 12,
             pages: 9,

@@ -1,7 +1,8 @@
 //! Turns a checkpoint's manifest into a log record, and back. In an encrypted volume the record begins with a *preamble*
 //! that is not encrypted. It holds the keyring and an *outline* of the manifest: the redo point, the epochs and the freed
-//! ranges. Recovery and repair need no more.
+//! ranges. Recovery and repair need no more. In place of the number of pages the outline has the form of cold log.
 
+use crate::cold::Cold;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::format::record::{RecordFields, RecordKind};
 use bytes::{Buf, Bytes};
@@ -22,10 +23,13 @@ impl Manifest {
     /// The fields and the payload of its record.
     pub fn to_record(&self, keyring: Option<&[u8]>) -> (RecordFields, Bytes) {
         let fields = RecordFields { kind: RecordKind::Manifest, prev: self.rewound, ..RecordFields::filler() };
-        let Some(keyring) = keyring else { return (fields, self.encode()) };
+        let Some(keyring) = keyring else {
+            return (RecordFields { depth: self.cold.number(), ..fields }, self.encode());
+        };
         let mut body = self.clone();
         let (history, freed) = (std::mem::take(&mut body.history), std::mem::take(&mut body.freed));
-        let outline = Manifest { history, freed, ..Manifest::first(self.redo) }.encode();
+        let outline =
+            Manifest { history, freed, pages: self.cold.number().into(), ..Manifest::first(self.redo) }.encode();
         let len = (12 + keyring.len() + outline.len()).next_multiple_of(8);
         let lengths = [len, keyring.len(), outline.len()].map(|len| (len as u32).to_le_bytes());
         let mut payload = [lengths.as_flattened(), keyring, &outline].concat();
@@ -37,13 +41,15 @@ impl Manifest {
     /// The manifest in a record; only its outline if the record was read without a key.
     pub fn of_record(fields: &RecordFields, payload: &[u8]) -> Option<Manifest> {
         if fields.preamble_len() == 0 {
-            return Manifest::decode(payload).filter(|_| fields.kind == RecordKind::Manifest);
+            let manifest = Manifest::decode(payload).filter(|_| fields.kind == RecordKind::Manifest)?;
+            return Some(Manifest { cold: Cold::from_number(fields.depth.into()).unwrap_or_default(), ..manifest });
         }
         let [_, outline, body] = split_preamble(fields, payload)?;
         let outline = Manifest::decode(outline)?;
+        let cold = Cold::from_number(outline.pages).unwrap_or_default();
         if body.is_empty() {
-            return Some(outline);
+            return Some(Manifest { pages: 0, cold, ..outline });
         }
-        Some(Manifest { history: outline.history, freed: outline.freed, ..Manifest::decode(body)? })
+        Some(Manifest { history: outline.history, freed: outline.freed, cold, ..Manifest::decode(body)? })
     }
 }

@@ -68,6 +68,8 @@ pub struct CleanerFacts<'a> {
     pub spared: Lsn,
     /// The backup needs the log from this address on.
     pub held_from: Lsn,
+    /// Log below this address is in fragments, and its relocated pages would stay full copies.
+    pub costly_below: Lsn,
     /// The next range that an older key has sealed.
     pub old: Option<LogRange>,
     /// Appends wait for the cleaner.
@@ -115,7 +117,12 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     }
     let wanted = pressure.is_urgent || pressure.is_due() && !facts.put_off;
     let below = if requested { facts.requested_below } else { Lsn::MAX };
-    let may = |extent: &ExtentUsage| extent.run.from < below && can_free(extent.run) && extent.run.to <= facts.spared;
+    // Copies take up to three times the space of fragments.
+    let gains =
+        |extent: &ExtentUsage| extent.run.from >= facts.costly_below || 3 * facts.liveness.dead_share(extent) > 2 * 256;
+    let may = |extent: &ExtentUsage| {
+        gains(extent) && extent.run.from < below && can_free(extent.run) && extent.run.to <= facts.spared
+    };
     match facts.liveness.victim(facts.extents, pressure.least_dead(), may) {
         Some(extent) if wanted && !full => {
             CleanerJob::Clean { run: extent.run, dead: facts.liveness.dead_share(&extent) }
@@ -156,6 +163,8 @@ mod tests {
             (&[within_bound, |f| f.pressure.is_urgent = true], clean),
             (&[within_bound, |f| f.samples_are_due = true], Sample),
             (&[requested, |f| f.requested_below = RUN.from, |f| f.redo_lags = true], AdvanceRedo),
+            (&[|f| f.costly_below = RUN.to], Idle),
+            (&[|f| f.costly_below = RUN.from], clean),
             (&[old], Reseal(RUN)),
             (&[old, narrow], clean),
             (&[old, |f| f.is_throttled = true], clean),
@@ -182,6 +191,7 @@ mod tests {
                 requested_below: Lsn::MAX,
                 spared: Lsn::MAX,
                 held_from: Lsn::MAX,
+                costly_below: Lsn::NONE,
                 old: None,
                 is_throttled: false,
                 waiting: 0,

@@ -8,10 +8,10 @@ use crate::engine::disk::limits::{self, is_out_of_files};
 use crate::engine::disk::mount::{is_new_disk, mount_of};
 use crate::engine::disk::owner;
 use crate::engine::disk::timed_reads::{FileRead, READ_MAX, TimedReads};
-use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotSite};
+use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotDirs, SlotSite};
 use crate::engine::format::file_name::{FileName, is_beside_slots};
 use crate::health::Limit;
-use crate::lsn::format;
+use crate::lsn::{Slot, format};
 use crate::options::NEVER;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -427,6 +427,21 @@ impl FileDir {
         Ok(())
     }
 
+    /// The read of the blocks that hold part number `i`.
+    fn aligned_read(&self, i: usize, part: &FilePart) -> io::Result<FileRead> {
+        let head = part.offset % self.block as u64;
+        let len = (head as usize + part.len).next_multiple_of(self.block);
+        Ok(FileRead { part: i, fd: self.open_within(part.name, false, READ_MAX)?, offset: part.offset - head, len })
+    }
+
+    /// A part's bytes in the blocks that were read for it.
+    fn bytes_of<'a>(&self, part: &FilePart, blocks: &'a [u8]) -> &'a [u8] {
+        let bytes = blocks.get((part.offset % self.block as u64) as usize..).unwrap_or_default();
+        let bytes = &bytes[..bytes.len().min(part.len)];
+        self.meter.bytes_read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        bytes
+    }
+
     /// Whether direct I/O can write the bytes without copying them to an aligned buffer.
     fn is_aligned(&self, bytes: &[u8]) -> bool {
         bytes.as_ptr().addr().is_multiple_of(self.block) && bytes.len().is_multiple_of(self.block)
@@ -536,25 +551,17 @@ impl SlotDir for FileDir {
 
     fn read_parts(&self, parts: &[FilePart], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
         let mut reads: Vec<FileRead> = Vec::with_capacity(parts.len());
-        for (i, FilePart { name, offset, len }) in parts.iter().enumerate() {
-            match self.open_within(*name, false, READ_MAX) {
-                Ok(fd) => {
-                    let head = offset % self.block as u64;
-                    let len = (head as usize + len).next_multiple_of(self.block);
-                    reads.push(FileRead { part: i, fd, offset: offset - head, len });
-                }
+        for (i, part) in parts.iter().enumerate() {
+            match self.aligned_read(i, part) {
+                Ok(read) => reads.push(read),
                 Err(e) => f(i, Err(e)),
             }
         }
-        self.reads.read(&reads, &mut |i, bytes| {
-            let FilePart { offset, len, .. } = parts[i];
-            let bytes = bytes.map(|bytes| {
-                let bytes = bytes.get((offset % self.block as u64) as usize..).unwrap_or_default();
-                &bytes[..bytes.len().min(len)]
-            });
-            self.meter.bytes_read.fetch_add(bytes.as_ref().map_or(0, |b| b.len()) as u64, Ordering::Relaxed);
-            f(i, bytes);
-        });
+        self.reads.read(&reads, &mut |i, bytes| f(i, bytes.map(|bytes| self.bytes_of(&parts[i], bytes))));
+    }
+
+    fn on_files(&self) -> Option<&FileDir> {
+        Some(self)
     }
 
     fn pace(&self) -> u64 {
@@ -583,8 +590,9 @@ impl SlotDir for FileDir {
             return self.read(name, offset, most).map(Bytes::from);
         }
         self.drop_cached(&fd, offset, most)?;
-        let mut map = memmap2::MmapOptions::new().len(most).populate().map_anon()?;
-        let got = rustix::io::pread(&fd, &mut map[..], offset)?;
+        let small = || memmap2::MmapOptions::new().len(most).populate().map_anon();
+        let mut map = if most > CHUNK { in_huge_pages(most)? } else { small()? };
+        let got = rustix::io::pread(&fd, &mut map[..most], offset)?;
         self.meter.bytes_read.fetch_add(got as u64, Ordering::Relaxed);
         Ok(Bytes::from_owner(map).slice(..got))
     }
@@ -625,6 +633,22 @@ impl SlotDir for FileDir {
             holes.push(from..at);
         }
         Ok(holes)
+    }
+
+    fn has_holes(&self) -> io::Result<bool> {
+        // It is tried behind the end of the reserve, which needs no space.
+        let fd = self.open(FileName::Reserve, true)?;
+        let len = rustix::fs::fstat(&fd)?.st_size as u64;
+        let at = len.next_multiple_of(4 * format::FRAME);
+        rustix::fs::ftruncate(&fd, at + format::FRAME)?;
+        let punched = fallocate(&fd, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, at, format::FRAME);
+        let is_told = is_hole(&fd, at, format::FRAME as usize);
+        rustix::fs::ftruncate(&fd, len)?;
+        Ok(is_told && !matches!(punched, Err(Errno::OPNOTSUPP | Errno::NOSYS)))
+    }
+
+    fn forget_fragments(&self) {
+        self.files.lock().open.retain(|name, _| !matches!(name, FileName::Cold(_)));
     }
 
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
@@ -752,6 +776,25 @@ impl SlotDir for FileDir {
             other => Ok(other?),
         }
     }
+}
+
+/// Reads parts of several slots in one call, where the kernel can. Returns the numbers of those that were passed to `f`.
+pub fn read_together(
+    dirs: &SlotDirs,
+    parts: &[(Slot, FilePart)],
+    f: &mut dyn FnMut(usize, io::Result<&[u8]>),
+) -> Vec<usize> {
+    let dir = |i: usize| dirs[parts[i].0.index()].as_ref()?.on_files();
+    let reads: Vec<FileRead> = (0..parts.len()).filter_map(|i| dir(i)?.aligned_read(i, &parts[i].1).ok()).collect();
+    let mut done = Vec::new();
+    let Some(any) = reads.first().and_then(|read| dir(read.part)) else { return done };
+    any.reads.read_of_several_slots(&reads, &mut |i, blocks| {
+        if let (Some(dir), Ok(blocks)) = (dir(i), blocks) {
+            done.push(i);
+            f(i, Ok(dir.bytes_of(&parts[i].1, blocks)));
+        }
+    });
+    done
 }
 
 /// Allocates or punches a range. A signal to the thread may interrupt that: then it begins again.

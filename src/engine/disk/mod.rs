@@ -147,6 +147,11 @@ pub(crate) trait SlotDir: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Whether the file system punches holes, and tells where they are.
+    fn has_holes(&self) -> io::Result<bool> {
+        Ok(true)
+    }
+
     /// Writes durably. Creates the file if it is missing, durably too. Offset and length are multiples of the block.
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
@@ -182,6 +187,28 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Opens the directory again before its next use, because another one may be in the slot's place. Does what
     /// [`SlotDir::read_anew`] does, too.
     fn reopen(&self) {}
+
+    /// Opens the files of fragments again before their next use.
+    fn forget_fragments(&self) {}
+
+    /// The directory, if it lies on a file system.
+    fn on_files(&self) -> Option<&file::FileDir> {
+        None
+    }
+}
+
+/// Reads parts of several slots as [`SlotDir::read_parts`] does. Parts of slots without a directory are left out.
+pub(crate) fn read_across(dirs: &SlotDirs, parts: &[(Slot, FilePart)], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
+    let slots: SlotSet = parts.iter().map(|(slot, _)| *slot).collect();
+    let done = if slots.len() > 1 { file::read_together(dirs, parts, f) } else { Vec::new() };
+    // Only a slot's own read tells that it hangs.
+    for (slot, dir) in slots.iter().filter_map(|slot| Some((slot, dirs[slot.index()].as_ref()?))) {
+        let left = || (0..parts.len()).filter(|i| parts[*i].0 == slot && !done.contains(i));
+        let own: Vec<FilePart> = left().map(|i| parts[i].1).collect();
+        if !own.is_empty() {
+            dir.read_parts(&own, &mut |n, read| f(left().nth(n).unwrap_or(n), read));
+        }
+    }
 }
 
 /// A slot that ends with its process.

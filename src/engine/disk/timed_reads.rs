@@ -21,6 +21,9 @@ pub const READ_MAX: Duration = Duration::from_secs(1);
 pub struct TimedReads {
     #[cfg(feature = "io-uring")]
     rings: Option<ReadRings>,
+    /// For reads together with other slots. One that is stuck there says nothing about this slot.
+    #[cfg(feature = "io-uring")]
+    shared_rings: Option<ReadRings>,
     /// The queue of the reading threads, which the first read that needs them starts.
     threads: Mutex<Option<Sender<ReadRequest>>>,
     pub limits: Arc<ProcessLimits>,
@@ -65,6 +68,8 @@ impl TimedReads {
         TimedReads {
             #[cfg(feature = "io-uring")]
             rings: pool.rings.clone().map(|idle| ReadRings::new(idle, pool.limits.clone())),
+            #[cfg(feature = "io-uring")]
+            shared_rings: pool.rings.clone().map(|idle| ReadRings::new(idle, pool.limits.clone())),
             threads: Mutex::new(None),
             limits: pool.limits.clone(),
         }
@@ -81,6 +86,15 @@ impl TimedReads {
             Some(left) if left.is_empty() => (),
             Some(left) => self.read_by_threads(&left, f),
             None => self.read_by_threads(reads, f),
+        }
+    }
+
+    /// Does those of the reads that need no thread: this slot's threads must not wait for another slot's disk.
+    #[cfg_attr(not(feature = "io-uring"), allow(unused_variables))]
+    pub fn read_of_several_slots(&self, reads: &[FileRead], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
+        #[cfg(feature = "io-uring")]
+        if let Some(rings) = &self.shared_rings {
+            rings.read(reads, READ_MAX, f);
         }
     }
 

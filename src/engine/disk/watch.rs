@@ -81,7 +81,7 @@ struct Seen {
     /// Slots whose directory has disappeared since the last [`DirectoryWatch::take_lost`].
     lost: SlotSet,
     /// Segments that have disappeared since then.
-    removed: Vec<(Slot, u64)>,
+    removed: Vec<(Slot, FileName)>,
 }
 
 /// The inotify watches of one slot; none where there is no directory to watch.
@@ -235,9 +235,9 @@ impl DirectoryWatch {
         }
     }
 
-    /// Slots that were lost since the last call: their directory has disappeared, or a segment that `needs` accepts.
-    pub fn take_lost(&mut self, needs: &dyn Fn(u64) -> bool) -> SlotSet {
-        let removed = self.seen.removed.drain(..).filter(|(_, pg)| needs(*pg));
+    /// Slots that were lost since the last call: their directory has disappeared, or a file of log that `needs` accepts.
+    pub fn take_lost(&mut self, needs: &dyn Fn(FileName) -> bool) -> SlotSet {
+        let removed = self.seen.removed.drain(..).filter(|(_, name)| needs(*name));
         removed.map(|(slot, _)| slot).chain(std::mem::take(&mut self.seen.lost).iter()).collect()
     }
 }
@@ -275,8 +275,10 @@ impl Seen {
         }
         if let Some(slot) = slot.filter(|_| flags.intersects(NAME_GONE)) {
             match name {
-                Some(FileName::Segment(pg)) if self.removed.len() < REMOVED_MAX => self.removed.push((slot, pg)),
-                Some(FileName::Segment(_)) => self.lost.insert(slot),
+                Some(name) if name.pg().is_some() && self.removed.len() < REMOVED_MAX => {
+                    self.removed.push((slot, name))
+                }
+                Some(FileName::Segment(_) | FileName::Cold(_)) => self.lost.insert(slot),
                 Some(FileName::Epoch(n)) if n == self.epoch => self.lost.insert(slot),
                 _ => (),
             }

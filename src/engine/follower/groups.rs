@@ -1,4 +1,4 @@
-//! Finds the next group of the log for a follower: on the board, in a segment, or in a tail file.
+//! Finds the next group of the log for a follower: on the board, in a segment, in a tail file, or in fragments.
 
 use crate::engine::disk::{SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
@@ -6,6 +6,7 @@ use crate::engine::format::group;
 use crate::engine::format::record::RecordFault;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::page::cache::Pages;
+use crate::engine::page::log_source::LogPlace;
 use crate::engine::recovery::scan::{ScannedGroup, check, read_tails};
 use crate::engine::slot::read_around::read_or_empty;
 use crate::error::{ReadError, SlotFault, SlotFaults};
@@ -60,7 +61,9 @@ impl GroupSource {
                     Err(e) => (false, SlotFault::Io(e)),
                 };
                 faults.push((Slot(self.slot as u8), fault));
-                if at >= exists && !is_sealed && !is_refused {
+                // Nor does a hole beside a fragment.
+                let is_coded = || pages.reader.source.lookup().has_fragment(Slot(self.slot as u8), at);
+                if at >= exists && !is_sealed && !is_refused && !is_coded() {
                     self.slot = (self.slot + 1) % SLOTS;
                     return Ok(None);
                 }
@@ -69,7 +72,18 @@ impl GroupSource {
         }
         let mut tails = self.dirs.iter().flatten().flat_map(|dir| read_tails(&**dir, self.geometry.volume, seed));
         let found = tails.find_map(|groups| verify(groups.get(&at)?).ok());
-        found.map(Some).ok_or(ReadError::Lost { page: PageId::ROOT, lsn: at, slots: SlotFaults(faults) })
+        if found.is_some() {
+            return Ok(found);
+        }
+        let attempt = |place: &LogPlace<'_>| {
+            let mut bytes = Vec::new();
+            place.read_with(room, &mut |read| bytes = read.to_vec()).map_err(SlotFault::Io)?;
+            Ok((verify(&bytes).map_err(|_| SlotFault::NoCopy)?, bytes))
+        };
+        let lost = |_| ReadError::Lost { page: PageId::ROOT, lsn: at, slots: SlotFaults(faults) };
+        let ((found, bytes), _) = pages.reader.source.lookup().find(at, &attempt).map_err(lost)?;
+        self.ahead = (at, Arc::new(bytes));
+        Ok(Some(found))
     }
 }
 

@@ -98,7 +98,7 @@ impl Follower {
         if history.last().epoch >= self.history().last().epoch {
             self.adopt(&replay, history)?;
         }
-        self.reads.pages.reader.set_read_last(SlotSet::ALL.minus(recovered.survey.ours()));
+        self.reads.pages.reader.source.set_read_last(SlotSet::ALL.minus(recovered.survey.ours()));
         *self.last_changes.lock() = LastChanges::of(recovered);
         replay.skip_to(recovered.named.1);
         replay.advance(self, settled, !is_decided)?;

@@ -1,5 +1,6 @@
 //! The names of the files in a slot's directory and beside it, and which segment holds which address.
 
+use crate::engine::format::stripe::STRIPE;
 use crate::lsn::{Lsn, format};
 use std::fmt;
 
@@ -34,6 +35,8 @@ pub enum FileName {
     Tail(u64),
     /// Space that is freed when a full disk keeps the volume from opening.
     Reserve,
+    /// The slot's fragments of this protection group. Each lies at the offset that its stripe has in the segment.
+    Cold(u64),
 }
 
 impl FileName {
@@ -45,11 +48,10 @@ impl FileName {
         let (kind, number) = name.split_once('-')?;
         // Only the form that `Display` writes: no sign, no leading zero, no number above the limit.
         let decimal = || number.parse::<u64>().ok().filter(|n| n.to_string() == number && *n < format::NUMBER_LIMIT);
+        let pg = || u64::from_str_radix(number, 16).ok().filter(|pg| format!("{pg:08x}") == number && *pg < PGS_MAX);
         match kind {
-            "seg" => {
-                let pg = u64::from_str_radix(number, 16).ok()?;
-                (format!("{pg:08x}") == number && pg < PGS_MAX).then_some(FileName::Segment(pg))
-            }
+            "seg" => pg().map(FileName::Segment),
+            "cold" => pg().map(FileName::Cold),
             "claim" => decimal().map(FileName::Claim),
             "epoch" => decimal().map(FileName::Epoch),
             "tail" => decimal().map(FileName::Tail),
@@ -62,6 +64,19 @@ impl FileName {
         ((FileName::Segment(lsn.0 / pg_size)), lsn.0 % pg_size)
     }
 
+    /// The file and the offset of the slot's fragment of the stripe that holds `lsn`.
+    pub fn fragment_of(lsn: Lsn, pg_size: u64) -> (FileName, u64) {
+        (FileName::Cold(lsn.0 / pg_size), lsn.floor(STRIPE).0 % pg_size)
+    }
+
+    /// The protection group of a file that holds log.
+    pub fn pg(self) -> Option<u64> {
+        match self {
+            FileName::Segment(pg) | FileName::Cold(pg) => Some(pg),
+            _ => None,
+        }
+    }
+
     /// The first address of a protection group; none if it is above all addresses of a volume.
     pub fn begin_of(pg: u64, pg_size: u64) -> Option<Lsn> {
         pg.checked_mul(pg_size).filter(|at| *at < format::NUMBER_LIMIT).map(Lsn)
@@ -72,6 +87,7 @@ impl fmt::Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             FileName::Segment(pg) => write!(f, "seg-{pg:08x}"),
+            FileName::Cold(pg) => write!(f, "cold-{pg:08x}"),
             FileName::Claim(n) => write!(f, "claim-{n}"),
             FileName::Epoch(n) => write!(f, "epoch-{n}"),
             FileName::Tail(n) => write!(f, "tail-{n}"),

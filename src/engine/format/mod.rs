@@ -1,10 +1,11 @@
-//! The bytes on disk: encoding and decoding of log records, groups, superblocks, tail files and file names.
+//! The bytes on disk: encoding and decoding of log records, groups, stripes, superblocks, tail files and file names.
 //!
 //! The format page of the manual gives each layout byte by byte, and `tests/vectors` pins it. Payloads of checkpoints
 //! (page table, runs, manifest) are encoded in `checkpoint`.
 
 pub(crate) mod backup_note;
 pub(crate) mod chain_steps;
+pub(crate) mod erasure_code;
 pub(crate) mod file_name;
 pub(crate) mod group;
 pub(crate) mod member_message;
@@ -12,5 +13,6 @@ pub(crate) mod pack;
 pub(crate) mod patch;
 pub(crate) mod record;
 pub(crate) mod sealed;
+pub(crate) mod stripe;
 pub(crate) mod superblock;
 pub(crate) mod tail_file;

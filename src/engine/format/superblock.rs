@@ -5,6 +5,7 @@
 //! file encodes and decodes copies; writing them is left to `slot`.
 
 use crate::bucket::URL_MAX;
+use crate::cold::Cold;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::gaps::GAPS_MAX;
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
@@ -52,6 +53,7 @@ pub struct Superblock {
     pub mounts: SlotMounts,
     /// The bucket that has log which the slots lack.
     pub upstream: Option<Upstream>,
+    pub cold: ColdSetting,
 }
 
 impl Superblock {
@@ -79,7 +81,8 @@ impl Superblock {
             incompatible: U64::new(
                 if self.unfinished { UNFINISHED_CLONE } else { 0 }
                     | if self.is_standby() { STANDBY } else { 0 }
-                    | if g.is_fork { FORK } else { 0 },
+                    | if g.is_fork { FORK } else { 0 }
+                    | if self.cold.is_on() { FRAGMENTS } else { 0 },
             ),
             version: U64::new(self.version),
             volume: g.volume.into_bytes(),
@@ -99,6 +102,7 @@ impl Superblock {
             },
             entries: U32::new(entries.len() as u32),
             gaps: U32::new(gaps.len() as u32),
+            cold: U32::new(self.cold.encode()),
             join_at: U64::new(join_at.0),
             join_by: U64::new(join_by),
             clean_end: U64::new(self.clean.unwrap_or(Lsn::NONE).0),
@@ -143,7 +147,7 @@ impl Superblock {
         if !(1..=format::VERSION).contains(&raw.format.get()) {
             return Err(SuperFault::Version(raw.format.get()));
         }
-        let unknown = raw.incompatible.get() & !(UNFINISHED_CLONE | STANDBY | FORK);
+        let unknown = raw.incompatible.get() & !(UNFINISHED_CLONE | STANDBY | FORK | FRAGMENTS);
         if unknown != 0 {
             return Err(SuperFault::Features(unknown));
         }
@@ -204,6 +208,7 @@ impl Superblock {
             scrub: ScrubMark { at: Lsn(raw.scrub_at.get()), begun_us: raw.scrub_begun.get() },
             mounts: raw.mounts.map(|mount| decode_mount(mount.get())),
             upstream: decode_upstream(&place[UPSTREAM_AT..], raw.incompatible.get() & STANDBY != 0)?,
+            cold: ColdSetting::decode(raw.cold.get(), raw.incompatible.get() & FRAGMENTS != 0)?,
         })
     }
 
@@ -274,6 +279,59 @@ pub enum Durability {
     Flush,
 }
 
+/// The form of cold log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ColdSetting {
+    /// The code of the fragments that slots may have. It changes only while none has any (K13).
+    pub present: Cold,
+    pub wanted: Cold,
+    /// The number of changes in this epoch. It tells which slot's superblock has the newest setting.
+    pub changes: u32,
+}
+
+impl ColdSetting {
+    const CHANGES_MAX: u32 = (1 << 24) - 1;
+
+    /// Slots may have fragments.
+    pub fn is_on(self) -> bool {
+        self.present != Cold::Off
+    }
+
+    /// Fragments are to be swapped for copies.
+    pub fn goes_back(self) -> bool {
+        self.present != self.wanted
+    }
+
+    /// The setting after a new choice.
+    pub fn with(self, wanted: Cold) -> ColdSetting {
+        let present = if self.is_on() { self.present } else { wanted };
+        ColdSetting { present, wanted, changes: (self.changes + 1).min(ColdSetting::CHANGES_MAX) }
+    }
+
+    /// The setting once all six slots have copies alone.
+    pub fn after_going_back(self) -> ColdSetting {
+        ColdSetting { present: self.wanted, ..self.with(self.wanted) }
+    }
+
+    /// Whether the fragments of a slot count whose own superblock has `own`. An old directory may have another code.
+    pub fn trusts(self, own: ColdSetting) -> bool {
+        self.is_on() && own.present == self.present
+    }
+
+    fn encode(self) -> u32 {
+        self.changes << 8 | u32::from(self.wanted.number() << 4 | self.present.number())
+    }
+
+    fn decode(raw: u32, has_bit: bool) -> Result<ColdSetting, SuperFault> {
+        let code = |bits: u32| match Cold::from_number((bits & 15).into()) {
+            _ if !has_bit => Ok(Cold::Off),
+            code => code.ok_or(SuperFault::Features(FRAGMENTS)),
+        };
+        let setting = ColdSetting { present: code(raw)?, wanted: code(raw >> 4)?, changes: raw >> 8 };
+        if setting.is_on() == has_bit { Ok(setting) } else { Err(SuperFault::Features(FRAGMENTS)) }
+    }
+}
+
 /// The progress of a scrub.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ScrubMark {
@@ -334,6 +392,8 @@ const UNFINISHED_CLONE: u64 = 1 << 3;
 const STANDBY: u64 = 1 << 1;
 /// The incompatible feature of a fork.
 const FORK: u64 = 1 << 4;
+/// The incompatible feature of a volume whose slots may have fragments in place of copies.
+const FRAGMENTS: u64 = 1 << 5;
 /// The upstream stands behind the longest lists of epochs and gaps.
 const UPSTREAM_AT: usize = 14_848;
 /// The most epoch entries of a superblock. A checkpoint is forced long before that.
@@ -370,7 +430,7 @@ struct RawSuper {
     durability: u8,
     entries: U32,
     gaps: U32,
-    reserved0: U32,
+    cold: U32,
     join_at: U64,
     join_by: U64,
     clean_end: U64,
@@ -433,6 +493,7 @@ mod tests {
 
     pub fn sample() -> Superblock {
         Superblock {
+            cold: Default::default(),
             upstream: None,
             format: format::VERSION,
             geometry: Geometry {

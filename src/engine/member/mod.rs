@@ -121,7 +121,7 @@ impl Membership {
         let failed = |source| OpenError::Io { path: "the member's thread".into(), source };
         let (joined, alarm) = (Instant::now(), Arc::new(Alarm::new().map_err(failed)?));
         let woken = alarm.clone();
-        follower.reads.pages.reader.on_bad_copy(move || woken.ring());
+        follower.reads.pages.reader.source.on_bad_copy(move || woken.ring());
         let expects_board = options.door && !follower.is_of_standby();
         let status = Status { role: Role::Vacant(joined), expects_board, trouble: None, failure: None };
         let member = Arc::new(Membership {

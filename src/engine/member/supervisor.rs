@@ -191,7 +191,7 @@ impl Supervisor {
             self.lose_writer(m);
             return Duration::ZERO;
         }
-        let (vdl, bad) = (link.board.vdl(), m.follower.reads.pages.reader.take_bad_copies());
+        let (vdl, bad) = (link.board.vdl(), m.follower.reads.pages.reader.source.take_bad_copies());
         if let Some(lsn) = bad.into_iter().find(|lsn| is_on_all_slots(*lsn, vdl)).filter(|_| self.poll.at <= m.now()) {
             send_message(&link.socket, &MemberMessage::BadCopy(lsn));
             self.poll.at = m.now() + 10 * MILLISECOND;

@@ -589,7 +589,7 @@ mod tests {
         assert!(pages.version(PageId(7), newest).unwrap()[..] == want[..]);
         assert_eq!(pages.cached(head).unwrap().steps.addresses(head).count(), 4, "the chain is known from now on");
         let reads = reads.lock().clone();
-        (reads, pages.reader.take_bad_copies())
+        (reads, pages.reader.source.take_bad_copies())
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl LogWindow {
         let is_close = std::mem::replace(&mut self.last, lsn).0.abs_diff(lsn.0) <= CLOSE;
         if is_close && self.frames.iter().all(|frame| frame.at != at) {
             let mut bytes = self.frames.remove(FRAMES_MAX - 1).map_or(Vec::new(), |oldest| oldest.bytes);
-            reader.read_frame(at, &mut bytes);
+            reader.source.lookup().read_frame(at, &mut bytes);
             self.frames.push_front(KeptFrame { at, bytes, was_fetched: false });
         }
         let frame = self.frames.iter_mut().find(|frame| frame.at == at)?;

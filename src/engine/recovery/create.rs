@@ -55,6 +55,7 @@ fn create_as<F: Fleet>(
         scrub: ScrubMark::default(),
         mounts,
         upstream: None,
+        cold: Default::default(),
     };
     let first = history.clone();
     let answers = fleet.each(SlotSet::ALL, move |slot, dir: &dyn SlotDir| {

@@ -2,7 +2,7 @@
 //! the log's end, begins the new one, and lists what each slot may lack.
 
 use crate::engine::disk::Fleet;
-use crate::engine::format::superblock::Superblock;
+use crate::engine::format::superblock::{ColdSetting, Superblock};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::Join;
@@ -83,6 +83,7 @@ fn superblocks(
             scrub: possible.scrub,
             mounts: recovered.survey.mounts,
             upstream: upstream.clone(),
+            cold: ColdSetting { changes: 0, ..recovered.survey.cold() },
         })
     };
     Slot::ALL.map(|s| took_part.contains(s).then(|| superblock(s)).flatten()).to_vec()

@@ -4,7 +4,7 @@ use crate::engine::disk::Fleet;
 use crate::engine::recovery::recover::Recovered;
 use crate::engine::slot::missing;
 use crate::health::Gap;
-use crate::lsn::{SLOTS, SlotSet};
+use crate::lsn::{SLOTS, Slot, SlotSet};
 
 /// The gaps of each of `slots`; none for a slot that did not answer. After an unclean end the last writes are left out,
 /// because an opener has them compared on all slots.
@@ -12,7 +12,13 @@ pub fn missing<F: Fleet>(fleet: &F, recovered: &Recovered, slots: SlotSet) -> [O
     let (kept, geometry, end) = (recovered.kept(), recovered.survey.geometry, recovered.log_end.end);
     let last_writes = recovered.named.1.max(recovered.history.last().begin);
     let end = if recovered.clean { end } else { end.min(last_writes) };
-    fleet.each(slots, move |_, dir| missing::missing(dir, &kept, end, &geometry)).map(|answer| answer?.ok())
+    let cold = recovered.survey.cold();
+    let is_trusted =
+        |slot: &Slot| recovered.survey.files(*slot).and_then(|f| f.newest()).is_some_and(|own| cold.trusts(own.cold));
+    let coded = Slot::ALL.map(|slot| Some(slot).filter(is_trusted));
+    fleet
+        .each(slots, move |slot, dir| missing::missing(dir, &kept, end, &geometry, coded[slot.index()]))
+        .map(|answer| answer?.ok())
 }
 
 /// As [`missing`], for an opener, which must list everything that a slot may lack: one that did not answer may lack all.

@@ -21,6 +21,7 @@ pub(crate) mod complete_tail;
 pub(crate) mod create;
 pub(crate) mod decision;
 pub(crate) mod forks_kept;
+mod fragments;
 pub(crate) mod lost_record;
 pub(crate) mod missing;
 pub(crate) mod open;

@@ -9,6 +9,7 @@ use crate::engine::format::group::{self, GroupFault, GroupSummary};
 use crate::engine::format::record::{Record, RecordFault, RecordFields, RecordKind};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::format::tail_file;
+use crate::engine::page::log_source::{LogPlace, LogSource, rest_of_frame};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory, reach};
 use crate::engine::quorum::log_end::{self, FoundGroups, GroupCopies, LogEnd, Lost};
 use crate::engine::recovery::lost_record;
@@ -29,6 +30,9 @@ pub struct Scanner<'a, F> {
     seed: u32,
     vault: Arc<Vault>,
     slots: SlotSet,
+    source: LogSource,
+    /// The last bytes that came from fragments, and their address.
+    decoded: (Lsn, FrameBytes),
     /// The other slots, and why they are not read.
     absent: Vec<(Slot, SlotFault)>,
     frames: HashMap<Slot, CachedFrames>,
@@ -81,6 +85,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
             seed,
             vault: survey.vault.clone(),
             slots,
+            source: survey.source(fleet),
+            decoded: Default::default(),
             absent,
             frames: HashMap::new(),
             tails,
@@ -253,18 +259,31 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     /// The group of `epoch` at `at` on any slot. Adds its changes and commit times to those that were found.
     fn find_group(&mut self, at: Lsn, epoch: u64, changes: &mut Vec<LoggedChange>) -> Option<(Slot, GroupSummary)> {
         let first = self.last_source;
-        for slot in [first].into_iter().chain(self.slots.without(first).iter()) {
-            if !self.slots.contains(slot) {
-                continue;
-            }
-            if let Ok(ScannedGroup { sum, changes: mut found, stamps }) = self.group_on(slot, at, epoch) {
-                self.last_source = slot;
-                self.stamps = (self.stamps.0.min(stamps.0), self.stamps.1.max(stamps.1));
-                changes.append(&mut found);
-                return Some((slot, sum));
-            }
+        let slots = self.slots;
+        let mut order = [first].into_iter().chain(slots.without(first).iter()).filter(|slot| slots.contains(*slot));
+        let in_copy = order.find_map(|slot| Some((slot, self.group_on(slot, at, epoch).ok()?)));
+        let (slot, mut found) = in_copy.or_else(|| Some((first, self.in_fragments(at, epoch)?)))?;
+        self.last_source = slot;
+        self.stamps = (self.stamps.0.min(found.stamps.0), self.stamps.1.max(found.stamps.1));
+        changes.append(&mut found.changes);
+        Some((slot, found.sum))
+    }
+
+    /// A rescue may begin at an older checkpoint, and a running writer may overtake a reader. A coded stripe must not
+    /// pass for the end of the log then.
+    fn in_fragments(&mut self, at: Lsn, epoch: u64) -> Option<ScannedGroup> {
+        let verify = |bytes: &[u8]| check(&self.vault, bytes, at, self.seed, epoch).ok();
+        let at_hand = at.0.checked_sub(self.decoded.0.0).and_then(|from| self.decoded.1.get(from as usize..));
+        if let Some(found) = at_hand.and_then(verify) {
+            return Some(found);
         }
-        None
+        let attempt = |place: &LogPlace<'_>| {
+            let bytes = place.read_shared(rest_of_frame(at)).map_err(SlotFault::Io)?;
+            Ok((verify(&bytes).ok_or(SlotFault::NoCopy)?, bytes))
+        };
+        let ((found, bytes), _) = self.source.lookup().in_fragments(at, &attempt)?;
+        self.decoded = (at, bytes);
+        Some(found)
     }
 
     /// The group of `epoch` at `at` on one slot, from a tail file or its segment.

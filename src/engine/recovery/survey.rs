@@ -3,8 +3,9 @@
 
 use crate::bugs::seeded_bug;
 use crate::engine::disk::{Fleet, SlotDirs, SlotSite, fault_of};
-use crate::engine::format::superblock::{Geometry, Superblock};
+use crate::engine::format::superblock::{ColdSetting, Geometry, Superblock};
 use crate::engine::page::log_reader::LogReader;
+use crate::engine::page::log_source::LogSource;
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::mounts::{BlankSlot, SlotMounts, judge_blank};
@@ -188,7 +189,15 @@ impl Survey {
 
     /// A reader of the volume's records.
     pub fn reader(&self, dirs: SlotDirs, history: &EpochHistory) -> LogReader {
-        LogReader::new(self.geometry, dirs, history.clone()).with_keys(&self.vault).with_seventh(self.seventh.clone())
+        LogReader::new(self.geometry, dirs, history.clone())
+            .with_cold(self.cold().wanted)
+            .with_keys(&self.vault)
+            .with_seventh(self.seventh.clone())
+    }
+
+    /// The source of the log for those who read the segments themselves, and need it only for fragments.
+    pub fn source(&self, fleet: &impl Fleet) -> LogSource {
+        LogSource::new(self.geometry, self.dirs_but(fleet, |_| true))
     }
 
     /// The files of a slot that belongs to this volume.
@@ -218,6 +227,12 @@ impl Survey {
         Slot::ALL.into_iter().filter_map(|s| self.files(s)?.newest()).max_by_key(|s| (s.number, s.version))
     }
 
+    /// The newest setting for cold log.
+    pub fn cold(&self) -> ColdSetting {
+        let newest = Slot::ALL.into_iter().filter_map(|s| self.files(s)?.newest());
+        newest.max_by_key(|s| (s.number, s.cold.changes)).map(|s| s.cold).unwrap_or_default()
+    }
+
     /// The bucket that the newest superblock names.
     pub fn upstream(&self) -> Option<&Upstream> {
         self.newest_superblock()?.upstream.as_ref()
@@ -230,10 +245,12 @@ impl Survey {
         all.peek().is_some() && all.all(|s| s.unfinished)
     }
 
-    /// Whether a slot has a superblock of an earlier format, which the releases of that time can read.
+    /// Whether a slot has a superblock of an earlier format, which the releases of that time can read. So is one that
+    /// does not tell of fragments.
     pub fn has_older_format(&self) -> bool {
         let mut all = Slot::ALL.into_iter().filter_map(|s| self.files(s)).flat_map(|f| &f.superblocks);
-        all.any(|s| s.format < format::VERSION)
+        let is_coded = self.cold().is_on();
+        all.any(|s| s.format < format::VERSION || s.cold.is_on() != is_coded)
     }
 
     /// The superblocks as votes.

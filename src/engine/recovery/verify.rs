@@ -11,7 +11,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::engine::format::record::{self, RecordKind};
 use crate::engine::format::superblock::{self, Superblock};
-use crate::engine::page::log_reader::ReadFaults;
+use crate::engine::page::log_source::ReadFaults;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::recovery::recover::Recovered;
@@ -44,7 +44,7 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
     // The slots of a standby or a restore are not written as a writer's are.
     let is_unclosed = !recovered.clean && recovered.survey.upstream().is_none();
     verify_superblocks(fleet, slots, recovered.choice.decision.number, is_unclosed, &mut found);
-    let mut walk = Walk::new(fleet, recovered.survey.geometry, slots);
+    let mut walk = Walk::new(fleet, recovered);
     let mut comparison = GroupComparison {
         walk: &mut walk,
         slots,
@@ -53,6 +53,7 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         pg_size: recovered.survey.geometry.pg_size,
         may_wait: true,
         is_in_hole: false,
+        reread: None,
         last_writes: if is_unclosed { last_writes(recovered) } else { Gap::NONE },
         lagging: SlotSet::NONE,
     };
@@ -154,6 +155,8 @@ struct GroupComparison<'w, 'a, F> {
     may_wait: bool,
     /// No slot had the group before, although it was read twice.
     is_in_hole: bool,
+    /// The frame of a coded stripe that was last read twice, and on which slots.
+    reread: Option<(Lsn, SlotSet)>,
     /// The stretch in which writes may be unfinished.
     last_writes: Gap,
     /// The slots on which the last groups of this epoch were taken for unfinished writes.
@@ -163,22 +166,31 @@ struct GroupComparison<'w, 'a, F> {
 impl<F: Fleet> GroupComparison<'_, '_, F> {
     /// Compares the group at `at` on all slots. Returns where the next one begins.
     fn compare_group(&mut self, entry: EpochEntry, at: Lsn, found: &mut Verification) -> Lsn {
-        found.bytes += self.walk.load(self.slots, at);
-        let bad: SlotSet = self.slots.iter().filter(|s| self.walk.copy(*s, at, entry.epoch).is_err()).collect();
+        let slots = self.walk.with_copies(at);
+        found.bytes += self.walk.load(slots, at);
+        let bad: SlotSet = slots.iter().filter(|s| self.walk.copy(*s, at, entry.epoch).is_err()).collect();
+        found.bytes += self.walk.load_fragments(bad, at);
+        let slots = self.walk.with_copies(at);
+        let bad = bad.and(slots);
+        // A slot that has gone back to its copy had all of it before its fragment was read.
+        let is_known = self.walk.fragments(at).is_some()
+            && self.reread.replace((at.floor(format::FRAME), bad)) == Some((at.floor(format::FRAME), bad));
         // A hole is passed block by block, and each second read would take a whole frame of each slot.
-        if bad.len() > 0 && !(self.is_in_hole && bad == self.slots) {
+        if bad.len() > 0 && !is_known && !(self.is_in_hole && bad == self.slots) {
             // A running writer may just be writing the last groups, so the slot is read again.
             if self.may_wait && entry.end == Lsn::MAX {
                 self.may_wait = false;
                 std::thread::sleep(RECHECK_DELAY);
             }
             bad.iter().for_each(|s| self.walk.forget(s));
-            found.bytes += self.walk.load(bad, at);
         }
-        let copies: Vec<_> = self.slots.iter().map(|s| (s, self.walk.copy(s, at, entry.epoch))).collect();
+        found.bytes += self.walk.load(slots, at);
+        let fragments = self.walk.fragments(at);
+        let copies: Vec<_> = slots.iter().map(|s| (s, self.walk.copy(s, at, entry.epoch))).collect();
         let whole: Vec<&[u8]> = copies.iter().filter_map(|(_, c)| c.as_ref().ok()).map(|w| &*w.bytes).collect();
         // The bytes that most of the whole copies have.
         let best = whole.iter().max_by_key(|a| whole.iter().filter(|b| *b == *a).count()).copied();
+        let best = fragments.and_then(|fragments| fragments.group(at, entry.epoch)).or(best);
         let len = match best {
             Some(best) => best.len() as u64,
             None => copies.iter().find_map(|(_, c)| c.as_ref().err()?.len).unwrap_or(self.block),
@@ -189,8 +201,15 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             found.groups += 1;
             let _ = group::verify(best, at, self.seed, |_| found.records += 1);
         }
+        if let Some(fragments) = fragments.filter(|_| best.is_none()) {
+            fragments.whole.iter().for_each(|slot| found.add(fragments.difference(slot, at, end)));
+        }
         let is_last_write = whole.len() >= WRITE_QUORUM && (self.last_writes.from..self.last_writes.to).contains(&at);
         for (slot, copy) in &copies {
+            if let Some(fragments) = fragments.filter(|_| copy.as_ref().is_err_and(|bad| !bad.damaged)) {
+                found.add(fragments.difference(*slot, at, end));
+                continue;
+            }
             // A slot is written in order, so only its end can be unfinished. Tail files are an opener's.
             if self.lagging.contains(*slot) && matches!(copy, Ok(WholeCopy { name: FileName::Segment(_), .. })) {
                 self.lagging = self.lagging.without(*slot);
@@ -263,49 +282,55 @@ pub fn each_record<F: Fleet>(
 ) -> ControlFlow<()> {
     let geometry = recovered.survey.geometry;
     let slots = recovered.survey.ours();
-    let mut walk = Walk::new(fleet, geometry, slots);
+    let mut walk = Walk::new(fleet, recovered);
     for entry in &recovered.kept() {
         // No group crosses the end of a frame, so reading can start with any frame.
         let mut at = entry.begin.max(from.floor(format::FRAME));
         let end = entry.end.min(to);
         let mut is_reported = false;
         while at < end {
-            let mut faults: ReadFaults = Vec::new();
-            let mut next = at + geometry.block();
-            for slot in slots.iter() {
-                walk.load(SlotSet::NONE.with(slot), at);
-                let fault = match walk.copy(slot, at, entry.epoch) {
-                    Ok(whole) => {
-                        let mut flow = ControlFlow::Continue(());
-                        let mut in_range = |r: record::Record<'_>| {
-                            if flow.is_continue() && r.end() > from && r.lsn < end {
-                                flow = each(Ok(recovered
-                                    .survey
-                                    .vault
-                                    .open(&r, log_record)
-                                    .unwrap_or_else(|_| log_record(&r))));
-                            }
-                        };
-                        let _ = group::verify(&whole.bytes, at, geometry.seed(), &mut in_range);
-                        flow?;
-                        next = at + whole.bytes.len() as u64;
-                        faults.clear();
-                        is_reported = false;
-                        break;
+            let group = match any_copy(&mut walk, slots, at, entry.epoch) {
+                Ok(group) => group,
+                Err(faults) => {
+                    if !std::mem::replace(&mut is_reported, true) {
+                        each(Err(ReadError::Lost { page: PageId::ROOT, lsn: at, slots: SlotFaults(faults) }))?;
                     }
-                    Err(bad) if bad.damaged => SlotFault::Damaged(bad.what),
-                    Err(_) => SlotFault::NoCopy,
-                };
-                faults.push((slot, fault));
-            }
-            if !faults.is_empty() && !is_reported {
-                is_reported = true;
-                each(Err(ReadError::Lost { page: PageId::ROOT, lsn: at, slots: SlotFaults(faults) }))?;
-            }
-            at = next;
+                    at = at + geometry.block();
+                    continue;
+                }
+            };
+            let mut flow = ControlFlow::Continue(());
+            let in_range = |r: record::Record<'_>| {
+                if flow.is_continue() && r.end() > from && r.lsn < end {
+                    flow = each(Ok(recovered.survey.vault.open(&r, log_record).unwrap_or_else(|_| log_record(&r))));
+                }
+            };
+            let _ = group::verify(&group, at, geometry.seed(), in_range);
+            flow?;
+            at = at + group.len() as u64;
+            is_reported = false;
         }
     }
     ControlFlow::Continue(())
+}
+
+/// The group of `epoch` at `at`, from the first slot that has it, or from fragments.
+fn any_copy<F: Fleet>(walk: &mut Walk<'_, F>, slots: SlotSet, at: Lsn, epoch: u64) -> Result<Vec<u8>, ReadFaults> {
+    let decoded = |walk: &Walk<'_, F>| walk.fragments(at)?.group(at, epoch).map(<[u8]>::to_vec);
+    let mut faults = ReadFaults::new();
+    for slot in slots.iter() {
+        if let Some(group) = decoded(walk) {
+            return Ok(group);
+        }
+        walk.load(SlotSet::NONE.with(slot), at);
+        match walk.copy(slot, at, epoch) {
+            Ok(whole) => return Ok(whole.bytes.into_owned()),
+            Err(bad) if bad.damaged => faults.push((slot, SlotFault::Damaged(bad.what))),
+            Err(_) => faults.push((slot, SlotFault::NoCopy)),
+        }
+        walk.load_fragments(SlotSet::NONE.with(slot), at);
+    }
+    decoded(walk).ok_or(faults)
 }
 
 /// Removes deviations, or the parts of them, that lie in ranges which a writer has freed meanwhile.

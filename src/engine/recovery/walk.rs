@@ -1,12 +1,19 @@
 //! Reads the log frame by frame from all slots side by side, and finds each slot's copy of a group: in the segment,
-//! else in a tail file. `verify` compares the copies. Only one frame a slot is in memory, whatever the volume's size.
+//! else in a tail file. `verify` compares the copies. Only one frame a slot and one stripe are in memory, whatever the
+//! volume's size.
 
 use crate::engine::disk::Fleet;
+use crate::engine::format::erasure_code::ErasureCode;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::engine::format::record::RecordFault;
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::format::tail_file;
+use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::recovery::fragments::CheckedFragments;
+use crate::engine::recovery::recover::Recovered;
+use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::read_around;
 use crate::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet, format};
 use std::borrow::Cow;
@@ -21,6 +28,12 @@ pub struct Walk<'a, F> {
     seed: u32,
     frames: [Option<(Lsn, SlotFrame)>; SLOTS],
     tails: [TailGroups; SLOTS],
+    slots: SlotSet,
+    kept: Vec<EpochEntry>,
+    code: Option<ErasureCode>,
+    /// The stripe at hand, and the slots for whose bad copies its fragments were read.
+    stripe: (Lsn, SlotSet),
+    fragments: Option<CheckedFragments>,
 }
 
 /// A frame of one slot's segment: none if the file does not exist, shorter at its end; or why it cannot be read.
@@ -62,8 +75,10 @@ pub struct WholeCopy<'a> {
 }
 
 impl<'a, F: Fleet> Walk<'a, F> {
-    /// Starts to read `slots`: finds the groups in their tail files.
-    pub fn new(fleet: &'a F, geometry: Geometry, slots: SlotSet) -> Walk<'a, F> {
+    /// Starts to read the volume's slots: finds the groups in their tail files.
+    pub fn new(fleet: &'a F, recovered: &Recovered) -> Walk<'a, F> {
+        let geometry = recovered.survey.geometry;
+        let slots = recovered.survey.ours();
         let (volume, seed) = (geometry.volume, geometry.seed());
         let answers = fleet.each(slots, move |_, dir| {
             let mut tails = TailGroups::new();
@@ -79,7 +94,43 @@ impl<'a, F: Fleet> Walk<'a, F> {
             Ok(tails)
         });
         let tails = answers.map(|a| a.and_then(Result::ok).unwrap_or_default());
-        Walk { fleet, geometry, seed, frames: [const { None }; SLOTS], tails }
+        Walk {
+            fleet,
+            geometry,
+            seed,
+            frames: [const { None }; SLOTS],
+            tails,
+            slots,
+            kept: recovered.kept(),
+            code: recovered.survey.cold().present.code(),
+            stripe: Default::default(),
+            fragments: None,
+        }
+    }
+
+    /// The `bad` slots have no good copy at `at`. Reads the stripe's fragments, and does so again for each further slot,
+    /// which may have swapped since. Returns the number of bytes that were read.
+    pub fn load_fragments(&mut self, bad: SlotSet, at: Lsn) -> u64 {
+        let at = at.floor(STRIPE);
+        let known = if self.stripe.0 == at { self.stripe.1 } else { SlotSet::NONE };
+        if bad.minus(known) == SlotSet::NONE {
+            return 0;
+        }
+        self.stripe = (at, known.union(bad));
+        self.fragments = None;
+        let spec = StripeSpec::new(at, &self.kept, self.geometry, 0, self.code);
+        self.fragments = CheckedFragments::read(self.fleet, self.slots, &spec);
+        self.fragments.as_ref().map_or(0, |fragments| fragments.bytes_read)
+    }
+
+    /// The fragments of the stripe that holds `at`, if they are loaded.
+    pub fn fragments(&self, at: Lsn) -> Option<&CheckedFragments> {
+        self.fragments.as_ref().filter(|_| self.stripe.0 == at.floor(STRIPE))
+    }
+
+    /// The slots that need a copy at `at`, because no whole fragment of theirs is known.
+    pub fn with_copies(&self, at: Lsn) -> SlotSet {
+        self.slots.minus(self.fragments(at).map_or(SlotSet::NONE, |fragments| fragments.whole))
     }
 
     /// Reads the frame that holds `at` on all `slots` at the same time, except where it is in memory already. Returns

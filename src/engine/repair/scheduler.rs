@@ -289,15 +289,18 @@ impl RepairScheduler {
 
     /// Notes that a job has ended, and sets the pause before the next one.
     pub fn ended(&mut self, job: &RepairJob, now: Duration) {
-        let took = now.saturating_sub(job.begun);
-        let pause = || (took * (100 - self.share) / self.share).min(PAUSE_MAX);
-        self.ready_at = if self.gives_way(now) { now + pause() } else { now };
+        self.ready_at = now + self.pause_after(now.saturating_sub(job.begun), now);
         // A scrub that was requested during the job reads the part again.
         let is_current = job.scrubs_requested == self.scrubs_requested;
         seeded_bug!(ScrubbedBefore: is_current = true);
         if job.why == RepairReason::Scrub && is_current {
             self.mark.at = self.mark.at.max(job.stretch.to);
         }
+    }
+
+    /// The pause that keeps work to its share of the time while commits are made.
+    pub fn pause_after(&self, took: Duration, now: Duration) -> Duration {
+        if self.gives_way(now) { (took * (100 - self.share) / self.share).min(PAUSE_MAX) } else { Duration::ZERO }
     }
 
     /// When the next job may begin; none if it may begin now.

@@ -1,10 +1,13 @@
 //! Six slots that get the log of a bucket at its own addresses. Their superblocks are those that the volume's writers
 //! had, so readers and members need nothing else. A mirror appends nothing, and needs no key (I78: see the protocol page).
 
+mod cold;
+
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::superblock::{Durability, Geometry, ScrubMark, Superblock};
+use crate::engine::format::stripe::STRIPE;
+use crate::engine::format::superblock::{ColdSetting, Durability, Geometry, ScrubMark, Superblock};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::gaps::Gaps;
@@ -58,11 +61,18 @@ pub struct Mirror {
     live: SlotSet,
     gaps: [Gaps; SLOTS],
     pub options: Options,
+    pub coding: cold::MirrorCoding,
 }
 
 impl Mirror {
     /// A mirror that shows nothing yet. `geometry` has the volume's own identity.
-    pub fn new(azs: Azs, geometry: Geometry, upstream: Upstream, options: &Options) -> Result<Mirror, OpenError> {
+    pub fn new(
+        azs: Azs,
+        geometry: Geometry,
+        upstream: Upstream,
+        cold: ColdSetting,
+        options: &Options,
+    ) -> Result<Mirror, OpenError> {
         if azs.block() > geometry.block_size {
             let why = "its disk needs larger blocks than the volume has; name a disk with smaller logical blocks";
             let kind = azs.probes.iter().flatten().next().map_or("", |probe| probe.file_system);
@@ -89,10 +99,24 @@ impl Mirror {
             scrub: ScrubMark::default(),
             mounts: workers.mounts(),
             upstream: Some(upstream),
+            cold,
         };
         let (freed, gaps, options) = (FreedRanges::default(), Default::default(), options.clone());
         let (end, spans, shipped) = (Lsn::NONE, Vec::new(), Lsn::MAX);
-        Ok(Mirror { azs, workers, lock: None, shown, end, spans, shipped, freed, live: SlotSet::NONE, gaps, options })
+        Ok(Mirror {
+            azs,
+            workers,
+            lock: None,
+            shown,
+            end,
+            spans,
+            shipped,
+            freed,
+            live: SlotSet::NONE,
+            gaps,
+            options,
+            coding: cold::MirrorCoding::new(),
+        })
     }
 
     /// No slot has failed a call since it was taken.
@@ -184,7 +208,8 @@ impl Mirror {
             self.workers.each(away.iter().filter(|s| plans[s.index()].is_some()).collect(), move |slot, dir| {
                 let Some(plan) = &planned[slot.index()] else { return Ok(Vec::new()) };
                 plan.carry_out(dir)?;
-                let mut gaps = missing::missing(dir, &kept, end, &plan.superblock.geometry)?;
+                let mut gaps =
+                    missing::missing(dir, &kept, end, &plan.superblock.geometry, plan.is_coded.then_some(slot))?;
                 gaps.extend(plan.superblock.gaps.iter().map(|(_, gap)| *gap));
                 Ok(gaps)
             });
@@ -192,6 +217,7 @@ impl Mirror {
             self.gaps[slot.index()] =
                 Gaps::from(answers[slot.index()].iter().flatten().flatten().copied().collect::<Vec<_>>());
             self.live.insert(slot);
+            self.coding.pass.begin_again();
         }
         self.check_quorum(answers, survey.as_ref())
     }
@@ -210,10 +236,15 @@ impl Mirror {
             None => self.shipped,
         };
         let cuts = own.filter(has_left).map(own_end).into_iter().chain(own.map(trusted).filter(|at| *at < end));
-        let cut = cuts.min().map(|at| at.floor(format::FRAME));
+        // No fragment may lie above the redo point, or hold log that is dropped. The bucket has the rest of its stripe (K12).
+        let coded = own.filter(|own| own.cold.is_on());
+        let cuts = cuts.chain(coded.filter(|own| own.redo > self.shown.redo).map(|_| self.shown.redo));
+        let unit = |at: Lsn| if coded.is_some_and(|own| at < own.redo.floor(STRIPE)) { STRIPE } else { format::FRAME };
+        let cut = cuts.min().map(|at| at.floor(unit(at)));
         cut.into_iter().for_each(|from| gaps.add(Gap { from, to: end }));
         let gaps = gaps.as_slice().iter().map(|gap| (slot, *gap)).collect();
-        SlotPlan { cut, superblock: Superblock { slot, gaps, ..self.shown.clone() } }
+        let is_coded = own.is_some_and(|own| self.shown.cold.trusts(own.cold));
+        SlotPlan { cut, is_coded, superblock: Superblock { slot, gaps, ..self.shown.clone() } }
     }
 
     /// Fails unless four slots are live.
@@ -275,6 +306,12 @@ impl Mirror {
             self.gaps.iter_mut().for_each(|gaps| gaps.remove(Gap { from, to: Lsn::MAX }));
             return Ok(false);
         };
+        // A gap without log would keep its stripe from being coded.
+        self.gaps.iter_mut().for_each(|gaps| gaps.remove(Gap { from, to: begin }));
+        if self.fill_stripe(begin, log)? {
+            return Ok(true);
+        }
+        let is_coded = self.shown.cold.is_on();
         let asked = part.clone();
         let read = self.workers.each(self.live, move |_, dir| frames::read(dir, &asked, &geometry, true, true));
         let (mut copies, limits) = (read.map(|copy| copy?.ok()), [end; SLOTS]);
@@ -288,8 +325,11 @@ impl Mirror {
             return Err(log.calls.lost(&format!("with LSN {}", gap.from)).into());
         }
         let (repairs, number) = (verdict.repairs, self.shown.number);
-        self.on_live(move |slot, dir| frames::write(dir, &repairs[slot.index()], &geometry, number).map(drop))?;
+        self.on_live(move |slot, dir| {
+            frames::write(dir, &repairs[slot.index()], &geometry, number, is_coded).map(drop)
+        })?;
         self.gaps.iter_mut().for_each(|gaps| gaps.remove(Gap { from: begin, to: part.to }));
+        self.keep_up_with_coding(0)?;
         Ok(true)
     }
 
@@ -309,9 +349,11 @@ impl Mirror {
                 self.publish()?;
             }
             let (geometry, number) = (self.shown.geometry, self.shown.number);
-            self.on_live(move |_, dir| frames::write(dir, &pieces, &geometry, number).map(drop))?;
+            let is_coded = self.shown.cold.is_on();
+            self.on_live(move |_, dir| frames::write(dir, &pieces, &geometry, number, is_coded).map(drop))?;
             self.end = last;
             if let Some((lsn, outline)) = newest.filter(|(lsn, _)| *lsn > self.shown.manifest) {
+                let settled = bytes_in(self.shown.history.entries(), self.shown.redo, outline.manifest.redo);
                 (self.shown.manifest, self.shown.redo) = (lsn, outline.manifest.redo);
                 self.publish()?;
                 // Readers hold no log here, so that of the manifest before the last one stays for them.
@@ -319,6 +361,7 @@ impl Mirror {
                     self.punch()?;
                 }
                 self.freed = outline.manifest.freed;
+                self.keep_up_with_coding(settled)?;
             }
         }
         Ok(())
@@ -355,6 +398,8 @@ fn verify_groups(
 struct SlotPlan {
     /// The slot has log of another branch from here on.
     cut: Option<Lsn>,
+    /// Its fragments count.
+    is_coded: bool,
     superblock: Superblock,
 }
 
@@ -363,7 +408,7 @@ impl SlotPlan {
     fn carry_out(&self, dir: &dyn SlotDir) -> io::Result<()> {
         let pg_size = self.superblock.geometry.pg_size;
         for (file, cut) in dir.list()?.into_iter().filter_map(|file| Some((file, self.cut?))) {
-            let FileName::Segment(pg) = file else { continue };
+            let Some(pg) = file.pg() else { continue };
             match FileName::begin_of(pg, pg_size).filter(|begin| *begin < cut) {
                 None => dir.remove(file)?,
                 Some(begin) if cut - begin < pg_size => {

@@ -3,7 +3,7 @@
 
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::format::backup_note::BackupNote;
-use crate::engine::format::superblock::Geometry;
+use crate::engine::format::superblock::{ColdSetting, Geometry};
 use crate::engine::recovery::forks_kept;
 use crate::engine::recovery::recover::recover;
 use crate::engine::recovery::survey::Survey;
@@ -58,6 +58,7 @@ struct Local {
     followed: Option<u64>,
     /// The end of its log is known.
     is_recovered: bool,
+    cold: ColdSetting,
 }
 
 impl Target {
@@ -65,6 +66,14 @@ impl Target {
         let manifest = state.outline.as_ref().map(|outline| &outline.manifest);
         let (redo, freed) = manifest.map_or((Lsn::NONE, FreedRanges::default()), |m| (m.redo, m.freed.clone()));
         Target { history: state.history.clone(), named: (state.base, redo), freed, end: state.lsn }
+    }
+}
+
+impl StoredState {
+    /// The form of cold log for a new volume: that of the options, or else that of the volume which had this state.
+    pub fn cold(&self, options: &Options) -> ColdSetting {
+        let wanted = options.cold.or(self.outline.as_ref().map(|outline| outline.manifest.cold)).unwrap_or_default();
+        ColdSetting { present: wanted, wanted, changes: 0 }
     }
 }
 
@@ -92,7 +101,7 @@ impl Local {
             }
         };
         let followed = own.upstream.as_ref().filter(|_| own.is_standby()).map(|upstream| upstream.term);
-        Ok(Some(Local { geometry, state, followed, is_recovered: recovered.is_some() }))
+        Ok(Some(Local { geometry, state, followed, is_recovered: recovered.is_some(), cold: survey.cold() }))
     }
 }
 
@@ -120,7 +129,7 @@ impl Following {
             }
         };
         let upstream = Upstream { url: calls.0.own_url(), follows: true, trouble: None, term: log.line.term };
-        let mut mirror = Mirror::new(azs, geometry, upstream, &options)?;
+        let mut mirror = Mirror::new(azs, geometry, upstream, ColdSetting::default(), &options)?;
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
         let asked = Instant::now();
@@ -128,8 +137,16 @@ impl Following {
             Following { mirror, log, last: None, next: None, misses: 0, asked, claimed: None, dropped: None };
         // A writer may have come and gone before the locks were taken.
         match local.map(|_| Local::read(&following.mirror.azs, &options)).transpose()?.flatten() {
-            Some(local) => following.take_up(local)?,
-            None => following.jump(Lsn::NONE)?,
+            Some(local) => {
+                let change = options.cold.filter(|wanted| *wanted != local.cold.wanted);
+                following.mirror.shown.cold = change.map_or(local.cold, |wanted| local.cold.with(wanted));
+                following.take_up(local)?;
+            }
+            None => {
+                let state = StoredState::newest(&following.log)?;
+                following.mirror.shown.cold = state.cold(&options);
+                following.jump_to(&state, Lsn::NONE)?;
+            }
         }
         if following.mirror.azs.backup.note.is_some() {
             condition_files::clear(&following.mirror.azs)?;
@@ -200,10 +217,13 @@ impl Following {
 
     /// Goes to the bucket's newest state, without the states before it.
     fn jump(&mut self, common: Lsn) -> Outcome<()> {
-        let state = StoredState::newest(&self.log)?;
+        self.jump_to(&StoredState::newest(&self.log)?, common)
+    }
+
+    fn jump_to(&mut self, state: &StoredState, common: Lsn) -> Outcome<()> {
         self.last = None;
         self.mirror.set_term(self.log.line.term);
-        self.mirror.show(Target::of(&state), common, true, &self.log)?;
+        self.mirror.show(Target::of(state), common, true, &self.log)?;
         self.mirror.unhide()
     }
 

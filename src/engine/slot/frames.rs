@@ -10,7 +10,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::format::tail_file;
 use crate::engine::repair::copies::{GroupCopy, LogPart, RepairPiece, SlotCopy};
 use crate::engine::slot::read_around;
-use crate::engine::slot::reserve;
+use crate::engine::slot::reserve::{self, SpaceNeed};
 use crate::lsn::{Lsn, format};
 use bytes::Bytes;
 use std::hash::{BuildHasher, Hasher};
@@ -178,8 +178,14 @@ fn find_in_tail_files(
 /// written.
 ///
 /// The directory must have the superblock of `epoch`: a blank one in the slot's place is formatted by a rejoin first
-/// (C59, see the protocol page).
-pub fn write(dir: &dyn SlotDir, pieces: &[RepairPiece], geometry: &Geometry, epoch: u64) -> io::Result<u64> {
+/// (C59, see the protocol page). `is_coded_later`: a full disk lends the space from its reserve.
+pub fn write(
+    dir: &dyn SlotDir,
+    pieces: &[RepairPiece],
+    geometry: &Geometry,
+    epoch: u64,
+    is_coded_later: bool,
+) -> io::Result<u64> {
     let has_superblock = dir.list()?.contains(&FileName::Epoch(epoch));
     seeded_bug!(RepairBlank: has_superblock = true);
     if !has_superblock {
@@ -209,9 +215,15 @@ pub fn write(dir: &dyn SlotDir, pieces: &[RepairPiece], geometry: &Geometry, epo
     // log's.
     if let Some(last) = pieces.last().filter(|_| !runs.is_empty()) {
         reserve::refill_if_possible(dir, last.at)?;
+        if is_coded_later {
+            reserve::refill_for_swaps(dir)?;
+        }
     }
     for (name, offset, bytes) in &runs {
-        dir.allocate(*name, *offset, bytes.len() as u64)?;
+        match is_coded_later {
+            true => reserve::allocate_for(SpaceNeed::Upkeep, dir, *name, *offset, bytes.len() as u64)?,
+            false => dir.allocate(*name, *offset, bytes.len() as u64)?,
+        }
     }
     for file in runs.chunk_by(|a, b| a.0 == b.0) {
         let writes: Vec<(u64, &[u8])> = file.iter().map(|(_, offset, bytes)| (*offset, *bytes)).collect();

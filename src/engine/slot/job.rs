@@ -10,22 +10,23 @@ use crate::engine::format::superblock::{Geometry, Superblock};
 use crate::engine::quorum::cursors::RejoinRead;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::repair::copies::{LogPart, RepairPiece, SlotCopy};
+use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::frames;
 use crate::engine::slot::merge::merge_tail_files;
 use crate::engine::slot::punch::free;
 use crate::engine::slot::rejoin::{Rejoined, rejoin};
-use crate::engine::slot::reserve;
+use crate::engine::slot::reserve::{self, SpaceNeed};
 use crate::engine::slot::superblock_io::{check_superblock, claim_of, next_version, remove_old_epochs};
 use crate::health::Gap;
-use crate::lsn::Lsn;
+use crate::lsn::{Lsn, Slot};
 use std::io;
 use uuid::Uuid;
 
 /// A task for a slot's worker.
 pub enum Job {
-    /// Allocates space for the addresses, and creates segments where they are missing. `urgent`: for log that makes room,
-    /// which a full disk gives up its reserve for.
-    Allocate { from: Lsn, to: Lsn, urgent: bool, pg_size: u64, epoch: u64 },
+    /// Allocates space for the addresses, and creates segments where they are missing. A full disk gives up its reserve for
+    /// log that makes room. `cold_size`: the bytes that the reserve should have for fragments.
+    Allocate { from: Lsn, to: Lsn, need: SpaceNeed, cold_size: u64, pg_size: u64, epoch: u64 },
     /// Gives back the space of these addresses, which lie ahead of a log that is shut.
     GiveBack { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },
     /// Writes zeros over allocated space, durably.
@@ -47,7 +48,11 @@ pub enum Job {
     /// Reports which groups of a part verify. With `keep` their bytes are returned, too; with `flush` they are durable.
     ReadPart { part: LogPart, geometry: Geometry, keep: bool, flush: bool },
     /// Writes the groups that do not verify on the slot.
-    Repair { pieces: Vec<RepairPiece>, geometry: Geometry, epoch: u64 },
+    Repair { pieces: Vec<RepairPiece>, geometry: Geometry, epoch: u64, is_coded_later: bool },
+    /// This slot's part in the repair of a stripe that has fragments.
+    Stripe(Slot, StripeJob),
+    /// This slot's part in changing the form of cold log.
+    Coding(Slot, StripeJob),
     /// Punches the freed ranges `runs`, and removes segments that lie whole in `all`, the ranges freed so far.
     Punch { runs: Vec<LogRange>, all: Vec<LogRange>, geometry: Geometry, epoch: u64 },
     /// Checks both copies of this epoch's superblock, and the claim, and repairs them.
@@ -70,10 +75,11 @@ pub enum JobKind {
     Repair,
     CheckSuperblock,
     Punch,
+    Coding,
 }
 
 impl JobKind {
-    pub const COUNT: usize = 13;
+    pub const COUNT: usize = 14;
 }
 
 impl Job {
@@ -90,6 +96,9 @@ impl Job {
             Job::RemoveOldEpochs { .. } => JobKind::RemoveOldEpochs,
             Job::ReadPart { .. } => JobKind::ReadPart,
             Job::Repair { .. } => JobKind::Repair,
+            Job::Stripe(_, job) if job.writes() => JobKind::Repair,
+            Job::Stripe(..) => JobKind::ReadPart,
+            Job::Coding(..) => JobKind::Coding,
             Job::CheckSuperblock(_) => JobKind::CheckSuperblock,
             Job::Punch { .. } => JobKind::Punch,
         }
@@ -117,6 +126,8 @@ pub enum JobOutput {
     /// Whether something had to be repaired.
     SuperblockChecked(bool),
     Punched,
+    Stripe(StripeAnswer),
+    Coding(StripeAnswer),
 }
 
 /// The next protection group's file is created when allocation comes this close to it, because creating a file takes
@@ -142,8 +153,8 @@ pub fn run_by(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io
 
 fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io::Result<JobOutput> {
     Ok(match job {
-        Job::Allocate { from, to, urgent, pg_size, epoch } => {
-            allocate(dir, (from, to), urgent, pg_size, epoch)?;
+        Job::Allocate { from, to, need, cold_size, pg_size, epoch } => {
+            allocate(dir, (from, to), need, cold_size, pg_size, epoch)?;
             JobOutput::Allocated(to)
         }
         Job::GiveBack { from, to, pg_size, epoch } => {
@@ -181,7 +192,11 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             };
             JobOutput::PartRead(part.from, copy)
         }
-        Job::Repair { pieces, geometry, epoch } => JobOutput::Repaired(frames::write(dir, &pieces, &geometry, epoch)?),
+        Job::Repair { pieces, geometry, epoch, is_coded_later } => {
+            JobOutput::Repaired(frames::write(dir, &pieces, &geometry, epoch, is_coded_later)?)
+        }
+        Job::Stripe(slot, job) => JobOutput::Stripe(job.run(slot, dir)?),
+        Job::Coding(slot, job) => JobOutput::Coding(job.run(slot, dir)?),
         Job::CheckSuperblock(superblock) => JobOutput::SuperblockChecked(check_superblock(dir, *superblock)?),
         Job::Punch { runs, all, geometry, epoch } => {
             free(dir, &runs, &all, &geometry, epoch)?;
@@ -190,16 +205,25 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
     })
 }
 
-fn allocate(dir: &dyn SlotDir, (from, to): (Lsn, Lsn), urgent: bool, pg_size: u64, epoch: u64) -> io::Result<()> {
+fn allocate(
+    dir: &dyn SlotDir,
+    (from, to): (Lsn, Lsn),
+    need: SpaceNeed,
+    cold_size: u64,
+    pg_size: u64,
+    epoch: u64,
+) -> io::Result<()> {
     let names = dir.list()?;
     // A blank directory in the slot's place must be formatted by a rejoin before it gets a segment.
     if !names.contains(&FileName::Epoch(epoch)) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
     let parts = in_segments(from, to, pg_size);
-    reserve::allocate_beside(dir, from, urgent, || {
-        parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len))
-    })?;
+    let call = || parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len));
+    match cold_size {
+        0 => reserve::allocate_beside(dir, from, need > SpaceNeed::Commit, call)?,
+        _ => reserve::allocate_beside_fragments(dir, from, need, cold_size, call)?,
+    }
     let next = FileName::segment_of(to + CREATE_AHEAD, pg_size).0;
     if next > FileName::segment_of(Lsn(to.0 - 1), pg_size).0 && !names.contains(&next) {
         match dir.create_new(next) {

@@ -91,7 +91,7 @@ pub fn merge_tail_files(
         dir.remove(tail)?;
     }
     let has_possible_gap = |name: &FileName| match name {
-        FileName::Segment(pg) => {
+        FileName::Segment(pg) | FileName::Cold(pg) => {
             let begin = FileName::begin_of(*pg, geometry.pg_size);
             begin.is_some_and(|at| possible_gaps.iter().any(|gap| gap.from < at + geometry.pg_size && at < gap.to))
         }

@@ -8,9 +8,10 @@ use crate::engine::format::group;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::quorum::gaps::Gaps;
+use crate::engine::slot::cold::places::coded_ranges;
 use crate::engine::slot::read_around::read_or_empty;
 use crate::health::Gap;
-use crate::lsn::{Lsn, format};
+use crate::lsn::{Lsn, Slot, format};
 use std::io;
 
 /// Holes of a slot that are looked at. A directory that was copied by a tool that leaves zeros out may have millions.
@@ -24,10 +25,34 @@ const ZEROED_MAX: u64 = 2 * (format::EXTENT + format::LAL) / format::FRAME;
 const SEGMENTS_MAX: usize = 16;
 /// Bytes that are read at a time while groups are verified. A longer group is read again with the rest of its frame.
 const PIECE: u64 = 64 << 10;
+/// How often the files are looked at, because a running writer has swapped a stripe meanwhile.
+const TRIES: usize = 8;
 
 /// The gaps of the slot in `kept`, the parts of the log that hold something, below `end`. The rest of the log up to `end`
-/// may still be damaged: that is for the scrub to find.
-pub fn missing(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &Geometry) -> io::Result<Vec<Gap>> {
+/// may still be damaged: that is for the scrub to find. `coded` is the slot's number if its fragments count (K9).
+pub fn missing(
+    dir: &dyn SlotDir,
+    kept: &[EpochEntry],
+    end: Lsn,
+    geometry: &Geometry,
+    coded: Option<Slot>,
+) -> io::Result<Vec<Gap>> {
+    let Some(slot) = coded else { return missing_copies(dir, kept, end, geometry) };
+    let mut coded = coded_ranges(dir, slot, end, geometry)?;
+    let mut tries = 1..TRIES;
+    loop {
+        let gaps = missing_copies(dir, &coded.outside(kept), end, geometry)?;
+        if gaps.is_empty() || tries.next().is_none() {
+            return Ok(gaps);
+        }
+        let before = std::mem::replace(&mut coded, coded_ranges(dir, slot, end, geometry)?);
+        if before == coded {
+            return Ok(gaps);
+        }
+    }
+}
+
+fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &Geometry) -> io::Result<Vec<Gap>> {
     let parts = entries_by_segment(kept, end, geometry.pg_size);
     let mut names = dir.list()?;
     names.sort_unstable();

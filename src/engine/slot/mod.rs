@@ -7,6 +7,7 @@
 //! | `placement`, `new_place`, `left_over`, `locks`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
 //! | `writer_disk`, `real`, `uring`, `submit_queue`, `shared_flush`, `workers`, `in_memory` | the writer's way to the slots: log writes, and jobs for the workers |
 //! | `job` | the jobs; `rejoin`, `merge`, `punch` and `frames` (repair) do the longer ones |
+//! | `cold` | fragments in place of copies: the jobs for a stripe, and their order |
 //! | `reserve` | space that a full disk gives back to an open |
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
 //! | `testimony`, `set_aside` | what a slot witnesses of the volume's history; making room for another one |
@@ -14,6 +15,7 @@
 pub(crate) mod az_files;
 pub(crate) mod backup_files;
 pub(crate) mod blank;
+pub(crate) mod cold;
 pub(crate) mod condition_files;
 pub(crate) mod earlier_writes;
 pub(crate) mod fork_places;

@@ -2,10 +2,13 @@
 //!
 //! The files in a slot's directory, and the lock files in an AZ's, are left to other modules.
 
+use crate::cold::ColdHealth;
 use crate::engine::disk::file_system::{self, DirectIo, file_system};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner;
+use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock;
+use crate::engine::format::superblock::ColdSetting;
 use crate::engine::slot::backup_files::BackupFiles;
 use crate::engine::slot::left_over;
 use crate::error::OpenError;
@@ -375,6 +378,22 @@ pub(crate) fn device_bytes(slot: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let files = fs::read_dir(slot).into_iter().flatten().flatten();
     files.filter_map(|f| f.metadata().ok()).map(|m| m.blocks() * 512).sum()
+}
+
+/// The space that the files of these slots take, by their kind.
+pub(crate) fn cold_health(slots: impl IntoIterator<Item = PathBuf>, setting: ColdSetting) -> ColdHealth {
+    use std::os::unix::fs::MetadataExt;
+    let mut health = ColdHealth { wanted: setting.wanted, present: setting.present, ..ColdHealth::default() };
+    for file in slots.into_iter().flat_map(fs::read_dir).flatten().flatten() {
+        let sum = match file.file_name().to_str().and_then(FileName::parse) {
+            Some(FileName::Segment(_) | FileName::Tail(_)) => &mut health.copy_bytes,
+            Some(FileName::Cold(_)) => &mut health.fragment_bytes,
+            Some(FileName::Reserve) => &mut health.reserve_bytes,
+            _ => continue,
+        };
+        *sum += file.metadata().map_or(0, |found| found.blocks() * 512);
+    }
+    health
 }
 
 /// Makes an error about the whole volume name the directory that the user gave, and not an AZ that was derived from it.

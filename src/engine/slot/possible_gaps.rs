@@ -128,6 +128,7 @@ mod tests {
     fn superblock(slot: u8) -> Superblock {
         let id = uuid::Uuid::from_u128(1);
         Superblock {
+            cold: Default::default(),
             upstream: None,
             format: format::VERSION,
             geometry: Geometry {

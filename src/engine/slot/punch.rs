@@ -1,9 +1,10 @@
-//! Gives the space of freed ranges back to the file system: punches holes into segments, and removes those that are
-//! freed whole.
+//! Gives the space of freed ranges back to the file system: punches holes into segments and files of fragments, and
+//! removes those that are freed whole.
 
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{Geometry, Superblock};
 use crate::engine::slot::superblock_io::read_super;
 use crate::lsn::format;
@@ -29,13 +30,14 @@ pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &G
     let due = runs.iter().map(|r| r.to - r.from).sum::<u64>();
     let piece = (due / PUNCH_PART).clamp(PUNCH, format::EXTENT).next_multiple_of(PUNCH);
     for name in names {
-        let FileName::Segment(pg) = name else { continue };
+        let Some(pg) = name.pg() else { continue };
         let Some(begin) = FileName::begin_of(pg, geometry.pg_size) else { continue };
         let end = begin + geometry.pg_size;
         let mut within = runs.iter().filter(|r| r.from < end && begin < r.to).peekable();
         let is_freed_whole = within.peek().is_some() && all.iter().any(|r| r.from <= begin && end <= r.to);
         for run in within {
-            let (from, to) = (run.from.max(begin), run.to.min(end));
+            let run = if let FileName::Cold(_) = name { whole_stripes(*run, all) } else { *run };
+            let [from, to] = [run.from, run.to].map(|at| at.clamp(begin, end));
             // A segment that will be removed is punched as well, because a reader that has it open would keep its
             // space.
             punch(dir, name, from - begin, to - begin, piece)?;
@@ -45,6 +47,15 @@ pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &G
         }
     }
     Ok(())
+}
+
+/// The stripes that `run` touches, and that lie whole in one of `all`. Only their fragments are punched (K11).
+fn whole_stripes(run: LogRange, all: &[LogRange]) -> LogRange {
+    let around = all.iter().find(|around| around.from <= run.from && run.to <= around.to).unwrap_or(&run);
+    LogRange {
+        from: run.from.floor(STRIPE).max(around.from.ceil(STRIPE)),
+        to: run.to.ceil(STRIPE).min(around.to.floor(STRIPE)),
+    }
 }
 
 /// Punches the bytes `from` to `to` of a file, at most `piece` bytes in a call.

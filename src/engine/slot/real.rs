@@ -4,6 +4,7 @@
 use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
 use crate::engine::disk::watch::DirectoryWatch;
 use crate::engine::disk::work_end::WorkEnd;
+use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job::Job;
 use crate::engine::slot::workers::{Workers, write_blocking};
@@ -106,7 +107,7 @@ impl WriterDisk for RealDisk {
         self.watch.read_events();
     }
 
-    fn lost(&mut self, needs: &dyn Fn(u64) -> bool) -> SlotSet {
+    fn lost(&mut self, needs: &dyn Fn(FileName) -> bool) -> SlotSet {
         self.watch.take_lost(needs)
     }
 

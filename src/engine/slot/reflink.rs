@@ -40,7 +40,8 @@ pub fn first_superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblo
     }
 }
 
-/// Clones the segments in directory `from` into `to`, up to the end of the frame that holds `end`, durably.
+/// Clones the segments and fragments in directory `from` into `to`, up to the end of the frame that holds `end`, durably.
+/// The slot must not swap meanwhile.
 ///
 /// False if that is not possible: the file system has no reflinks, the directories lie on two file systems, or `from`
 /// has no superblock of `epoch`, because another directory is in the slot's place.
@@ -51,7 +52,7 @@ pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> i
     let (end, directory) = (end.ceil(format::FRAME), File::open(to)?);
     for entry in std::fs::read_dir(from)? {
         let name = entry?.file_name();
-        let Some(FileName::Segment(pg)) = name.to_str().and_then(FileName::parse) else { continue };
+        let Some(pg) = name.to_str().and_then(FileName::parse).and_then(FileName::pg) else { continue };
         // A segment above the end is allocated and holds no log yet.
         let Some(begin) = FileName::begin_of(pg, pg_size).filter(|begin| *begin < end) else { continue };
         let source = match File::open(from.join(&name)) {

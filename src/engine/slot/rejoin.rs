@@ -12,6 +12,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::mounts::SlotMount;
 use crate::engine::quorum::vote::Join;
 use crate::engine::slot::blank::{check_site, refused};
+use crate::engine::slot::cold::places::coded_ranges;
 use crate::engine::slot::read_around::read_or_empty;
 use crate::engine::slot::superblock_io::{read_super, write_super};
 use crate::engine::slot::{missing, possible_gaps, testimony};
@@ -74,7 +75,8 @@ pub fn rejoin(
     let mut lacks = possible_gaps::of_slot(own.as_ref(), superblock.slot, &superblock.history, read.from, stale);
     // Files may have vanished while this writer did not write to the slot.
     if stale || own.as_ref().is_some_and(|own| own.number < number) {
-        lacks.extend(missing::missing(dir, kept, read.from, &geometry)?);
+        let coded = own.as_ref().filter(|own| superblock.cold.trusts(own.cold)).map(|own| own.slot);
+        lacks.extend(missing::missing(dir, kept, read.from, &geometry, coded)?);
     }
     match own {
         Some(own) => {
@@ -141,13 +143,19 @@ fn may_be_formatted(dir: &dyn SlotDir, names: &[FileName], superblock: &Superblo
     if has_own_tail {
         return true;
     }
+    // The checksum of a fragment's header covers the volume and the slot.
+    if names.iter().any(|name| matches!(name, FileName::Cold(_)))
+        && coded_ranges(dir, superblock.slot, end, geometry).is_ok_and(|coded| !coded.ranges().is_empty())
+    {
+        return true;
+    }
     // Groups of forgotten epochs are of no use any more.
     let oldest = superblock.history.entries()[0].epoch;
     let is_dead = |at: Lsn, bytes: Option<Arc<Vec<u8>>>| {
         let header = group::decode_header(bytes.as_deref().map_or(&[], Vec::as_slice), at, geometry.seed());
         is_zero(bytes) || header.is_ok_and(|h| h.epoch < oldest)
     };
-    let mut is_empty = tails().next().is_none();
+    let mut is_empty = !names.iter().any(|name| matches!(name, FileName::Tail(_) | FileName::Cold(_)));
     for (at, epoch) in frames_back(&superblock.history, end).take(PROBES) {
         let bytes = block(at);
         if group::decode_header(bytes.as_deref().map_or(&[], Vec::as_slice), at, geometry.seed())

@@ -6,13 +6,23 @@
 //! | the next 128 KiB | also tail files, and merging them; they get all if the open would fail otherwise |
 //! | the rest, up to 2 MiB | also log that frees pages, relocates them, or is a checkpoint |
 //!
+//! A volume with fragments has up to 25 MiB more, because it must write copies before it can free fragments:
+//!
+//! | part | for |
+//! |---|---|
+//! | 5 MiB | the fragment of a swap |
+//! | 12 MiB | also checkpoints, and the live pages of a stripe beside a stripe that is not full yet |
+//! | 8 MiB | also log that frees pages, and the copies of a stripe that repair writes |
+//!
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
 
 use crate::engine::disk::{SPACE_LEAST, SlotDir};
 use crate::engine::format::file_name::FileName;
+use crate::engine::format::stripe::STRIPE;
 use crate::lsn::Lsn;
 use std::io;
+use std::ops::Range;
 
 /// The part that the log never gets.
 const FIRST: u64 = 256 << 10;
@@ -20,6 +30,62 @@ const FIRST: u64 = 256 << 10;
 const REST_MAX: u64 = 2 << 20;
 /// The bytes that are given up at a time.
 const STEP: u64 = 64 << 10;
+
+/// Where the parts of a volume with fragments begin, and their bytes.
+const COLD_AT: u64 = FIRST + REST_MAX;
+const FOR_SWAPS: u64 = 5 << 20;
+const FOR_RECLAIMING: u64 = 12 << 20;
+pub const COLD_MAX: u64 = FOR_SWAPS + FOR_RECLAIMING + (8 << 20);
+const COLD_STEP: u64 = 1 << 20;
+
+/// What space is needed for. A later one gets more of the reserve.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum SpaceNeed {
+    Commit,
+    /// Log that frees pages; or a repair.
+    Upkeep,
+    /// Relocated pages and checkpoints.
+    Reclaim,
+    Swap,
+}
+
+/// The size of the parts for fragments beside so many bytes of log.
+pub fn cold_size(log_bytes: u64) -> u64 {
+    if log_bytes < STRIPE / 2 { 0 } else { (FOR_SWAPS + log_bytes / 2).min(COLD_MAX) / COLD_STEP * COLD_STEP }
+}
+
+/// Makes a call. While the disk is full it gives up the parts for fragments that are there for `need`, step by step.
+fn with_cold_parts(dir: &dyn SlotDir, need: SpaceNeed, call: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    give_up_in_steps(dir, COLD_AT + kept_from(need)..COLD_AT + COLD_MAX, COLD_STEP, call)
+}
+
+/// The bytes of the parts for fragments that a need does not get.
+fn kept_from(need: SpaceNeed) -> u64 {
+    match need {
+        SpaceNeed::Commit => COLD_MAX,
+        SpaceNeed::Upkeep => FOR_SWAPS + FOR_RECLAIMING,
+        SpaceNeed::Reclaim => FOR_SWAPS,
+        SpaceNeed::Swap => 0,
+    }
+}
+
+/// Allocates a range of a file in a volume with fragments.
+pub fn allocate_for(need: SpaceNeed, dir: &dyn SlotDir, name: FileName, offset: u64, len: u64) -> io::Result<()> {
+    with_cold_parts(dir, need, || allocate_in_steps(dir, name, offset..offset + len))
+}
+
+/// Allocates as much as the disk allows of the part for swaps.
+pub fn refill_for_swaps(dir: &dyn SlotDir) -> io::Result<()> {
+    unless_full(allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + FOR_SWAPS))
+}
+
+/// The volume has no fragments any more.
+pub fn give_up_cold_parts(dir: &dyn SlotDir) -> io::Result<()> {
+    match dir.punch(FileName::Reserve, COLD_AT, COLD_MAX) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => unless_full(other),
+    }
+}
 
 /// The size of the reserve beside a log that ends at `tail`: a young volume has little to relocate.
 fn full_size(tail: Lsn) -> u64 {
@@ -43,10 +109,20 @@ pub fn with_reserve_of_tails<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result
 /// Makes a call. While the disk is full it gives up one more step of the reserve, down to `kept` bytes, and repeats the
 /// call.
 fn with_all_above<T>(dir: &dyn SlotDir, kept: u64, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
-    let (mut result, mut end) = (call(), FIRST + REST_MAX);
-    while end > kept && result.as_ref().is_err_and(is_out_of_space) {
-        end -= STEP;
-        match dir.punch(FileName::Reserve, end, STEP) {
+    give_up_in_steps(dir, kept..FIRST + REST_MAX, STEP, call)
+}
+
+fn give_up_in_steps<T>(
+    dir: &dyn SlotDir,
+    part: Range<u64>,
+    step: u64,
+    call: impl Fn() -> io::Result<T>,
+) -> io::Result<T> {
+    let mut result = call();
+    let mut end = part.end;
+    while end > part.start && result.as_ref().is_err_and(is_out_of_space) {
+        end -= step;
+        match dir.punch(FileName::Reserve, end, step) {
             Ok(()) => result = call(),
             Err(e) if e.kind() == io::ErrorKind::NotFound => break,
             // Some file systems need space to punch a hole.
@@ -78,19 +154,46 @@ pub fn allocate_beside(
     call()
 }
 
+/// The same in a volume with fragments, whose parts for them should have `cold_size` bytes. Those that the log does not
+/// get are allocated first, so that space which is freed goes to them.
+pub fn allocate_beside_fragments(
+    dir: &dyn SlotDir,
+    tail: Lsn,
+    need: SpaceNeed,
+    cold_size: u64,
+    call: impl Fn() -> io::Result<()>,
+) -> io::Result<()> {
+    let beside_kept = || {
+        allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + cold_size.min(kept_from(need)))?;
+        call()
+    };
+    if need == SpaceNeed::Commit {
+        return allocate_beside(dir, tail, false, beside_kept);
+    }
+    match with_cold_parts(dir, need, || unless_full(refill_first(dir)).and_then(|()| beside_kept())) {
+        Err(e) if is_out_of_space(&e) => allocate_beside(dir, tail, true, call),
+        other => other,
+    }
+}
+
 /// Allocates as much as the disk allows of the reserve beside a log that ends at `tail`.
 pub fn refill_if_possible(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
     unless_full(refill(dir, tail))
 }
 
 fn refill(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
-    if dir.allocate(FileName::Reserve, 0, full_size(tail)).is_ok() {
+    allocate_in_steps(dir, FileName::Reserve, 0..full_size(tail))
+}
+
+fn allocate_in_steps(dir: &dyn SlotDir, name: FileName, range: Range<u64>) -> io::Result<()> {
+    if dir.allocate(name, range.start, range.end - range.start).is_ok() {
         return Ok(());
     }
     // A disk that is nearly full refuses large steps.
-    (0..full_size(tail))
+    range
+        .clone()
         .step_by(SPACE_LEAST as usize)
-        .try_for_each(|at| dir.allocate(FileName::Reserve, at, SPACE_LEAST))
+        .try_for_each(|at| dir.allocate(name, at, SPACE_LEAST.min(range.end - at)))
 }
 
 /// Allocates the first part of the reserve. That the file is there proves nothing: a full disk leaves it short.

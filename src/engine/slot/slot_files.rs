@@ -16,7 +16,7 @@ pub struct SlotFiles {
     pub claim: u64,
     /// Epochs of the tail files.
     pub tails: Vec<u64>,
-    /// Protection groups of the segments.
+    /// Protection groups of the segments, and of the files of fragments.
     pub segments: Vec<u64>,
     /// Why a superblock was passed over.
     pub fault: Option<SuperFault>,
@@ -45,7 +45,7 @@ pub fn read_files(dir: &dyn SlotDir) -> io::Result<SlotFiles> {
         match name {
             FileName::Claim(n) => files.claim = files.claim.max(n),
             FileName::Tail(n) => files.tails.push(n),
-            FileName::Segment(pg) => files.segments.push(pg),
+            FileName::Segment(pg) | FileName::Cold(pg) => files.segments.push(pg),
             FileName::Reserve => (),
             FileName::Epoch(n) => {
                 files.claim = files.claim.max(n);

@@ -8,8 +8,9 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock, SuperblockCopies};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::Join;
+use crate::engine::slot::cold::places;
 use crate::engine::slot::read_around::read_whole;
-use crate::engine::slot::testimony;
+use crate::engine::slot::{reserve, testimony};
 use std::io;
 use uuid::Uuid;
 
@@ -39,7 +40,19 @@ pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, whole: bool) -> i
     let own = Superblock::newest_of(copies)
         .map_err(|_| io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"))?;
     let join = if whole { Join::Full } else { own.join };
-    write_super(dir, &Superblock { join, incarnation: own.incarnation, ..superblock })
+    let superblock = Superblock { join, incarnation: own.incarnation, ..superblock };
+    write_super(dir, &superblock)?;
+    if own.cold.present != superblock.cold.present { after_change_of_code(dir, &superblock) } else { Ok(()) }
+}
+
+/// Removes the superblocks by which earlier releases would go (I65), and what a volume without fragments does not need.
+pub fn after_change_of_code(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
+    reserve::with_reserve(dir, || remove_old_epochs_for_good(dir, superblock.number))?;
+    if !superblock.cold.is_on() && highest_claim(dir)? == superblock.number {
+        places::remove_empty_files(dir, superblock.geometry.pg_size)?;
+        reserve::give_up_cold_parts(dir)?;
+    }
+    Ok(())
 }
 
 /// Repairs a live slot's superblock and claim. True if one of them was missing or damaged.

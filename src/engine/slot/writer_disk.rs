@@ -4,6 +4,7 @@
 
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::disk::work_end::WorkEnd;
+use crate::engine::format::file_name::FileName;
 use crate::engine::log::ring::Frame;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job;
@@ -50,7 +51,7 @@ pub(crate) trait WriterDisk: Send {
     fn read_events(&mut self) {}
     /// Slots whose directory was removed or replaced since the last call, or one of their segments that `needs`
     /// accepts.
-    fn lost(&mut self, _needs: &dyn Fn(u64) -> bool) -> SlotSet {
+    fn lost(&mut self, _needs: &dyn Fn(FileName) -> bool) -> SlotSet {
         SlotSet::NONE
     }
     /// Watches the directory of a slot that has rejoined.

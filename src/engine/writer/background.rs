@@ -52,13 +52,14 @@ impl Writer {
                 engine.want_fence_check();
             }
             engine.tick(now);
-            self.reads.pages.reader.set_read_last(engine.read_last());
+            self.reads.pages.reader.source.set_read_last(engine.read_last());
             (engine.next_tick(), engine.is_busy())
         };
         self.replication.notify(self);
         let told = self.replication.deliver_events(self);
         let views = self.view_limits.enforce(self, now);
-        if self.checkpointer.is_due(self) {
+        let is_for_coding = self.replicator().needs_checkpoint_to_code();
+        if is_for_coding || self.checkpointer.is_due(self) {
             self.checkpointer.begin(self);
         }
         let rekeys = self.keys.step(self);
@@ -73,6 +74,7 @@ impl Writer {
         // Commits that no thread waits for are left to this one, so it runs often while commits are made.
         due.push(self.appender.append_idle_filler(self, now).map(|d| d.min(SOON)));
         due.push(reclaim);
+        due.push(self.coding_due_in(now));
         due.push(views);
         due.push(self.backup.turn(self, now));
         due.push(checkpoint.then_some(CHECKPOINT));

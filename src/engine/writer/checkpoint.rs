@@ -419,6 +419,7 @@ impl Checkpoint {
             age_us: self.age_us,
             rewound: self.rewound,
             past,
+            cold: w.replicator().cold().wanted,
         };
         let ring = w.vault().ring();
         let keyring = ring.as_ref().map(|ring| ring.encode(w.replication.kept_from()));
@@ -526,7 +527,7 @@ fn append(w: &Writer, records: Vec<(RecordFields, Bytes)>) -> Result<Option<(Vec
             Ok(None)
         }
         Err(AppendError::Space(end)) => {
-            w.replication.lock(w).want_space(end, true, w.clock.now());
+            w.replication.lock(w).want_space_to_reclaim(end, true, w.clock.now());
             Ok(None)
         }
         Err(AppendError::Wrong(e)) => Err(e),

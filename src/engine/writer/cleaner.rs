@@ -16,6 +16,7 @@ use crate::engine::cleaner::choice::{
 };
 use crate::engine::cleaner::liveness::{self, ExtentUsage, Liveness, LivenessSum};
 use crate::engine::cleaner::queue::CleanedQueue;
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::WriteError;
@@ -145,6 +146,11 @@ pub struct CleanerState {
     pub relocated_bytes: u64,
     /// Log that was freed since the volume was opened.
     pub freed_bytes: u64,
+}
+
+/// The unit of cleaning on full disks. Fragments are freed only with their whole stripe.
+fn narrow_unit(w: &Writer) -> u64 {
+    if w.replicator().coded_below().is_none() { format::FRAME } else { STRIPE }
 }
 
 /// The result of a step.
@@ -319,13 +325,17 @@ impl Cleaner {
     fn step(&self, w: &Writer, r: &mut CleanerState) -> Result<CleanerStep, WriteError> {
         // In this order, so that all deaths below the progress are counted when nothing is found.
         let progress = self.progress(w);
-        self.count_recently_dead(w, r);
+        self.count_recently_dead(w, r, narrow_unit(w));
         let spared = r.spared.filter(|_| !r.requested && r.reseal_below.is_none()).unwrap_or(Lsn::MAX);
         if let Some(extent) = r.extent.take().filter(|extent| extent.run.to <= spared) {
             return self.clean(w, r, extent);
         }
         let narrow = w.clock.now() < r.narrow_until || w.replication.lock(w).is_short_of_space();
-        let unit = if narrow { format::FRAME } else { self.unit(w, r) };
+        // Relocated pages are full copies, so the room that coding makes is needed first.
+        if narrow && w.coding_makes_room() {
+            return Ok(CleanerStep::Wait);
+        }
+        let unit = if narrow { narrow_unit(w) } else { self.unit(w, r) };
         let idle = r.idle_at.is_some_and(|at| progress < at + unit / IDLE);
         if idle && !r.requested && r.queue.waiting().next().is_none() {
             return Ok(CleanerStep::Idle);
@@ -379,6 +389,8 @@ impl Cleaner {
         };
         r.put_off = pressure.may_put_off() && self.can_wait(w, r);
         let freed = w.replication.freed(w);
+        let stays_in_copies = !w.replicator().codes_new_log();
+        let costly_below = if stays_in_copies && !narrow { w.replicator().coded_below() } else { Lsn::NONE };
         let facts = CleanerFacts {
             pressure,
             put_off: r.put_off,
@@ -389,6 +401,7 @@ impl Cleaner {
             requested_below: r.requested_below,
             spared,
             held_from,
+            costly_below,
             old: self.next_old(w, r, &kept, unit),
             is_throttled: self.throttle.is_on(),
             waiting: r.queue.waiting().count() as u64,
@@ -398,7 +411,7 @@ impl Cleaner {
             redo_lags: redo < r.redo_wanted && r.checkpoint_turns > 0,
         };
         let job = choice::choose(&facts);
-        Ok(Self::begin_job(w, r, job, &kept, progress))
+        Ok(Self::begin_job(w, r, job, &kept, progress, narrow))
     }
 
     /// Notes the chosen job in the state, for the next steps.
@@ -408,10 +421,11 @@ impl Cleaner {
         job: CleanerJob,
         kept: &[EpochEntry],
         progress: u64,
+        narrow: bool,
     ) -> CleanerStep {
         match job {
             CleanerJob::Reseal(run) => {
-                r.extent = Some(ExtentCleaner::new(run, 0, kept, w.geometry.block()));
+                r.extent = Some(ExtentCleaner::new(run, 0, kept, w.geometry.block(), narrow));
                 CleanerStep::More
             }
             CleanerJob::Clean { run, dead } => {
@@ -419,7 +433,7 @@ impl Cleaner {
                     r.queue.add_cleaned(run, w.front.tail());
                     return CleanerStep::More;
                 });
-                r.extent = Some(ExtentCleaner::new(run, dead, kept, w.geometry.block()));
+                r.extent = Some(ExtentCleaner::new(run, dead, kept, w.geometry.block(), narrow));
                 CleanerStep::More
             }
             CleanerJob::Sample => CleanerStep::More,
@@ -452,10 +466,10 @@ impl Cleaner {
     }
 
     /// Counts images that commits replaced or freed since the last step.
-    fn count_recently_dead(&self, w: &Writer, r: &mut CleanerState) {
+    fn count_recently_dead(&self, w: &Writer, r: &mut CleanerState, narrow_unit: u64) {
         for image in self.recently_dead.take() {
             // In the unit of cleaning, and in the frame, because a full volume is cleaned frame by frame.
-            let (extent, frame) = (image.floor(self.unit(w, r)), image.floor(format::FRAME));
+            let (extent, frame) = (image.floor(self.unit(w, r)), image.floor(narrow_unit));
             r.liveness.died(extent, u64::from(w.geometry.page_size));
             if frame != extent {
                 r.liveness.died(frame, u64::from(w.geometry.page_size));
@@ -560,6 +574,9 @@ impl Cleaner {
 
     /// Requested space may still be reclaimed.
     pub fn may_reclaim(&self, w: &Writer) -> bool {
+        if w.coding_makes_room() {
+            return true;
+        }
         let owed = w.replication.lock(w).has_ranges_to_punch();
         let r = self.state.lock();
         w.options.reclaim && (owed || !r.stuck && (r.requested || r.extent.is_some()))

@@ -21,6 +21,9 @@ const MARKS_MAX: Duration = Duration::from_secs(1);
 /// How long a close waits for space for its checkpoint while nothing is under way that could make some.
 const STARVED_MAX: Duration = Duration::from_secs(2);
 
+/// How long a close codes cold log.
+const CODING_MAX: Duration = Duration::from_secs(1);
+
 /// A close under way.
 pub(crate) struct Closing {
     deadline: Duration,
@@ -38,6 +41,8 @@ enum ClosePhase {
     Drain(Lsn),
     /// Writes the last changes to the page table.
     Checkpoint,
+    /// Codes cold log, at most until this time. Otherwise processes that run only shortly would never do so.
+    Coding(Duration),
     /// Waits for live slots that lack something of earlier log.
     Copies(CopiesWait),
     /// Waits until every live slot has everything, at most until the first time; then for superblocks under way, until
@@ -97,6 +102,12 @@ impl Closing {
                             ControlFlow::Continue(()) => continue,
                             ControlFlow::Break(result) => return result,
                         }
+                    }
+                    self.phase = ClosePhase::Coding(now + CODING_MAX.min(self.deadline.saturating_sub(now) / 4));
+                }
+                &mut ClosePhase::Coding(until) => {
+                    if w.replication.lock(w).code_in_close(now, until) {
+                        return None;
                     }
                     self.phase = ClosePhase::Copies(CopiesWait::begin(w, self.deadline));
                 }

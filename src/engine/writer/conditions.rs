@@ -209,6 +209,7 @@ impl ConditionWatch {
         facts.limits = surroundings.limits.now();
         let mut found = facts.conditions(crate::states::wall_now());
         found.extend(panics::first());
+        found.extend(w.coding_trouble().map(|why| Condition::new(ConditionKind::ColdStuck, why)));
         let mut reports = self.reports.lock();
         reports.refusal.take_if(|(_, at, end)| {
             now.saturating_sub(*at) >= if w.appended() > *end { REFUSAL_COUNTS.1 } else { REFUSAL_COUNTS.0 }

@@ -57,6 +57,7 @@ pub(crate) mod cleaner;
 pub(crate) mod clock;
 pub(crate) mod close;
 mod close_copies;
+mod cold;
 mod commit_timer;
 pub(crate) mod conditions;
 pub(crate) mod content;

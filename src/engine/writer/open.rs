@@ -49,6 +49,7 @@ use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::tickets::{CommitStatus, CommitTickets, EndReason};
 use crate::engine::writer::{Writer, WriterParts};
 use crate::error::{CloseError, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError};
+use crate::error_kind::ErrorKind;
 use crate::health::{DURABILITY, Gap, Health, Holder, SlotHealth};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::members::HandOverError;
@@ -162,6 +163,7 @@ impl OpenVolume {
             self.make_root()?;
         }
         self.set_window(options)?;
+        self.set_cold_of(options)?;
         Ok(self)
     }
 
@@ -231,6 +233,7 @@ impl OpenVolume {
             return handle.begin_new(keyring, options);
         }
         handle.set_window(options)?;
+        handle.set_cold_of(options)?;
         Ok(handle)
     }
 
@@ -240,6 +243,20 @@ impl OpenVolume {
         let Some(window) = wanted else { return Ok(()) };
         let set = self.writer.checkpoint_with(RetentionChange::Window(window), self.writer.history_deadline());
         set.map_err(|e| refusal(format!("the history window could not be set: {e}")))
+    }
+
+    /// The same for the form of cold log.
+    fn set_cold_of(&self, options: &Options) -> Result<(), OpenError> {
+        let wanted =
+            options.cold.filter(|cold| !self.is_temporary() && *cold != self.writer.replicator().cold().wanted);
+        wanted.map_or(Ok(()), |cold| self.set_cold(cold)).map_err(|e| match e.kind() {
+            ErrorKind::Invalid | ErrorKind::Full => OpenError::Options(e.to_string()),
+            _ => refusal(e.to_string()),
+        })
+    }
+
+    pub(super) fn workers(&self) -> Option<&Workers> {
+        self.real.as_ref().map(|real| &*real.workers)
     }
 
     /// A volume on simulated disks.
@@ -456,7 +473,7 @@ impl OpenVolume {
         }
         writer.pump();
         let weak = Arc::downgrade(&writer);
-        writer.reads.pages.reader.on_bad_copy(move || {
+        writer.reads.pages.reader.source.on_bad_copy(move || {
             if let Some(writer) = weak.upgrade() {
                 writer.background.wake_now();
             }
@@ -507,9 +524,10 @@ impl OpenVolume {
             return if is_handed_over { queued } else { Err(CloseError::Closed) };
         }
         self.close_door();
-        // Nobody can commit until the close has ended, and an heir merges and frees beside its commits.
+        // Nobody can commit until the close has ended, and an heir merges, frees and codes beside its commits.
         if self.host.has_heir() {
             self.writer.cleaner.free_step.lock().take();
+            self.writer.replicator().hold_coding(true);
         }
         let was_open = !self.writer.tickets.is_over();
         let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
@@ -685,9 +703,10 @@ impl OpenVolume {
             checkpointing,
             space,
             device_bytes: 0,
+            cold: Default::default(),
             history: report::health(&writer.timeline.retention.lock()),
             views: writer.reads.views.lock().count(),
-            bad_copies: writer.reads.pages.reader.bad_copies.load(Ordering::Relaxed),
+            bad_copies: writer.reads.pages.reader.source.bad_copies.load(Ordering::Relaxed),
             repair: engine.repair_health(),
             recovery_bytes: self.recovery_bytes,
             rescue: None,
@@ -702,6 +721,7 @@ impl OpenVolume {
         health.backup = writer.backup.health(writer, &kept);
         health.upstream.iter_mut().for_each(|upstream| upstream.trouble.clone_from(&writer.fetch_trouble.lock()));
         health.conditions = self.conditions();
+        health.cold = self.cold_health();
         health.device_bytes = match &self.memory {
             Some(memory) => memory.slots.files.iter().map(|files| files.bytes()).sum(),
             None => Slot::ALL.iter().map(|s| device_bytes(&self.slot_path(*s))).sum(),

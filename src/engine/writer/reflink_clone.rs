@@ -142,6 +142,8 @@ impl OpenVolume {
         let Some(origin) = self.azs().filter(|_| !self.writer.geometry.is_fork) else { return Ok(None) };
         options.check()?;
         let volume = new_id()?;
+        // From before its superblocks are made, so that the clone gets no fragment above its redo point.
+        let Some(no_swaps) = self.writer.hold_coding() else { return Ok(None) };
         let Some(beginning) = self.writer.beginning(volume, view.lsn()) else { return Ok(None) };
         if !view.layers().is_some_and(|map| self.writer.is_in(&beginning, &map, view.lsn())) {
             return Ok(None);
@@ -160,6 +162,7 @@ impl OpenVolume {
                 break;
             }
         }
+        drop(no_swaps);
         let map = view.layers().filter(|_| shared && self.writer.was_there(&beginning));
         let Some(map) = map else {
             left_over::clear(&azs.slots()).map_err(|(path, source)| OpenError::Io { path, source })?;

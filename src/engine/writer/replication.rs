@@ -120,11 +120,11 @@ impl Replication {
     fn run(&self, w: &Writer, replicator: &mut Replicator) {
         self.hand_over_bad_copies(w, replicator);
         let idle = replicator.pump(w.clock.now());
-        w.reads.pages.reader.set_read_last(replicator.read_last());
+        w.reads.pages.reader.source.set_read_last(replicator.read_last());
         self.gathers_until_us.store(replicator.gathers_until().as_micros() as u64, Ordering::Relaxed);
         self.idle.store(idle, Ordering::SeqCst);
         for slot in Slot::ALL {
-            w.reads.pages.reader.set_cursor(slot, replicator.quorum().cursor(slot));
+            w.reads.pages.reader.source.set_cursor(slot, replicator.quorum().cursor(slot));
         }
         self.slow.set(replicator.lowest_cursor());
         if replicator.has_events() {
@@ -134,7 +134,7 @@ impl Replication {
 
     /// Reports bad copies that reads met, so that they are repaired.
     pub fn hand_over_bad_copies(&self, w: &WriterCore, replicator: &mut Replicator) {
-        w.reads.pages.reader.take_bad_copies().into_iter().for_each(|lsn| replicator.report_bad_copy(lsn));
+        w.reads.pages.reader.source.take_bad_copies().into_iter().for_each(|lsn| replicator.report_bad_copy(lsn));
     }
 
     /// Tells waiting threads that something may have changed. Once the volume has ended, hides versions that a later

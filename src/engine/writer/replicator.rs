@@ -5,6 +5,7 @@
 //! simulator calls under the replicator's lock. Each part owns its state in a file of its own; the driver here says in
 //! which order they act.
 
+mod coding;
 mod completions;
 mod drill;
 mod fence;
@@ -63,6 +64,7 @@ pub struct Replicator {
     zeroing: Zeroing,
     superblocks: Superblocks,
     repair: Repair,
+    coding: coding::Coding,
     punching: Punching,
     stall: StallWatch,
     /// The board, from the first member on, and the end of the log on it.
@@ -105,6 +107,7 @@ impl Replicator {
             zeroing: Zeroing::new(options.zero_chunk, begin),
             superblocks: Superblocks::default(),
             repair: Repair::new(options.repair_share, scrub),
+            coding: coding::Coding::new(superblocks[0].redo),
             punching: Punching::new(freed.clone()),
             stall: StallWatch::new(options.stall_max),
             board: None,
@@ -291,6 +294,9 @@ impl Replicator {
             if actions.repair {
                 self.repair.write(replicas);
             }
+            if actions.coding {
+                self.coding.write(replicas);
+            }
             actions.end_join.iter().for_each(|slot| replicas.end_join(slot, scrub));
             if actions.punch {
                 self.punch_now();
@@ -332,10 +338,12 @@ impl Replicator {
         if self.replicas.tickets.is_over() {
             return false;
         }
-        let moved = self.repair.step(&mut self.replicas, &mut self.superblocks);
+        let has_coded = self.replicas.cold().is_on() && self.go_on_with_coding();
+        let moved = self.repair.step(&mut self.replicas, &mut self.superblocks) || has_coded;
         // A check that came to nothing is requested again.
         if !self.fence.is_running() {
             self.fence.waiting.repair |= self.repair.needs_fence_check();
+            self.fence.waiting.coding |= self.coding.needs_fence_check();
             let whole = self.replicas.with_needless_join_point();
             self.fence.waiting.end_join = self.fence.waiting.end_join.union(whole);
         }
@@ -347,7 +355,7 @@ impl Replicator {
 
     /// Slots punch freed ranges, unless repair works there: it would find them missing, and copy them again.
     fn punch_now(&mut self) {
-        if !self.repair.works_in(&self.replicas.freed) {
+        if !self.repair.works_in(&self.replicas.freed) && !self.coding.works_in(&self.replicas.freed) {
             self.punching.begin(&mut self.replicas);
         }
     }

@@ -80,9 +80,9 @@ pub fn a_read_tells_damage_from_a_slot_that_is_behind() -> Passed {
     w.land_on("ABCDE")?;
     let reader = &w.shared.reads.pages.reader;
     let reports_damage = |asked_last: &str| {
-        reader.set_read_last(slots(asked_last));
+        reader.source.set_read_last(slots(asked_last));
         w.drop_cache();
-        w.check_newest().map(|()| !reader.take_bad_copies().is_empty())
+        w.check_newest().map(|()| !reader.source.take_bad_copies().is_empty())
     };
     ensure(!reports_damage("ABCDE")?, "F counts as damaged")?;
     testbed.corrupt_log("A", x.begin + 1000);

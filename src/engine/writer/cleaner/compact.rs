@@ -79,7 +79,11 @@ impl Cleaner {
                 // Freed ranges are handed to the slots, unless a view needs them.
                 self.punch_cleaned(w, &mut self.state.lock(), w.clock.now());
                 if !self.is_requested() && !w.replication.lock(w).has_ranges_to_punch() {
-                    return true;
+                    let is_coded = w.replicator().cold().is_on();
+                    // A condition tells of coding that is stuck.
+                    if !is_coded || !matches!(w.wait_cold(begun, Duration::ZERO), Ok(false)) {
+                        return true;
+                    }
                 }
             }
             w.background.wake_now();

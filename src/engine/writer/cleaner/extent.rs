@@ -52,10 +52,13 @@ pub(super) struct ExtentCleaner {
     batch: RelocationBatch,
     /// There is space for everything that must be relocated.
     fits: bool,
+    /// It is a frame; or a stripe on full disks.
+    narrow: bool,
 }
 
 impl ExtentCleaner {
-    pub(super) fn new(run: LogRange, dead: u64, kept: &[EpochEntry], block: u64) -> ExtentCleaner {
+    pub(super) fn new(run: LogRange, dead: u64, kept: &[EpochEntry], block: u64, is_short: bool) -> ExtentCleaner {
+        let narrow = is_short || run.to - run.from <= format::FRAME;
         ExtentCleaner {
             run,
             dead,
@@ -65,7 +68,8 @@ impl ExtentCleaner {
             seen: HashSet::new(),
             planned: Vec::new(),
             batch: RelocationBatch::default(),
-            fits: run.to - run.from > format::FRAME,
+            fits: !narrow,
+            narrow,
         }
     }
 
@@ -145,7 +149,7 @@ impl Cleaner {
         r: &mut CleanerState,
         mut e: ExtentCleaner,
     ) -> Result<CleanerStep, WriteError> {
-        let narrow = e.run.to - e.run.from <= format::FRAME;
+        let narrow = e.narrow;
         let most = if narrow || r.beside { BATCH_NARROW } else { BATCH_BYTES };
         // A frame that is cleaned in part frees nothing, so nothing is relocated before everything is known to fit.
         let gathers = narrow && !(e.pages.is_empty() && e.parts.is_empty());
@@ -211,7 +215,7 @@ impl Cleaner {
                 CleanerStep::Wait
             }
             Err(AppendError::Space(end)) => {
-                if !w.replication.lock(w).want_space(end, r.requested, w.clock.now()) {
+                if !w.replication.lock(w).want_space_to_reclaim(end, r.requested, w.clock.now()) {
                     return Ok(self.no_room(w, r, e));
                 }
                 CleanerStep::Wait
@@ -302,13 +306,23 @@ impl Cleaner {
                 return Fits::Worthless;
             }
         }
+        if e.run.to - e.run.from > format::FRAME {
+            let stays_in_copies = !w.replicator().codes_new_log();
+            let frees = || w.reads.pages.reader.source.lookup().fragment_len(e.run.from);
+            if stays_in_copies && frees().is_some_and(|frees| needs > frees) {
+                r.unreadable.insert(e.run.from);
+                return Fits::Worthless;
+            }
+            // The reserve has room for a stripe. It is taken batch by batch, because commits would use space that is ahead.
+            return Fits::Yes;
+        }
         let front = w.front.lock();
         let end = front.tail() + needs + more + TABLE_ROOM + front.kept_from(false);
         let space = front.space();
         drop(front);
         match end <= space {
             true => Fits::Yes,
-            false if w.replication.lock(w).want_space(end, r.requested, now) => Fits::Later,
+            false if w.replication.lock(w).want_space_to_reclaim(end, r.requested, now) => Fits::Later,
             false => Fits::No,
         }
     }
@@ -322,7 +336,7 @@ impl Cleaner {
         }
         // Pages that were relocated already stay where they are. Next a single frame is tried, which needs less; if
         // this was one, another frame.
-        if e.run.to - e.run.from <= format::FRAME {
+        if e.narrow {
             r.unreadable.insert(e.run.from);
         }
         r.narrow_until = w.clock.now() + NARROW_FOR;

@@ -80,7 +80,12 @@ impl Replicator {
                 replicas[slot].merged = true;
                 replicas.gave_space_back(slot);
             }
-            JobOutput::Punched => self.punching.ended(slot, true, replicas),
+            JobOutput::Punched => {
+                self.punching.ended(slot, true, replicas);
+                self.coding.pass.has_space_again();
+            }
+            JobOutput::Stripe(answer) => self.repair.stripe_answered(slot, answer, replicas),
+            JobOutput::Coding(answer) => self.coding.answered(slot, Ok(answer)),
             JobOutput::Reserved | JobOutput::OldEpochsRemoved | JobOutput::GivenBack => (),
         }
     }
@@ -110,6 +115,12 @@ impl Replicator {
                 // A slot may have space for the log, and none for what it lacks.
                 if is_full {
                     return self.repair.no_space(slot, now);
+                }
+                self.mark_unavailable(slot, why);
+            }
+            JobKind::Coding => {
+                if !self.coding_failed(slot, e) {
+                    return;
                 }
                 self.mark_unavailable(slot, why);
             }

@@ -19,6 +19,8 @@ pub struct FencedActions {
     pub merge: Option<(Lsn, Lsn)>,
     /// Missing data is written to slots.
     pub repair: bool,
+    /// The slots of one AZ swap a stripe.
+    pub coding: bool,
     /// These slots lose their join points.
     pub end_join: SlotSet,
     /// Freed ranges are punched.
@@ -32,6 +34,7 @@ impl FencedActions {
         self.rejoin.len() > 0
             || self.merge.is_some()
             || self.repair
+            || self.coding
             || self.end_join.len() > 0
             || self.punch
             || self.check
@@ -116,6 +119,11 @@ impl FenceChecks {
         if began_before {
             (self.in_check.punch, self.waiting.punch) = (false, true);
         }
+    }
+
+    /// A check that runs now began too early for the next swap.
+    pub fn forget_coding(&mut self) {
+        self.in_check.coding = false;
     }
 
     fn ask_slots(&mut self, next_vcl: Lsn, replicas: &mut ReplicaSet) {

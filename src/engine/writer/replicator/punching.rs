@@ -40,7 +40,6 @@ impl Punching {
         Punching { punchable: freed, slots: Slot::ALL.map(slot) }
     }
 
-    #[cfg(feature = "sim")]
     pub fn punchable(&self) -> &FreedRanges {
         &self.punchable
     }

@@ -35,12 +35,16 @@ impl Replicator {
             self.became_unavailable(slot, why);
         } else if why == Away::Absent {
             self.replicas[slot].may_be_stale = true;
+            self.stop_coding();
         }
     }
 
     /// The quorum state has marked the slot unavailable: the other parts follow.
     pub(super) fn became_unavailable(&mut self, slot: Slot, why: Away) {
         self.repair.forget_copies(slot);
+        if why != Away::Full {
+            self.stop_coding();
+        }
         let replicas = &mut self.replicas;
         // The unchecked stretch is checked on the other slots meanwhile, so this one may lack something there.
         replicas.quorum.mark_possible_gap(slot, replicas.unchecked);
@@ -163,6 +167,7 @@ impl ReplicaSet {
         }
         let mut superblock = self.superblock(slot, scrub);
         superblock.join = rejoin::join_now(self.quorum.vdl(), self.epoch);
+        self[slot].cold_sent = superblock.cold;
         let stale = self[slot].may_be_stale;
         let kept = self.kept.clone();
         self.give(slot, Job::Rejoin { read, superblock: Box::new(superblock), stale, kept });

@@ -2,22 +2,28 @@
 //! workers write what is missing. [`RepairScheduler`] decides what is next, and [`judge`] which copy is right.
 
 mod progress;
+mod stripes;
 
 use crate::bugs::seeded_bug;
 use crate::engine::checkpoint::freed;
 use crate::engine::checkpoint::freed::FreedRanges;
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::ScrubMark;
 use crate::engine::quorum::vote::Join;
 use crate::engine::repair::copies::{LogPart, SlotCopy, add_fetched};
 use crate::engine::repair::damage::KnownDamage;
 use crate::engine::repair::judge::{self, Verdict};
 use crate::engine::repair::scheduler::{RepairInputs, RepairJob, RepairReason, RepairScheduler};
+use crate::engine::slot::cold::assembly::SolvedStripe;
+use crate::engine::slot::cold::jobs::StripeJob;
+use crate::engine::slot::cold::search::StripeSearch;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::engine::writer::replicator::superblocks::Superblocks;
 use crate::event::Event;
 use crate::health::Gap;
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A slot that takes longer to answer is left out of the job.
@@ -47,12 +53,17 @@ pub struct Repair {
     stuck: bool,
     /// Takes the parts that are to be read from a bucket.
     pub fetcher: Option<crossbeam_channel::Sender<LogPart>>,
+    /// It is coding's turn, so no job begins.
+    pub waits_for_coding: bool,
+    /// The lowest stripe that a repair has left in the wrong form, until coding takes note of it.
+    pub unswapped: Option<Lsn>,
 }
 
 /// How a job stands with the bucket.
 enum Fetching {
     Unasked,
-    Asked,
+    /// For the part that begins here.
+    Asked(Lsn),
     Answered(SlotCopy),
 }
 
@@ -74,6 +85,10 @@ struct RunningJob {
     copies: [Option<SlotCopy>; SLOTS],
     verdict: Verdict,
     fetching: Fetching,
+    /// It comes first where the log may have fragments.
+    search: Option<Box<StripeSearch>>,
+    /// The stripe that the search has found.
+    stripe: Option<Arc<SolvedStripe>>,
     /// Slots are not waited for after this time.
     until: Duration,
 }
@@ -92,6 +107,8 @@ impl Repair {
             bytes_at_begin: 0,
             stuck: false,
             fetcher: None,
+            waits_for_coding: false,
+            unswapped: None,
         }
     }
 
@@ -104,13 +121,15 @@ impl Repair {
             self.finish(replicas, superblocks);
             moved = true;
         }
-        if self.writing.is_none() && has_ended(&self.reading) {
+        if self.reading.as_ref().is_some_and(|running| running.search.is_some()) {
+            moved |= has_ended(&self.reading) && self.go_on_with_search(replicas);
+        } else if self.writing.is_none() && has_ended(&self.reading) {
             self.judge(replicas, superblocks);
             moved = true;
         }
         // While commits are made the next part is not read beside the writing.
         let gives_way = self.scheduler.gives_way(replicas.now) && self.writing.is_some();
-        if self.reading.is_none() && replicas.may_repair() && !gives_way {
+        if self.reading.is_none() && replicas.may_repair() && !gives_way && !self.waits_for_coding {
             moved |= self.begin_next(replicas, superblocks);
         }
         moved
@@ -158,14 +177,15 @@ impl Repair {
             replicas.events.push(Event::Scrubbed);
             superblocks.are_outdated();
         }
-        let Some(job) = job else {
+        let Some(mut job) = job else {
             self.begun_at = None;
             return moved;
         };
         if self.begun_at.is_none() {
             (self.begun_at, self.bytes_at_begin) = (Some(now), self.bytes_left(replicas));
         }
-        let first = job.read;
+        let search = stripes::search_for(&mut job, replicas);
+        let first = if search.is_some() { SlotSet::NONE } else { job.read };
         let running = self.reading.insert(RunningJob {
             job,
             waiting: SlotSet::NONE,
@@ -174,6 +194,8 @@ impl Repair {
             copies: [const { None }; SLOTS],
             verdict: Verdict::default(),
             fetching: Fetching::Unasked,
+            search,
+            stripe: None,
             until: now + ANSWER_MAX,
         });
         running.read(first, replicas);
@@ -198,7 +220,9 @@ impl Repair {
 
     /// The bucket has these groups of the part that begins at `from`.
     pub fn fetched(&mut self, from: Lsn, copy: SlotCopy) {
-        if let Some(running) = self.reading.as_mut().filter(|running| running.job.part.from == from) {
+        if let Some(running) =
+            self.reading.as_mut().filter(|running| matches!(running.fetching, Fetching::Asked(at) if at == from))
+        {
             running.fetching = Fetching::Answered(copy);
         }
     }
@@ -219,7 +243,7 @@ impl Repair {
         let is_missed =
             !verdict.nowhere.is_empty() && unasked.len() == 0 && matches!(running.fetching, Fetching::Unasked);
         if is_missed && self.fetcher.as_ref().is_some_and(|fetcher| fetcher.try_send(job.part.clone()).is_ok()) {
-            (running.fetching, running.until) = (Fetching::Asked, replicas.now + FETCH_MAX);
+            (running.fetching, running.until) = (Fetching::Asked(job.part.from), replicas.now + FETCH_MAX);
             self.reading = Some(running);
             return;
         }
@@ -248,14 +272,20 @@ impl Repair {
         }
         let Some(running) = &mut self.writing else { return };
         let (live, geometry, epoch) = (replicas.quorum.live(), replicas.geometry, replicas.epoch);
-        for slot in running.verdict.to_repair().iter() {
+        let is_coded_later = replicas.cold().is_on();
+        let slots = if running.stripe.is_some() { running.job.targets } else { running.verdict.to_repair() };
+        for slot in slots.iter() {
             let pieces = std::mem::take(&mut running.verdict.repairs[slot.index()]);
             if !live.contains(slot) || replicas[slot].has_job(JobKind::Repair) {
                 running.failed.insert(slot);
                 continue;
             }
             running.waiting.insert(slot);
-            replicas.give(slot, Job::Repair { pieces, geometry, epoch });
+            let job = match running.stripe.clone() {
+                Some(stripe) => Job::Stripe(slot, StripeJob::Repair { stripe, flush: running.job.counts(slot) }),
+                None => Job::Repair { pieces, geometry, epoch, is_coded_later },
+            };
+            replicas.give(slot, job);
         }
         running.until = replicas.now + ANSWER_MAX;
     }
@@ -327,7 +357,7 @@ impl Repair {
             let is_late = replicas.now >= running.until;
             let given_up = if is_late { running.waiting } else { running.waiting.minus(replicas.quorum.live()) };
             moved |= given_up.len() > 0;
-            if is_late && matches!(running.fetching, Fetching::Asked) {
+            if is_late && matches!(running.fetching, Fetching::Asked(_)) {
                 (running.fetching, moved) = (Fetching::Answered(SlotCopy::new()), true);
             }
             running.failed = running.failed.union(given_up);
@@ -343,7 +373,14 @@ impl Repair {
 
     /// A job reads or writes a part of the freed ranges: it began before they were freed.
     pub fn works_in(&self, freed: &FreedRanges) -> bool {
-        self.running().any(|running| freed.touches(running.job.part.from, running.job.part.to))
+        self.running().any(|running| match running.search.is_some() || running.stripe.is_some() {
+            true => freed.touches(running.job.part.from.floor(STRIPE), running.job.part.to.ceil(STRIPE)),
+            false => freed.touches(running.job.part.from, running.job.part.to),
+        })
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.running().next().is_some()
     }
 
     fn running(&self) -> impl Iterator<Item = &RunningJob> {
@@ -357,7 +394,7 @@ impl Repair {
 
 impl RunningJob {
     fn is_waiting(&self) -> bool {
-        self.waiting.len() > 0 || matches!(self.fetching, Fetching::Asked)
+        self.waiting.len() > 0 || matches!(self.fetching, Fetching::Asked(_))
     }
 
     /// Asks slots for their copies of the part.

@@ -4,7 +4,7 @@
 use crate::bugs::seeded_bug;
 use crate::engine::checkpoint::freed::{self, FreedRanges};
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::superblock::{Geometry, ScrubMark, Superblock};
+use crate::engine::format::superblock::{ColdSetting, Geometry, ScrubMark, Superblock};
 use crate::engine::log::buffer::LogBuffer;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
@@ -26,6 +26,8 @@ use std::time::Duration;
 pub struct Replica {
     /// The slot's next superblock, as far as it is the slot's own: see [`ReplicaSet::superblock`].
     pub superblock: Superblock,
+    /// The setting in the last superblock that its worker was given.
+    pub cold_sent: ColdSetting,
     /// Kinds of jobs that the slot's worker has not finished.
     jobs: [bool; JobKind::COUNT],
     /// The last error of its disk since the slot rejoined.
@@ -62,6 +64,7 @@ pub struct Replica {
 impl Replica {
     pub fn new(superblock: Superblock) -> Replica {
         Replica {
+            cold_sent: superblock.cold,
             superblock,
             jobs: [false; JobKind::COUNT],
             fault: None,
@@ -187,11 +190,13 @@ impl ReplicaSet {
         self.quorum.gaps(slot).iter().map(|gap| freed::bytes_in(&self.kept, gap.from, gap.to)).sum()
     }
 
-    /// Slots that have lost their directories, or segments that hold something.
+    /// Slots that have lost their directories, or files of log that hold something.
     pub fn lost(&mut self) -> SlotSet {
         let (kept, pg_size) = (&self.kept, self.geometry.pg_size);
-        let is_needed = |pg: u64| {
-            let begin = FileName::begin_of(pg, pg_size);
+        let cold = self.cold();
+        let is_needed = |name: FileName| {
+            let pg = name.pg().filter(|_| cold.is_on() || matches!(name, FileName::Segment(_)));
+            let begin = pg.and_then(|pg| FileName::begin_of(pg, pg_size));
             begin.is_some_and(|begin| freed::bytes_in(kept, begin, begin + pg_size) > 0)
         };
         self.disk.lost(&is_needed)

@@ -10,6 +10,7 @@ use crate::engine::quorum::vote::Join;
 use crate::engine::repair::damage::KnownDamage;
 use crate::engine::slot::job::JobKind;
 use crate::engine::slot::reflink;
+use crate::engine::slot::reserve::SpaceNeed;
 use crate::engine::writer::replicator::Replicator;
 use crate::event::Event;
 use crate::health::{Away, RepairHealth};
@@ -91,7 +92,15 @@ impl Replicator {
     /// An append needs space up to `end`. `urgent`: it makes room, or is a part of a checkpoint. False: fewer than four
     /// slots can have it.
     pub fn want_space(&mut self, end: Lsn, urgent: bool, now: Duration) -> bool {
-        self.space.want(end, urgent, &mut self.replicas, now)
+        self.space.want(end, if urgent { SpaceNeed::Upkeep } else { SpaceNeed::Commit }, &mut self.replicas, now)
+    }
+
+    /// The same for relocated pages and checkpoints, for which a volume with fragments has a part of its reserve.
+    pub fn want_space_to_reclaim(&mut self, end: Lsn, urgent: bool, now: Duration) -> bool {
+        match urgent && self.cold().is_on() {
+            true => self.space.want(end, SpaceNeed::Reclaim, &mut self.replicas, now),
+            false => self.want_space(end, urgent, now),
+        }
     }
 
     /// A commit cannot be appended yet. If lost slots are the cause, that is a stall, too.
@@ -352,9 +361,9 @@ impl Replicator {
     }
 
     /// Every live slot has everything, including what is reserved and not filled yet, and no slot has a write
-    /// outstanding.
+    /// or a swap outstanding.
     pub fn is_clean(&self) -> bool {
         let (quorum, log) = (&self.replicas.quorum, &self.replicas.log);
-        quorum.is_clean() && !log.has_open_group() && log.tail() == quorum.sealed_end()
+        quorum.is_clean() && !log.has_open_group() && log.tail() == quorum.sealed_end() && !self.has_coding_task()
     }
 }

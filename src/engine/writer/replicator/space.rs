@@ -1,12 +1,14 @@
 //! Allocates space on every slot ahead of the log's tail, in steps that grow with the write rate.
 
+use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::disk::SPACE_LEAST;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
+use crate::engine::slot::reserve::{self, SpaceNeed};
 use crate::engine::writer::prepare::reserved_room;
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Lsn, Slot, SlotSet, format};
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use std::time::Duration;
 
 /// The first step, and the least that a slot is asked for.
@@ -30,10 +32,12 @@ pub struct SpaceAhead {
     moved_at: Duration,
     /// Log that makes room needs space up to here. On a full disk it gets the reserve's.
     urgent: Lsn,
-    /// The last job of these slots was for such log.
-    asked_urgently: SlotSet,
-    /// These slots have no space even for such log.
-    spent: SlotSet,
+    /// The same for log that gets more of the reserve: see [`SpaceNeed::Reclaim`].
+    reclaiming: Lsn,
+    /// The need of each slot's last job.
+    asked: [SpaceNeed; SLOTS],
+    /// The highest need for which each slot has no space, if it is full.
+    spent: [SpaceNeed; SLOTS],
 }
 
 impl SpaceAhead {
@@ -43,8 +47,9 @@ impl SpaceAhead {
             step: ALLOCATION_MIN,
             moved_at: Duration::ZERO,
             urgent: begin,
-            asked_urgently: SlotSet::NONE,
-            spent: SlotSet::NONE,
+            reclaiming: begin,
+            asked: [SpaceNeed::Commit; SLOTS],
+            spent: [SpaceNeed::Commit; SLOTS],
         }
     }
 
@@ -70,28 +75,31 @@ impl SpaceAhead {
         let (pg_size, epoch) = (replicas.geometry.pg_size, replicas.epoch);
         for slot in replicas.quorum.live().iter() {
             let (from, replica) = (replicas.quorum.allocated_to(slot), &replicas[slot]);
-            let urgent = replica.full && from < self.urgent;
+            let (need, until) = match replica.full {
+                true if from < self.reclaiming => (SpaceNeed::Reclaim, self.reclaiming.ceil(ALLOCATION_MIN)),
+                true if from < self.urgent => (SpaceNeed::Upkeep, self.urgent.ceil(ALLOCATION_MIN)),
+                _ => (SpaceNeed::Commit, self.target),
+            };
             if !replica.full {
-                self.spent = self.spent.without(slot);
+                self.spent[slot.index()] = SpaceNeed::Commit;
             }
-            let waits = replica.full && (!urgent || self.spent.contains(slot)) && now < replica.retry_at;
-            let until = if urgent { self.urgent.ceil(ALLOCATION_MIN) } else { self.target };
+            let waits = replica.full && need <= self.spent[slot.index()] && now < replica.retry_at;
             if from < until && !waits && !replica.has_job(JobKind::Allocate) {
                 let to = until.min(from + replica.allocation);
-                self.asked_urgently = self.asked_urgently.without(slot);
-                if urgent {
-                    self.asked_urgently.insert(slot);
-                }
-                replicas.give(slot, Job::Allocate { from, to, urgent, pg_size, epoch });
+                self.asked[slot.index()] = need;
+                let log_bytes = if replicas.cold().is_on() { bytes_in(&replicas.kept, Lsn::NONE, to) } else { 0 };
+                let cold_size = reserve::cold_size(log_bytes);
+                replicas.give(slot, Job::Allocate { from, to, need, cold_size, pg_size, epoch });
             }
         }
     }
 
-    /// An append needs space up to `end`. `urgent`: it makes room, or is a part of a checkpoint. False: fewer than four
-    /// slots can have it.
-    pub fn want(&mut self, end: Lsn, urgent: bool, replicas: &mut ReplicaSet, now: Duration) -> bool {
-        if urgent {
-            self.urgent = self.urgent.max(end);
+    /// An append needs space up to `end`. False: fewer than four slots can have it.
+    pub fn want(&mut self, end: Lsn, need: SpaceNeed, replicas: &mut ReplicaSet, now: Duration) -> bool {
+        match need {
+            SpaceNeed::Commit => (),
+            SpaceNeed::Upkeep => self.urgent = self.urgent.max(end),
+            SpaceNeed::Reclaim | SpaceNeed::Swap => self.reclaiming = self.reclaiming.max(end),
         }
         if end > self.target {
             // Allocation was too slow, and the next appends are not to wait as well. But slots whose disks fill up
@@ -105,7 +113,7 @@ impl SpaceAhead {
         self.extend(replicas, now);
         replicas.disk.submit();
         let live = replicas.quorum.live();
-        let has_reserve = |slot: &Slot| urgent && !self.spent.contains(*slot);
+        let has_reserve = |slot: &Slot| need > self.spent[slot.index()];
         let can_have =
             |slot: &Slot| !replicas[*slot].full || has_reserve(slot) || replicas.quorum.allocated_to(*slot) >= end;
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
@@ -140,9 +148,7 @@ impl SpaceAhead {
     pub fn ask_for_less(&mut self, slot: Slot, replicas: &mut ReplicaSet) -> bool {
         let allocation = &mut replicas[slot].allocation;
         if *allocation <= ALLOCATION_MIN {
-            if self.asked_urgently.contains(slot) {
-                self.spent.insert(slot);
-            }
+            self.spent[slot.index()] = self.spent[slot.index()].max(self.asked[slot.index()]);
             return false;
         }
         *allocation = (*allocation / 2).max(ALLOCATION_MIN);

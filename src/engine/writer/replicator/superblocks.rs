@@ -19,13 +19,15 @@ pub struct Superblocks {
     /// The last round, which may have ended.
     round: Option<SuperblockRound>,
     /// Claims and superblocks of lower epochs are obsolete.
-    obsolete_below: u64,
+    pub obsolete_below: u64,
     /// Gaps, or the scrub's progress, are not in the superblocks yet.
     outdated: bool,
     /// Slots whose slow or deferred writes the last round has listed as a gap. An update follows these writes, or other
     /// processes would take the copies for incomplete until the next checkpoint.
     behind: SlotSet,
     updated_at: Duration,
+    /// Slots that get a superblock as soon as they can, because coding waits for it.
+    urgent: SlotSet,
     /// Bytes that were repaired since the last update.
     repaired: u64,
     /// Slots whose superblocks the scrub has not checked yet.
@@ -117,6 +119,11 @@ impl Superblocks {
         self.outdated = true;
     }
 
+    /// All live slots get a new version without the pause between two updates.
+    pub fn update_now(&mut self) {
+        self.urgent = SlotSet::ALL;
+    }
+
     pub fn repaired(&mut self, bytes: u64) {
         self.repaired += bytes;
         self.outdated |= self.repaired >= UPDATE_BYTES;
@@ -124,6 +131,11 @@ impl Superblocks {
 
     /// Writes gaps that have changed to the superblocks.
     pub fn update(&mut self, replicas: &mut ReplicaSet, scrub: ScrubMark) {
+        if self.urgent != SlotSet::NONE && !replicas.closing {
+            let slots = self.urgent.and(replicas.quorum.live());
+            self.urgent = slots.and(replicas.which(|replica| replica.has_job(JobKind::WriteSuperblock)));
+            slots.minus(self.urgent).iter().for_each(|slot| replicas.write_superblock(slot, scrub, false));
+        }
         if self.behind != SlotSet::NONE {
             let still = self.behind.and(replicas.behind_redo());
             self.outdated |= std::mem::replace(&mut self.behind, still) != still;
@@ -187,6 +199,7 @@ impl ReplicaSet {
     /// Writes the slot's next superblock. `whole`: the slot loses its join point.
     pub fn write_superblock(&mut self, slot: Slot, scrub: ScrubMark, whole: bool) {
         let superblock = Box::new(self.superblock(slot, scrub));
+        self[slot].cold_sent = superblock.cold;
         self.give(slot, Job::WriteSuperblock { superblock, whole });
     }
 }

@@ -69,6 +69,32 @@ impl Repair {
         self.scheduler.has_bad_copies() || !self.scheduler.paused && (has_gaps || can_check || is_scrubbing)
     }
 
+    /// A slot has had no space for what it lacks.
+    pub fn lacks_space(&self, now: Duration) -> bool {
+        self.slots.iter().any(|slot| now < slot.no_space_until)
+    }
+
+    /// Coding has made room.
+    pub fn has_space_again(&mut self) {
+        self.slots.iter_mut().for_each(|slot| slot.no_space_until = Duration::ZERO);
+    }
+
+    /// Nothing is known that keeps the gaps of live slots from being filled.
+    pub fn can_fill_gaps(&self, now: Duration) -> bool {
+        !self.scheduler.paused && !self.lacks_space(now) && self.scheduler.unrepairable() == 0
+    }
+
+    /// Bad or missing copies are being repaired.
+    pub fn is_filling_gaps(&self, replicas: &ReplicaSet) -> bool {
+        let has_gaps = replicas.quorum.live().iter().any(|slot| !replicas.quorum.past_gaps(slot).is_empty());
+        replicas.may_repair() && (self.scheduler.has_bad_copies() || has_gaps && self.can_fill_gaps(replicas.now))
+    }
+
+    /// See [`RepairScheduler::pause_after`](crate::engine::repair::scheduler::RepairScheduler::pause_after).
+    pub fn pause_after(&self, took: Duration, now: Duration) -> Duration {
+        self.scheduler.pause_after(took, now)
+    }
+
     /// When repair has something to do next; none if nothing waits for time.
     pub fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
         let answers = self.running().map(|running| running.until).min();

@@ -1,0 +1,291 @@
+//! A stripe is 8 MiB of the log's addresses, kept as six fragments. This file encodes and decodes them.
+//!
+//! | term | |
+//! |---|---|
+//! | input | the stripe's groups at their offsets, and zeros elsewhere |
+//! | dense bytes | the input without the zeros at the end of each 4 KiB. In a *flat* stripe nothing is left out |
+//! | fragment | a header and a row of cells. The data fragments, one after the other, hold the dense bytes |
+//! | cell | 4,092 bytes and their checksum |
+//! | column | the cells of one number in all fragments |
+//!
+//! A fragment depends on the input alone, so every process and release makes the same bytes.
+
+use crate::cold::Cold;
+use crate::engine::format::erasure_code::{CELL, CellBytes, ErasureCode, Factors, combine};
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The addresses of a stripe. It begins at a multiple of this.
+pub const STRIPE: u64 = 8 << 20;
+/// The length of a buffer for a stripe's input or dense bytes. The last cells reach beyond the stripe.
+pub const BUFFER: usize = STRIPE as usize + 4 * CELL;
+/// The length of the longest fragment.
+pub const FRAGMENT_MAX: usize = (1 + (STRIPE as usize).div_ceil(2 * PAYLOAD)) * CELL;
+/// A cell's bytes before its checksum.
+pub const PAYLOAD: usize = CELL - 4;
+
+const BLOCKS: usize = STRIPE as usize / CELL;
+/// Zeros are left out in units of this many bytes.
+const UNIT: usize = 32;
+const FLAT: [u8; BLOCKS] = [(CELL / UNIT) as u8; BLOCKS];
+const ZEROS: CellBytes = [0; CELL];
+/// The slots of the fragments of stripe 0: data fragments lie in different AZs. Each later stripe moves on by one slot.
+const SLOT_ORDER: [u64; SLOTS] = [0, 2, 4, 1, 3, 5];
+
+const MAGIC: &[u8; 8] = b"QUORCOLD";
+const CODE_AT: usize = 16;
+const DIGEST_AT: usize = 20;
+const LENGTHS_AT: usize = 64;
+
+/// The first cell of each fragment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StripeHeader {
+    pub at: Lsn,
+    pub code: ErasureCode,
+    /// The seed of the log's checksums.
+    seed: u32,
+    /// The checksum of the input.
+    digest: u32,
+    /// The units that are kept of each 4 KiB; none if the stripe is flat.
+    lengths: Option<Arc<[u8; BLOCKS]>>,
+    pub columns: usize,
+}
+
+/// Dense bytes that lie in one data fragment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CellRun {
+    pub fragment: usize,
+    pub columns: Range<usize>,
+    /// Their place in the payloads of these columns.
+    pub bytes: Range<usize>,
+}
+
+impl CellRun {
+    /// The place of the columns in each fragment.
+    pub fn cells(&self) -> Range<usize> {
+        (1 + self.columns.start) * CELL..(1 + self.columns.end) * CELL
+    }
+
+    /// Appends its bytes from the cells of its data fragment, unchecked.
+    pub fn extract(&self, cells: &[u8], dense: &mut Vec<u8>) {
+        for (i, cell) in cells.as_chunks::<CELL>().0.iter().enumerate() {
+            let [from, to] = [self.bytes.start, self.bytes.end].map(|n| n.saturating_sub(i * PAYLOAD).min(PAYLOAD));
+            dense.extend_from_slice(&cell[from..to]);
+        }
+    }
+}
+
+/// What decoding has met.
+#[derive(Default, Debug)]
+pub struct CellFaults {
+    /// Columns with too few cells that verify.
+    pub lost: Vec<usize>,
+    /// Slots of which a cell was needed and did not verify.
+    pub bad: SlotSet,
+}
+
+impl StripeHeader {
+    /// The header for an input.
+    pub fn of(at: Lsn, code: ErasureCode, seed: u32, input: &[u8]) -> StripeHeader {
+        let input = &input[..STRIPE as usize];
+        let mut lengths = [0; BLOCKS];
+        for (length, block) in lengths.iter_mut().zip(input.chunks(CELL)).filter(|(_, block)| **block != ZEROS) {
+            *length = block.chunks(UNIT).rposition(|unit| *unit != ZEROS[..UNIT]).map_or(0, |last| last as u8 + 1);
+        }
+        let saves_little = bytes_of(&lengths) > input.len() / 16 * 15;
+        StripeHeader::new(at, code, seed, crc32fast::hash(input), if saves_little { &FLAT } else { &lengths })
+    }
+
+    fn new(at: Lsn, code: ErasureCode, seed: u32, digest: u32, lengths: &[u8; BLOCKS]) -> StripeHeader {
+        let columns = bytes_of(lengths).div_ceil(code.data() * PAYLOAD);
+        StripeHeader { at, code, seed, digest, lengths: (*lengths != FLAT).then(|| Arc::new(*lengths)), columns }
+    }
+
+    /// Tells where the bytes of any flat stripe lie. No cell verifies by it.
+    pub fn of_flat(at: Lsn, code: ErasureCode) -> StripeHeader {
+        let columns = (STRIPE as usize).div_ceil(code.data() * PAYLOAD);
+        StripeHeader { at, code, seed: 0, digest: 0, lengths: None, columns }
+    }
+
+    /// The header at the beginning of `bytes`, if it is that of this slot's fragment of the stripe at `at`.
+    pub fn decode(bytes: &[u8], at: Lsn, seed: u32, slot: Slot) -> Option<StripeHeader> {
+        let cell: &CellBytes = bytes.first_chunk().filter(|cell| cell.starts_with(MAGIC))?;
+        let code = Cold::from_number(cell[CODE_AT].into())?.code()?;
+        let digest = u32::from_le_bytes(*cell[DIGEST_AT..].first_chunk()?);
+        let lengths = cell[LENGTHS_AT..].first_chunk().filter(|lengths| lengths.iter().all(|n| *n <= FLAT[0]))?;
+        let header = StripeHeader::new(at, code, seed, digest, lengths);
+        let mut expected = ZEROS;
+        header.encode_cell(slot, 0, &[], &mut expected);
+        (expected == *cell).then_some(header)
+    }
+
+    pub fn is_flat(&self) -> bool {
+        self.lengths.is_none()
+    }
+
+    /// Whether the fragments were made from this input.
+    pub fn is_of(&self, input: &[u8]) -> bool {
+        crc32fast::hash(&input[..STRIPE as usize]) == self.digest
+    }
+
+    /// The bytes of each fragment.
+    pub fn fragment_len(&self) -> usize {
+        (1 + self.columns) * CELL
+    }
+
+    pub fn slot_of(&self, fragment: usize) -> Slot {
+        slot_of(self.at, fragment)
+    }
+
+    fn fragment_on(&self, slot: Slot) -> usize {
+        (0..SLOTS).take_while(|fragment| self.slot_of(*fragment) != slot).count()
+    }
+
+    /// Writes a cell of a slot's fragment. Cell 0 is the header. `dense` has [`BUFFER`] bytes, and ends in zeros.
+    pub fn encode_cell(&self, slot: Slot, number: usize, dense: &[u8], out: &mut CellBytes) {
+        let fragment = self.fragment_on(slot);
+        let data = |i: usize| {
+            let from = (i * self.columns + number - 1) * PAYLOAD;
+            dense.get(from..).and_then(<[u8]>::first_chunk).unwrap_or(&ZEROS)
+        };
+        if number == 0 {
+            *out = ZEROS;
+            out[..MAGIC.len()].copy_from_slice(MAGIC);
+            out[MAGIC.len()..CODE_AT].copy_from_slice(&self.at.0.to_le_bytes());
+            out[CODE_AT] = self.code.data() as u8;
+            out[DIGEST_AT..][..4].copy_from_slice(&self.digest.to_le_bytes());
+            out[LENGTHS_AT..][..BLOCKS].copy_from_slice(self.lengths.as_deref().unwrap_or(&FLAT));
+        } else if fragment < self.code.data() {
+            *out = *data(fragment);
+        } else {
+            combine(self.code.encoding(fragment), &[0, 1, 2].map(data)[..self.code.data()], out);
+        }
+        let checksum = self.checksum(fragment, number, out);
+        out[PAYLOAD..].copy_from_slice(&checksum);
+    }
+
+    fn checksum(&self, fragment: usize, number: usize, cell: &CellBytes) -> [u8; 4] {
+        let mut place = [0; 16];
+        place[..8].copy_from_slice(&self.at.0.to_le_bytes());
+        place[8..12].copy_from_slice(&self.digest.to_le_bytes());
+        place[12..14].copy_from_slice(&[self.code.data() as u8, fragment as u8]);
+        place[14..].copy_from_slice(&(number as u16).to_le_bytes());
+        let mut crc = crc32fast::Hasher::new_with_initial(self.seed);
+        crc.update(&place);
+        crc.update(&cell[..PAYLOAD]);
+        crc.finalize().to_le_bytes()
+    }
+
+    pub fn verifies(&self, slot: Slot, number: usize, cell: &CellBytes) -> bool {
+        cell[PAYLOAD..] == self.checksum(self.fragment_on(slot), number, cell)
+    }
+
+    /// Decodes the payloads of a run's columns, each from any cells that verify. `cells` has these columns of the slots
+    /// that were read. Lost columns of `out` stay as they are.
+    pub fn decode_run(&self, run: &CellRun, cells: &[Option<&[u8]>; SLOTS], out: &mut [u8]) -> CellFaults {
+        let mut faults = CellFaults::default();
+        let mut last: (Vec<usize>, Factors) = Default::default();
+        let mut decoded = ZEROS;
+        for (i, out) in out.chunks_mut(PAYLOAD).take(run.columns.len()).enumerate() {
+            let column = run.columns.start + i;
+            let mut good = |fragment: usize| {
+                let slot = self.slot_of(fragment);
+                let cell = cells[slot.index()]?.as_chunks::<CELL>().0.get(i);
+                let cell = cell.filter(|cell| self.verifies(slot, column + 1, cell));
+                if cell.is_none() {
+                    faults.bad.insert(slot);
+                }
+                Some((fragment, cell?))
+            };
+            if let Some((_, cell)) = good(run.fragment) {
+                out.copy_from_slice(&cell[..PAYLOAD]);
+                continue;
+            }
+            let others = (0..SLOTS).filter(|fragment| *fragment != run.fragment);
+            let (numbers, sources): (Vec<usize>, Vec<&CellBytes>) =
+                others.filter_map(good).take(self.code.data()).unzip();
+            if sources.len() < self.code.data() {
+                faults.lost.push(column);
+                continue;
+            }
+            if numbers != last.0 {
+                last.1 = self.code.decoding(run.fragment, &numbers);
+                last.0 = numbers;
+            }
+            combine(last.1, &sources, &mut decoded);
+            out.copy_from_slice(&decoded[..PAYLOAD]);
+        }
+        faults
+    }
+
+    /// Decodes whole fragments into a buffer of zeros, which then has the input. Returns the lost columns, in order.
+    pub fn decode_all(&self, fragments: &[Option<&[u8]>; SLOTS], buffer: &mut [u8]) -> Vec<usize> {
+        let cells = fragments.map(|fragment| fragment?.get(CELL..));
+        let len = self.columns * PAYLOAD;
+        let mut lost = Vec::new();
+        for fragment in 0..self.code.data() {
+            let run = CellRun { fragment, columns: 0..self.columns, bytes: 0..len };
+            lost.extend(self.decode_run(&run, &cells, &mut buffer[fragment * len..][..len]).lost);
+        }
+        self.expand(0..STRIPE as usize, buffer);
+        lost.sort_unstable();
+        lost.dedup();
+        lost
+    }
+
+    /// The number of dense bytes before an offset of the input.
+    fn dense_offset(&self, offset: usize) -> usize {
+        let Some(lengths) = &self.lengths else { return offset };
+        let (before, rest) = lengths.split_at(offset / CELL);
+        bytes_of(before) + rest.first().map_or(0, |length| (usize::from(*length) * UNIT).min(offset % CELL))
+    }
+
+    /// The runs that hold a range of the input.
+    pub fn runs(&self, range: Range<usize>) -> impl Iterator<Item = CellRun> + use<> {
+        let dense = [range.start, range.end].map(|offset| self.dense_offset(offset));
+        let len = self.columns * PAYLOAD;
+        (0..self.code.data()).filter_map(move |fragment| {
+            let [from, to] = dense.map(|offset| offset.saturating_sub(fragment * len).min(len));
+            let columns = from / PAYLOAD..to.div_ceil(PAYLOAD);
+            let bytes = from % PAYLOAD..to - columns.start * PAYLOAD;
+            (from < to).then_some(CellRun { fragment, columns, bytes })
+        })
+    }
+
+    /// Puts the zeros back. `buffer` has the dense bytes of `range` and then zeros, and afterwards that range of the input.
+    pub fn expand(&self, range: Range<usize>, buffer: &mut [u8]) {
+        let Some(lengths) = &self.lengths else { return };
+        let dense_len = self.dense_offset(range.end) - self.dense_offset(range.start);
+        let mut left = dense_len;
+        for block in (range.start / CELL..range.end.div_ceil(CELL)).rev() {
+            let ends = [0, usize::from(lengths[block]) * UNIT, CELL];
+            let [from, kept, to] = ends.map(|n| (block * CELL + n).clamp(range.start, range.end) - range.start);
+            left -= kept - from;
+            buffer.copy_within(left..left + kept - from, from);
+            buffer[kept.min(dense_len)..to.min(dense_len)].fill(0);
+        }
+    }
+
+    /// Writes the dense bytes of an input into a buffer of zeros.
+    pub fn condense(&self, input: &[u8], dense: &mut [u8]) {
+        let mut at = 0;
+        for (block, length) in input.chunks(CELL).zip(self.lengths.as_deref().unwrap_or(&FLAT)) {
+            let len = usize::from(*length) * UNIT;
+            dense[at..at + len].copy_from_slice(&block[..len]);
+            at += len;
+        }
+    }
+}
+
+/// The slot that keeps a fragment of the stripe at `at`.
+pub fn slot_of(at: Lsn, fragment: usize) -> Slot {
+    Slot(((at.0 / STRIPE + SLOT_ORDER[fragment]) % SLOTS as u64) as u8)
+}
+
+fn bytes_of(lengths: &[u8]) -> usize {
+    lengths.iter().map(|length| u32::from(*length)).sum::<u32>() as usize * UNIT
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,400 @@
+//! The one way to the log on the slots, whether they have copies or fragments of it. It chooses which place to ask first,
+//! turns to the next if the caller rejects the bytes, and reports bad copies for repair.
+
+use crate::engine::disk::{self, FilePart, SlotDir, SlotDirs};
+use crate::engine::format::file_name::FileName;
+use crate::engine::format::stripe::StripeHeader;
+use crate::engine::format::superblock::Geometry;
+use crate::engine::format::tail_file;
+use crate::engine::page::stripes::{ExpectedForm, FragmentReads, KnownStripes, expanded};
+use crate::engine::slot::read_around;
+use crate::error::SlotFault;
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use parking_lot::Mutex;
+use std::io;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// Why each slot's copy is bad.
+pub type ReadFaults = Vec<(Slot, SlotFault)>;
+
+/// Further addresses are dropped: a later read or the scrub finds them again.
+const BAD_COPIES_MAX: usize = 256;
+/// Number of reads for which a slot is asked last after a read of it timed out.
+const HUNG_READS: u64 = 10_000;
+/// A slot whose reads take more than this many times as long as those of the fastest slot is slow.
+const SLOW_FACTOR: u64 = 2;
+/// In one of this many reads slow slots are asked in their turn, so that it shows when they are fast again. That is too
+/// seldom to count at the 99th percentile.
+const SLOW_RETRY: u64 = 31;
+
+pub struct LogSource {
+    geometry: Geometry,
+    pub dirs: SlotDirs,
+    stripes: KnownStripes,
+    /// Slots that are asked last, because they are unavailable or have a gap. One bit a slot.
+    last: AtomicU8,
+    /// The address from which each slot may still wait for its write.
+    unwritten: [AtomicU64; SLOTS],
+    /// Number of reads so far.
+    reads: AtomicU64,
+    /// A slot on which a read timed out is asked last until `reads` reaches this number.
+    hung_until: [AtomicU64; SLOTS],
+    /// Number of bad copies in whose place another copy was read.
+    pub bad_copies: AtomicU64,
+    /// Addresses of records that have a bad copy on a slot that should have a good one, until repair takes them.
+    unreported: Mutex<Vec<Lsn>>,
+    /// Called when an address was added.
+    on_bad_copy: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+/// A place that may have the bytes at an address. The caller verifies them.
+pub enum LogPlace<'a> {
+    Segment { dir: &'a dyn SlotDir, name: FileName, offset: u64 },
+    Fragments(&'a dyn Fn(usize) -> io::Result<Vec<u8>>),
+}
+
+impl LogPlace<'_> {
+    /// Passes at most `len` bytes to `f`. It gives up on a disk that hangs.
+    pub fn read_with(&self, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
+        match self {
+            LogPlace::Segment { dir, name, offset } => dir.read_with(*name, *offset, len, f),
+            LogPlace::Fragments(read) => read(len).map(|bytes| f(&bytes)),
+        }
+    }
+
+    pub fn read_shared(&self, len: usize) -> io::Result<Arc<Vec<u8>>> {
+        match self {
+            LogPlace::Segment { dir, name, offset } => dir.read_shared(*name, *offset, len),
+            LogPlace::Fragments(read) => read(len).map(Arc::new),
+        }
+    }
+
+    /// Reads around bad sectors after a read has failed. Fragments are decoded instead, which is a place of its own.
+    pub fn read_around(&self, len: usize) -> Arc<Vec<u8>> {
+        match self {
+            LogPlace::Segment { dir, name, offset } => {
+                read_around::read_or_empty(*dir, *name, *offset, len).unwrap_or_default()
+            }
+            LogPlace::Fragments(_) => Arc::default(),
+        }
+    }
+}
+
+/// Reads a place, and verifies what it has read.
+pub type PlaceAttempt<'a, T> = &'a dyn Fn(&LogPlace<'_>) -> Result<T, SlotFault>;
+
+/// The bytes from an address to the end of its frame.
+pub fn rest_of_frame(at: Lsn) -> usize {
+    (format::FRAME - at.0 % format::FRAME) as usize
+}
+
+/// The slow slots. `paces` has the time of a read on each slot, or 0 where it is not known; such a slot is not slow.
+fn slow_slots(paces: [u64; SLOTS]) -> SlotSet {
+    let fastest = paces.iter().copied().filter(|pace| *pace > 0).min().unwrap_or(0);
+    Slot::ALL.into_iter().filter(|s| paces[s.index()] > SLOW_FACTOR * fastest).collect()
+}
+
+impl LogSource {
+    pub fn new(geometry: Geometry, dirs: SlotDirs) -> LogSource {
+        LogSource {
+            geometry,
+            dirs,
+            stripes: KnownStripes::default(),
+            last: AtomicU8::new(0),
+            unwritten: [const { AtomicU64::new(Lsn::MAX.0) }; SLOTS],
+            reads: AtomicU64::new(0),
+            hung_until: Default::default(),
+            bad_copies: AtomicU64::new(0),
+            unreported: Mutex::default(),
+            on_bad_copy: OnceLock::new(),
+        }
+    }
+
+    /// Asks these slots only when no other has a good copy; all others are asked in their turn.
+    pub fn set_read_last(&self, slots: SlotSet) {
+        let bits = slots.iter().fold(0, |bits, s| bits | 1 << s.0);
+        self.last.store(bits, Ordering::Relaxed);
+    }
+
+    /// A live slot that lacks a record from its cursor on is only behind, so its copy does not count as bad.
+    pub fn set_cursor(&self, slot: Slot, cursor: Option<Lsn>) {
+        self.unwritten[slot.index()].store(cursor.unwrap_or(Lsn::MAX).0, Ordering::Relaxed);
+    }
+
+    /// Sets the function that is called when a read meets a bad copy. Only the first call counts.
+    pub fn on_bad_copy(&self, hook: impl Fn() + Send + Sync + 'static) {
+        let _ = self.on_bad_copy.set(Box::new(hook));
+    }
+
+    /// The addresses of bad copies that were met since the last call. Empty if a read is adding one just now.
+    pub fn take_bad_copies(&self) -> Vec<Lsn> {
+        match self.unreported.try_lock() {
+            Some(mut found) => std::mem::take(&mut *found),
+            None => Vec::new(),
+        }
+    }
+
+    /// Reports the record at `lsn` for repair. `faults` are those of the copies that were bad before another one was
+    /// good; a slot that is asked last, or that did not answer in time, is no reason for a repair.
+    pub fn report_bad_copies(&self, lsn: Lsn, faults: &ReadFaults) {
+        self.bad_copies.fetch_add(faults.len() as u64, Ordering::Relaxed);
+        let last = self.last.load(Ordering::Relaxed);
+        let timed_out = |f: &SlotFault| matches!(f, SlotFault::Io(e) if e.kind() == io::ErrorKind::TimedOut);
+        if faults.iter().any(|(s, f)| last >> s.0 & 1 == 0 && !timed_out(f)) {
+            let mut found = self.unreported.lock();
+            if found.len() < BAD_COPIES_MAX {
+                found.push(lsn);
+            }
+            drop(found);
+            if let Some(hook) = self.on_bad_copy.get() {
+                hook();
+            }
+        }
+    }
+
+    /// Begins a read. The slots take turns in being the first; slow ones come behind the others, and last those that
+    /// hang, have gaps or are unavailable.
+    pub fn lookup(&self) -> LogLookup<'_> {
+        let reads = self.reads.fetch_add(1, Ordering::Relaxed);
+        let hangs = |s: &Slot| self.hung_until[s.index()].load(Ordering::Relaxed) > reads;
+        let pace = |s: Slot| self.dirs[s.index()].as_ref().map_or(0, |dir| dir.pace());
+        let slow = if reads.is_multiple_of(SLOW_RETRY) { SlotSet::NONE } else { slow_slots(Slot::ALL.map(pace)) };
+        let last = self.last.load(Ordering::Relaxed);
+        let avoided: SlotSet = Slot::ALL.into_iter().filter(|s| last >> s.0 & 1 == 1 || hangs(s)).collect();
+        let first = (reads % SLOTS as u64) as u8;
+        let mut order = Slot::ALL.map(|s| Slot((s.0 + first) % SLOTS as u8));
+        if avoided.union(slow) != SlotSet::NONE {
+            order.sort_by_key(|s| if avoided.contains(*s) { 2 } else { u8::from(slow.contains(*s)) });
+        }
+        let slots = FragmentReads {
+            dirs: &self.dirs,
+            geometry: &self.geometry,
+            order,
+            avoided,
+            silent: Default::default(),
+            bad: Default::default(),
+        };
+        LogLookup { source: self, slots }
+    }
+
+    /// The first group in a tail file that `accept` takes. The end of an earlier epoch may still lie there alone.
+    pub fn in_tail_files<T>(&self, accept: impl Fn(Lsn, &[u8]) -> Option<T>) -> Option<T> {
+        for dir in self.dirs.iter().flatten() {
+            for name in dir.list().unwrap_or_default().into_iter().filter(|n| matches!(n, FileName::Tail(_))) {
+                let Ok(bytes) = read_around::read_whole(&**dir, name, tail_file::BYTES_MAX) else { continue };
+                let groups = tail_file::decode(&bytes, self.geometry.volume).unwrap_or_default();
+                if let Some(found) = groups.into_iter().find_map(|(at, group)| accept(at, group)) {
+                    return Some(found);
+                }
+            }
+        }
+        None
+    }
+}
+
+/// One read, with its order of the slots.
+pub struct LogLookup<'a> {
+    source: &'a LogSource,
+    slots: FragmentReads<'a>,
+}
+
+impl Drop for LogLookup<'_> {
+    fn drop(&mut self) {
+        for slot in self.slots.silent.get().iter() {
+            let until = self.source.reads.load(Ordering::Relaxed) + HUNG_READS;
+            self.source.hung_until[slot.index()].store(until, Ordering::Relaxed);
+        }
+    }
+}
+
+impl LogLookup<'_> {
+    /// The first result of `attempt` for the log at `at`, and the bad copies that were met before it.
+    ///
+    /// It fails only after it has asked for copies, then for fragments, and then for copies again, because slots may swap
+    /// in either direction meanwhile (K8).
+    pub fn find<T>(&self, at: Lsn, attempt: PlaceAttempt<'_, T>) -> Result<(T, ReadFaults), ReadFaults> {
+        let expected = self.source.stripes.expected(at);
+        let expects_copies = matches!(expected, ExpectedForm::Copies);
+        if !expects_copies && let Some(found) = self.as_expected(at, &expected, attempt) {
+            return Ok(found);
+        }
+        let mut faults = match self.in_copies(at, attempt) {
+            Ok(found) if expects_copies => return Ok(found),
+            Ok(found) => {
+                self.source.stripes.found(at, None);
+                return Ok(found);
+            }
+            Err(faults) => faults,
+        };
+        if let Some(found) = self.in_fragments(at, attempt).or_else(|| self.in_copies(at, attempt).ok()) {
+            return Ok(found);
+        }
+        // A file of fragments that is open here may have been removed and made again.
+        self.slots.slots().flat_map(|slot| &self.source.dirs[slot.index()]).for_each(|dir| dir.forget_fragments());
+        if let Some(found) = self.in_fragments(at, attempt) {
+            return Ok(found);
+        }
+        for (slot, fault) in &mut faults {
+            if let Some(header) = self.slots.header(*slot, at) {
+                let needed = header.code.data();
+                *fault =
+                    SlotFault::Damaged(format!("it has a fragment, and fewer than {needed} slots have a good one"));
+            }
+        }
+        Err(faults)
+    }
+
+    fn as_expected<T>(
+        &self,
+        at: Lsn,
+        expected: &ExpectedForm,
+        attempt: PlaceAttempt<'_, T>,
+    ) -> Option<(T, ReadFaults)> {
+        if let Some(layout) = expected.layout()
+            && let Ok(found) = attempt(&LogPlace::Fragments(&|len| self.slots.unchecked(layout, at, len)))
+        {
+            return Some((found, Vec::new()));
+        }
+        match expected {
+            ExpectedForm::Fragments(header) => self.decoded(at, header, None, attempt),
+            _ => self.in_fragments(at, attempt),
+        }
+    }
+
+    fn in_copy<T>(&self, slot: Slot, at: Lsn, attempt: PlaceAttempt<'_, T>) -> Result<T, SlotFault> {
+        let dir = self.source.dirs[slot.index()].as_deref().ok_or(SlotFault::Missing)?;
+        if self.slots.silent.get().contains(slot) {
+            return Err(SlotFault::Io(io::ErrorKind::TimedOut.into()));
+        }
+        let (name, offset) = FileName::segment_of(at, self.source.geometry.pg_size);
+        let found = attempt(&LogPlace::Segment { dir, name, offset });
+        if let Err(SlotFault::Io(e)) = &found {
+            self.slots.failed(slot, e);
+        }
+        found
+    }
+
+    fn in_copies<T>(&self, at: Lsn, attempt: PlaceAttempt<'_, T>) -> Result<(T, ReadFaults), ReadFaults> {
+        let mut faults = ReadFaults::new();
+        let mut behind = SlotSet::NONE;
+        for slot in self.slots.order.into_iter().filter(|slot| self.source.dirs[slot.index()].is_some()) {
+            // The slot may catch up during the read.
+            if at.0 >= self.source.unwritten[slot.index()].load(Ordering::Relaxed) {
+                behind.insert(slot);
+            }
+            match self.in_copy(slot, at, attempt) {
+                Ok(found) => {
+                    // A hole beside a fragment is no bad copy.
+                    faults.retain(|(slot, _)| !behind.contains(*slot) && !self.has_fragment(*slot, at));
+                    return Ok((found, faults));
+                }
+                Err(fault) => faults.push((slot, fault)),
+            }
+        }
+        Err(faults)
+    }
+
+    /// Tries each header that a slot has.
+    pub fn in_fragments<T>(&self, at: Lsn, attempt: PlaceAttempt<'_, T>) -> Option<(T, ReadFaults)> {
+        let mut tried = Vec::new();
+        for header in self.slots.slots().filter_map(|slot| self.slots.header(slot, at)) {
+            if tried.contains(&header) {
+                continue;
+            }
+            // A cell may verify and be wrong.
+            let mut left_out = [None].into_iter().chain(Slot::ALL.map(Some));
+            if let Some(found) = left_out.find_map(|left_out| self.decoded(at, &header, left_out, attempt)) {
+                self.source.stripes.found(at, Some(header));
+                return Some(found);
+            }
+            tried.push(header);
+        }
+        None
+    }
+
+    fn decoded<T>(
+        &self,
+        at: Lsn,
+        header: &StripeHeader,
+        left_out: Option<Slot>,
+        attempt: PlaceAttempt<'_, T>,
+    ) -> Option<(T, ReadFaults)> {
+        self.slots.bad.set(left_out.into_iter().collect());
+        let found = attempt(&LogPlace::Fragments(&|len| Ok(self.slots.decoded(header, left_out, at, len)))).ok()?;
+        // A slot that has not swapped needs no fragment.
+        let bad = self.slots.bad.get().iter().filter(|slot| self.in_copy(*slot, at, attempt).is_err());
+        Some((found, bad.map(|slot| (slot, SlotFault::Damaged("its fragment does not verify".into()))).collect()))
+    }
+
+    pub fn has_fragment(&self, slot: Slot, at: Lsn) -> bool {
+        self.slots.header(slot, at).is_some()
+    }
+
+    /// The bytes that each slot takes for the stripe at `at`; none if no slot has a fragment of it.
+    pub fn fragment_len(&self, at: Lsn) -> Option<u64> {
+        self.slots.slots().find_map(|slot| self.slots.header(slot, at)).map(|header| header.fragment_len() as u64)
+    }
+
+    /// Reads ranges side by side, each from the one place where it is expected. Passes the number of each range that
+    /// could be read, and its unchecked bytes, to `f`.
+    pub fn read_expected(&self, ranges: &[(Lsn, usize)], f: &mut dyn FnMut(usize, &[u8])) {
+        let Some(first) = self.slots.slots().next() else { return };
+        let mut parts = Vec::with_capacity(ranges.len());
+        let mut layouts = Vec::with_capacity(ranges.len());
+        for (i, &(at, len)) in ranges.iter().enumerate() {
+            let expected = self.source.stripes.expected(at);
+            if let Some(header) = expected.layout() {
+                for (slot, part, run) in self.slots.locate(header, at, len).take(1).flatten() {
+                    parts.push((slot, part));
+                    layouts.push((i, Some((header.clone(), run))));
+                }
+            } else if let ExpectedForm::Copies = expected {
+                let (name, offset) = FileName::segment_of(at, self.source.geometry.pg_size);
+                parts.push((first, FilePart { name, offset, len }));
+                layouts.push((i, None));
+            }
+        }
+        disk::read_across(&self.source.dirs, &parts, &mut |n, read| match (read, &layouts[n]) {
+            (Err(e), _) => self.slots.failed(parts[n].0, &e),
+            (Ok(bytes), (i, None)) => f(*i, bytes),
+            (Ok(cells), (i, Some((header, run)))) => {
+                let (at, len) = ranges[*i];
+                let mut dense = Vec::with_capacity(len);
+                run.extract(cells, &mut dense);
+                f(*i, &expanded(header, at, len, dense));
+            }
+        });
+    }
+
+    /// A frame from the place where it is expected, unchecked. `frame` gets no bytes if that cannot be read.
+    pub fn read_frame(&self, at: Lsn, frame: &mut Vec<u8>) {
+        frame.clear();
+        let len = format::FRAME as usize;
+        match self.source.stripes.expected(at) {
+            ExpectedForm::Copies => self.read_expected(&[(at, len)], &mut |_, bytes| bytes.clone_into(frame)),
+            ExpectedForm::Fragments(header) => *frame = self.slots.decoded(&header, None, at, len),
+            ExpectedForm::Unseen(_) => {
+                let found = self.in_fragments(at, &|place| place.read_shared(len).map_err(SlotFault::Io));
+                *frame = found.map_or(Vec::new(), |(bytes, _)| Arc::unwrap_or_clone(bytes));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slot_is_slow_if_its_reads_take_more_than_twice_as_long_as_the_fastest() {
+        for (paces, want) in [
+            ([0; SLOTS], SlotSet::NONE),
+            ([60, 61, 70, 110, 0, 120], SlotSet::NONE),
+            ([60, 600, 70, 121, 0, 0], [1, 3].map(Slot).into_iter().collect()),
+            ([0, 0, 0, 0, 0, 600], SlotSet::NONE),
+        ] {
+            assert_eq!(slow_slots(paces), want, "{paces:?}");
+        }
+    }
+}

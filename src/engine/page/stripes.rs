@@ -1,0 +1,198 @@
+//! Reads ranges of the log from fragments, and remembers the headers of stripes.
+
+use crate::engine::disk::{self, FilePart, SlotDirs};
+use crate::engine::format::erasure_code::{CELL, ErasureCode};
+use crate::engine::format::file_name::FileName;
+use crate::engine::format::stripe::{CellRun, PAYLOAD, STRIPE, StripeHeader};
+use crate::engine::format::superblock::Geometry;
+use crate::engine::slot::read_around::read_or_empty;
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use parking_lot::RwLock;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The most stripes that are remembered, with up to 2 KiB each.
+const KNOWN_MAX: u64 = 4096;
+
+/// What earlier reads have found. It only decides what is tried first.
+#[derive(Default)]
+pub struct KnownStripes {
+    /// The end of the highest stripe that had fragments.
+    coded_below: AtomicU64,
+    recent: RwLock<RecentStripes>,
+}
+
+#[derive(Default)]
+struct RecentStripes {
+    /// By the stripe's number modulo [`KNOWN_MAX`]: its address, and its header if it has fragments.
+    found: BTreeMap<u64, (Lsn, Option<StripeHeader>)>,
+    /// The code of the last stripe that was found, if that was flat.
+    flat: Option<ErasureCode>,
+}
+
+/// The form in which a stripe is expected.
+pub enum ExpectedForm {
+    Copies,
+    Fragments(StripeHeader),
+    /// Fragments whose header is not known. Most stripes are flat like their neighbors, and need none.
+    Unseen(Option<StripeHeader>),
+}
+
+impl ExpectedForm {
+    /// Where the bytes probably lie in the fragments.
+    pub fn layout(&self) -> Option<&StripeHeader> {
+        match self {
+            ExpectedForm::Copies => None,
+            ExpectedForm::Fragments(header) => Some(header),
+            ExpectedForm::Unseen(guess) => guess.as_ref(),
+        }
+    }
+}
+
+impl KnownStripes {
+    pub fn expected(&self, at: Lsn) -> ExpectedForm {
+        if at.0 >= self.coded_below.load(Ordering::Relaxed) {
+            return ExpectedForm::Copies;
+        }
+        let at = at.floor(STRIPE);
+        let recent = self.recent.read();
+        match recent.found.get(&(at.0 / STRIPE % KNOWN_MAX)).filter(|(known, _)| *known == at) {
+            Some((_, header)) => header.clone().map_or(ExpectedForm::Copies, ExpectedForm::Fragments),
+            None => ExpectedForm::Unseen(recent.flat.map(|code| StripeHeader::of_flat(at, code))),
+        }
+    }
+
+    /// The stripe was read from fragments with this header, or from a copy.
+    pub fn found(&self, at: Lsn, header: Option<StripeHeader>) {
+        let at = at.floor(STRIPE);
+        let mut recent = self.recent.write();
+        if header.is_some() {
+            self.coded_below.fetch_max(at.0 + STRIPE, Ordering::Relaxed);
+        }
+        recent.flat = header.as_ref().filter(|header| header.is_flat()).map(|header| header.code);
+        recent.found.insert(at.0 / STRIPE % KNOWN_MAX, (at, header));
+    }
+}
+
+/// The fragments as one read sees them.
+pub struct FragmentReads<'a> {
+    pub dirs: &'a SlotDirs,
+    pub geometry: &'a Geometry,
+    /// The slots in the order in which they are asked.
+    pub order: [Slot; SLOTS],
+    /// Slots that are asked only if the others do not suffice.
+    pub avoided: SlotSet,
+    /// Slots that have not answered in time. They are not asked again.
+    pub silent: Cell<SlotSet>,
+    /// Slots of which a cell was needed and was bad.
+    pub bad: Cell<SlotSet>,
+}
+
+fn range_of(header: &StripeHeader, at: Lsn, len: usize) -> Range<usize> {
+    let from = (at - header.at) as usize;
+    from..from + len
+}
+
+/// The bytes of the log at `at`, from their dense bytes.
+pub fn expanded(header: &StripeHeader, at: Lsn, len: usize, mut dense: Vec<u8>) -> Vec<u8> {
+    dense.resize(len, 0);
+    header.expand(range_of(header, at, len), &mut dense);
+    dense
+}
+
+impl FragmentReads<'_> {
+    pub fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.order.into_iter().filter(|slot| self.dirs[slot.index()].is_some() && !self.silent.get().contains(*slot))
+    }
+
+    /// Notes a slot that has not answered in time.
+    pub fn failed(&self, slot: Slot, e: &io::Error) {
+        if e.kind() == io::ErrorKind::TimedOut {
+            self.silent.set(self.silent.get().with(slot));
+        }
+    }
+
+    fn part(&self, at: Lsn, cells: Range<usize>) -> FilePart {
+        let (name, offset) = FileName::fragment_of(at, self.geometry.pg_size);
+        FilePart { name, offset: offset + cells.start as u64, len: cells.len() }
+    }
+
+    fn read(&self, slot: Slot, part: FilePart, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
+        let dir = self.dirs[slot.index()].as_ref().filter(|_| !self.silent.get().contains(slot));
+        let read = dir.ok_or(io::ErrorKind::NotFound)?.read_with(part.name, part.offset, part.len, f);
+        read.inspect_err(|e| self.failed(slot, e))
+    }
+
+    /// The header of the slot's fragment of the stripe that holds `at`.
+    pub fn header(&self, slot: Slot, at: Lsn) -> Option<StripeHeader> {
+        let mut header = None;
+        let mut decode =
+            |bytes: &[u8]| header = StripeHeader::decode(bytes, at.floor(STRIPE), self.geometry.seed(), slot);
+        self.read(slot, self.part(at, 0..CELL), &mut decode).ok()?;
+        header
+    }
+
+    /// Where a range lies in the data fragments. None for a run whose slot is avoided.
+    pub fn locate(
+        &self,
+        header: &StripeHeader,
+        at: Lsn,
+        len: usize,
+    ) -> impl Iterator<Item = Option<(Slot, FilePart, CellRun)>> {
+        header.runs(range_of(header, at, len)).map(move |run| {
+            let slot = header.slot_of(run.fragment);
+            (!self.avoided.contains(slot)).then(|| (slot, self.part(at, run.cells()), run))
+        })
+    }
+
+    /// A range from the data fragments alone. The cells' checksums are not looked at, because records have their own.
+    pub fn unchecked(&self, header: &StripeHeader, at: Lsn, len: usize) -> io::Result<Vec<u8>> {
+        let mut dense = Vec::with_capacity(len);
+        for located in self.locate(header, at, len) {
+            let (slot, part, run) = located.ok_or(io::ErrorKind::NotFound)?;
+            self.read(slot, part, &mut |cells| run.extract(cells, &mut dense))?;
+        }
+        Ok(expanded(header, at, len, dense))
+    }
+
+    /// A range from any cells that verify. A column with too few of them reads as zeros.
+    pub fn decoded(&self, header: &StripeHeader, left_out: Option<Slot>, at: Lsn, len: usize) -> Vec<u8> {
+        let mut dense = Vec::with_capacity(len);
+        for run in header.runs(range_of(header, at, len)) {
+            let own = Some(header.slot_of(run.fragment)).filter(|slot| !self.avoided.contains(*slot));
+            let mut slots: Vec<Slot> = self.slots().filter(|slot| Some(*slot) != left_out).collect();
+            slots.sort_by_key(|slot| Some(*slot) != own);
+            let mut unasked = slots.iter().copied();
+            let mut cells: [Option<Vec<u8>>; SLOTS] = Default::default();
+            let mut payloads = vec![0; run.columns.len() * PAYLOAD];
+            for count in [usize::from(slots.first() == own.as_ref()), header.code.data(), SLOTS] {
+                let part = self.part(at, run.cells());
+                let parts: Vec<(Slot, FilePart)> = unasked.by_ref().take(count).map(|slot| (slot, part)).collect();
+                self.read_cells(&parts, &mut cells);
+                let faults = header.decode_run(&run, &cells.each_ref().map(Option::as_deref), &mut payloads);
+                self.bad.set(self.bad.get().union(faults.bad));
+                if faults.lost.is_empty() {
+                    break;
+                }
+            }
+            dense.extend_from_slice(&payloads[run.bytes]);
+        }
+        expanded(header, at, len, dense)
+    }
+
+    /// Reads side by side, and then around bad sectors, which count by column.
+    fn read_cells(&self, parts: &[(Slot, FilePart)], cells: &mut [Option<Vec<u8>>; SLOTS]) {
+        disk::read_across(self.dirs, parts, &mut |i, read| match read {
+            Ok(bytes) => cells[parts[i].0.index()] = Some(bytes.to_vec()),
+            Err(e) => self.failed(parts[i].0, &e),
+        });
+        for (slot, part) in parts.iter().filter(|(slot, _)| !self.silent.get().contains(*slot)) {
+            if let (Some(dir), unread @ None) = (&self.dirs[slot.index()], &mut cells[slot.index()]) {
+                *unread = Some(read_or_empty(&**dir, part.name, part.offset, part.len).unwrap_or_default().to_vec());
+            }
+        }
+    }
+}

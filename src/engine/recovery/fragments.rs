@@ -1,0 +1,77 @@
+//! The fragments of one stripe as `verify` sees them: each cell is checked, the stripe is decoded, encoded again, and
+//! compared.
+
+use crate::engine::disk::Fleet;
+use crate::engine::format::erasure_code::CELL;
+use crate::engine::format::file_name::FileName;
+use crate::engine::format::group;
+use crate::engine::slot::cold::assembly::{SolvedStripe, StripeAssembly, StripeSpec, WrongCells};
+use crate::engine::slot::cold::jobs::read_fragment;
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use crate::verification::{Difference, DifferenceKind};
+
+pub struct CheckedFragments {
+    solved: SolvedStripe,
+    /// The slots whose fragments are whole.
+    pub whole: SlotSet,
+    /// What is wrong on each other slot.
+    faults: [Option<(DifferenceKind, String)>; SLOTS],
+    pub bytes_read: u64,
+}
+
+impl CheckedFragments {
+    /// None if no slot has a fragment with a header.
+    pub fn read(fleet: &impl Fleet, slots: SlotSet, spec: &StripeSpec) -> Option<CheckedFragments> {
+        let own = spec.clone();
+        let answers = fleet.each(slots, move |_, dir| read_fragment(dir, &own));
+        let mut assembly = StripeAssembly::new(spec.clone());
+        let mut bytes_read = 0;
+        let mut has_header = false;
+        for (slot, answer) in Slot::ALL.into_iter().zip(answers) {
+            let bytes = answer.and_then(Result::ok).unwrap_or_default();
+            bytes_read += bytes.len() as u64;
+            has_header |= assembly.add_fragment(slot, bytes);
+        }
+        let solved = has_header.then(|| assembly.solve(false))?.ok()?;
+        let faults = Slot::ALL.map(|slot| fault_of(slot, &assembly, &solved));
+        let whole = slots.iter().filter(|slot| faults[slot.index()].is_none()).collect();
+        Some(CheckedFragments { solved, whole, faults, bytes_read })
+    }
+
+    /// The group of `epoch` at `at`, if it could be decoded.
+    pub fn group(&self, at: Lsn, epoch: u64) -> Option<&[u8]> {
+        let bytes = &self.solved.input[(at - self.solved.spec.at) as usize..];
+        let header = group::verify(bytes, at, self.solved.spec.geometry.seed(), |_| ()).ok()?.header;
+        (header.epoch == epoch).then(|| &bytes[..header.len as usize])
+    }
+
+    /// The difference of a slot that has no good copy of a group, and whose fragment does not give it either.
+    pub fn difference(&self, slot: Slot, lsn: Lsn, end: Lsn) -> Difference {
+        let useless = || (DifferenceKind::Missing, "its fragment verifies, but too few others do".into());
+        let (kind, what) = self.faults[slot.index()].clone().unwrap_or_else(useless);
+        let file = FileName::fragment_of(lsn, self.solved.spec.geometry.pg_size).0.to_string();
+        Difference { slot, file, lsn, end, kind, page: None, what, unfinished: false }
+    }
+}
+
+fn fault_of(slot: Slot, assembly: &StripeAssembly, solved: &SolvedStripe) -> Option<(DifferenceKind, String)> {
+    let Some(bytes) = assembly.fragment(slot) else {
+        return Some((DifferenceKind::Missing, "the slot has neither a copy nor its fragment".into()));
+    };
+    let Some(header) = assembly.header_on(slot) else {
+        return Some((DifferenceKind::Damaged, "the header of its fragment does not verify".into()));
+    };
+    let cells = 1 + header.columns;
+    let read = bytes.as_chunks::<CELL>().0;
+    if read.len() < cells {
+        return Some((DifferenceKind::Missing, "its fragment is cut short".into()));
+    }
+    let bad = (0..cells).filter(|number| !header.verifies(slot, *number, &read[*number])).count();
+    if bad > 0 {
+        return Some((DifferenceKind::Damaged, format!("its fragment does not verify in {bad} of {cells} cells")));
+    }
+    let mut wrong = WrongCells::default();
+    solved.coded.iter().for_each(|coded| coded.compare(slot, 0..cells, bytes, &mut wrong));
+    let differs = wrong != WrongCells::default() || solved.spec.code.is_some_and(|code| code != header.code);
+    differs.then(|| (DifferenceKind::Differs, "its fragment verifies, but does not fit those of other slots".into()))
+}

@@ -1,0 +1,423 @@
+//! Chooses the stripe that changes its form next. A *pass* goes up the settled log: it surveys the slots' files, queues
+//! the stripes that have the wrong form, and comes back later to those that it had to skip.
+
+use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
+use crate::engine::format::stripe::STRIPE;
+use crate::engine::format::superblock::{ColdSetting, Geometry};
+use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::repair::scheduler::part_at;
+use crate::health::Gap;
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The most stripes of one survey.
+const SURVEY_MAX: u64 = 1024;
+/// The pauses after a stripe was skipped. They double until one succeeds.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Log is coded after it has been settled for once to twice this time. Much of it is dead by then.
+const AGE: Duration = Duration::from_secs(60);
+/// Younger log is coded while there is more of it than this, and than a sixteenth of all log.
+const YOUNG_MAX: u64 = 256 << 20;
+
+/// The data that a slot has at a stripe's two places. It may be damaged or incomplete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct StripePlace {
+    pub has_copy: bool,
+    pub fragment_bytes: u64,
+}
+
+/// Why a stripe cannot change its form now.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum CodingTrouble {
+    #[error("slot {0} is unavailable, and all six are needed; bring it back, or replace it")]
+    Away(Slot),
+    #[error("slot {0} lacks a part of the log; make room on its disk if that is full, and run `quorate repair`")]
+    Incomplete(Slot),
+    #[error("the disk of slot {0} is full; free 20 MiB there")]
+    Full(Slot),
+    #[error("slot {0} has failed: {1}")]
+    Failed(Slot, String),
+    #[error("the log at LSN {0} is damaged; run `quorate verify` and `quorate repair`")]
+    Damaged(Lsn),
+    #[error("an open view reads freed log at LSN {0}; close it")]
+    Held(Lsn),
+    #[error("repair is paused; let it go on")]
+    Paused,
+}
+
+/// The state of the volume from which the next job is chosen.
+pub struct CodingFacts<'a> {
+    pub now: Duration,
+    pub setting: ColdSetting,
+    pub geometry: Geometry,
+    pub epoch: u64,
+    pub kept: &'a [EpochEntry],
+    pub freed: &'a FreedRanges,
+    /// The freed ranges that no view reads.
+    pub punchable: &'a FreedRanges,
+    /// Stripes below this address are due. It is not above the redo point.
+    pub due: Lsn,
+    /// The slots that take jobs.
+    pub usable: SlotSet,
+    /// Whether a slot may lack something in a stretch.
+    pub lacks: &'a dyn Fn(Slot, Gap) -> bool,
+    /// Gaps are being filled, so it pays to wait for them.
+    pub repair_goes_on: bool,
+    /// No earlier process lives, and none of its writes can land (K6).
+    pub is_quiet: bool,
+}
+
+impl CodingFacts<'_> {
+    /// K4: a slot swaps only while all six have the stripe.
+    fn obstacle(&self, stretch: Gap) -> Option<CodingTrouble> {
+        let away = SlotSet::ALL.minus(self.usable).iter().next().map(CodingTrouble::Away);
+        away.or_else(|| Slot::ALL.into_iter().find(|slot| (self.lacks)(*slot, stretch)).map(CodingTrouble::Incomplete))
+    }
+
+    /// Going back writes no freed groups, so it must wait for the views that read them.
+    fn is_held(&self, at: Lsn) -> bool {
+        let mut frames = (0..STRIPE).step_by(crate::lsn::format::FRAME as usize).map(|offset| at + offset);
+        self.setting.goes_back() && frames.any(|frame| self.freed.holds(frame) && !self.punchable.holds(frame))
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum PassStep {
+    Survey {
+        from: Lsn,
+        stripes: usize,
+    },
+    Swap(Lsn),
+    /// All six slots have copies alone, so the code may change (K13).
+    WentBack,
+    /// Something else ends soon, and then the pass goes on.
+    Wait,
+    Stuck(CodingTrouble),
+    /// All stripes that are due have their form.
+    Done,
+}
+
+#[derive(Debug, Default)]
+pub struct CodingPass {
+    /// The slots and the setting with which the pass began.
+    begun_with: (SlotSet, ColdSetting),
+    /// The log below is surveyed.
+    at: Lsn,
+    queue: VecDeque<Lsn>,
+    skipped: Option<SkippedStripes>,
+    pause: Duration,
+    /// After a slot's failure nothing begins before this time.
+    rests_until: Duration,
+    /// The end of the highest stripe that was seen with a fragment.
+    pub coded_below: Lsn,
+}
+
+#[derive(Debug)]
+struct SkippedStripes {
+    first: Lsn,
+    count: u64,
+    why: CodingTrouble,
+    retry_at: Duration,
+}
+
+fn stripe(at: Lsn) -> Gap {
+    Gap { from: at, to: at + STRIPE }
+}
+
+impl CodingPass {
+    pub fn begin_again(&mut self) {
+        *self = CodingPass { coded_below: self.coded_below, ..CodingPass::default() };
+    }
+
+    /// The next step. It stays the same until its end is reported, or the facts change.
+    pub fn next(&mut self, facts: &CodingFacts<'_>) -> PassStep {
+        if self.begun_with != (facts.usable, facts.setting) {
+            self.begin_again();
+            self.begun_with = (facts.usable, facts.setting);
+        }
+        if let Some(skipped) = self.skipped.as_ref().filter(|_| facts.now < self.rests_until) {
+            return PassStep::Stuck(skipped.why.clone());
+        }
+        while let Some(&at) = self.queue.front() {
+            match facts.obstacle(stripe(at)) {
+                _ if bytes_in(facts.kept, at, at + STRIPE) == 0 => drop(self.queue.pop_front()),
+                Some(CodingTrouble::Incomplete(_)) if facts.repair_goes_on => return PassStep::Wait,
+                Some(why) => self.skip(at, why, facts.now),
+                None if facts.is_held(at) => self.skip(at, CodingTrouble::Held(at), facts.now),
+                None if !facts.is_quiet => return PassStep::Wait,
+                None => return PassStep::Swap(at),
+            }
+        }
+        if let Some(skipped) = self.skipped.take_if(|skipped| skipped.is_due(facts)) {
+            self.at = self.at.min(skipped.first);
+        }
+        if self.at < facts.due
+            && facts.usable != SlotSet::NONE
+            && let Some(part) = part_at(facts.kept, self.at, facts.due, 1)
+        {
+            let from = part.from.floor(STRIPE);
+            let to = facts.due.min((from + 1).ceil(facts.geometry.pg_size));
+            return PassStep::Survey { from, stripes: ((to - from) / STRIPE).min(SURVEY_MAX) as usize };
+        }
+        if let Some(skipped) = &self.skipped {
+            return PassStep::Stuck(skipped.why.clone());
+        }
+        if !facts.setting.goes_back() {
+            return PassStep::Done;
+        }
+        match facts.obstacle(Gap { from: Lsn::NONE, to: facts.due }) {
+            Some(CodingTrouble::Incomplete(_)) if facts.repair_goes_on => PassStep::Wait,
+            Some(why) => PassStep::Stuck(why),
+            None if facts.is_quiet => PassStep::WentBack,
+            None => PassStep::Wait,
+        }
+    }
+
+    /// Takes the places of a survey, of each slot that was asked. Returns the gaps that nobody knew of (K9).
+    pub fn surveyed(
+        &mut self,
+        from: Lsn,
+        places: &[Vec<StripePlace>; SLOTS],
+        facts: &CodingFacts<'_>,
+    ) -> Vec<(Slot, Gap)> {
+        let mut gaps = Vec::new();
+        for i in 0..places.iter().map(Vec::len).max().unwrap_or(0) {
+            let at = from + i as u64 * STRIPE;
+            self.at = at + STRIPE;
+            if bytes_in(facts.kept, at, self.at) == 0 {
+                continue;
+            }
+            let found = || Slot::ALL.into_iter().filter_map(|slot| Some((slot, *places[slot.index()].get(i)?)));
+            let longest = found().map(|(_, place)| place.fragment_bytes).max().unwrap_or(0);
+            let is_short = |place: &StripePlace| place.fragment_bytes < longest.max(1);
+            let without =
+                found().filter(|(slot, place)| !place.has_copy && is_short(place) && !(facts.lacks)(*slot, stripe(at)));
+            gaps.extend(without.map(|(slot, _)| (slot, stripe(at))));
+            if longest > 0 {
+                self.coded_below = self.coded_below.max(self.at);
+            }
+            let has_work = match longest {
+                _ if facts.setting.goes_back() => longest > 0,
+                0 => !facts.freed.touches(at, self.at),
+                _ => found().any(|(_, place)| place.has_copy),
+            };
+            self.queue.extend(has_work.then_some(at));
+        }
+        gaps
+    }
+
+    /// The stripe has its form.
+    pub fn swapped(&mut self, at: Lsn) {
+        self.queue.pop_front_if(|first| *first == at);
+        self.coded_below = self.coded_below.max(at + STRIPE);
+        if self.skipped.is_none() {
+            self.pause = Duration::ZERO;
+        }
+    }
+
+    /// The stripe, or the survey that begins with it, is left for later.
+    pub fn skip(&mut self, at: Lsn, why: CodingTrouble, now: Duration) {
+        self.queue.pop_front_if(|first| *first == at);
+        // The next stripe would fail as well.
+        let is_of_slot = matches!(why, CodingTrouble::Full(_) | CodingTrouble::Failed(..));
+        if self.skipped.is_none() || is_of_slot {
+            self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        }
+        let retry_at = now + self.pause;
+        if is_of_slot {
+            self.rests_until = retry_at;
+        }
+        let skipped = self.skipped.get_or_insert(SkippedStripes { first: at, count: 0, why, retry_at });
+        skipped.first = skipped.first.min(at);
+        skipped.count += 1;
+    }
+
+    /// Repair has changed the stripe, so it is surveyed again.
+    pub fn look_again(&mut self, at: Lsn) {
+        if at < self.at && !self.queue.contains(&at) {
+            self.at = at;
+            self.queue.retain(|queued| *queued < at);
+        }
+    }
+
+    /// Freed log was punched.
+    pub fn has_space_again(&mut self) {
+        if self
+            .skipped
+            .as_ref()
+            .is_some_and(|skipped| matches!(skipped.why, CodingTrouble::Full(_) | CodingTrouble::Held(_)))
+        {
+            self.end_pause();
+        }
+    }
+
+    /// The cause of a failure may be gone.
+    pub fn end_pause(&mut self) {
+        self.rests_until = Duration::ZERO;
+        self.pause = Duration::ZERO;
+        self.skipped.iter_mut().for_each(|skipped| skipped.retry_at = Duration::ZERO);
+    }
+
+    /// When skipped stripes are tried again. A slot that comes back begins a new pass by itself.
+    pub fn retry_at(&self, now: Duration) -> Option<Duration> {
+        let skipped = self.skipped.as_ref().filter(|skipped| !matches!(skipped.why, CodingTrouble::Away(_)))?;
+        Some(if now < self.rests_until { self.rests_until } else { skipped.retry_at })
+    }
+
+    /// All stripes below `to` have their form.
+    pub fn is_past(&self, to: Lsn) -> bool {
+        let left = self.queue.front().copied().into_iter().chain(self.skipped.as_ref().map(|skipped| skipped.first));
+        left.fold(self.at, Lsn::min) >= to
+    }
+
+    /// The bytes of log below `to` that may have the wrong form.
+    pub fn bytes_left(&self, kept: &[EpochEntry], to: Lsn) -> u64 {
+        let stripes = self.queue.len() as u64 + self.skipped.as_ref().map_or(0, |skipped| skipped.count);
+        (stripes * STRIPE + bytes_in(kept, self.at, to)).min(bytes_in(kept, Lsn::NONE, to))
+    }
+}
+
+impl SkippedStripes {
+    fn is_due(&self, facts: &CodingFacts<'_>) -> bool {
+        match self.why {
+            CodingTrouble::Away(_) => facts.usable == SlotSet::ALL,
+            CodingTrouble::Incomplete(_) if facts.obstacle(stripe(self.first)).is_none() => true,
+            _ => facts.now >= self.retry_at,
+        }
+    }
+}
+
+/// Tells which of the settled log is old enough to be coded.
+#[derive(Debug)]
+pub struct LogAge {
+    old_below: Lsn,
+    /// The log below this address is old from this time on.
+    aging: Option<(Lsn, Duration)>,
+    settled: Lsn,
+}
+
+impl LogAge {
+    /// All log of earlier processes is old.
+    pub fn new(settled: Lsn) -> LogAge {
+        LogAge { old_below: settled, aging: None, settled }
+    }
+
+    /// The log below `to` is coded as soon as it is settled.
+    pub fn hurry(&mut self, to: Lsn) {
+        self.old_below = self.old_below.max(to);
+    }
+
+    /// The address below which stripes are due.
+    pub fn due(&mut self, settled: Lsn, kept: &[EpochEntry], now: Duration) -> Lsn {
+        if std::mem::replace(&mut self.settled, settled) != settled {
+            let young_max = YOUNG_MAX.max(bytes_in(kept, Lsn::NONE, settled) / 16);
+            self.hurry(self.old_below + bytes_in(kept, self.old_below, settled).saturating_sub(young_max));
+        }
+        if let Some((to, _)) = self.aging.take_if(|(_, at)| now >= *at) {
+            self.hurry(to);
+        }
+        if self.aging.is_none() && self.old_below < settled.floor(STRIPE) {
+            self.aging = Some((settled, now + AGE));
+        }
+        self.old_below.min(settled).floor(STRIPE)
+    }
+
+    /// When more log is due.
+    pub fn next_at(&self) -> Option<Duration> {
+        self.aging.map(|(_, at)| at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cold::Cold;
+    use crate::engine::checkpoint::freed::LogRange;
+    use crate::lsn::format::{FRAME, PG_DEFAULT};
+
+    const COPY: StripePlace = StripePlace { has_copy: true, fragment_bytes: 0 };
+    const FRAGMENT: StripePlace = StripePlace { has_copy: false, fragment_bytes: 8192 };
+    const KEPT: [EpochEntry; 1] = [EpochEntry { epoch: 1, begin: Lsn(4096), end: Lsn::MAX }];
+    type FactsChange = fn(&mut CodingFacts<'_>);
+
+    /// The step after a survey of one stripe, and the slots that were found to lack it.
+    fn after_survey(
+        first: StripePlace,
+        others: StripePlace,
+        is_freed: bool,
+        changes: &[FactsChange],
+    ) -> (PassStep, usize) {
+        let id = uuid::Uuid::nil();
+        let frame = is_freed.then_some(LogRange { from: Lsn(FRAME), to: Lsn(2 * FRAME) });
+        let mut facts = CodingFacts {
+            now: Duration::ZERO,
+            setting: ColdSetting::default().with(Cold::TwoPlusFour),
+            geometry: Geometry {
+                volume: id,
+                log: id,
+                page_size: 4096,
+                block_size: 4096,
+                pg_size: PG_DEFAULT,
+                is_fork: false,
+            },
+            epoch: 1,
+            kept: &KEPT,
+            freed: &FreedRanges::from_ranges(frame.into_iter().collect()).unwrap(),
+            punchable: &FreedRanges::default(),
+            due: Lsn(STRIPE),
+            usable: SlotSet::ALL,
+            lacks: &|_, _| false,
+            repair_goes_on: false,
+            is_quiet: true,
+        };
+        changes.iter().for_each(|change| change(&mut facts));
+        let mut pass = CodingPass::default();
+        assert_eq!(pass.next(&facts), PassStep::Survey { from: Lsn::NONE, stripes: 1 });
+        let gaps = pass.surveyed(Lsn::NONE, &Slot::ALL.map(|s| vec![if s.0 == 0 { first } else { others }]), &facts);
+        (pass.next(&facts), gaps.len())
+    }
+
+    #[test]
+    fn a_stripe_swaps_only_while_all_six_slots_have_it() {
+        use PassStep::{Done, Stuck, Swap, Wait, WentBack};
+        let away: FactsChange = |f| f.usable = SlotSet::ALL.without(Slot(5));
+        let gap: FactsChange = |f| f.lacks = &|slot, _| slot == Slot(4);
+        let off: FactsChange = |f| f.setting = f.setting.with(Cold::Off);
+        let table: &[(StripePlace, StripePlace, bool, &[FactsChange], PassStep)] = &[
+            (COPY, COPY, false, &[], Swap(Lsn::NONE)),
+            (COPY, FRAGMENT, true, &[], Swap(Lsn::NONE)),
+            (FRAGMENT, FRAGMENT, false, &[], Done),
+            (COPY, COPY, true, &[], Done),
+            (COPY, COPY, false, &[away], Stuck(CodingTrouble::Away(Slot(5)))),
+            (COPY, COPY, false, &[gap], Stuck(CodingTrouble::Incomplete(Slot(4)))),
+            (COPY, COPY, false, &[gap, |f| f.repair_goes_on = true], Wait),
+            (COPY, COPY, false, &[|f| f.is_quiet = false], Wait),
+            (FRAGMENT, COPY, false, &[off], Swap(Lsn::NONE)),
+            (FRAGMENT, COPY, true, &[off], Stuck(CodingTrouble::Held(Lsn::NONE))),
+            (COPY, COPY, false, &[off], WentBack),
+            (COPY, COPY, false, &[off, away], Stuck(CodingTrouble::Away(Slot(5)))),
+            (COPY, COPY, false, &[off, gap], Stuck(CodingTrouble::Incomplete(Slot(4)))),
+        ];
+        for (row, (first, others, is_freed, changes, want)) in table.iter().enumerate() {
+            assert_eq!(after_survey(*first, *others, *is_freed, changes), (want.clone(), 0), "row {row}");
+        }
+    }
+
+    #[test]
+    fn a_slot_with_neither_form_has_a_gap() {
+        for first in [StripePlace::default(), StripePlace { fragment_bytes: 4096, ..FRAGMENT }] {
+            assert_eq!(after_survey(first, FRAGMENT, false, &[]).1, 1);
+        }
+    }
+
+    #[test]
+    fn young_log_waits_unless_there_is_much_of_it() {
+        let mut age = LogAge::new(Lsn(STRIPE));
+        assert_eq!(age.due(Lsn(3 * STRIPE), &KEPT, Duration::ZERO), Lsn(STRIPE));
+        assert_eq!(age.due(Lsn(3 * STRIPE), &KEPT, AGE), Lsn(3 * STRIPE));
+        assert_eq!(age.next_at(), None);
+        assert_eq!(age.due(Lsn(5 * STRIPE + YOUNG_MAX), &KEPT, AGE), Lsn(5 * STRIPE));
+    }
+}

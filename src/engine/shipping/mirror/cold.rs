@@ -1,0 +1,152 @@
+//! A mirror codes and repairs its cold log by itself, with the steps of a writer. It waits for each of them.
+
+use crate::engine::disk::Fleet;
+use crate::engine::format::stripe::STRIPE;
+use crate::engine::remote::log::RemoteLog;
+use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, PassStep};
+use crate::engine::repair::scheduler::part_at;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::mirror::Mirror;
+use crate::engine::slot::cold::assembly::StripeSpec;
+use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
+use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
+use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
+use crate::engine::slot::workers::Workers;
+use crate::engine::slot::{frames, superblock_io};
+use crate::health::Gap;
+use crate::lsn::{Lsn, Slot, SlotSet};
+use std::io;
+use std::time::Instant;
+
+pub struct MirrorCoding {
+    pub pass: CodingPass,
+    begun: Instant,
+    /// Why it is stuck.
+    pub trouble: Option<CodingTrouble>,
+}
+
+impl MirrorCoding {
+    pub fn new() -> MirrorCoding {
+        MirrorCoding { pass: CodingPass::default(), begun: Instant::now(), trouble: None }
+    }
+}
+
+fn run(workers: &Workers, slots: SlotSet, job: StripeJob) -> Vec<(Slot, io::Result<StripeAnswer>)> {
+    let answers = workers.each(slots, move |slot, dir| job.clone().run(slot, dir).inspect_err(|_| dir.read_anew()));
+    Slot::ALL.into_iter().zip(answers).filter_map(|(slot, answer)| Some((slot, answer?))).collect()
+}
+
+impl Mirror {
+    /// Takes one step towards the chosen form. False if there is none to take now.
+    ///
+    /// It needs no fence check: a mirror takes no volume that another process holds, and each swap looks at the claims.
+    pub fn code(&mut self) -> Outcome<bool> {
+        let setting = self.shown.cold;
+        if !setting.is_on() || self.shown.unfinished {
+            return Ok(false);
+        }
+        let facts = CodingFacts {
+            now: self.coding.begun.elapsed(),
+            setting,
+            geometry: self.shown.geometry,
+            epoch: self.shown.number,
+            kept: &self.kept(),
+            freed: &self.freed,
+            punchable: &self.freed,
+            due: self.shown.redo.floor(STRIPE),
+            usable: self.live,
+            lacks: &|slot, stretch| self.gaps[slot.index()].touches(stretch.from, stretch.to),
+            repair_goes_on: true,
+            is_quiet: true,
+        };
+        let pass = &mut self.coding.pass;
+        let step = pass.next(&facts);
+        let Some(mut task) = CodingTask::begin(&step, &facts) else {
+            self.coding.trouble = if let PassStep::Stuck(why) = &step { Some(why.clone()) } else { None };
+            return if step == PassStep::WentBack { self.end_going_back().map(|()| true) } else { Ok(false) };
+        };
+        loop {
+            match task.next(pass, &facts) {
+                TaskStep::Run(slots, job) => {
+                    for (slot, answer) in run(&self.workers, slots, job) {
+                        match answer {
+                            Ok(answer) => task.answered(slot, Ok(answer)),
+                            Err(e) => task.answered(slot, Err(&e)),
+                        }
+                    }
+                }
+                TaskStep::Swapped => return Ok(true),
+                TaskStep::Ended(gaps) => {
+                    gaps.into_iter().for_each(|(slot, gap)| self.gaps[slot.index()].add(gap));
+                    return Ok(true);
+                }
+                TaskStep::OldSuperblock(_) => return self.publish().map(|()| false),
+            }
+        }
+    }
+
+    /// Takes the steps for `bytes` of new log and one more stripe, so that the copies do not outgrow the disks.
+    pub(super) fn keep_up_with_coding(&mut self, bytes: u64) -> Outcome<()> {
+        let mut steps = 0..bytes / STRIPE + 2;
+        while steps.next().is_some() && self.code()? {}
+        Ok(())
+    }
+
+    fn end_going_back(&mut self) -> Outcome<()> {
+        self.shown.cold = self.shown.cold.after_going_back();
+        self.publish()?;
+        let shown = self.shown.clone();
+        self.on_live(move |_, dir| superblock_io::after_change_of_code(dir, &shown))
+    }
+
+    /// Fills the gaps in the stripe that holds `at`. False if no slot has a fragment of it.
+    pub(super) fn fill_stripe(&mut self, at: Lsn, log: &RemoteLog) -> Outcome<bool> {
+        let all = Gap { from: at.floor(STRIPE), to: at.floor(STRIPE) + STRIPE };
+        if !self.shown.cold.is_on() || all.to > self.shown.redo {
+            return Ok(false);
+        }
+        let geometry = self.shown.geometry;
+        let spec = StripeSpec::new(all.from, &self.kept(), geometry, self.shown.number, self.shown.cold.present.code());
+        let lacking = self.live.iter().filter(|slot| self.gaps[slot.index()].touches(all.from, all.to)).collect();
+        let mut search = StripeSearch::new(spec, SearchPurpose::Repair { lacking });
+        let mut has_fetched = false;
+        let stripe = loop {
+            match search.next(self.live) {
+                SearchStep::Run(slots, job) => {
+                    for (slot, answer) in run(&self.workers, slots, job) {
+                        match answer {
+                            Ok(answer) => search.answered(slot, answer),
+                            Err(_) => self.live = self.live.without(slot),
+                        }
+                    }
+                }
+                SearchStep::NoFragments | SearchStep::Found(None) => return Ok(false),
+                SearchStep::Found(Some(stripe)) if stripe.nowhere.is_empty() => break stripe,
+                SearchStep::Found(Some(stripe)) if has_fetched => {
+                    return Err(log.calls.lost(&format!("with LSN {}", stripe.nowhere[0].from)).into());
+                }
+                SearchStep::Found(Some(stripe)) => {
+                    let mut groups = Vec::new();
+                    let mut from = stripe.nowhere[0].from;
+                    while let Some(part) = part_at(stripe.spec.entries(), from, all.to, 1) {
+                        groups.append(&mut frames::from_bucket(
+                            log.frame(part.from, part.to, part.to)?,
+                            &part,
+                            &geometry,
+                        ));
+                        from = part.to;
+                    }
+                    search.add_fetched(groups);
+                    has_fetched = true;
+                }
+            }
+        };
+        let job = StripeJob::Repair { stripe, flush: true };
+        self.on_live(
+            move |slot, dir| if lacking.contains(slot) { job.clone().run(slot, dir).map(drop) } else { Ok(()) },
+        )?;
+        self.gaps.iter_mut().for_each(|gaps| gaps.remove(all));
+        self.coding.pass.look_again(all.from);
+        Ok(true)
+    }
+}

@@ -1,0 +1,319 @@
+//! Puts a stripe together from the fragments and the groups that slots have given. It reads no file.
+
+use crate::engine::disk::buffers::in_huge_pages;
+use crate::engine::format::erasure_code::{CELL, ErasureCode};
+use crate::engine::format::group;
+use crate::engine::format::stripe::{BUFFER, STRIPE, StripeHeader};
+use crate::engine::format::superblock::Geometry;
+use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::repair::copies::RepairPiece;
+use crate::engine::repair::judge::Differs;
+use crate::health::Gap;
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use bytes::Bytes;
+use memmap2::MmapMut;
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A stripe that is worked on.
+#[derive(Clone, Debug)]
+pub struct StripeSpec {
+    pub at: Lsn,
+    /// The parts of the log in it that are not freed.
+    entries: Arc<[EpochEntry]>,
+    pub geometry: Geometry,
+    /// The epoch of the process that works on it.
+    pub epoch: u64,
+    /// The volume's code. Fragments of another one are read, and never written.
+    pub code: Option<ErasureCode>,
+}
+
+/// The groups that verify in some bytes of a stripe, and the stretches without one.
+#[derive(Default)]
+struct FoundInStripe {
+    groups: Vec<Gap>,
+    nowhere: Vec<Gap>,
+}
+
+impl StripeSpec {
+    pub fn new(at: Lsn, kept: &[EpochEntry], geometry: Geometry, epoch: u64, code: Option<ErasureCode>) -> StripeSpec {
+        let first = kept.partition_point(|entry| entry.end <= at);
+        let entries = kept[first..].iter().take_while(|entry| entry.begin < at + STRIPE).copied().collect();
+        StripeSpec { at, entries, geometry, epoch, code }
+    }
+
+    pub fn entries(&self) -> &[EpochEntry] {
+        &self.entries
+    }
+
+    pub fn end(&self) -> Lsn {
+        self.at + STRIPE
+    }
+
+    fn offsets(&self, stretch: Gap) -> Range<usize> {
+        (stretch.from - self.at) as usize..(stretch.to - self.at) as usize
+    }
+
+    /// Looks for the groups in `bytes`, which are whole frames from `base` on, or end with their file.
+    fn find_groups(&self, base: Lsn, bytes: &[u8]) -> FoundInStripe {
+        let mut found = FoundInStripe::default();
+        let seed = self.geometry.seed();
+        for entry in self.entries.iter() {
+            let end = entry.end.min(base + bytes.len() as u64).min(self.end());
+            let mut from = entry.begin.max(base);
+            while from < end {
+                let verified = group::verify(&bytes[(from - base) as usize..], from, seed, |_| ()).ok();
+                let len = verified.filter(|sum| sum.header.epoch == entry.epoch).map(|sum| sum.header.len);
+                let to = from + len.unwrap_or(self.geometry.block());
+                match found.nowhere.last_mut().filter(|last| last.to == from) {
+                    _ if len.is_some() => found.groups.push(Gap { from, to }),
+                    Some(last) => last.to = to.min(end),
+                    None => found.nowhere.push(Gap { from, to: to.min(end) }),
+                }
+                from = to;
+            }
+        }
+        found
+    }
+}
+
+/// All that was read of a stripe so far.
+pub struct StripeAssembly {
+    spec: StripeSpec,
+    fragments: [Option<Bytes>; SLOTS],
+    /// The groups from copies, at their offsets.
+    copied: Option<MmapMut>,
+    /// The end of each of these groups, and the slots that have it.
+    groups: BTreeMap<Lsn, (Lsn, SlotSet)>,
+    differs: Vec<Differs>,
+}
+
+/// A stripe, as far as it could be put together.
+pub struct SolvedStripe {
+    pub spec: StripeSpec,
+    pub input: Bytes,
+    /// None if no fragment can be made of it.
+    pub coded: Option<CodedStripe>,
+    groups: Vec<Gap>,
+    pub nowhere: Vec<Gap>,
+    pub differs: Vec<Differs>,
+}
+
+/// All that is needed to make any fragment.
+pub struct CodedStripe {
+    pub header: StripeHeader,
+    pub dense: Bytes,
+    /// The columns that cannot be made, in order.
+    pub lost: Vec<usize>,
+}
+
+/// The cells of a slot's fragment that are not as they should be, by their numbers.
+#[derive(Default, PartialEq, Eq, Debug)]
+pub struct WrongCells {
+    pub bad: Vec<usize>,
+    /// They verify, and differ.
+    pub differing: Vec<usize>,
+}
+
+impl CodedStripe {
+    fn new(header: StripeHeader, input: &Bytes, lost: Vec<usize>) -> io::Result<CodedStripe> {
+        if header.is_flat() {
+            return Ok(CodedStripe { header, dense: input.clone(), lost });
+        }
+        let mut dense = in_huge_pages(BUFFER)?;
+        header.condense(input, &mut dense);
+        Ok(CodedStripe { header, dense: Bytes::from_owner(dense), lost })
+    }
+
+    pub fn can_make(&self, number: usize) -> bool {
+        number == 0 || number <= self.header.columns && self.lost.binary_search(&(number - 1)).is_err()
+    }
+
+    /// Encodes the cells `numbers` again, and compares them with those that were read of a slot.
+    pub fn compare(&self, slot: Slot, numbers: Range<usize>, read: &[u8], wrong: &mut WrongCells) {
+        let mut expected = [0; CELL];
+        for (i, number) in numbers.enumerate().filter(|(_, number)| self.can_make(*number)) {
+            let Some(cell) = read.as_chunks::<CELL>().0.get(i) else {
+                wrong.bad.push(number);
+                continue;
+            };
+            self.header.encode_cell(slot, number, &self.dense, &mut expected);
+            if *cell != expected {
+                let verifies = self.header.verifies(slot, number, cell);
+                (if verifies { &mut wrong.differing } else { &mut wrong.bad }).push(number);
+            }
+        }
+    }
+}
+
+impl SolvedStripe {
+    /// There is exactly one valid version of each group.
+    pub fn is_complete(&self) -> bool {
+        self.nowhere.is_empty() && self.differs.is_empty()
+    }
+
+    /// The groups as they are written to a segment. No piece crosses a frame.
+    pub fn pieces(&self) -> Vec<RepairPiece> {
+        let runs = self.groups.chunk_by(|a, b| a.to == b.from && !b.from.0.is_multiple_of(format::FRAME));
+        let piece = |run: &[Gap]| {
+            let all = run[0].hull(run[run.len() - 1]);
+            RepairPiece { at: all.from, bytes: self.input.clone(), range: self.spec.offsets(all) }
+        };
+        runs.map(piece).collect()
+    }
+
+    /// Lower is better.
+    fn rank(&self) -> (u64, bool) {
+        (self.nowhere.iter().map(|gap| gap.to - gap.from).sum(), self.coded.is_none())
+    }
+}
+
+impl std::fmt::Debug for SolvedStripe {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SolvedStripe")
+            .field("at", &self.spec.at)
+            .field("nowhere", &self.nowhere)
+            .finish_non_exhaustive()
+    }
+}
+
+impl StripeAssembly {
+    pub fn new(spec: StripeSpec) -> StripeAssembly {
+        StripeAssembly {
+            spec,
+            fragments: Default::default(),
+            copied: None,
+            groups: BTreeMap::new(),
+            differs: Vec::new(),
+        }
+    }
+
+    /// Returns whether the fragment's header verifies. Its other cells are of use without that.
+    pub fn add_fragment(&mut self, slot: Slot, bytes: Bytes) -> bool {
+        self.fragments[slot.index()] = Some(bytes).filter(|bytes| !bytes.is_empty());
+        self.header_on(slot).is_some()
+    }
+
+    pub fn fragment(&self, slot: Slot) -> Option<&[u8]> {
+        self.fragments[slot.index()].as_deref()
+    }
+
+    pub fn header_on(&self, slot: Slot) -> Option<StripeHeader> {
+        StripeHeader::decode(self.fragment(slot)?, self.spec.at, self.spec.geometry.seed(), slot)
+    }
+
+    /// Adds the groups that verify in `bytes`, which begin with a frame or a group. `holders` is empty for a bucket.
+    pub fn add_copy(&mut self, holders: SlotSet, base: Lsn, bytes: &[u8]) -> io::Result<()> {
+        for group in self.spec.find_groups(base, bytes).groups {
+            let new = &bytes[(group.from - base) as usize..(group.to - base) as usize];
+            let copied = match &mut self.copied {
+                Some(copied) => copied,
+                none => none.insert(in_huge_pages(BUFFER)?),
+            };
+            let there = &mut copied[self.spec.offsets(group)];
+            match self.groups.get_mut(&group.from) {
+                Some((_, known)) if there == new => *known = known.union(holders),
+                Some((_, known)) => self.differs.extend(differing(group.from, *known, holders)),
+                None => {
+                    there.copy_from_slice(new);
+                    self.groups.insert(group.from, (group.to, holders));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the stripe together. `may_encode`: no slot has a fragment that was not added, and no input is freed (K11).
+    pub fn solve(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
+        let mut best: Option<SolvedStripe> = None;
+        for header in self.headers() {
+            // A cell may verify and be wrong. Then the digest tells which fragment must be left out.
+            let read = Slot::ALL.into_iter().filter(|slot| self.fragment(*slot).is_some());
+            let has_spare = read.clone().count() > header.code.data();
+            for left_out in [None].into_iter().chain(read.filter(|_| has_spare).map(Some)) {
+                let solved = self.decode(&header, left_out)?;
+                if solved.rank() == (0, false) {
+                    return Ok(solved);
+                }
+                let has_lost_columns = left_out.is_none() && solved.coded.is_some();
+                best = best.into_iter().chain([solved]).min_by_key(SolvedStripe::rank);
+                if has_lost_columns {
+                    break;
+                }
+            }
+        }
+        best.map_or_else(|| self.of_copies(may_encode), Ok)
+    }
+
+    /// The different headers, the most frequent one first. There are several only if an old directory was put back.
+    fn headers(&self) -> Vec<StripeHeader> {
+        let mut counted: Vec<(StripeHeader, usize)> = Vec::new();
+        for header in Slot::ALL.into_iter().filter_map(|slot| self.header_on(slot)) {
+            match counted.iter_mut().find(|(known, _)| *known == header) {
+                Some((_, count)) => *count += 1,
+                None => counted.push((header, 1)),
+            }
+        }
+        counted.sort_by_key(|(_, count)| SLOTS - count);
+        counted.into_iter().map(|(header, _)| header).collect()
+    }
+
+    fn decode(&self, header: &StripeHeader, left_out: Option<Slot>) -> io::Result<SolvedStripe> {
+        let fragments = Slot::ALL.map(|slot| self.fragment(slot).filter(|_| Some(slot) != left_out));
+        let mut input = in_huge_pages(BUFFER)?;
+        let lost = header.decode_all(&fragments, &mut input);
+        let mut is_whole = header.is_of(&input);
+        if !is_whole && self.copied.is_some() {
+            self.fill_from_copies(&mut input);
+            is_whole = header.is_of(&input);
+        }
+        let mut solved = self.solved(input);
+        // The other columns are still worth their repair.
+        let is_partial = left_out.is_none() && (1..header.columns).contains(&lost.len()) && !solved.nowhere.is_empty();
+        if Some(header.code) == self.spec.code && (is_whole || is_partial) {
+            let lost = if is_whole { Vec::new() } else { lost };
+            solved.coded = Some(CodedStripe::new(header.clone(), &solved.input, lost)?);
+        }
+        Ok(solved)
+    }
+
+    fn fill_from_copies(&self, input: &mut [u8]) {
+        let Some(copied) = &self.copied else { return };
+        for (from, (to, _)) in &self.groups {
+            let range = self.spec.offsets(Gap { from: *from, to: *to });
+            input[range.clone()].copy_from_slice(&copied[range]);
+        }
+    }
+
+    /// A first fragment is made only of groups that are equal in two AZs (K1).
+    fn of_copies(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
+        let in_two_azs = |slots: SlotSet| slots.iter().map(Slot::az).min() < slots.iter().map(Slot::az).max();
+        let is_agreed = self.groups.values().all(|(_, holders)| in_two_azs(*holders));
+        let input = self.copied.take().map_or_else(|| in_huge_pages(BUFFER), Ok)?;
+        let mut solved = self.solved(input);
+        match self.spec.code.filter(|_| may_encode && is_agreed && solved.is_complete()) {
+            Some(code) => {
+                let header = StripeHeader::of(self.spec.at, code, self.spec.geometry.seed(), &solved.input);
+                solved.coded = Some(CodedStripe::new(header, &solved.input, Vec::new())?);
+                self.groups.clear();
+            }
+            // More copies may follow.
+            None => self.copied.insert(in_huge_pages(BUFFER)?).copy_from_slice(&solved.input),
+        }
+        Ok(solved)
+    }
+
+    fn solved(&self, input: MmapMut) -> SolvedStripe {
+        let FoundInStripe { mut groups, nowhere } = self.spec.find_groups(self.spec.at, &input);
+        // Either version may be the right one, so neither is copied.
+        groups.retain(|group| self.differs.iter().all(|differs| differs.at != group.from));
+        let input = Bytes::from_owner(input);
+        SolvedStripe { spec: self.spec.clone(), input, coded: None, groups, nowhere, differs: self.differs.clone() }
+    }
+}
+
+fn differing(at: Lsn, first: SlotSet, second: SlotSet) -> Option<Differs> {
+    Some(Differs { at, slots: (first.iter().next()?, second.iter().next()?) })
+}

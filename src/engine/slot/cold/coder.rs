@@ -1,0 +1,127 @@
+//! Takes the steps of a [`CodingPass`] through their jobs: a survey, or the search for a stripe and its swap.
+
+use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, PassStep, StripePlace};
+use crate::engine::slot::cold::assembly::StripeSpec;
+use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
+use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
+use crate::engine::slot::reserve::is_out_of_space;
+use crate::health::Gap;
+use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use std::io;
+
+/// One step of a pass that is under way.
+pub struct CodingTask {
+    /// The stripe, or the first one of a survey.
+    pub at: Lsn,
+    stage: CodingStage,
+    trouble: Option<CodingTrouble>,
+}
+
+enum CodingStage {
+    Survey {
+        job: Option<StripeJob>,
+        places: Box<[Vec<StripePlace>; SLOTS]>,
+    },
+    Search(Box<StripeSearch>),
+    /// One AZ swaps at a time (K7).
+    Swap {
+        job: StripeJob,
+        azs: std::ops::Range<usize>,
+    },
+}
+
+pub enum TaskStep {
+    /// These slots do the job: after a clear fence check, if it [writes](StripeJob::writes).
+    Run(SlotSet, StripeJob),
+    /// The task has ended, and the stripe has its form.
+    Swapped,
+    /// The task has ended without that, and has found these gaps.
+    Ended(Vec<(Slot, Gap)>),
+    /// The task has ended, because this slot's superblock is too old for it.
+    OldSuperblock(Slot),
+}
+
+impl CodingTask {
+    /// None if the step needs no jobs.
+    pub fn begin(step: &PassStep, facts: &CodingFacts<'_>) -> Option<CodingTask> {
+        let (at, stage) = match *step {
+            PassStep::Survey { from, stripes } => {
+                let job = Some(StripeJob::Survey { from, stripes, pg_size: facts.geometry.pg_size });
+                (from, CodingStage::Survey { job, places: Box::default() })
+            }
+            PassStep::Swap(at) => {
+                let spec = StripeSpec::new(at, facts.kept, facts.geometry, facts.epoch, facts.setting.present.code());
+                let purpose = match facts.setting.goes_back() {
+                    true => SearchPurpose::ToCopies,
+                    false => SearchPurpose::ToFragments { is_intact: !facts.freed.touches(at, spec.end()) },
+                };
+                (at, CodingStage::Search(Box::new(StripeSearch::new(spec, purpose))))
+            }
+            _ => return None,
+        };
+        Some(CodingTask { at, stage, trouble: None })
+    }
+
+    pub fn answered(&mut self, slot: Slot, answer: Result<StripeAnswer, &io::Error>) {
+        match (answer, &mut self.stage) {
+            (Err(e), _) if is_out_of_space(e) => drop(self.trouble.get_or_insert(CodingTrouble::Full(slot))),
+            (Err(e), _) => self.trouble = Some(CodingTrouble::Failed(slot, e.to_string())),
+            (Ok(StripeAnswer::Differs), _) => self.trouble = Some(CodingTrouble::Damaged(self.at)),
+            (Ok(StripeAnswer::Places(found)), CodingStage::Survey { places, .. }) => places[slot.index()] = found,
+            (Ok(answer), CodingStage::Search(search)) => search.answered(slot, answer),
+            _ => (),
+        }
+    }
+
+    /// The next step, once all slots have answered the last one. An end is reported to the pass.
+    pub fn next(&mut self, pass: &mut CodingPass, facts: &CodingFacts<'_>) -> TaskStep {
+        let at = self.at;
+        // The other disks get their space back although one is full.
+        let goes_on = matches!(&self.stage, CodingStage::Swap { azs, .. } if !azs.is_empty());
+        if let Some(why) = self.trouble.take_if(|why| !(goes_on && matches!(why, CodingTrouble::Full(_)))) {
+            pass.skip(at, why, facts.now);
+            return TaskStep::Ended(Vec::new());
+        }
+        match &mut self.stage {
+            CodingStage::Survey { job, places } => match job.take() {
+                Some(job) => TaskStep::Run(facts.usable, job),
+                None => TaskStep::Ended(pass.surveyed(at, places, facts)),
+            },
+            CodingStage::Search(search) => {
+                let stripe = match search.next(SlotSet::ALL) {
+                    SearchStep::Run(slots, job) => return TaskStep::Run(slots, job),
+                    SearchStep::Found(stripe) => stripe.filter(|stripe| stripe.is_complete()),
+                    SearchStep::NoFragments => None,
+                };
+                let goes_back = facts.setting.goes_back();
+                if let Some(slot) = SlotSet::ALL.minus(search.may_swap).iter().next().filter(|_| !goes_back) {
+                    return TaskStep::OldSuperblock(slot);
+                }
+                let all = Gap { from: at, to: search.spec.end() };
+                let job = match stripe {
+                    Some(stripe) if !goes_back && stripe.coded.is_some() => StripeJob::ToFragment(stripe),
+                    // Fragments that cannot be completed are of no use, so they go back, too.
+                    Some(stripe) if goes_back || search.has_fragments() || facts.freed.touches(all.from, all.to) => {
+                        StripeJob::ToCopy(stripe)
+                    }
+                    _ => {
+                        pass.skip(at, CodingTrouble::Damaged(at), facts.now);
+                        return TaskStep::Ended(Slot::ALL.map(|slot| (slot, all)).into());
+                    }
+                };
+                self.stage = CodingStage::Swap { job, azs: 0..SLOTS / 2 };
+                self.next(pass, facts)
+            }
+            CodingStage::Swap { job, azs } => {
+                if let Some(az) = azs.next() {
+                    return TaskStep::Run(Slot::ALL.into_iter().filter(|slot| slot.az() == az).collect(), job.clone());
+                }
+                pass.swapped(at);
+                if matches!(job, StripeJob::ToCopy(_)) && !facts.setting.goes_back() {
+                    pass.look_again(at);
+                }
+                TaskStep::Swapped
+            }
+        }
+    }
+}

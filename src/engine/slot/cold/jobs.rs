@@ -1,0 +1,291 @@
+//! One slot's part of the work on a stripe. Its worker does it, so a disk that hangs holds up nothing else.
+
+use crate::engine::disk::buffers::in_huge_pages;
+use crate::engine::disk::{self, SlotDir};
+use crate::engine::format::erasure_code::CELL;
+use crate::engine::format::file_name::FileName;
+use crate::engine::format::stripe::{FRAGMENT_MAX, STRIPE};
+use crate::engine::format::superblock::Superblock;
+use crate::engine::repair::coding::StripePlace;
+use crate::engine::repair::copies::{RepairPiece, SlotCopy};
+use crate::engine::repair::scheduler::part_at;
+use crate::engine::slot::cold::assembly::{CodedStripe, SolvedStripe, StripeAssembly, StripeSpec, WrongCells};
+use crate::engine::slot::cold::places;
+use crate::engine::slot::punch::{PUNCH, punch};
+use crate::engine::slot::read_around::read_or_empty;
+use crate::engine::slot::reserve::{self, SpaceNeed};
+use crate::engine::slot::{frames, superblock_io};
+use crate::lsn::{Lsn, Slot, SlotSet, format};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Cells that are read in one call.
+const CELLS_READ: usize = format::FRAME as usize / CELL;
+
+/// The workers add to it side by side. None holds the lock during a call to its disk.
+pub type SharedAssembly = Arc<Mutex<StripeAssembly>>;
+
+#[derive(Clone)]
+pub enum StripeJob {
+    /// Tells the places of stripes in one protection group.
+    Survey { from: Lsn, stripes: usize, pg_size: u64 },
+    /// Adds the slot's fragment. `before_coding`: it also finds out whether the slot may swap.
+    ReadFragment { spec: StripeSpec, into: SharedAssembly, before_coding: bool },
+    /// Adds the groups of the slot's copy.
+    ReadCopy { spec: StripeSpec, into: SharedAssembly },
+    /// Puts the stripe together, with these groups from a bucket.
+    Solve { of: SharedAssembly, fetched: SlotCopy, may_encode: bool },
+    /// Gives the slot one whole form, and leaves the other. With `flush` a form that is whole already is made durable.
+    Repair { stripe: Arc<SolvedStripe>, flush: bool },
+    /// Swaps the copy for the fragment.
+    ToFragment(Arc<SolvedStripe>),
+    /// Swaps the fragment for the copy.
+    ToCopy(Arc<SolvedStripe>),
+}
+
+#[derive(Debug)]
+pub enum StripeAnswer {
+    Places(Vec<StripePlace>),
+    Fragment {
+        has_header: bool,
+        may_swap: bool,
+    },
+    Solved(Arc<SolvedStripe>),
+    /// `has_copy`: a swap is left to do.
+    Repaired {
+        bytes: u64,
+        has_copy: bool,
+    },
+    /// The slot has bytes that verify and differ. Nothing was changed (I32).
+    Differs,
+    Done,
+}
+
+impl StripeJob {
+    pub fn writes(&self) -> bool {
+        matches!(self, StripeJob::Repair { .. } | StripeJob::ToFragment(_) | StripeJob::ToCopy(_))
+    }
+
+    pub fn run(self, slot: Slot, dir: &dyn SlotDir) -> io::Result<StripeAnswer> {
+        match self {
+            StripeJob::Survey { from, stripes, pg_size } => {
+                places::places(dir, from, stripes, pg_size).map(StripeAnswer::Places)
+            }
+            StripeJob::ReadFragment { spec, into, before_coding } => {
+                let may_swap = before_coding && may_have_fragment(dir, slot, &spec)?;
+                if may_swap && !dir.has_holes()? {
+                    return Err(io::Error::new(io::ErrorKind::Unsupported, "its file system has no holes"));
+                }
+                let fragment = read_fragment(dir, &spec)?;
+                Ok(StripeAnswer::Fragment { has_header: into.lock().add_fragment(slot, fragment), may_swap })
+            }
+            StripeJob::ReadCopy { spec, into } => read_copy(dir, slot, &spec, &into).map(|()| StripeAnswer::Done),
+            StripeJob::Solve { of, fetched, may_encode } => {
+                let mut assembly = of.lock();
+                for group in fetched {
+                    let bytes = group.bytes.unwrap_or_default();
+                    assembly.add_copy(SlotSet::NONE, group.at, bytes.get(group.range).unwrap_or_default())?;
+                }
+                Ok(StripeAnswer::Solved(Arc::new(assembly.solve(may_encode)?)))
+            }
+            StripeJob::Repair { stripe, flush } => repair(dir, slot, &stripe, flush),
+            StripeJob::ToFragment(stripe) => swap_to_fragment(dir, slot, &stripe),
+            StripeJob::ToCopy(stripe) => swap_to_copy(dir, slot, &stripe),
+        }
+    }
+}
+
+/// The slot's superblock of the epoch. An error if another directory is in the slot's place.
+fn own_superblock(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec) -> io::Result<Superblock> {
+    let own = Superblock::newest_of(superblock_io::read_super(dir, FileName::Epoch(spec.epoch))?).ok();
+    let own = own.filter(|own| own.geometry == spec.geometry && own.slot == slot);
+    own.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"))
+}
+
+/// The slot's own superblock has the code, and a redo point behind the stripe (K5).
+fn may_have_fragment(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec) -> io::Result<bool> {
+    let own = own_superblock(dir, slot, spec)?;
+    Ok(own.cold.present.code() == spec.code && own.redo >= spec.end())
+}
+
+/// The slot's fragment, read around bad sectors; empty if it has none.
+pub fn read_fragment(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<Bytes> {
+    let len = places::fragment_end(dir, spec.at, spec.geometry.pg_size)?.min(FRAGMENT_MAX as u64);
+    if len == 0 {
+        return Ok(Bytes::new());
+    }
+    let len = len.next_multiple_of(spec.geometry.block()) as usize;
+    let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
+    dir.read_owned(name, offset, len).or_else(|_| read_or_empty(dir, name, offset, len).map(disk::owned))
+}
+
+/// Passes bytes from the disk, and not from a cache, to `f`. It reads around bad sectors, and a missing file is empty.
+fn scan<T>(dir: &dyn SlotDir, (name, offset): (FileName, u64), len: usize, mut f: impl FnMut(&[u8]) -> T) -> T {
+    let mut result = None;
+    let scanned = dir.scan(name, offset, len, &mut |bytes| result = Some(f(bytes)));
+    // No error is reported here: if the device is dead, the next write fails.
+    scanned.ok().and(result).unwrap_or_else(|| f(&read_or_empty(dir, name, offset, len).unwrap_or_default()))
+}
+
+fn read_copy(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, into: &SharedAssembly) -> io::Result<()> {
+    let mut from = spec.at;
+    while let Some(part) = part_at(spec.entries(), from, spec.end(), 1) {
+        let base = part.from.floor(format::FRAME);
+        let add = |bytes: &[u8]| into.lock().add_copy(SlotSet::NONE.with(slot), base, bytes);
+        scan(dir, FileName::segment_of(base, spec.geometry.pg_size), format::FRAME as usize, add)?;
+        from = part.to;
+    }
+    Ok(())
+}
+
+fn wrong_cells(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, coded: &CodedStripe) -> WrongCells {
+    let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
+    let mut wrong = WrongCells::default();
+    let cells = 1 + coded.header.columns;
+    for first in (0..cells).step_by(CELLS_READ) {
+        let numbers = first..cells.min(first + CELLS_READ);
+        let compare = |read: &[u8]| coded.compare(slot, numbers.clone(), read, &mut wrong);
+        scan(dir, (name, offset + (first * CELL) as u64), numbers.len() * CELL, compare);
+    }
+    wrong
+}
+
+fn has_whole_copy(dir: &dyn SlotDir, spec: &StripeSpec, pieces: &[RepairPiece]) -> bool {
+    pieces.iter().all(|piece| {
+        let expected = &piece.bytes[piece.range.clone()];
+        scan(dir, FileName::segment_of(piece.at, spec.geometry.pg_size), expected.len(), |read| read == expected)
+    })
+}
+
+/// Writes the blocks that hold the `bad` cells, durably. Returns their bytes.
+fn write_cells(
+    dir: &dyn SlotDir,
+    slot: Slot,
+    (spec, coded): (&StripeSpec, &CodedStripe),
+    bad: &[usize],
+    need: SpaceNeed,
+) -> io::Result<u64> {
+    let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
+    let per_block = (spec.geometry.block() as usize).div_ceil(CELL);
+    let cells_of = |block: usize| block * per_block..((block + 1) * per_block).min(1 + coded.header.columns);
+    let mut blocks: Vec<usize> = bad.iter().map(|number| number / per_block).collect();
+    blocks.dedup();
+    // The slot may have the last good cell of a lost column.
+    blocks.retain(|block| cells_of(*block).all(|number| coded.can_make(number)));
+    let mut buffer = in_huge_pages(coded.header.fragment_len())?;
+    for number in blocks.iter().flat_map(|block| cells_of(*block)) {
+        coded.header.encode_cell(slot, number, &coded.dense, &mut buffer.as_chunks_mut().0[number]);
+    }
+    let bytes_of = |run: &[usize]| run[0] * per_block * CELL..(run[0] + run.len()) * per_block * CELL;
+    let runs: Vec<Range<usize>> = blocks.chunk_by(|a, b| a + 1 == *b).map(bytes_of).collect();
+    let writes: Vec<(u64, &[u8])> = runs.into_iter().map(|run| (offset + run.start as u64, &buffer[run])).collect();
+    for (offset, bytes) in &writes {
+        reserve::allocate_for(need, dir, name, *offset, bytes.len() as u64)?;
+    }
+    let end = (coded.header.fragment_len() as u64).next_multiple_of(spec.geometry.block());
+    if places::fragment_end(dir, spec.at, spec.geometry.pg_size)? > end {
+        // The rest of a fragment of another code.
+        dir.punch(name, offset + end, STRIPE - end)?;
+    }
+    dir.write_many(name, &writes)?;
+    Ok(writes.iter().map(|(_, bytes)| bytes.len() as u64).sum())
+}
+
+/// K10: the slot keeps a form that is whole. Otherwise it gets its fragment if that can be made, and else the groups.
+fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> io::Result<StripeAnswer> {
+    let spec = &stripe.spec;
+    let pg_size = spec.geometry.pg_size;
+    let may_have_fragment = may_have_fragment(dir, slot, spec)?;
+    let StripePlace { has_copy, fragment_bytes } = places::places(dir, spec.at, 1, pg_size)?[0];
+    let pieces = stripe.pieces();
+    if let Some(coded) = stripe.coded.as_ref().filter(|_| may_have_fragment) {
+        let wrong = wrong_cells(dir, slot, spec, coded);
+        if !wrong.differing.is_empty() {
+            return Ok(StripeAnswer::Differs);
+        }
+        if wrong.bad.is_empty() {
+            if flush {
+                dir.flush(FileName::fragment_of(spec.at, pg_size).0)?;
+            }
+            return Ok(StripeAnswer::Repaired { bytes: 0, has_copy });
+        }
+        if !has_copy || !has_whole_copy(dir, spec, &pieces) {
+            let bytes = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Upkeep)?;
+            return Ok(StripeAnswer::Repaired { bytes, has_copy });
+        }
+    } else if fragment_bytes > 0 && !stripe.is_complete() {
+        return Ok(StripeAnswer::Repaired { bytes: 0, has_copy });
+    }
+    let bytes = frames::write(dir, &pieces, &spec.geometry, spec.epoch, true)?;
+    Ok(StripeAnswer::Repaired { bytes, has_copy: true })
+}
+
+/// K3: writes the fragment unless it verifies, flushes it, reads it back, and only then punches the copy.
+fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Result<StripeAnswer> {
+    let spec = &stripe.spec;
+    let pg_size = spec.geometry.pg_size;
+    let may_swap = may_have_fragment(dir, slot, spec)?;
+    let Some(coded) = stripe.coded.as_ref().filter(|coded| may_swap && coded.lost.is_empty()) else {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has an older superblock"));
+    };
+    let (name, offset) = FileName::fragment_of(spec.at, pg_size);
+    unless_missing(dir.drain(name))?;
+    let end_before = places::fragment_end(dir, spec.at, pg_size)?;
+    let wrong = wrong_cells(dir, slot, spec, coded);
+    if !wrong.differing.is_empty() {
+        return Ok(StripeAnswer::Differs);
+    }
+    if wrong.bad.is_empty() {
+        // A killed process may have left it in the device's cache.
+        dir.flush(name)?;
+    } else if let Err(e) = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Swap) {
+        if end_before == 0 && reserve::is_out_of_space(&e) {
+            unless_missing(dir.punch(name, offset, STRIPE))?;
+        }
+        return Err(e);
+    }
+    if wrong_cells(dir, slot, spec, coded) != WrongCells::default() {
+        return Err(io::Error::other("a fragment does not read back as it was written"));
+    }
+    check_no_successor(dir, spec)?;
+    unless_missing(punch(dir, FileName::segment_of(spec.at, pg_size).0, offset, offset + STRIPE, PUNCH))?;
+    reserve::refill_for_swaps(dir)?;
+    Ok(StripeAnswer::Done)
+}
+
+/// K13: the same with the forms exchanged.
+fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Result<StripeAnswer> {
+    let spec = &stripe.spec;
+    let pg_size = spec.geometry.pg_size;
+    own_superblock(dir, slot, spec)?;
+    if places::fragment_end(dir, spec.at, pg_size)? == 0 {
+        return Ok(StripeAnswer::Done);
+    }
+    let pieces = stripe.pieces();
+    unless_missing(dir.drain(FileName::segment_of(spec.at, pg_size).0))?;
+    let written = frames::write(dir, &pieces, &spec.geometry, spec.epoch, false)?;
+    match has_whole_copy(dir, spec, &pieces) {
+        true => check_no_successor(dir, spec)?,
+        false if written == 0 => return Ok(StripeAnswer::Differs),
+        false => return Err(io::Error::other("a copy does not read back as it was written")),
+    }
+    let (name, offset) = FileName::fragment_of(spec.at, pg_size);
+    dir.punch(name, offset, STRIPE)?;
+    dir.flush(name)?;
+    Ok(StripeAnswer::Done)
+}
+
+/// The fence check may lie long back if the disk has hung.
+fn check_no_successor(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<()> {
+    match superblock_io::highest_claim(dir)? > spec.epoch {
+        true => Err(io::Error::new(io::ErrorKind::Unsupported, "another process has claimed it")),
+        false => Ok(()),
+    }
+}
+
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })
+}

@@ -1,0 +1,110 @@
+//! Tells which form one slot has of each stripe, by the holes of its files.
+
+use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
+use crate::engine::disk::SlotDir;
+use crate::engine::format::erasure_code::CELL;
+use crate::engine::format::file_name::FileName;
+use crate::engine::format::stripe::{STRIPE, StripeHeader};
+use crate::engine::format::superblock::Geometry;
+use crate::engine::repair::coding::StripePlace;
+use crate::engine::slot::read_around::read_or_empty;
+use crate::lsn::{Lsn, Slot};
+use std::io;
+
+/// Holes of a file that one call looks at. The rest counts as data.
+const HOLES_MAX: usize = 256 << 10;
+/// Fragments that an open looks at, from the newest file on. The coder looks at the others later (K9).
+const OPEN_FRAGMENTS_MAX: usize = 4 << 10;
+/// Files of which an open reads a header.
+const OPEN_FILES_MAX: usize = 16;
+
+/// The data of one file in one stripe, in bytes.
+#[derive(Clone, Copy)]
+struct StripeData {
+    all: u64,
+    /// The offset behind the last of them.
+    end: u64,
+}
+
+fn data_in(dir: &dyn SlotDir, (name, offset): (FileName, u64), stripes: usize) -> io::Result<Vec<StripeData>> {
+    let range = offset..offset + stripes as u64 * STRIPE;
+    let holes = match dir.holes(name, range.clone(), HOLES_MAX) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => vec![range],
+        other => other?,
+    };
+    let mut found = vec![StripeData { all: STRIPE, end: STRIPE }; stripes];
+    for hole in holes {
+        for stripe in (hole.start - offset) / STRIPE..(hole.end - offset).div_ceil(STRIPE) {
+            let [from, to] = [hole.start, hole.end].map(|n| n.saturating_sub(offset + stripe * STRIPE).min(STRIPE));
+            let data = &mut found[stripe as usize];
+            data.all -= to - from;
+            if to == STRIPE {
+                data.end = from;
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The places of the stripes from `from` on, which lie in one protection group.
+pub fn places(dir: &dyn SlotDir, from: Lsn, stripes: usize, pg_size: u64) -> io::Result<Vec<StripePlace>> {
+    let copies = data_in(dir, FileName::segment_of(from, pg_size), stripes)?;
+    let fragments = data_in(dir, FileName::fragment_of(from, pg_size), stripes)?;
+    let place = |(copy, fragment): (StripeData, StripeData)| StripePlace {
+        has_copy: copy.all > 0,
+        fragment_bytes: fragment.all,
+    };
+    Ok(copies.into_iter().zip(fragments).map(place).collect())
+}
+
+/// The length of the slot's fragment of the stripe at `at`, good or bad; 0 if it has none.
+pub fn fragment_end(dir: &dyn SlotDir, at: Lsn, pg_size: u64) -> io::Result<u64> {
+    Ok(data_in(dir, FileName::fragment_of(at, pg_size), 1)?[0].end)
+}
+
+/// The header of the slot's fragment of the stripe at `at`.
+pub fn header(dir: &dyn SlotDir, slot: Slot, at: Lsn, geometry: &Geometry) -> Option<StripeHeader> {
+    let (name, offset) = FileName::fragment_of(at, geometry.pg_size);
+    StripeHeader::decode(&read_or_empty(dir, name, offset, CELL).ok()?, at, geometry.seed(), slot)
+}
+
+/// The stripes below `end` for which the slot seems to need no copy, because it has a fragment. It reads little enough
+/// for an open.
+pub fn coded_ranges(dir: &dyn SlotDir, slot: Slot, end: Lsn, geometry: &Geometry) -> io::Result<FreedRanges> {
+    let mut coded = FreedRanges::default();
+    let mut fragments_left = OPEN_FRAGMENTS_MAX;
+    let mut files_left = 0..OPEN_FILES_MAX;
+    for name in dir.list()?.into_iter().rev() {
+        let FileName::Cold(pg) = name else { continue };
+        let Some(from) = FileName::begin_of(pg, geometry.pg_size).filter(|from| *from < end) else { continue };
+        let to = end.floor(STRIPE).min(from + geometry.pg_size);
+        if fragments_left == 0 {
+            coded.add(LogRange { from, to });
+            continue;
+        }
+        let data = data_in(dir, (name, 0), ((to - from) / STRIPE) as usize)?;
+        let unbroken = (0..).zip(data).filter(|(_, data)| data.all > 0 && data.all == data.end);
+        let mut found: Vec<(Lsn, u64)> = unbroken.map(|(n, data)| (from + n * STRIPE, data.all)).collect();
+        // The file may be cut short, or belong to another slot or volume.
+        let is_bad = |(at, len): &(Lsn, u64)| {
+            header(dir, slot, *at, geometry).is_none_or(|header| header.fragment_len() as u64 > *len)
+        };
+        let is_read = files_left.next().is_some() || coded.ranges().is_empty();
+        if is_read && found.pop_if(|last| is_bad(last)).is_some() && found.first().is_some_and(is_bad) {
+            continue;
+        }
+        fragments_left -= found.len().min(fragments_left);
+        found.into_iter().for_each(|(from, _)| coded.add(LogRange { from, to: from + STRIPE }));
+    }
+    Ok(coded)
+}
+
+/// Removes the files that have no fragment any more.
+pub fn remove_empty_files(dir: &dyn SlotDir, pg_size: u64) -> io::Result<()> {
+    for name in dir.list()?.into_iter().filter(|name| matches!(name, FileName::Cold(_))) {
+        if dir.holes(name, 0..pg_size, 1)?.contains(&(0..pg_size)) {
+            dir.remove(name)?;
+        }
+    }
+    Ok(())
+}

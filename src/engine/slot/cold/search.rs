@@ -1,0 +1,140 @@
+//! Chooses what is read of a stripe: at first as little as may do, and everything if that is not enough.
+
+use crate::engine::format::stripe::slot_of;
+use crate::engine::repair::copies::SlotCopy;
+use crate::engine::slot::cold::assembly::{SolvedStripe, StripeAssembly, StripeSpec};
+use crate::engine::slot::cold::jobs::{SharedAssembly, StripeAnswer, StripeJob};
+use crate::lsn::{SLOTS, Slot, SlotSet};
+use std::sync::Arc;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SearchPurpose {
+    /// The slots that lack something are read last.
+    Repair {
+        lacking: SlotSet,
+    },
+    /// `is_intact`: nothing of the stripe is freed.
+    ToFragments {
+        is_intact: bool,
+    },
+    ToCopies,
+}
+
+pub enum SearchStep {
+    /// These slots do the job. The next step follows their answers.
+    Run(SlotSet, StripeJob),
+    /// No slot that has answered has a fragment, so there are only copies to repair.
+    NoFragments,
+    /// The best that the slots give; none if no slot answers.
+    Found(Option<Arc<SolvedStripe>>),
+}
+
+pub struct StripeSearch {
+    pub spec: StripeSpec,
+    purpose: SearchPurpose,
+    assembly: SharedAssembly,
+    asked_for_fragment: SlotSet,
+    asked_for_copy: SlotSet,
+    with_header: SlotSet,
+    /// The slots whose superblocks allow a fragment.
+    pub may_swap: SlotSet,
+    fetched: SlotCopy,
+    /// None if something was read since the stripe was last put together.
+    solved: Option<Arc<SolvedStripe>>,
+}
+
+impl StripeSearch {
+    pub fn new(spec: StripeSpec, purpose: SearchPurpose) -> StripeSearch {
+        StripeSearch {
+            assembly: Arc::new(StripeAssembly::new(spec.clone()).into()),
+            spec,
+            purpose,
+            asked_for_fragment: SlotSet::NONE,
+            asked_for_copy: SlotSet::NONE,
+            with_header: SlotSet::NONE,
+            may_swap: SlotSet::NONE,
+            fetched: SlotCopy::new(),
+            solved: None,
+        }
+    }
+
+    /// The next step. `able` are the slots that take jobs and have failed none of this search.
+    pub fn next(&mut self, able: SlotSet) -> SearchStep {
+        let needs_code = self.purpose != SearchPurpose::ToCopies;
+        if self.solved.as_ref().is_some_and(|solved| solved.is_complete() && (solved.coded.is_some() || !needs_code)) {
+            return SearchStep::Found(self.solved.clone());
+        }
+        let needed = self.spec.code.map_or(SLOTS, |code| code.data());
+        let has_too_few = self.with_header.len() < needed;
+        let before_coding = matches!(self.purpose, SearchPurpose::ToFragments { .. });
+        let for_fragment = match self.asked_for_fragment == SlotSet::NONE && !before_coding {
+            true => self.in_order(able).take(needed).collect(),
+            false if has_too_few || self.solved.is_some() => able.minus(self.asked_for_fragment),
+            false => SlotSet::NONE,
+        };
+        let spec = self.spec.clone();
+        let into = self.assembly.clone();
+        if for_fragment != SlotSet::NONE {
+            self.asked_for_fragment = self.asked_for_fragment.union(for_fragment);
+            self.solved = None;
+            return SearchStep::Run(for_fragment, StripeJob::ReadFragment { spec, into, before_coding });
+        }
+        if self.with_header == SlotSet::NONE && matches!(self.purpose, SearchPurpose::Repair { .. }) {
+            return SearchStep::NoFragments;
+        }
+        let for_copy = match &self.solved {
+            Some(_) => able.minus(self.asked_for_copy),
+            None if has_too_few && self.asked_for_copy == SlotSet::NONE => {
+                self.in_order(able.minus(self.with_header)).take(2).collect()
+            }
+            None => SlotSet::NONE,
+        };
+        if for_copy != SlotSet::NONE {
+            self.asked_for_copy = self.asked_for_copy.union(for_copy);
+            self.solved = None;
+            return SearchStep::Run(for_copy, StripeJob::ReadCopy { spec, into });
+        }
+        let Some(slot) = self.in_order(able).next().filter(|_| self.solved.is_none()) else {
+            return SearchStep::Found(self.solved.clone());
+        };
+        let may_encode = self.purpose == SearchPurpose::ToFragments { is_intact: true };
+        SearchStep::Run(
+            SlotSet::NONE.with(slot),
+            StripeJob::Solve { of: into, fetched: self.fetched.clone(), may_encode },
+        )
+    }
+
+    /// Data fragments come first, which lie in different AZs and need no decoding.
+    fn in_order(&self, slots: SlotSet) -> impl Iterator<Item = Slot> + use<> {
+        let mut all: [Slot; SLOTS] = std::array::from_fn(|fragment| slot_of(self.spec.at, fragment));
+        if let SearchPurpose::Repair { lacking } = self.purpose {
+            all.sort_by_key(|slot| lacking.contains(*slot));
+        }
+        all.into_iter().filter(move |slot| slots.contains(*slot))
+    }
+
+    pub fn answered(&mut self, slot: Slot, answer: StripeAnswer) {
+        match answer {
+            StripeAnswer::Fragment { has_header, may_swap } => {
+                if has_header {
+                    self.with_header.insert(slot);
+                }
+                if may_swap {
+                    self.may_swap.insert(slot);
+                }
+            }
+            StripeAnswer::Solved(solved) => self.solved = Some(solved),
+            _ => (),
+        }
+    }
+
+    pub fn has_fragments(&self) -> bool {
+        self.with_header != SlotSet::NONE
+    }
+
+    /// A bucket has these groups. The search goes on with them.
+    pub fn add_fetched(&mut self, groups: SlotCopy) {
+        self.fetched = groups;
+        self.solved = None;
+    }
+}

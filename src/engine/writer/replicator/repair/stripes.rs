@@ -1,0 +1,112 @@
+//! Repairs a stripe of which a slot has a fragment: it is put together as a whole, and each slot compares its own part
+//! with that (K10).
+
+use crate::engine::format::stripe::STRIPE;
+use crate::engine::repair::copies::SlotCopy;
+use crate::engine::repair::judge::Differs;
+use crate::engine::repair::scheduler::{RepairJob, RepairReason, part_at};
+use crate::engine::slot::cold::assembly::StripeSpec;
+use crate::engine::slot::cold::jobs::StripeAnswer;
+use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
+use crate::engine::slot::job::{Job, JobKind};
+use crate::engine::writer::replicator::repair::{ANSWER_MAX, FETCH_MAX, Fetching, Repair, RunningJob};
+use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::lsn::{Slot, SlotSet, format};
+
+/// The search for the job's first stripe, if that may have fragments. The job then ends with the stripe.
+pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<Box<StripeSearch>> {
+    let code = replicas.cold().present.code()?;
+    let at = job.part.from.floor(STRIPE);
+    let end = at + STRIPE;
+    if end > replicas.redo() || job.part.from >= job.part.to {
+        return None;
+    }
+    job.part.to = job.part.to.min(end);
+    job.stretch.to = job.stretch.to.min(end);
+    let spec = StripeSpec::new(at, &replicas.kept, replicas.geometry, replicas.epoch, Some(code));
+    let lacking = if job.why == RepairReason::Gap { job.targets } else { SlotSet::NONE };
+    Some(Box::new(StripeSearch::new(spec, SearchPurpose::Repair { lacking })))
+}
+
+impl Repair {
+    /// All slots have answered the search's last step. False if it must wait for the job before it.
+    pub(super) fn go_on_with_search(&mut self, replicas: &mut ReplicaSet) -> bool {
+        let Some(running) = &mut self.reading else { return false };
+        let Some(search) = &mut running.search else { return false };
+        if let Fetching::Answered(fetched) = &mut running.fetching
+            && !fetched.is_empty()
+        {
+            search.add_fetched(std::mem::take(fetched));
+        }
+        let idle = replicas.which(|replica| !replica.has_job(JobKind::ReadPart));
+        let able = replicas.quorum.live().and(idle).minus(running.failed);
+        running.until = replicas.now + ANSWER_MAX;
+        let stripe = match search.next(able) {
+            SearchStep::Run(slots, job) => {
+                running.waiting = slots;
+                slots.iter().for_each(|slot| replicas.give(slot, Job::Stripe(slot, job.clone())));
+                return true;
+            }
+            SearchStep::Found(Some(stripe)) => stripe,
+            SearchStep::NoFragments | SearchStep::Found(None) => {
+                running.search = None;
+                running.asked = running.failed;
+                running.read(running.job.read.and(able), replicas);
+                return true;
+            }
+        };
+        let missed = stripe.nowhere.first().zip(stripe.nowhere.last());
+        let missed = missed
+            .and_then(|(first, last)| part_at(stripe.spec.entries(), first.from, last.to, STRIPE / format::FRAME));
+        if let (Some(part), Some(fetcher), Fetching::Unasked) = (missed, &self.fetcher, &running.fetching)
+            && fetcher.try_send(part.clone()).is_ok()
+        {
+            running.fetching = Fetching::Asked(part.from);
+            running.until = replicas.now + FETCH_MAX;
+            return true;
+        }
+        if self.writing.is_some() {
+            return false;
+        }
+        running.job.part.to = stripe.spec.end();
+        running.job.stretch.to = stripe.spec.end();
+        // A stripe that is not complete was read on all slots.
+        running.asked = if stripe.is_complete() { running.job.targets } else { able };
+        running.copies = Slot::ALL.map(|slot| running.asked.and(able).contains(slot).then(SlotCopy::new));
+        running.verdict.nowhere.clone_from(&stripe.nowhere);
+        running.verdict.differs.clone_from(&stripe.differs);
+        running.search = None;
+        running.stripe = Some(stripe);
+        self.writing = self.reading.take();
+        self.needs_fence_check = true;
+        true
+    }
+
+    pub fn stripe_answered(&mut self, slot: Slot, answer: StripeAnswer, replicas: &mut ReplicaSet) {
+        let waits = |running: &&mut RunningJob| running.waiting.contains(slot);
+        let at = self.writing.as_ref().map(|running| running.job.part.from);
+        match answer {
+            StripeAnswer::Repaired { bytes, has_copy } => {
+                // A late answer belongs to an earlier stripe.
+                let at = self.writing.as_mut().filter(waits).and(at).unwrap_or_default();
+                if has_copy || replicas.cold().goes_back() {
+                    self.unswapped = self.unswapped.into_iter().chain([at.floor(STRIPE)]).min();
+                }
+                self.written(slot, Some(bytes), replicas);
+            }
+            StripeAnswer::Differs => {
+                if let Some((running, at)) = self.writing.as_mut().filter(waits).zip(at) {
+                    let other = Slot(u8::from(slot.0 == 0));
+                    running.verdict.differs.push(Differs { at, slots: (other, slot) });
+                }
+                self.written(slot, Some(0), replicas);
+            }
+            answer => {
+                if let Some(RunningJob { search: Some(search), waiting, .. }) = self.reading.as_mut().filter(waits) {
+                    *waiting = waiting.without(slot);
+                    search.answered(slot, answer);
+                }
+            }
+        }
+    }
+}

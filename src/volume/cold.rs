@@ -1,0 +1,41 @@
+//! The form of cold log: six copies, or six fragments.
+
+use crate::cold::{Cold, ColdError};
+use crate::volume::Volume;
+use std::time::Duration;
+
+impl Volume {
+    /// Chooses the form of cold log, beside commits. The volume remembers the choice, and changes its log in the
+    /// background. No key is needed. See [the manual](crate::manual::cold).
+    ///
+    /// Releases before 0.3.0 refuse the volume until it has gone back to [`Cold::Off`]. The way from one code to the
+    /// other leads over full copies.
+    ///
+    /// ```
+    /// # use quorate::{Cold, Options, Volume};
+    /// # use std::time::Duration;
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// let volume = Volume::create(dir.path(), &Options::default())?;
+    /// volume.set_cold(Cold::TwoPlusFour)?;
+    /// assert!(volume.wait_cold(Duration::from_secs(60))?);
+    /// assert_eq!(volume.health().cold.wanted, Cold::TwoPlusFour);
+    /// # volume.close()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ColdError::NoHoles`], [`ColdError::NoRoom`] and [`ColdError::Temporary`]; or the volume takes no writes.
+    pub fn set_cold(&self, cold: Cold) -> Result<(), ColdError> {
+        self.handle.set_cold(cold)
+    }
+
+    /// Gives all log so far the chosen form without waiting for its age, and waits for at most `most`. Returns whether it
+    /// has that form. The last 8 MiB stay in copies. [`Health::cold`](crate::Health::cold) tells the progress.
+    ///
+    /// # Errors
+    /// [`ColdError::Stuck`] if the work has stood still for five seconds; or the volume takes no writes.
+    pub fn wait_cold(&self, most: Duration) -> Result<bool, ColdError> {
+        self.handle.writer.wait_cold(self.handle.writer.appended(), most)
+    }
+}

@@ -1,0 +1,116 @@
+//! Cold log in fragments on full disks, in clones that share blocks, and on a file system without holes.
+
+use crate::cold::{CODES, add_pages, check, free, options};
+use crate::common::{self, Mount, PATIENCE};
+use quorate::{Cold, ColdError, PageId, Placement, Volume, WriteError};
+use std::path::Path;
+
+/// Three disks with room for about 85 MiB a slot.
+fn disks(at: &Path, name: &str) -> ([Mount; 3], Placement) {
+    let disks = [0, 1, 2].map(|n| Mount::new(at, &format!("{name}-{n}"), 200));
+    let azs = disks.each_ref().map(|disk| disk.path.join("az"));
+    azs.iter().for_each(|az| std::fs::create_dir(az).unwrap());
+    (disks, azs.into())
+}
+
+/// Adds pages until there is no space. Returns the MiB of all pages.
+fn fill(volume: &Volume, pages: &mut Vec<PageId>) -> usize {
+    for _ in 0..1000 {
+        match add_pages(volume) {
+            Ok(new) => pages.extend(new),
+            Err(WriteError::OutOfSpace { .. }) => return pages.len() / 64,
+            Err(other) => panic!("{other}"),
+        }
+    }
+    panic!("the disks are never full")
+}
+
+/// Frees all but each `nth` page, so that no stripe is dead as a whole.
+fn thin_out(volume: &Volume, pages: &mut Vec<PageId>, nth: usize) {
+    free(volume, &pages.chunks(nth).flat_map(|some| &some[1..]).copied().collect::<Vec<_>>());
+    *pages = pages.iter().copied().step_by(nth).collect();
+}
+
+#[test]
+#[ignore = "needs root"]
+fn disks_full_of_fragments_are_emptied_and_refilled_also_with_one_away() {
+    for cold in CODES.into_iter().take(common::cases(1, 2) as usize) {
+        let dir = common::dir();
+        let (disks, at) = disks(dir.path(), "disk");
+        let volume = Volume::create(at.clone(), &options().cold(cold)).unwrap();
+        let mut pages = Vec::new();
+        let most = fill(&volume, &mut pages);
+        assert!(most as u64 > 270 / cold.cost(), "{cold}: {most} MiB");
+        for nth in [2, 1000].repeat(common::cases(1, 4) as usize) {
+            thin_out(&volume, &mut pages, nth);
+            let again = fill(&volume, &mut pages);
+            assert!(again > most * 3 / 4, "{cold}: {again} MiB after {most} MiB");
+        }
+        volume.close().unwrap();
+        assert!(disks[1].unmount());
+        let volume = Volume::open(at.clone(), &options()).unwrap();
+        for _ in 0..2 {
+            thin_out(&volume, &mut pages, 16);
+            let again = fill(&volume, &mut pages);
+            assert!(again > 35, "{cold}: {again} MiB with a disk away");
+        }
+        volume.close().unwrap();
+        assert!(disks[1].mount_again());
+        let volume = Volume::open(at.clone(), &options()).unwrap();
+        assert!(volume.wait_repaired(PATIENCE), "{:?}", volume.health());
+        assert!(fill(&volume, &mut pages) > most * 3 / 4);
+        assert!(matches!(volume.set_cold(Cold::Off), Err(ColdError::NoRoom { .. })));
+        check(&pages, |page| volume.read(page));
+        volume.close().unwrap();
+    }
+}
+
+#[cfg(feature = "backup")]
+#[test]
+#[ignore = "needs root"]
+fn a_full_volume_is_restored_to_disks_of_its_own_size() {
+    use quorate::backup::{Archive, Backup, Bucket};
+    let [dir, objects] = [common::dir(), common::dir()];
+    let bucket = Bucket::directory(objects.path()).unwrap();
+    let [(_first, at), (_second, to)] = ["first", "second"].map(|name| disks(dir.path(), name));
+    let with_backup = options().cold(Cold::ThreePlusThree).backup(Backup::to(bucket.clone()).plain(true));
+    let volume = Volume::create(at, &with_backup).unwrap();
+    let mut pages = Vec::new();
+    assert!(fill(&volume, &mut pages) > 135);
+    volume.close().unwrap();
+    let volume = Archive::open(bucket, &options()).unwrap().restore(None, to).unwrap();
+    assert!(volume.wait_repaired(PATIENCE), "{:?}", volume.health());
+    drop(objects);
+    check(&pages, |page| volume.read(page));
+    volume.close().unwrap();
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_clone_shares_the_fragments() {
+    let dir = common::dir();
+    let disk = Mount::of(dir.path(), "disk", 1000, "xfs");
+    let [at, to] = ["origin", "clone"].map(|name| disk.path.join(name));
+    [&at, &to].into_iter().for_each(|path| std::fs::create_dir(path).unwrap());
+    let volume = Volume::create(&at, &options().cold(Cold::TwoPlusFour)).unwrap();
+    let pages: Vec<PageId> = (0..36).flat_map(|_| add_pages(&volume).unwrap()).collect();
+    assert!(volume.wait_cold(PATIENCE).unwrap());
+    let clone = volume.view().share_to(&to, &options()).unwrap().unwrap();
+    assert!(common::is_shared(&crate::cold::slot(&to, 0).join("cold-00000000")));
+    volume.close().unwrap();
+    check(&pages, |page| clone.read(page));
+    assert!(clone.wait_repaired(PATIENCE));
+    clone.close().unwrap();
+    assert!(Volume::open_read_only(&to, &options()).unwrap().verify().is_clean());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_file_system_without_holes_keeps_full_copies() {
+    let dir = common::dir();
+    let disk = Mount::ramfs(dir.path(), "disk");
+    let volume = Volume::create(&disk.path, &options().allow_volatile(true)).unwrap();
+    assert!(matches!(volume.set_cold(Cold::TwoPlusFour), Err(ColdError::NoHoles(_))));
+    assert_eq!(volume.health().cold.wanted, Cold::Off);
+    volume.close().unwrap();
+}
