@@ -4,6 +4,7 @@ mod advice;
 mod backup;
 mod bench;
 mod clocks;
+mod cold;
 mod conditions;
 mod escapes;
 mod files;

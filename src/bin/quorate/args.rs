@@ -5,7 +5,7 @@ use crate::commands::files::import;
 use crate::commands::history::clone;
 use crate::commands::info::log;
 use crate::commands::logins::token;
-use crate::commands::repair::{branches, compact, moving, replace, verify};
+use crate::commands::repair::{branches, cold, compact, moving, replace, verify};
 use crate::commands::settings;
 use crate::commands::tables::load;
 use crate::commands::{
@@ -24,7 +24,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Files", &["ls", "import", "export", "rm", "mount"]),
     ("SQL databases", &["sqlite", "serve", "cluster", "token", "postgres", "mariadb"]),
     ("Monitoring", &["info", "top", "metrics"]),
-    ("Disks and repair", &["verify", "scrub", "repair", "replace", "move", "compact", "branches", "choose"]),
+    ("Disks and repair", &["verify", "scrub", "repair", "replace", "move", "compact", "cold", "branches", "choose"]),
     (
         "Snapshots and past states",
         &["snapshot", "snapshots", "forget", "window", "history", "diff", "backtrack", "clone"],
@@ -169,6 +169,7 @@ pub enum CliCommand {
     Repair(repair::RepairArguments),
     Scrub(repair::ScrubArguments),
     Compact(compact::CompactArguments),
+    Cold(cold::ColdArguments),
     Replace(replace::ReplaceArguments),
     Move(moving::MoveArguments),
     Branches(branches::BranchesArguments),
@@ -202,7 +203,7 @@ impl CliCommand {
         use CliCommand::{Branches, Choose, Info, Log, Move, Repair, Replace, Scrub, Verify};
         matches!(self, Info(_) | Verify(_) | Log(_) | Branches(_) | Choose(_))
             || matches!(self, Repair(_) | Scrub(_) | Replace(_) | Move(_) | CliCommand::Process(_))
-            || matches!(self, CliCommand::Cluster { .. } | CliCommand::Token(_))
+            || matches!(self, CliCommand::Cluster { .. } | CliCommand::Token(_) | CliCommand::Cold(_))
             || matches!(self, CliCommand::Bucket(command) if command.needs_no_key())
     }
 
@@ -269,6 +270,7 @@ impl CliCommand {
             CliCommand::Repair(arguments) => repair::repair(&ctx, &arguments),
             CliCommand::Scrub(arguments) => repair::scrub(&ctx, &arguments),
             CliCommand::Compact(arguments) => compact::run(&ctx, &arguments),
+            CliCommand::Cold(arguments) => cold::run(&ctx, &arguments),
             CliCommand::Replace(arguments) => replace::run(&ctx, &arguments),
             CliCommand::Move(arguments) => moving::run(&ctx, &arguments),
             CliCommand::Branches(arguments) => branches::list(&ctx, &arguments),

@@ -86,7 +86,7 @@ macro_rules! from_library_errors {
     };
 }
 from_library_errors!(ReadError, WriteError, HistoryError, ReplaceError, StoreError);
-from_library_errors!(quorate::FollowError, quorate::ForkError, quorate::NotHere);
+from_library_errors!(quorate::ColdError, quorate::FollowError, quorate::ForkError, quorate::NotHere);
 #[cfg(feature = "mount")]
 from_library_errors!(quorate::mount::MountError);
 

@@ -1,6 +1,7 @@
 //! The command `create`: makes a new volume in empty directories.
 
 use crate::cli_error::{CliError, at_path, is_of_key};
+use crate::commands::repair::cold::warn_of_risk;
 use crate::commands::settings::{self, Setting};
 use crate::context::{Context, close, warn};
 use crate::help::examples;
@@ -8,7 +9,7 @@ use crate::input::shared::{VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
 use crate::output::render;
-use quorate::{OpenError, Volume};
+use quorate::{Cold, OpenError, Volume};
 use serde_json::json;
 use std::time::Duration;
 
@@ -59,6 +60,9 @@ pub struct CreateArguments {
     window: Option<Duration>,
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size, help = WINDOW_BYTES)]
     window_bytes: u64,
+    /// Keep settled log in fragments: 2+4 takes half the space, and 3+3 a third
+    #[arg(long, value_name = "FORM", default_value = "off")]
+    cold: Cold,
 }
 
 /// The error of a creation, with what the user may have overlooked.
@@ -77,7 +81,7 @@ fn explain(ctx: &Context, path: &VolumePath, e: OpenError) -> CliError {
 
 /// `quorate create`: makes the volume, and warns if AZs share a disk.
 pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
-    let CreateArguments { volume: ref path, template, page_size, pg_size, window, window_bytes } = *arguments;
+    let CreateArguments { volume: ref path, template, page_size, pg_size, window, window_bytes, cold } = *arguments;
     let window = window.or(template.map(VolumeTemplate::window)).unwrap_or_default();
     let is_production = template == Some(VolumeTemplate::Production);
     if is_production && path.0.is_single() {
@@ -89,7 +93,7 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     if is_production && (window.is_zero() || window_bytes == 0) {
         return Err(CliError::usage("a production volume has a history window: give it a time and some bytes"));
     }
-    let mut options = ctx.options.clone().page_size(page_size).pg_size(pg_size);
+    let mut options = ctx.options.clone().page_size(page_size).pg_size(pg_size).cold(cold);
     if !window.is_zero() {
         options = options.window(window, window_bytes);
     }
@@ -109,6 +113,7 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     } else if let Some(shared) = render::shared_device(&health.shared_devices) {
         warn(format!("{shared}: put them on different disks"));
     }
+    warn_of_risk(&health);
     let facts = json!({ "created": health.volume.to_string(), "page_size": page_size, "pg_size": pg_size });
     let mut text = format!("created volume {} with pages of {}", health.volume, render::bytes(u64::from(page_size)));
     if let Some((setting, value)) = template.map(VolumeTemplate::setting) {

@@ -51,7 +51,7 @@ pub fn harm(command: &CliCommand) -> Harm {
         C::Ls(_) | C::Export(_) | C::Tables(_) | C::Get(_) | C::Scan(_) | C::Dump(_) | C::Forks(_) => Harm::Never,
         C::Snapshots(_) | C::Diff(_) | C::History(_) | C::Info(_) | C::Log(_) | C::Branches(_) => Harm::Never,
         // These keep every state that could be read before.
-        C::Snapshot(_) | C::Verify(_) | C::Repair(_) | C::Scrub(_) | C::Compact(_) => Harm::Never,
+        C::Snapshot(_) | C::Verify(_) | C::Repair(_) | C::Scrub(_) | C::Compact(_) | C::Cold(_) => Harm::Never,
         C::Replace(_) | C::Move(_) | C::Reseal(_) | C::Bench(_) | C::BenchChild(_) => Harm::Never,
         // These make a volume of their own, or use none.
         C::Demo(_) | C::Create(_) | C::Clone(_) | C::Torture(_) | C::TortureNode(_) => Harm::Never,

@@ -2,6 +2,7 @@
 //! are whole.
 
 pub mod branches;
+pub mod cold;
 pub mod compact;
 pub mod moving;
 pub mod replace;

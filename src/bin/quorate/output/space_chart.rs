@@ -3,7 +3,7 @@
 
 use crate::cli_error::CliError;
 use crate::commands::info::print_labelled;
-use crate::commands::repair::compact;
+use crate::commands::repair::{cold, compact};
 use crate::context::Context;
 use crate::output::render;
 use quorate::Health;
@@ -19,19 +19,23 @@ const BARS: usize = 8;
 /// A protection group.
 struct ProtectionGroup {
     number: u64,
-    /// The size of its file on disk, on the slot where it is largest.
+    /// The size of its files on disk, on the slot where they are largest.
     bytes: u64,
 }
 
 fn protection_groups(health: &Health) -> Vec<ProtectionGroup> {
     let mut bytes_by_number: BTreeMap<u64, u64> = BTreeMap::new();
     for slot in &health.slots {
+        let mut own: BTreeMap<u64, u64> = BTreeMap::new();
         for file in std::fs::read_dir(&slot.path).into_iter().flatten().flatten() {
             let name = file.file_name();
-            let number = name.to_str().and_then(|name| u64::from_str_radix(name.strip_prefix("seg-")?, 16).ok());
+            let digits = name.to_str().and_then(|name| name.strip_prefix("seg-").or(name.strip_prefix("cold-")));
+            let number = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
             if let (Some(number), Ok(metadata)) = (number, file.metadata()) {
                 let bytes = bytes_by_number.entry(number).or_default();
-                *bytes = (*bytes).max(metadata.blocks() * 512);
+                let sum = own.entry(number).or_default();
+                *sum += metadata.blocks() * 512;
+                *bytes = (*bytes).max(*sum);
             }
         }
     }
@@ -79,6 +83,9 @@ pub fn print(ctx: &Context, health: &Health) -> Result<(), CliError> {
     let [live, dead, pinned] = [s.live, s.dead, s.pinned].map(render::bytes);
     let bar = bar(s.live, s.pinned, s.allocated);
     print_labelled(ctx, "one copy", format_args!("{bar}  # live {live}, + pinned {pinned}, . dead {dead}"))?;
+    if health.cold.present != quorate::Cold::Off {
+        print_labelled(ctx, "cold log", cold::text(&health.cold))?;
+    }
     group_lines(&protection_groups(health), health.pg_size)
         .iter()
         .try_for_each(|(label, text)| print_labelled(ctx, label, text))
@@ -89,7 +96,7 @@ pub fn facts(health: &Health) -> Value {
     let pgs: Vec<Value> =
         protection_groups(health).iter().map(|group| json!({ "pg": group.number, "bytes": group.bytes })).collect();
     json!({ "log_bytes": health.log_bytes, "log_bytes_max": health.log_bytes_max, "pgs": pgs,
-        "device_bytes": health.device_bytes, "copy": compact::facts(&health.space) })
+        "device_bytes": health.device_bytes, "copy": compact::facts(&health.space), "cold": cold::facts(&health.cold) })
 }
 
 #[cfg(test)]

@@ -1,0 +1,103 @@
+//! The command `cold`: chooses between full copies and fragments for the settled log, and waits until it has that form.
+
+use crate::cli_error::{CliError, SecondTry};
+use crate::context::{Context, warn};
+use crate::help::examples;
+use crate::input::parse;
+use crate::input::shared::{DAY, VOLUME};
+use crate::input::volume_path::VolumePath;
+use crate::output::progress::Spinner;
+use crate::output::render;
+use quorate::{Cold, ColdHealth, Health};
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+/// Time between two reports of progress.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Keep settled log in fragments, which take less space
+///
+/// Commits are still written to six copies. It works beside a writer, and needs no key. If it is interrupted, the volume's
+/// writer goes on.
+#[derive(clap::Args)]
+#[command(after_help = examples(&["quorate cold db 2+4", "quorate cold db off"]))]
+pub struct ColdArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// 2+4 takes half the space, and one disk of three has everything; 3+3 takes a third, and needs two disks; off keeps
+    /// six full copies
+    form: Cold,
+    /// Stop waiting after this many seconds
+    #[arg(long, value_name = "SECONDS", default_value = DAY, value_parser = parse::seconds)]
+    timeout: Duration,
+}
+
+pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
+    let ColdArguments { volume: ref path, form, timeout } = *arguments;
+    let begun = Instant::now();
+    let before = ctx.open_reader(path)?.health().device_bytes;
+    let health = ctx.across_writers(path, SecondTry::MayRepeat, || {
+        let left = timeout.saturating_sub(begun.elapsed());
+        let Some(writer) = ctx.running_writer(path)? else {
+            return ctx.with_writer(path, |volume| {
+                volume.set_cold(form)?;
+                wait(ctx, left, |most| Ok((volume.wait_cold(most)?, volume.health())))
+            });
+        };
+        writer.set_cold(form)?;
+        let mut health = ctx.open_reader(path)?.health();
+        wait(ctx, left, |most| Ok((writer.wait_cold(most, &mut health)?, health.clone())))
+    })?;
+    warn_of_risk(&health);
+    let after = health.device_bytes;
+    let [was, is] = [before, after].map(render::bytes);
+    let facts = json!({ "before": before, "after": after, "cold": facts(&health.cold) });
+    ctx.print(facts, format_args!("cold log is kept in {}; disk use on all slots: {is}, before {was}", name(form)))
+}
+
+/// Takes turns until one says that the log has its form.
+fn wait(
+    ctx: &Context,
+    most: Duration,
+    mut turn: impl FnMut(Duration) -> Result<(bool, Health), CliError>,
+) -> Result<Health, CliError> {
+    let begun = Instant::now();
+    let mut progress = Spinner::new(ctx, "cold");
+    loop {
+        let (is_done, health) = turn(REPORT_INTERVAL.min(most.saturating_sub(begun.elapsed())))?;
+        let left = format!("{} of log left", render::bytes(health.cold.bytes_left));
+        if is_done {
+            progress.finish();
+            return Ok(health);
+        } else if begun.elapsed() >= most {
+            progress.finish();
+            return Err(CliError::new(format!(
+                "stopped waiting with {left}: the volume's writer goes on, or run this again"
+            )));
+        }
+        progress.show(&facts(&health.cold), &left)?;
+    }
+}
+
+pub fn warn_of_risk(health: &Health) {
+    if health.cold.wanted == Cold::ThreePlusThree && health.backup.is_none() && health.shared_devices.is_empty() {
+        warn("with 3+3 the loss of two disks loses the data: keep a backup, or choose 2+4");
+    }
+}
+
+fn name(form: Cold) -> String {
+    if form == Cold::Off { "six full copies".into() } else { format!("{form} fragments") }
+}
+
+/// The form of cold log, and the space of all slots.
+pub fn facts(cold: &ColdHealth) -> Value {
+    json!({ "wanted": cold.wanted.to_string(), "present": cold.present.to_string(), "copy_bytes": cold.copy_bytes,
+        "fragment_bytes": cold.fragment_bytes, "reserve_bytes": cold.reserve_bytes })
+}
+
+/// The same as a line of `info`.
+pub fn text(cold: &ColdHealth) -> String {
+    let [copies, fragments, reserve] = [cold.copy_bytes, cold.fragment_bytes, cold.reserve_bytes].map(render::bytes);
+    let way = if cold.present == cold.wanted { String::new() } else { format!(", on the way from {}", cold.present) };
+    format!("{}{way}; on all slots {fragments} of fragments, {copies} of copies, {reserve} of reserve", cold.wanted)
+}
