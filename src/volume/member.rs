@@ -143,7 +143,10 @@ impl Member {
     pub fn view_fresh(&self, most: Duration) -> Result<View, FollowError> {
         let begun = Instant::now();
         let lsn = self.inner().wait(most, || self.inner().fresh())?;
-        self.view_at_least(lsn, most.saturating_sub(begun.elapsed()))
+        let view = self.view_at_least(lsn, most.saturating_sub(begun.elapsed()))?;
+        // Otherwise a later fresh view of another member could be older than this one.
+        self.inner().wait_for_board(view.lsn(), most.saturating_sub(begun.elapsed()))?;
+        Ok(view)
     }
 
     /// See [`Volume::view_at`].

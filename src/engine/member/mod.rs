@@ -10,6 +10,7 @@ mod supervisor;
 
 use crate::condition::facts::Facts;
 use crate::condition::{Condition, in_order, panics};
+use crate::engine::disk::Fleet;
 use crate::engine::disk::alarm::Alarm;
 use crate::engine::disk::haste::hurry;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
@@ -437,6 +438,14 @@ impl Membership {
             Err(OpenError::Outbid { .. }) => Ok(None),
             other => Ok(other.map(|()| vdl)?),
         }
+    }
+
+    /// Waits until a living writer's board has reached `lsn`. A member that has read the slots may be ahead of it, and other
+    /// members go by the board.
+    pub fn wait_for_board(&self, lsn: Lsn, most: Duration) -> Result<(), FollowError> {
+        let is_behind =
+            || self.follower.board_vdl().is_some_and(|vdl| vdl < lsn) && matches!(self.role(), Role::Linked(_));
+        if is_behind() { self.wait(most, || Ok((!is_behind()).then_some(()))) } else { Ok(()) }
     }
 
     /// Reaches every commit that was acknowledged before this call. It waits for no writer: without the board of the newest

@@ -57,6 +57,25 @@ fn a_panic_in_a_thread_of_a_member_ends_its_reads_and_is_a_condition() {
 }
 
 #[test]
+fn a_fresh_view_waits_for_a_board_that_is_behind_its_member() {
+    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let volume = OpenVolume::create(&dir.path().into(), &options().idle_after(MOST)).unwrap();
+    let writer = &volume.writer.clone();
+    let volume = Volume::from(volume);
+    let member = Volume::join(dir.path(), &options()).unwrap();
+    let before = member.view_fresh(MOST).unwrap().lsn();
+    append(&volume).unwrap().wait().unwrap();
+    let seen = member.view_fresh(MOST).unwrap().lsn();
+    let board = writer.members.board(writer, || unreachable!("the member has a board"));
+    let engine = writer.replicator();
+    board.set_vdl(before);
+    assert!(matches!(member.view_fresh(Duration::from_millis(50)), Err(FollowError::Late { .. })));
+    drop(engine);
+    append(&volume).unwrap().wait().unwrap();
+    assert!(member.view_fresh(MOST).unwrap().lsn() > seen);
+}
+
+#[test]
 fn a_commit_during_a_hand_over_is_acknowledged_or_not_logged() {
     with_heir(|volume, heir| {
         let (own, begun) = (volume.clone(), Instant::now());
