@@ -169,12 +169,12 @@ impl AwayDirectory {
     }
 }
 
-/// Overwrites the oldest block of each of a slot's segments.
+/// Overwrites the oldest block of each of a slot's segments and files of fragments.
 pub fn damage(slot: &Path, random: &mut Xorshift) -> Result<(), CliError> {
     let mut damage = || {
         for entry in fs::read_dir(slot)? {
             let entry = entry?;
-            if entry.file_name().as_encoded_bytes().starts_with(b"seg-") {
+            if ["seg-", "cold-"].iter().any(|kind| entry.file_name().to_string_lossy().starts_with(kind)) {
                 let file = File::options().write(true).open(entry.path())?;
                 match rustix::fs::seek(&file, rustix::fs::SeekFrom::Data(0)) {
                     Err(Errno::NXIO) => (),

@@ -10,6 +10,7 @@ use super::{Breach, Halt};
 use crate::cli_error::CliError;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
+use quorate::Cold;
 use std::ffi::OsString;
 use std::time::{Duration, SystemTime};
 
@@ -62,10 +63,27 @@ impl TortureRound<'_> {
             Operation::Upgrade => self.upgrade(),
             Operation::Readers => self.change_readers(),
             Operation::Sleep => self.sleep(),
+            Operation::Recode => {
+                let others = [Cold::Off, Cold::TwoPlusFour, Cold::ThreePlusThree].into_iter();
+                let others: Vec<Cold> = others.filter(|form| *form != self.features().cold).collect();
+                let form = others[self.random.index(others.len())];
+                self.change_cold(form)
+            }
         };
         let now = self.now();
         self.time_line.add(LaneKind::Operation, name_of(&operation), begun..now);
         done
+    }
+
+    /// Gives all settled log this form.
+    pub fn change_cold(&mut self, form: Cold) -> Result<(), Halt> {
+        let output = self.insist(&["cold".into(), self.volume(), form.to_string().into()])?;
+        let facts = output.lines.last().map(|line| line["cold"].clone()).unwrap_or_default();
+        if facts["present"] != form.to_string() {
+            return Err(Breach::Tells.of(format!("`cold {form}` has succeeded, and tells of {facts}")));
+        }
+        self.needs_verify = true;
+        Ok(())
     }
 
     /// Goes back to a snapshot or a commit while ballast is written. The lists must be exactly as they were.

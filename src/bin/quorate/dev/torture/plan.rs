@@ -3,6 +3,7 @@
 use crate::commands::server::Engine;
 use crate::dev::random::Xorshift;
 use clap::ValueEnum;
+use quorate::Cold;
 
 /// The episodes of a round. Each round has a new volume, so this bounds the space and the ledger.
 const EPISODES: usize = 8;
@@ -54,6 +55,7 @@ pub enum Operation {
     Upgrade,
     Readers,
     Sleep,
+    Recode,
 }
 
 /// A kill in the middle of an operation's command.
@@ -78,6 +80,8 @@ pub struct RoundFeatures {
     pub packed: bool,
     pub staggered: bool,
     pub window: bool,
+    /// The form that cold log gets before each episode.
+    pub cold: Cold,
     /// Two heirs, in place of one program that opens the store.
     pub heirs: bool,
     pub reader: bool,
@@ -165,6 +169,7 @@ impl Operation {
             Compact | Rewind | Clone | Fork => true,
             AddKey | ReplaceKey | ThreeSlots => features.cluster.is_none(),
             Restart | Upgrade | Readers => features.cluster.is_some(),
+            Recode => features.cold != Cold::Off,
             Sleep => features.sleeps,
             HandOver => features.heirs,
             ReadPast => features.window && features.cluster.is_none(),
@@ -183,6 +188,7 @@ impl RoundFeatures {
             packed: true,
             staggered: true,
             window: true,
+            cold: Cold::TwoPlusFour,
             heirs: true,
             reader: true,
             sql: true,
@@ -222,6 +228,7 @@ impl RoundFeatures {
             packed: of_four(2),
             staggered: of_four(2),
             window: of_four(2),
+            cold: Cold::TwoPlusFour,
             heirs: of_four(3),
             reader: of_four(3),
             sql: of_four(3) && repertoire.can_sql,
@@ -242,6 +249,8 @@ impl RoundFeatures {
             (self.packed, "compression"),
             (self.staggered, "staggered writes"),
             (self.window, "history window"),
+            (self.cold == Cold::TwoPlusFour, "2+4 fragments"),
+            (self.cold == Cold::ThreePlusThree, "3+3 fragments"),
             (self.heirs && self.cluster.is_none(), "heirs"),
             (self.reader, "reader"),
             (self.sql, "SQLite"),
@@ -275,6 +284,12 @@ impl RoundPlan {
         }
         // No fault and no operation needs the mount. It draws no number, so it changes nothing else of a plan.
         features.mount &= !seed.is_multiple_of(4);
+        // Nor does the form of cold log draw one.
+        features.cold = match seed % 7 {
+            0 | 3 | 5 if has_place(&RoundFeatures { cold: Cold::Off, ..features }) => Cold::Off,
+            2 | 6 => Cold::ThreePlusThree,
+            _ => Cold::TwoPlusFour,
+        };
         let mut faults: Vec<InjectedFault> = repertoire.faults.iter().copied().filter(|m| m.fits(&features)).collect();
         let operations: Vec<Operation> =
             repertoire.operations.iter().copied().filter(|operation| operation.fits(&features)).collect();
@@ -366,7 +381,7 @@ mod tests {
         let pairs =
             episodes.flat_map(|one| one.faults.into_iter().filter_map(move |fault| Some((fault, one.operation?))));
         assert_eq!(pairs.collect::<BTreeSet<_>>().len(), pairs_that_fit(repertoire.cluster));
-        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 14, 14 * 10]);
+        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 15, 14 * 11]);
     }
 
     #[test]
@@ -380,7 +395,10 @@ mod tests {
     #[test]
     fn the_cluster_of_ci_has_a_key_a_backup_and_sleep() {
         let plan = RoundPlan::draw(11, &Repertoire { cluster: Some(Engine::Postgres), ..everything() });
-        assert_eq!(plan.features.names(), ["cluster", "encryption", "history window", "backup in the writer", "sleep"]);
+        assert_eq!(
+            plan.features.names(),
+            ["cluster", "encryption", "history window", "2+4 fragments", "backup in the writer", "sleep"]
+        );
     }
 
     #[test]

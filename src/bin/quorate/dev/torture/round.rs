@@ -121,7 +121,7 @@ impl<'t> TortureRound<'t> {
         if features.encrypted {
             round.keys = vec![round.new_key()?];
         }
-        let options = options.pack(features.packed);
+        let options = options.pack(features.packed).cold(features.cold);
         let store = Store::create(grounds.volume(0).0, &options.keys(crate::commands::keys::named(&round.keys)?));
         let store = store.map_err(CliError::from)?;
         node::create_lists(&store)?;
@@ -167,6 +167,10 @@ impl<'t> TortureRound<'t> {
             }
             self.tell(format_args!("episode: {}", episode.describe()))?;
             self.work(100..500)?;
+            // Little log gets old enough by itself in a round.
+            if self.features().cold != quorate::Cold::Off {
+                self.change_cold(self.features().cold)?;
+            }
             for (n, fault) in episode.faults.iter().enumerate() {
                 self.begin_fault(*fault)?;
                 if n == 0 {
