@@ -455,6 +455,32 @@ bugs! {
     /// A member does not compare a new history with what it has shown. Test:
     /// `a_member_never_goes_back`.
     SeenUncompared,
+    /// A fragment is also written at the copy's place. Test: `a_fragment_is_not_written_over_its_copy`.
+    FragmentInPlace,
+    /// A slot swaps while another one has a gap in the stripe. Test: `no_slot_swaps_while_another_has_a_gap`.
+    SwapBesideGap,
+    /// Repair writes fragments of a stripe that has none. Test: `repair_makes_no_first_fragment`.
+    RepairCodes,
+    /// A slot punches its copy because a fragment was written once. Test:
+    /// `a_slot_punches_only_beside_a_fragment_that_verifies`.
+    FragmentTrusted,
+    /// A fragment that verifies is not flushed before the punch. Test: `a_fragment_that_is_found_in_place_is_flushed`.
+    SwapUnflushed,
+    /// A later process makes other fragments of the same log. Test: `all_processes_make_the_same_fragments`.
+    EncodedOtherwise,
+    /// A hole is no gap in a volume with fragments. Test: `a_hole_without_a_fragment_is_a_gap`.
+    HoleTrusted,
+    /// Slots swap while an earlier writer lives. Test: `nothing_swaps_beside_an_earlier_writer`.
+    SwapUndrained,
+    /// Slots swap without a fence check. Test: `an_overtaken_writer_swaps_nothing`.
+    SwapUnfenced,
+    /// A read asks for each form once. Test: `a_read_asks_for_copies_again`.
+    FormsAskedOnce,
+    /// Fragments are punched when a part of their stripe is freed. Test:
+    /// `fragments_stay_until_their_whole_stripe_is_freed`.
+    PartOfStripePunched,
+    /// Going back ends while a slot is away. Test: `the_bit_stays_until_all_slots_have_gone_back`.
+    BitClearedEarly,
     ;
 
     /// The branch above does not learn of a page that was split off. Test: `a_page_that_is_split_off_is_named_above`.
@@ -533,6 +559,10 @@ bugs! {
     SyncUnawaited,
     /// A second fsync after a failed commit succeeds.
     FailureForgotten,
+    /// A standby takes the log below a manifest with cold log for coded, and does not fetch it.
+    CodedByManifest,
+    /// A standby that drops a part of a coded stripe keeps its fragments.
+    CutWithinStripe,
 }
 
 #[cfg(quorate_bugs)]

@@ -8,6 +8,7 @@ use crate::engine::quorum::epochs::reach;
 use crate::engine::seal::keyring::KeyList;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::mirror::{Mirror, Target};
+use crate::engine::slot::workers::start;
 use crate::engine::writer::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::open::{OpenVolume, new_directories, new_id};
 use crate::lsn::{EpochNumber, Lsn};
@@ -48,6 +49,7 @@ impl Archive {
         let (azs, first_locks) = new_directories(&to, &options, 1, true)?;
         let upstream = Upstream { url: log.calls.0.own_url(), follows: false, trouble: None, term: log.line.term };
         let mut mirror = Mirror::new(
+            start(&azs, &options)?,
             azs,
             Geometry { volume, ..log.line.geometry },
             upstream,

@@ -13,6 +13,7 @@ use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::tickets::CommitStatus;
 use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use crate::options::Window;
+use crate::sim::cold::SwapsHeld;
 use crate::sim::dir::SimDir;
 use crate::sim::invariants::Invariants;
 use crate::sim::model::{Model, ModelMtr, PageImages};
@@ -43,6 +44,7 @@ pub struct Cloning {
     /// The end of a filler that the origin appended after the last slot. Its acknowledgement proves that no other
     /// process was the writer.
     proof: Option<Lsn>,
+    _no_swaps: SwapsHeld,
 }
 
 impl Sim {
@@ -56,6 +58,7 @@ impl Sim {
         let Some(running) = slot.as_mut().filter(idle) else { return Ok(()) };
         let Some((view, state)) = self.pick_state(running)? else { return Ok(()) };
         let (shared, id) = (&running.shared, self.world.lock().random.next());
+        let Some(_no_swaps) = SwapsHeld::of(shared) else { return Ok(()) };
         let base = shared.beginning_now(uuid::Uuid::from_u64_pair(id, 1));
         let Some(first) = base.superblocks.first() else { return Ok(()) };
         let is_in = view.layers().is_some_and(|map| shared.is_in(&base, &map, view.lsn()));
@@ -72,7 +75,8 @@ impl Sim {
         self.world.lock().note(format_args!("p{} is cloned at {end}, as it was at {}", running.process, view.lsn()));
         let slots_left = base.superblocks.iter().map(|s| s.slot).collect();
         let files = Default::default();
-        let cloning = Cloning { base, view, state, mtrs, opened, invariants, files, slots_left, proof: None };
+        let cloning =
+            Cloning { base, view, state, mtrs, opened, invariants, files, slots_left, proof: None, _no_swaps };
         running.cloning = Some(Box::new(cloning));
         Ok(())
     }
@@ -118,7 +122,7 @@ impl Sim {
         }
         let end = cloning.base.end.ceil(format::FRAME);
         for (name, file) in files {
-            let FileName::Segment(pg) = *name else { continue };
+            let Some(pg) = name.pg() else { continue };
             let Some(begin) = FileName::begin_of(pg, PG).filter(|begin| *begin < end) else { continue };
             let mut copy = file.clone();
             copy.truncate_at(end - begin);
@@ -134,7 +138,7 @@ impl Sim {
             let mut w = self.world.lock();
             (w.random.next(), w.now, w.wall_us, w.atlas.damaged())
         };
-        let mut clone = Sim::new(&Simulation::new(seed).mode(Mode::Atlas));
+        let mut clone = Sim::new(&Simulation::new(seed).mode(Mode::Atlas).cold(self.profile.codes));
         clone.is_clone = true;
         // Ranges that the origin freed are still to be punched.
         clone.profile.reclaims |= self.profile.reclaims;

@@ -8,7 +8,7 @@ use crate::engine::format::tail_file::{self, Seeds, Stretches};
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::repair::copies::GroupCopy;
 use crate::engine::slot::frames;
-use crate::engine::slot::job::{self, Job, JobKind, JobOutput};
+use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::lsn::{Lsn, Slot, SlotSet};
 use crate::sim::faults::Fault;
@@ -49,8 +49,11 @@ impl SimDir {
 
     /// The same for a file. A look for fragments where there are none draws no fault, so that it leaves a run as it is.
     fn reads_file(&self, name: FileName) -> io::Result<MutexGuard<'_, Disks>> {
-        let exists =
-            || self.world.lock().files_of(self.process, self.slot).0.is_some_and(|files| files.contains_key(&name));
+        let exists = || {
+            let mut w = self.world.lock();
+            let held = w.files_of(self.process, self.slot).0.map(|files| files.contains_key(&name));
+            held.unwrap_or_else(|| w.files[self.slot.index()].contains_key(&name))
+        };
         if matches!(name, FileName::Cold(_)) && !exists() { Err(io::ErrorKind::NotFound.into()) } else { self.reads() }
     }
 
@@ -281,12 +284,14 @@ impl SlotDir for SimDir {
 
     fn punch(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
         let mut w = self.writes()?;
+        let stripes = w.stripes_with_data(self.slot, name, offset..offset + len);
         w.reach(self.process, self.slot, true)?.get_mut(&name).ok_or(io::ErrorKind::NotFound)?.punch(offset, len);
         w.counts.punched += 1;
         let (p, slot) = (self.process, self.slot);
         w.note(format_args!("p{p} slot {slot} punches {name} at {offset}, {len}"));
         if !w.holds_replaced_directory(p, slot) {
             w.judge_punch(p, slot, name, offset, len);
+            w.judge_stripes(p, slot, name, &stripes);
         }
         Ok(())
     }
@@ -305,8 +310,12 @@ impl SlotDir for SimDir {
         if !w.holds_replaced_directory(self.process, self.slot) {
             w.judge_removal(self.process, self.slot, name);
         }
+        let stripes = w.stripes_with_data(self.slot, name, 0..u64::MAX);
         let file = w.reach(self.process, self.slot, true)?.remove(&name);
-        if let (FileName::Segment(_), Some(file)) = (name, file) {
+        if !stripes.is_empty() && !w.holds_replaced_directory(self.process, self.slot) {
+            w.judge_stripes(self.process, self.slot, name, &stripes);
+        }
+        if let (FileName::Segment(_) | FileName::Cold(_), Some(file)) = (name, file) {
             w.counts.groups_removed += 1;
             let directory = w.open_directory(self.process, self.slot);
             w.removed.push((directory, name, file));
@@ -396,7 +405,7 @@ pub fn do_job(world: &World, process: usize) -> bool {
     drop(w);
     let dir = SimDir { world: world.clone(), process, slot };
     let read = if let Job::Rejoin { read, .. } = &job { Some(read.from) } else { None };
-    world.lock().set_repairing(process, kind == JobKind::Repair);
+    world.lock().set_job(process, Some(kind));
     let output = match &job {
         Job::ReadPart { geometry, .. } => {
             let g = *geometry;
@@ -405,7 +414,7 @@ pub fn do_job(world: &World, process: usize) -> bool {
         }
         _ => job::run(&dir, job),
     };
-    world.lock().set_repairing(process, false);
+    world.lock().set_job(process, None);
     if let Err(e) = &output {
         world.lock().note(format_args!("p{process} slot {slot} {kind:?}: {e}"));
     }

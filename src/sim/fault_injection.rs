@@ -84,7 +84,7 @@ impl Sim {
             Fault::Blank => false,
             // The image may be of another slot or volume, if directories were exchanged when it was taken.
             Fault::Stale => w.images[slot.index()].as_ref().and_then(newest_superblock).is_some_and(|s| s.slot != slot),
-            _ => !matches!(name, FileName::Segment(_)),
+            _ => name.pg().is_none(),
         };
         let unavailable = w.unavailable();
         let allowed = !self.completes_other_volume(w, slot, fault)

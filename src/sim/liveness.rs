@@ -6,10 +6,12 @@
 
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::sim::dir::{SimDir, do_job};
 use crate::sim::faults::Fault;
+use crate::sim::fragments::whole_fragment;
 use crate::sim::run::{PG, Passed, Sim};
 use crate::sim::world::SlotCondition;
 use std::time::Duration;
@@ -96,6 +98,7 @@ impl Sim {
             self.check_copies()?;
             self.await_gaps_repaired()?;
             self.await_scrub_repaired()?;
+            self.await_coded()?;
             self.await_punches()?;
             if self.world.lock().faults.comes(Fault::Limit, 8) {
                 self.check_limit()?;
@@ -199,10 +202,11 @@ impl Sim {
         let foreign = w.foreign_slots(running.shared.geometry.volume);
         for slot in SlotSet::ALL.minus(foreign).iter() {
             for (name, file) in &w.files[slot.index()] {
-                let FileName::Segment(pg) = name else { continue };
-                let begin = Lsn(*pg * PG);
+                let Some(begin) = name.pg().map(|pg| Lsn(pg * PG)) else { continue };
+                let unit = if let FileName::Cold(_) = name { STRIPE } else { 1 };
                 for run in runs.iter().filter(|r| r.from < begin + PG && begin < r.to) {
-                    let (from, to) = (run.from.max(begin), run.to.min(begin + PG));
+                    let from = run.from.max(begin).ceil(unit);
+                    let to = run.to.min(begin + PG).floor(unit).max(from);
                     if (from, to) == (begin, begin + PG) {
                         return Err(format!("G: slot {slot} keeps {name}, although all of it was freed"));
                     }
@@ -260,6 +264,12 @@ impl Sim {
             }
             let dir = SimDir { world: self.world.clone(), process: running.process, slot };
             while let Some(at) = kept.first().map(|e| e.begin).filter(|at| *at < end) {
+                if whole_fragment(&self.world.lock().files[slot.index()], slot, at, &running.shared.geometry).is_some()
+                {
+                    kept[0].begin = at.floor(STRIPE) + STRIPE;
+                    kept.retain(|e| e.begin < e.end);
+                    continue;
+                }
                 let (name, offset) = FileName::segment_of(at, PG);
                 // Blocks above the cursor may be unreadable, because nothing was written there yet.
                 let room = (format::FRAME - at.0 % format::FRAME).min(end - at) as usize;

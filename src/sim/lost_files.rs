@@ -17,7 +17,8 @@ impl Sim {
         let slot = Slot(random.below(SLOTS) as u8);
         let names: Vec<FileName> = w.files[slot.index()].keys().copied().collect();
         let Some(name) = random.pick(&names) else { return };
-        let (unavailable, is_repaired) = (w.unavailable(), matches!(name, FileName::Segment(_) | FileName::Reserve));
+        let unavailable = w.unavailable();
+        let is_repaired = name.pg().is_some() || name == FileName::Reserve;
         let allowed = match is_repaired {
             true => w.atlas.may_damage(slot, unavailable),
             // Without a superblock that verifies nobody can tell whose files these are.

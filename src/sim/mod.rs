@@ -25,6 +25,7 @@ mod atlas;
 mod bucket;
 mod clients;
 mod clones;
+mod cold;
 #[cfg(test)]
 mod counterexamples;
 #[cfg(all(test, any(feature = "sqlite", feature = "mount")))]
@@ -33,6 +34,7 @@ mod dir;
 mod fault_injection;
 mod faults;
 mod file;
+mod fragments;
 #[cfg(test)]
 mod high_addresses;
 mod invariants;
@@ -56,6 +58,8 @@ mod run;
 mod scenario;
 mod shrink;
 mod stage;
+#[cfg(all(test, feature = "backup"))]
+mod standbys;
 #[cfg(test)]
 mod transactions;
 mod world;
@@ -77,12 +81,13 @@ pub struct Life {
     trace: bool,
     removed: Vec<u64>,
     begin: Option<u64>,
+    cold: bool,
 }
 
 impl Life {
     /// The run of a seed, with 500 steps.
     pub fn new(seed: u64) -> Life {
-        Life { seed, steps: 500, mode: Mode::Atlas, trace: false, removed: Vec::new(), begin: None }
+        Life { seed, steps: 500, mode: Mode::Atlas, trace: false, removed: Vec::new(), begin: None, cold: false }
     }
 
     /// The number of steps under faults. After them no fault strikes, and the volume must recover completely.
@@ -104,6 +109,13 @@ impl Life {
     #[must_use]
     pub fn begin_at(mut self, address: u64) -> Life {
         self.begin = Some(address);
+        self
+    }
+
+    /// Whether writers keep [cold log in fragments](crate::Cold), and change its form now and then. Such runs are slower.
+    #[must_use]
+    pub fn cold(mut self, cold: bool) -> Life {
+        self.cold = cold;
         self
     }
 

@@ -3,6 +3,7 @@
 
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{Durability, Geometry};
 use crate::engine::page::cache::Pages;
 use crate::engine::page::views::{ReadPoint, Reads};
@@ -153,6 +154,8 @@ impl Sim {
                 let border = HIGH_ADDRESSES[self.below(HIGH_ADDRESSES.len())];
                 Some(Lsn(if self.one_in(4) { border + blocks(32) } else { border - blocks(64) }))
             }
+            // The first writer then codes log of its own.
+            Profile { codes: true, .. } if self.one_in(2) => Some(Lsn(STRIPE - blocks(64))),
             _ => None,
         }
     }

@@ -38,6 +38,8 @@ pub struct Profile {
     pub commits_nothing: bool,
     /// Writers encrypt the volume, change its keys, and reseal it.
     pub seals: bool,
+    /// Writers keep cold log in fragments.
+    pub codes: bool,
     /// A member follows the writers, and is the witness of openers.
     pub follows: bool,
     /// In [`Mode::Beyond`](crate::sim::Mode::Beyond): all slots lose the newest decision at once.
@@ -137,6 +139,7 @@ impl Profile {
             staggers: false,
             commits_nothing: false,
             seals: false,
+            codes: false,
             follows: false,
             loses_decisions: (9..=28).contains(&rare),
         }

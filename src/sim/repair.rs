@@ -2,10 +2,13 @@
 
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
+use crate::engine::format::stripe::STRIPE;
 use crate::lsn::{Lsn, Slot, SlotSet, format};
+use crate::sim::fragments::whole_fragment;
 use crate::sim::memo::GroupKey;
 use crate::sim::run::{PG, Passed, Sim};
 use crate::sim::world::Disks;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The steps, of 50 ms or more, in which all slots must be repaired.
@@ -127,8 +130,8 @@ impl Sim {
         Ok(())
     }
 
-    /// Checks that all slots, except those in `but`, have equal groups below `scrubbed`. False if a group above is
-    /// missing.
+    /// Checks that all slots, except those in `but`, have equal groups below `scrubbed`, or their fragments. False if a
+    /// group above is missing.
     fn check_copies_of(&self, but: SlotSet, scrubbed: Lsn) -> Result<bool, String> {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref() else { return Ok(false) };
@@ -138,16 +141,23 @@ impl Sim {
             let cursors = Slot::ALL.map(|s| engine.quorum().cursor(s).unwrap_or(Lsn::NONE));
             (engine.kept().to_vec(), engine.quorum().vdl_group(), cursors)
         };
+        let code = running.shared.replicator().cold().present.code();
         let sent = cursors.into_iter().max().unwrap_or(to).max(to);
         let mut w = self.world.lock();
         let foreign = w.foreign_slots(geometry.volume);
         let ours: Vec<Slot> = SlotSet::ALL.minus(foreign).minus(but).iter().collect();
         let mut later = false;
+        let mut uncoded: BTreeMap<Lsn, Vec<Slot>> = BTreeMap::new();
         for entry in &history {
             let (mut at, end) = (entry.begin, entry.end.min(sent));
             while at < end {
                 let mut first = None;
-                for slot in &ours {
+                let needs_copy = |slot: &Slot| {
+                    whole_fragment(&w.files[slot.index()], *slot, at, &geometry)
+                        .is_none_or(|own| Some(own.code) != code)
+                };
+                let uncoded = uncoded.entry(at.floor(STRIPE));
+                for slot in &*uncoded.or_insert_with(|| ours.iter().copied().filter(needs_copy).collect()) {
                     let group = match group_at(&mut w, *slot, (at, entry.epoch, geometry.seed())) {
                         Ok(group) => group,
                         // It was not scrubbed, or is still to be written to this slot.

@@ -70,6 +70,9 @@ impl Sim {
     /// Lets clients and disks work, and copies slots now and then.
     fn work_a_while(&self, restores: &mut Restores, from: u64) -> Result<u64, String> {
         let steps = 20 + self.below(80) as u64;
+        if self.profile.codes {
+            self.ask_for_coding(0);
+        }
         for step in 0..steps {
             self.set_step(from + step);
             match self.below(16) {
@@ -238,6 +241,7 @@ impl Sim {
         }
         repaired?;
         self.await_scrub_repaired()?;
+        self.await_coded()?;
         restores.bad = SlotSet::NONE;
         Ok(true)
     }

@@ -112,6 +112,8 @@ impl Sim {
         profile.staggers = simulation.seed % 13 == 9;
         profile.commits_nothing = simulation.seed % 17 < 4;
         profile.follows = simulation.seed % 23 == 20 && simulation.mode != Mode::Restores;
+        profile.codes = simulation.cold;
+        profile.reclaims |= simulation.cold && simulation.seed % 4 == 1;
         if simulation.mode == Mode::Restores {
             // Two openers at once, and past states, are left to the other runs.
             (profile.races, profile.rewinds) = (false, false);
@@ -198,6 +200,10 @@ impl Sim {
         let which = self.below(2);
         self.mount_late();
         self.meet_limit(0);
+        if self.profile.codes && self.one_in(25) {
+            self.cold_step()?;
+            self.poll_writer(0)?;
+        }
         let has_writer = self.running[0].borrow().is_some();
         if self.profile.rewinds && self.one_in(10) {
             self.past_state_step(which)?;
@@ -542,6 +548,9 @@ fn counted(c: &Counts) -> Vec<(&'static str, u64)> {
         ("states looked at", c.states),
         ("rewinds", c.rewinds),
         ("clones", c.clones),
+        ("swaps to fragments", c.swaps),
+        ("swaps to copies", c.swaps_back),
+        ("fragments freed", c.fragments_freed),
     ]
 }
 

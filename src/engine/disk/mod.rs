@@ -239,6 +239,9 @@ pub(crate) trait Fleet {
     /// The directories themselves, for reading records.
     fn dirs(&self) -> SlotDirs;
 
+    /// The volume is open: slots that answer again are asked again.
+    fn finish_open(&self) {}
+
     /// The mounts that the slots of a new volume lie on.
     fn mounts(&self) -> SlotMounts {
         [None; SLOTS]

@@ -1,6 +1,7 @@
 //! The one way to the log on the slots, whether they have copies or fragments of it. It chooses which place to ask first,
 //! turns to the next if the caller rejects the bytes, and reports bad copies for repair.
 
+use crate::bugs::seeded_bug;
 use crate::engine::disk::{self, FilePart, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::StripeHeader;
@@ -227,6 +228,7 @@ impl LogLookup<'_> {
             }
             Err(faults) => faults,
         };
+        seeded_bug!(FormsAskedOnce: return self.in_fragments(at, attempt).ok_or(faults));
         if let Some(found) = self.in_fragments(at, attempt).or_else(|| self.in_copies(at, attempt).ok()) {
             return Ok(found);
         }

@@ -1,6 +1,7 @@
 //! Chooses the stripe that changes its form next. A *pass* goes up the settled log: it surveys the slots' files, queues
 //! the stripes that have the wrong form, and comes back later to those that it had to skip.
 
+use crate::bugs::seeded_bug;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{ColdSetting, Geometry};
@@ -73,6 +74,7 @@ impl CodingFacts<'_> {
     /// K4: a slot swaps only while all six have the stripe.
     fn obstacle(&self, stretch: Gap) -> Option<CodingTrouble> {
         let away = SlotSet::ALL.minus(self.usable).iter().next().map(CodingTrouble::Away);
+        seeded_bug!(SwapBesideGap: return away);
         away.or_else(|| Slot::ALL.into_iter().find(|slot| (self.lacks)(*slot, stretch)).map(CodingTrouble::Incomplete))
     }
 
@@ -167,6 +169,7 @@ impl CodingPass {
         if !facts.setting.goes_back() {
             return PassStep::Done;
         }
+        seeded_bug!(BitClearedEarly: return PassStep::WentBack);
         match facts.obstacle(Gap { from: Lsn::NONE, to: facts.due }) {
             Some(CodingTrouble::Incomplete(_)) if facts.repair_goes_on => PassStep::Wait,
             Some(why) => PassStep::Stuck(why),

@@ -3,6 +3,7 @@
 
 mod cold;
 
+use crate::bugs::seeded_bug;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
@@ -24,7 +25,7 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::judge::common_end;
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::workers::{Workers, start};
+use crate::engine::slot::workers::Workers;
 use crate::engine::slot::{frames, missing, possible_gaps, punch, superblock_io};
 use crate::error::OpenError;
 use crate::health::Gap;
@@ -43,9 +44,9 @@ pub struct Target {
     pub end: Lsn,
 }
 
-pub struct Mirror {
+pub struct Mirror<F = Workers> {
     pub azs: Azs,
-    pub workers: Arc<Workers>,
+    workers: Arc<F>,
     /// The locks, and their epoch. Members find the log's writer by them.
     lock: Option<(u64, Locks)>,
     /// The superblock of all slots, but for their numbers and gaps.
@@ -64,21 +65,21 @@ pub struct Mirror {
     pub coding: cold::MirrorCoding,
 }
 
-impl Mirror {
+impl<F: Fleet> Mirror<F> {
     /// A mirror that shows nothing yet. `geometry` has the volume's own identity.
     pub fn new(
+        workers: Arc<F>,
         azs: Azs,
         geometry: Geometry,
         upstream: Upstream,
         cold: ColdSetting,
         options: &Options,
-    ) -> Result<Mirror, OpenError> {
+    ) -> Result<Mirror<F>, OpenError> {
         if azs.block() > geometry.block_size {
             let why = "its disk needs larger blocks than the volume has; name a disk with smaller logical blocks";
             let kind = azs.probes.iter().flatten().next().map_or("", |probe| probe.file_system);
             return Err(OpenError::FileSystem { path: azs.paths[0].clone(), kind, why });
         }
-        let workers = start(&azs, options)?;
         workers.finish_open();
         let shown = Superblock {
             format: format::VERSION,
@@ -186,7 +187,8 @@ impl Mirror {
     /// Brings the slots that are not live in line with the shown state.
     fn take_slots(&mut self, common: Lsn) -> Outcome<()> {
         let away = SlotSet::ALL.minus(self.live);
-        away.iter().for_each(|slot| self.workers.dir(slot).reopen());
+        let dirs = self.workers.dirs();
+        away.iter().flat_map(|slot| &dirs[slot.index()]).for_each(|dir| dir.reopen());
         let survey = match Survey::take_all(&*self.workers) {
             Err(OpenError::NoVolume(_)) => None,
             survey => Some(survey?),
@@ -238,6 +240,7 @@ impl Mirror {
         let cuts = own.filter(has_left).map(own_end).into_iter().chain(own.map(trusted).filter(|at| *at < end));
         // No fragment may lie above the redo point, or hold log that is dropped. The bucket has the rest of its stripe (K12).
         let coded = own.filter(|own| own.cold.is_on());
+        seeded_bug!(CutWithinStripe: coded = None);
         let cuts = cuts.chain(coded.filter(|own| own.redo > self.shown.redo).map(|_| self.shown.redo));
         let unit = |at: Lsn| if coded.is_some_and(|own| at < own.redo.floor(STRIPE)) { STRIPE } else { format::FRAME };
         let cut = cuts.min().map(|at| at.floor(unit(at)));
@@ -409,13 +412,14 @@ impl SlotPlan {
         let pg_size = self.superblock.geometry.pg_size;
         for (file, cut) in dir.list()?.into_iter().filter_map(|file| Some((file, self.cut?))) {
             let Some(pg) = file.pg() else { continue };
-            match FileName::begin_of(pg, pg_size).filter(|begin| *begin < cut) {
-                None => dir.remove(file)?,
-                Some(begin) if cut - begin < pg_size => {
-                    punch::punch(dir, file, cut - begin, pg_size, pg_size)?;
-                    dir.flush(file)?;
-                }
-                Some(_) => (),
+            let stays = FileName::begin_of(pg, pg_size).map_or(0, |begin| cut.0.saturating_sub(begin.0));
+            // A file that is removed is punched as well, because a power cut may bring it back.
+            if stays < pg_size {
+                punch::punch(dir, file, stays, pg_size, pg_size)?;
+                dir.flush(file)?;
+            }
+            if stays == 0 {
+                dir.remove(file)?;
             }
         }
         name(dir, &self.superblock)

@@ -2,6 +2,7 @@
 //! backup over.
 
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
+use crate::engine::disk::Fleet;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::{ColdSetting, Geometry};
 use crate::engine::recovery::forks_kept;
@@ -19,7 +20,7 @@ use crate::engine::slot::backup_files;
 use crate::engine::slot::condition_files;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::workers::start;
+use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::open::{new_directories, new_id};
 use crate::error::OpenError;
 use crate::lsn::Lsn;
@@ -34,8 +35,8 @@ const LOOK_EVERY: u64 = 60;
 /// So does a poll that comes this much too late. The next piece may have come and been lost meanwhile.
 const LATE: Duration = Duration::from_secs(1);
 
-pub struct Following {
-    pub mirror: Mirror,
+pub struct Following<F = Workers> {
+    pub mirror: Mirror<F>,
     log: RemoteLog,
     /// The last piece that was written whole.
     pub last: Option<Arc<PieceHeader>>,
@@ -79,9 +80,8 @@ impl StoredState {
 
 impl Local {
     /// None if the directories are blank.
-    fn read(azs: &Azs, options: &Options) -> Outcome<Option<Local>> {
-        let workers = start(azs, options)?;
-        let survey = match Survey::take_all(&*workers) {
+    fn read(azs: &Azs, workers: &impl Fleet) -> Outcome<Option<Local>> {
+        let survey = match Survey::take_all(workers) {
             Err(OpenError::NoVolume(_)) => return Ok(None),
             survey => survey?,
         };
@@ -90,7 +90,7 @@ impl Local {
         // The change from a writer to a standby was cut short if its fence is still there.
         let standby = all.filter(|s| s.is_standby() && azs.backup.fence.is_some()).max_by_key(|s| s.number);
         let (own, geometry) = (standby.unwrap_or(newest), survey.geometry);
-        let recovered = recover(&*workers).ok().filter(|_| own == newest);
+        let recovered = recover(workers).ok().filter(|_| own == newest);
         let end = (own.manifest + 1).max(own.history.last().begin);
         let state = match &recovered {
             Some(r) => {
@@ -108,6 +108,18 @@ impl Local {
 impl Following {
     /// Makes the directories a standby of the bucket. When it returns they can be read.
     pub fn start(at: &Placement, calls: &Calls, options: &Options) -> Outcome<Following> {
+        Following::start_on(at, calls, options, start)
+    }
+}
+
+impl<F: Fleet> Following<F> {
+    /// The same on the slots that `start` gives.
+    pub fn start_on(
+        at: &Placement,
+        calls: &Calls,
+        options: &Options,
+        start: impl Fn(&Azs, &Options) -> Result<Arc<F>, OpenError>,
+    ) -> Outcome<Following<F>> {
         options.check_limit()?;
         let log = RemoteLog::open(calls)?;
         let mut options = options.clone().keys(None).caretaker(true).backup(None);
@@ -116,7 +128,8 @@ impl Following {
             Err(OpenError::NoVolume(_)) => None,
             azs => Some(azs?),
         };
-        let local = found.as_ref().map(|azs| Local::read(azs, &options)).transpose()?.flatten();
+        let read = |azs: &Azs| Local::read(azs, &*start(azs, &options)?);
+        let local = found.as_ref().map(read).transpose()?.flatten();
         let (azs, geometry) = match (found, &local) {
             (Some(azs), Some(local)) if local.geometry.log == log.line.geometry.log => (azs, local.geometry),
             (_, Some(_)) => {
@@ -129,14 +142,15 @@ impl Following {
             }
         };
         let upstream = Upstream { url: calls.0.own_url(), follows: true, trouble: None, term: log.line.term };
-        let mut mirror = Mirror::new(azs, geometry, upstream, ColdSetting::default(), &options)?;
+        let mut mirror =
+            Mirror::new(start(&azs, &options)?, azs, geometry, upstream, ColdSetting::default(), &options)?;
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
         let asked = Instant::now();
         let mut following =
             Following { mirror, log, last: None, next: None, misses: 0, asked, claimed: None, dropped: None };
         // A writer may have come and gone before the locks were taken.
-        match local.map(|_| Local::read(&following.mirror.azs, &options)).transpose()?.flatten() {
+        match local.map(|_| read(&following.mirror.azs)).transpose()?.flatten() {
             Some(local) => {
                 let change = options.cold.filter(|wanted| *wanted != local.cold.wanted);
                 following.mirror.shown.cold = change.map_or(local.cold, |wanted| local.cold.with(wanted));

@@ -1,6 +1,7 @@
 //! Gives the space of freed ranges back to the file system: punches holes into segments and files of fragments, and
 //! removes those that are freed whole.
 
+use crate::bugs::seeded_bug;
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
@@ -52,6 +53,7 @@ pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &G
 /// The stripes that `run` touches, and that lie whole in one of `all`. Only their fragments are punched (K11).
 fn whole_stripes(run: LogRange, all: &[LogRange]) -> LogRange {
     let around = all.iter().find(|around| around.from <= run.from && run.to <= around.to).unwrap_or(&run);
+    seeded_bug!(PartOfStripePunched: return LogRange { from: run.from.floor(STRIPE), to: run.to.ceil(STRIPE) });
     LogRange {
         from: run.from.floor(STRIPE).max(around.from.ceil(STRIPE)),
         to: run.to.ceil(STRIPE).min(around.to.floor(STRIPE)),

@@ -107,11 +107,6 @@ impl Workers {
         slots.iter().for_each(|slot| self.slots[slot.index()].silent.store(true, Ordering::SeqCst));
     }
 
-    /// The volume is open: slots that answer again are asked again.
-    pub fn finish_open(&self) {
-        self.opened.store(true, Ordering::SeqCst);
-    }
-
     /// From now on slots wait for a file descriptor as long as it takes. Only a writer may: it tells of the limit by an
     /// event, and a slot that failed would be a copy less.
     pub fn wait_for_descriptors(&self) {
@@ -264,6 +259,10 @@ impl Fleet for Workers {
 
     fn dirs(&self) -> SlotDirs {
         Slot::ALL.map(|s| Some(self.dir(s).clone() as Arc<dyn SlotDir>))
+    }
+
+    fn finish_open(&self) {
+        self.opened.store(true, Ordering::SeqCst);
     }
 
     fn mounts(&self) -> SlotMounts {

@@ -1,7 +1,9 @@
 //! Older copies of slots are put back, work goes on, and the other slots return: two histories of one volume.
 
+use crate::cold::Cold;
 use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
+use crate::sim::counterexamples::cold;
 use crate::sim::scenario::{CopiedSlots, Opening, Passed, ScriptedWriter, Testbed, ensure};
 use std::collections::BTreeSet;
 
@@ -135,6 +137,21 @@ pub fn two_histories_may_part_within_an_epoch() -> Passed {
     let backup = testbed.back_up();
     commit_by(&w, "ABCDEF", 2)?;
     commit_by(&w, "ABCDEF", 3)?;
+    w.kill();
+    goes_on_without_e_and_f(&testbed, &backup)
+}
+
+/// The same, and the first writer has coded the stripe in which the histories part. E has no group there that would tell.
+pub fn two_histories_may_part_within_a_coded_stripe() -> Passed {
+    let testbed = Testbed::new();
+    testbed.draw_above(0x5000);
+    let w = testbed.create_at(cold::NEAR_THE_END)?;
+    commit_by(&w, "ABCDEF", 1)?;
+    let backup = testbed.back_up();
+    (2..8).try_for_each(|page| commit_by(&w, "ABCDEF", page))?;
+    w.checkpoint("ABCDEF")?;
+    cold::work(&w, Cold::TwoPlusFour)?;
+    ensure(!testbed.verifies("E", cold::NEAR_THE_END, 1), "script: the stripe is not coded")?;
     w.kill();
     goes_on_without_e_and_f(&testbed, &backup)
 }

@@ -8,6 +8,7 @@
 //!
 //! [`Testbed`]: crate::sim::scenario::Testbed
 
+mod cold;
 mod copies;
 mod forks;
 mod members;
@@ -211,6 +212,19 @@ counterexamples! {
     C127 members::a_member_never_goes_back [SeenUncompared "S2"]
     C128 members::a_member_verifies_the_board [SkipGroupCheck "S1"]
     C129 members::an_heir_claims_before_it_reads [WarmUnclaimed "S1"]
+    C130 cold::a_fragment_is_not_written_over_its_copy [FragmentInPlace "S1"]
+    C131 cold::no_slot_swaps_while_another_has_a_gap [SwapBesideGap "S1"]
+    C132 cold::repair_makes_no_first_fragment [RepairCodes "S1"]
+    C133 cold::a_slot_punches_only_beside_a_fragment_that_verifies [FragmentTrusted "S1"]
+    C134 cold::a_fragment_that_is_found_in_place_is_flushed [SwapUnflushed "S1"]
+    C135 cold::all_processes_make_the_same_fragments [EncodedOtherwise "S1"]
+    C136 cold::a_hole_without_a_fragment_is_a_gap [HoleTrusted "R1"]
+    C137 cold::nothing_swaps_beside_an_earlier_writer [SwapUndrained "S1"]
+    C138 cold::an_overtaken_writer_swaps_nothing [SwapUnfenced "S6"]
+    C139 cold::a_read_asks_for_copies_again [FormsAskedOnce "S1"]
+    C140 cold::fragments_stay_until_their_whole_stripe_is_freed [PartOfStripePunched "S1"]
+    C141 cold::the_bit_stays_until_all_slots_have_gone_back [BitClearedEarly "R1"]
+    C142 forks::two_histories_may_part_within_a_coded_stripe []
 }
 
 #[test]

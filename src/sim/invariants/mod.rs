@@ -4,6 +4,7 @@
 //! The checks know what was sent, what landed and what was listed, and nothing of the code above the disks. Slots that
 //! the simulator itself has damaged are excused. `judge_...` checks one kind of call; other methods record calls.
 
+mod cold;
 mod opening;
 mod space;
 mod writing;
@@ -14,6 +15,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::format::tail_file;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
+use crate::engine::slot::job::JobKind;
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::sim::file::{BlockHash, block_hash};
 use crate::sim::world::Disks;
@@ -90,8 +92,10 @@ struct ProcessRecord {
     begin: Lsn,
     /// For each slot the last stretch of log without a gap that was acknowledged to this process.
     acknowledged: [(Lsn, Lsn); SLOTS],
-    /// One of its workers is repairing a slot.
-    repairing: bool,
+    /// The job that one of its workers is doing.
+    job: Option<JobKind>,
+    /// A slot has done a job for coding since the last clear fence check.
+    coded_unfenced: bool,
     /// Frames that it compared since the last clear fence check.
     compared_unfenced: BTreeSet<Lsn>,
     /// How often a frame was compared on a slot within a second, and when that second began.
@@ -119,6 +123,10 @@ struct ProcessRecord {
 }
 
 impl ProcessRecord {
+    fn is_swapping(&self) -> bool {
+        self.job == Some(JobKind::Coding)
+    }
+
     /// The slots on which both copies of its decision are.
     fn has_decided(&self) -> SlotSet {
         Slot::ALL.into_iter().filter(|s| self.copies_written[s.index()] == 3).collect()
@@ -192,7 +200,8 @@ impl Invariants {
             epoch: 0,
             begin: Lsn::NONE,
             acknowledged: [(Lsn::NONE, Lsn::NONE); SLOTS],
-            repairing: false,
+            job: None,
+            coded_unfenced: false,
             compared_unfenced: BTreeSet::new(),
             compared: BTreeMap::new(),
             decided_history: None,

@@ -47,7 +47,7 @@ impl Disks {
     pub(in crate::sim) fn judge_punch(&mut self, p: usize, slot: Slot, name: FileName, offset: u64, len: u64) {
         let (FileName::Segment(pg), Some(g)) = (name, self.invariants.geometry) else { return };
         let Some(from) = FileName::begin_of(pg, g.pg_size).map(|begin| begin + offset) else { return };
-        if self.is_ahead(p, from, from + len) {
+        if self.is_ahead(p, from, from + len) || self.invariants.records[p].is_swapping() {
             return;
         }
         self.judge_freed(p, slot, from, from + len);

@@ -240,6 +240,7 @@ impl Disks {
         record.checks.1 = record.checks.0;
         record.unfenced = SlotSet::NONE;
         record.compared_unfenced.clear();
+        record.coded_unfenced = false;
         record.may_punch = std::mem::take(&mut record.freed_at_check);
     }
 
@@ -248,9 +249,11 @@ impl Disks {
         self.invariants.records[p].checks
     }
 
-    /// A worker of the process begins or ends a repair.
-    pub(in crate::sim) fn set_repairing(&mut self, p: usize, repairing: bool) {
-        self.invariants.records[p].repairing = repairing;
+    /// A worker of the process begins or ends a job.
+    pub(in crate::sim) fn set_job(&mut self, p: usize, job: Option<JobKind>) {
+        let record = &mut self.invariants.records[p];
+        record.job = job;
+        record.coded_unfenced |= record.is_swapping();
     }
 
     /// The address up to which the process may acknowledge commits.
@@ -278,6 +281,7 @@ impl Disks {
         match job {
             Job::ReadPart { part, .. } => self.judge_compare(p, slot, part.from.floor(format::FRAME)),
             Job::Repair { pieces, .. } => self.judge_repair(p, slot, pieces),
+            Job::Coding(_, job) if job.writes() => self.judge_swap_job(p, slot),
             Job::Punch { runs, .. } => self.judge_punch_job(p, slot, runs),
             _ => (),
         }
@@ -345,11 +349,12 @@ impl Disks {
                 .violated(p, "I23", || format!("writes to the segment of slot {slot} at {at}, but is not open"));
         }
         // A repair may run while writes of earlier processes are in flight.
-        if !self.invariants.records[p].repairing {
+        let repairs = self.invariants.records[p].job == Some(JobKind::Repair);
+        if !repairs {
             self.judge_earlier_writes_ended(p, slot, name);
         }
         let superblock = FileName::Epoch(self.invariants.records[p].claim);
-        if self.invariants.records[p].repairing && !self.files[slot.index()].contains_key(&superblock) {
+        if repairs && !self.files[slot.index()].contains_key(&superblock) {
             self.invariants
                 .violated(p, "C59", || format!("repairs slot {slot} at {at}, which has no superblock of its epoch"));
         }

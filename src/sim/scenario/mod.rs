@@ -15,6 +15,7 @@ pub use writer::ScriptedWriter;
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{self, Durability, Geometry, Superblock};
 use crate::engine::log::ring::Frame;
 use crate::engine::page::cache::Pages;
@@ -38,7 +39,8 @@ use crate::engine::writer::open::build;
 use crate::error::{OpenError, ReadError};
 use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use crate::options::Options;
-use crate::sim::file::{BLOCK, SimFile};
+use crate::sim::file::{BLOCK, SimFile, block_hash};
+use crate::sim::fragments::StripeBlocks;
 use crate::sim::model::{Model, ModelMtr, PageImages};
 use crate::sim::run::EPOCHS_TOLD;
 pub use crate::sim::run::Passed;
@@ -752,8 +754,26 @@ impl Testbed {
         Ok(())
     }
 
-    fn is_alive(&self, process: usize) -> bool {
+    pub fn is_alive(&self, process: usize) -> bool {
         self.0.disks.lock().alive[process]
+    }
+
+    /// The blocks that a slot has between two addresses of one stripe.
+    pub fn blocks(&self, name: &str, from: Lsn, to: Lsn) -> StripeBlocks {
+        let block = |at: Lsn| (at, block_hash(&self.log(name, at, BLOCK as u64)));
+        let blocks = (from.0..to.0).step_by(BLOCK).map(Lsn).map(block).collect();
+        StripeBlocks { at: from.floor(STRIPE), geometry: self.0.geometry, blocks }
+    }
+
+    /// After a power cut any three slots would give these blocks.
+    pub fn any_three_give(&self, stripe: &StripeBlocks) -> Passed {
+        let lost = stripe.first_lost(&self.0.disks.lock().files, SlotSet::ALL, None);
+        lost.map_or(Ok(()), |(set, at)| Err(format!("S1: slots {set:?} do not give the log at {at}")))
+    }
+
+    /// A file vanishes.
+    pub fn remove(&self, name: &str, file: FileName) {
+        self.0.disks.lock().files[slot(name).index()].remove(&file).expect("script: the file is there");
     }
 
     pub fn has(&self, name: &str, file: FileName) -> bool {

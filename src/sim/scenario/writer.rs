@@ -27,7 +27,7 @@ const HEALED_WITHIN: usize = 200;
 /// A process that has the volume open for writing. It goes on until it is killed, also when it was overtaken.
 #[derive(Clone)]
 pub struct ScriptedWriter {
-    pub(super) testbed: Testbed,
+    pub testbed: Testbed,
     pub process: usize,
     pub number: u64,
     pub shared: Arc<Writer>,

@@ -90,6 +90,10 @@ pub struct Counts {
     pub rewinds: u64,
     /// Clones that were run.
     pub clones: u64,
+    /// Punches of a copy beside its fragment, of a fragment beside its copy, and of a fragment of freed log.
+    pub swaps: u64,
+    pub swaps_back: u64,
+    pub fragments_freed: u64,
 }
 
 /// A group as its writer sent it.
@@ -129,7 +133,7 @@ pub struct Disks {
     pub(super) directories: [u64; SLOTS],
     /// Directories that are no slot's any more, but may be held open.
     detached: BTreeMap<u64, Files>,
-    /// Segments that were removed, each with its directory. A power cut may bring them back.
+    /// Files of log that were removed, each with its directory. A power cut may bring them back.
     pub(super) removed: Vec<(u64, FileName, SimFile)>,
     pub conditions: [SlotCondition; SLOTS],
     /// Slots that were replaced by a blank directory in this run.
@@ -526,6 +530,11 @@ impl Disks {
     /// Whether no write, job or fence check is under way.
     pub fn is_quiet(&self) -> bool {
         self.in_flight.is_empty() && self.processes.iter().all(|p| p.jobs.is_empty() && p.fence_checks.is_empty())
+    }
+
+    /// Whether a worker of the process has a swap to do.
+    pub fn is_to_swap(&self, process: usize) -> bool {
+        self.processes[process].jobs.iter().any(|(_, job)| matches!(job, Job::Coding(_, job) if job.writes()))
     }
 
     /// Whether no other process that can write is alive.

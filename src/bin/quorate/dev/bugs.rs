@@ -22,7 +22,9 @@ fn detect(bug: Bug, runs_max: u64) -> Option<Detection> {
     (0..runs_max).find_map(|seed| {
         // By turns with faults that six copies survive, and with more.
         let mode = if seed % 2 == 0 { Mode::Atlas } else { Mode::Beyond };
-        let run = || with(bug, || Life::new(seed).mode(mode).run());
+        // Runs with cold log are slower.
+        let cold = seed % 8 == 6;
+        let run = || with(bug, || Life::new(seed).mode(mode).cold(cold).run());
         let what = match catch_unwind(AssertUnwindSafe(run)) {
             Ok(Ok(_)) => return None,
             Ok(Err(failure)) => failure.what.clone(),

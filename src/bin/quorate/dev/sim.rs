@@ -29,6 +29,8 @@ pub struct SimPlan {
     pub beyond: bool,
     /// Put older copies of slots back.
     pub restores: bool,
+    /// Keep cold log in fragments.
+    pub cold: bool,
     /// The numbers of faults that are left out.
     pub without: Vec<u64>,
     /// Threads.
@@ -43,7 +45,7 @@ impl SimPlan {
             (_, true) => Mode::Restores,
             _ => Mode::Atlas,
         };
-        Life::new(seed).steps(self.steps).mode(mode).without(self.without.clone())
+        Life::new(seed).steps(self.steps).mode(mode).cold(self.cold).without(self.without.clone())
     }
 }
 
@@ -87,6 +89,9 @@ pub struct SimArguments {
     /// Put older copies of slots back, so that the volume gets several branches
     #[arg(long, conflicts_with = "beyond")]
     restores: bool,
+    /// Keep cold log in fragments, and change its form now and then
+    #[arg(long)]
+    cold: bool,
     /// Leave out these faults of the run: their numbers, separated by commas
     #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
     without: Vec<u64>,
@@ -96,14 +101,14 @@ pub struct SimArguments {
 }
 
 pub fn run(ctx: &Context, arguments: SimArguments) -> Result<(), CliError> {
-    let SimArguments { seed, seeds, minutes, steps, workers, beyond, restores, without, verbose } = arguments;
+    let SimArguments { seed, seeds, minutes, steps, workers, beyond, restores, cold, without, verbose } = arguments;
     let seeds = match (seed, seeds) {
         (Some(seed), _) => seed..seed.saturating_add(1),
         (None, Some(seeds)) => seeds,
         (None, None) if minutes.is_some() => 0..u64::MAX,
         (None, None) => 0..1000,
     };
-    simulate(ctx, &SimPlan { seeds, time: minutes, steps, beyond, restores, without, workers, verbose })
+    simulate(ctx, &SimPlan { seeds, time: minutes, steps, beyond, restores, cold, without, workers, verbose })
 }
 
 /// `quorate sim`.
@@ -194,6 +199,9 @@ fn shrink(plan: &SimPlan, seed: u64) -> String {
     let mut command = format!("quorate sim --seed {seed}");
     if plan.beyond {
         command.push_str(" --beyond");
+    }
+    if plan.cold {
+        command.push_str(" --cold");
     }
     if plan.restores {
         command.push_str(" --restores");

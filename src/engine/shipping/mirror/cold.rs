@@ -1,5 +1,6 @@
 //! A mirror codes and repairs its cold log by itself, with the steps of a writer. It waits for each of them.
 
+use crate::bugs::seeded_bug;
 use crate::engine::disk::Fleet;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::remote::log::RemoteLog;
@@ -11,7 +12,6 @@ use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
-use crate::engine::slot::workers::Workers;
 use crate::engine::slot::{frames, superblock_io};
 use crate::health::Gap;
 use crate::lsn::{Lsn, Slot, SlotSet};
@@ -31,12 +31,12 @@ impl MirrorCoding {
     }
 }
 
-fn run(workers: &Workers, slots: SlotSet, job: StripeJob) -> Vec<(Slot, io::Result<StripeAnswer>)> {
+fn run(workers: &impl Fleet, slots: SlotSet, job: StripeJob) -> Vec<(Slot, io::Result<StripeAnswer>)> {
     let answers = workers.each(slots, move |slot, dir| job.clone().run(slot, dir).inspect_err(|_| dir.read_anew()));
     Slot::ALL.into_iter().zip(answers).filter_map(|(slot, answer)| Some((slot, answer?))).collect()
 }
 
-impl Mirror {
+impl<F: Fleet> Mirror<F> {
     /// Takes one step towards the chosen form. False if there is none to take now.
     ///
     /// It needs no fence check: a mirror takes no volume that another process holds, and each swap looks at the claims.
@@ -68,7 +68,7 @@ impl Mirror {
         loop {
             match task.next(pass, &facts) {
                 TaskStep::Run(slots, job) => {
-                    for (slot, answer) in run(&self.workers, slots, job) {
+                    for (slot, answer) in run(&*self.workers, slots, job) {
                         match answer {
                             Ok(answer) => task.answered(slot, Ok(answer)),
                             Err(e) => task.answered(slot, Err(&e)),
@@ -105,6 +105,7 @@ impl Mirror {
         if !self.shown.cold.is_on() || all.to > self.shown.redo {
             return Ok(false);
         }
+        seeded_bug!(CodedByManifest: self.gaps.iter_mut().for_each(|gaps| gaps.remove(all)); return Ok(true));
         let geometry = self.shown.geometry;
         let spec = StripeSpec::new(all.from, &self.kept(), geometry, self.shown.number, self.shown.cold.present.code());
         let lacking = self.live.iter().filter(|slot| self.gaps[slot.index()].touches(all.from, all.to)).collect();
@@ -113,7 +114,7 @@ impl Mirror {
         let stripe = loop {
             match search.next(self.live) {
                 SearchStep::Run(slots, job) => {
-                    for (slot, answer) in run(&self.workers, slots, job) {
+                    for (slot, answer) in run(&*self.workers, slots, job) {
                         match answer {
                             Ok(answer) => search.answered(slot, answer),
                             Err(_) => self.live = self.live.without(slot),

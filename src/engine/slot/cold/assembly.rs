@@ -1,5 +1,6 @@
 //! Puts a stripe together from the fragments and the groups that slots have given. It reads no file.
 
+use crate::bugs::seeded_bug;
 use crate::engine::disk::buffers::in_huge_pages;
 use crate::engine::format::erasure_code::{CELL, ErasureCode};
 use crate::engine::format::group;
@@ -269,12 +270,15 @@ impl StripeAssembly {
             self.fill_from_copies(&mut input);
             is_whole = header.is_of(&input);
         }
+        let header = header.clone();
+        seeded_bug!(EncodedOtherwise: input[STRIPE as usize - 1] = 1;);
+        seeded_bug!(EncodedOtherwise: header = StripeHeader::of(header.at, header.code, self.spec.geometry.seed(), &input));
         let mut solved = self.solved(input);
         // The other columns are still worth their repair.
         let is_partial = left_out.is_none() && (1..header.columns).contains(&lost.len()) && !solved.nowhere.is_empty();
         if Some(header.code) == self.spec.code && (is_whole || is_partial) {
             let lost = if is_whole { Vec::new() } else { lost };
-            solved.coded = Some(CodedStripe::new(header.clone(), &solved.input, lost)?);
+            solved.coded = Some(CodedStripe::new(header, &solved.input, lost)?);
         }
         Ok(solved)
     }

@@ -1,5 +1,6 @@
 //! One slot's part of the work on a stripe. Its worker does it, so a disk that hangs holds up nothing else.
 
+use crate::bugs::seeded_bug;
 use crate::engine::disk::buffers::in_huge_pages;
 use crate::engine::disk::{self, SlotDir};
 use crate::engine::format::erasure_code::CELL;
@@ -190,6 +191,7 @@ fn write_cells(
         // The rest of a fragment of another code.
         dir.punch(name, offset + end, STRIPE - end)?;
     }
+    seeded_bug!(FragmentInPlace: dir.write_many(FileName::segment_of(spec.at, spec.geometry.pg_size).0, &writes)?);
     dir.write_many(name, &writes)?;
     Ok(writes.iter().map(|(_, bytes)| bytes.len() as u64).sum())
 }
@@ -234,11 +236,13 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
     let (name, offset) = FileName::fragment_of(spec.at, pg_size);
     unless_missing(dir.drain(name))?;
     let end_before = places::fragment_end(dir, spec.at, pg_size)?;
+    seeded_bug!(FragmentTrusted: if end_before > 0 { return punch_copy(dir, spec) });
     let wrong = wrong_cells(dir, slot, spec, coded);
     if !wrong.differing.is_empty() {
         return Ok(StripeAnswer::Differs);
     }
     if wrong.bad.is_empty() {
+        seeded_bug!(SwapUnflushed: return punch_copy(dir, spec));
         // A killed process may have left it in the device's cache.
         dir.flush(name)?;
     } else if let Err(e) = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Swap) {
@@ -250,8 +254,13 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
     if wrong_cells(dir, slot, spec, coded) != WrongCells::default() {
         return Err(io::Error::other("a fragment does not read back as it was written"));
     }
+    punch_copy(dir, spec)
+}
+
+fn punch_copy(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<StripeAnswer> {
+    let (name, offset) = FileName::segment_of(spec.at, spec.geometry.pg_size);
     check_no_successor(dir, spec)?;
-    unless_missing(punch(dir, FileName::segment_of(spec.at, pg_size).0, offset, offset + STRIPE, PUNCH))?;
+    unless_missing(punch(dir, name, offset, offset + STRIPE, PUNCH))?;
     reserve::refill_for_swaps(dir)?;
     Ok(StripeAnswer::Done)
 }

@@ -1,5 +1,6 @@
 //! Tells which form one slot has of each stripe, by the holes of its files.
 
+use crate::bugs::seeded_bug;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::erasure_code::CELL;
@@ -72,6 +73,7 @@ pub fn header(dir: &dyn SlotDir, slot: Slot, at: Lsn, geometry: &Geometry) -> Op
 /// for an open.
 pub fn coded_ranges(dir: &dyn SlotDir, slot: Slot, end: Lsn, geometry: &Geometry) -> io::Result<FreedRanges> {
     let mut coded = FreedRanges::default();
+    seeded_bug!(HoleTrusted: coded.add(LogRange { from: Lsn::NONE, to: end.floor(STRIPE) }));
     let mut fragments_left = OPEN_FRAGMENTS_MAX;
     let mut files_left = 0..OPEN_FILES_MAX;
     for name in dir.list()?.into_iter().rev() {

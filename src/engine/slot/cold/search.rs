@@ -1,5 +1,6 @@
 //! Chooses what is read of a stripe: at first as little as may do, and everything if that is not enough.
 
+use crate::bugs::seeded_bug;
 use crate::engine::format::stripe::slot_of;
 use crate::engine::repair::copies::SlotCopy;
 use crate::engine::slot::cold::assembly::{SolvedStripe, StripeAssembly, StripeSpec};
@@ -79,7 +80,9 @@ impl StripeSearch {
             self.solved = None;
             return SearchStep::Run(for_fragment, StripeJob::ReadFragment { spec, into, before_coding });
         }
-        if self.with_header == SlotSet::NONE && matches!(self.purpose, SearchPurpose::Repair { .. }) {
+        let is_repair = matches!(self.purpose, SearchPurpose::Repair { .. });
+        seeded_bug!(RepairCodes: is_repair = false);
+        if is_repair && !self.has_fragments() {
             return SearchStep::NoFragments;
         }
         let for_copy = match &self.solved {
@@ -98,6 +101,7 @@ impl StripeSearch {
             return SearchStep::Found(self.solved.clone());
         };
         let may_encode = self.purpose == SearchPurpose::ToFragments { is_intact: true };
+        seeded_bug!(RepairCodes: may_encode = true);
         SearchStep::Run(
             SlotSet::NONE.with(slot),
             StripeJob::Solve { of: into, fetched: self.fetched.clone(), may_encode },

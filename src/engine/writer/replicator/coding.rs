@@ -1,6 +1,7 @@
 //! Gives cold log the form that was chosen, one stripe at a time. [`CodingPass`] decides which stripe is next, and
 //! [`CodingTask`] what the slots do for it. Coding and repair take turns, because each would misread the other's work.
 
+use crate::bugs::seeded_bug;
 use crate::cold::Cold;
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::format::stripe::STRIPE;
@@ -151,6 +152,8 @@ impl Replicator {
         }
         // A job that has outlived its task must end first.
         let busy = replicas.which(|replica| replica.has_job(JobKind::Coding) && coding.running.is_none());
+        let is_quiet = replicas.drained || replicas.which(|replica| replica.merged) == SlotSet::ALL;
+        seeded_bug!(SwapUndrained: is_quiet = true);
         let facts = CodingFacts {
             now,
             setting,
@@ -163,7 +166,7 @@ impl Replicator {
             usable: replicas.able_to_swap().minus(busy),
             lacks: &|slot, stretch| replicas.lacks(slot, stretch),
             repair_goes_on: repair.can_fill_gaps(now) && replicas.quorum.live().minus(replicas.full()) == SlotSet::ALL,
-            is_quiet: replicas.drained || replicas.which(|replica| replica.merged) == SlotSet::ALL,
+            is_quiet,
         };
         if let Some(running) = &mut coding.running {
             if now >= running.until {
@@ -210,6 +213,7 @@ impl Replicator {
         let Replicator { coding, replicas, .. } = self;
         let Some(running) = &mut coding.running else { return };
         let now = replicas.now;
+        seeded_bug!(SwapUnfenced: if let TaskStep::Run(slots, job) = &step { return running.give(*slots, job, replicas) });
         match step {
             TaskStep::Run(slots, job) if job.writes() => return running.unfenced = Some((slots, job)),
             TaskStep::Run(slots, job) => return running.give(slots, &job, replicas),
