@@ -205,3 +205,10 @@ fn bucket() {
         run("bucket", quorate::fuzzing::bucket, 1);
     }
 }
+
+#[test]
+fn fragments() {
+    if common::in_own_process(fragments) {
+        run("fragments", quorate::fuzzing::fragments, 1);
+    }
+}

@@ -6,11 +6,13 @@
 //!
 //! ```text
 //! QUORATE_VOLUMES_TO=tests/vectors/volumes/0.3.0 \
-//!     cargo test --features cli --test integration old_volumes::generator -- --ignored --nocapture
+//!     cargo test --features cli --test integration old_volumes::generator::write -- --exact --ignored --nocapture
 //! ```
+//!
+//! `tests/vectors/coded/` has volumes of format 3 with fragments, from the generator's `write_coded`.
 
 use crate::common;
-use quorate::{Lsn, Options, PageId, ReadTxn, Store, Table, View, Volume};
+use quorate::{Cold, Lsn, Options, PageId, ReadTxn, Store, Table, View, Volume};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
@@ -37,6 +39,13 @@ fn expected(pages: &Value) -> Pages {
     pages.as_object().unwrap().iter().map(|(page, crc)| (page.parse().unwrap(), crc.as_u64().unwrap() as u32)).collect()
 }
 
+/// Extracts an archive, and returns its facts.
+fn extract(archive: &Path, to: &Path) -> Value {
+    let done = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(to).status().unwrap();
+    assert!(done.success(), "tar cannot extract {}", archive.display());
+    serde_json::from_slice(&fs::read(to.join("expected.json")).unwrap()).unwrap()
+}
+
 /// Extracts one of the archives of every release, and checks all that can be done with the volume.
 fn each(name: &str, check: impl Fn(&Path, &Value)) {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/volumes");
@@ -49,10 +58,7 @@ fn each(name: &str, check: impl Fn(&Path, &Value)) {
         if name == "tables" && release.ends_with("0.1.0") {
             continue;
         }
-        let done = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(dir.path()).status().unwrap();
-        assert!(done.success(), "tar cannot extract {}", archive.display());
-        let facts = serde_json::from_slice(&fs::read(dir.path().join("expected.json")).unwrap()).unwrap();
-        check(dir.path(), &facts);
+        check(dir.path(), &extract(&archive, dir.path()));
         count += 1;
     }
     assert!(count > 0);
@@ -105,6 +111,29 @@ fn a_closed_volume_opens_whole() {
         assert_eq!((reader.health().whole(), reader.epochs().len() as u64), (6, facts["epochs"].as_u64().unwrap()));
         is_whole(at, facts, |_| ());
     });
+}
+
+#[test]
+fn a_coded_volume_opens_whole_gets_the_same_fragments_again_and_goes_back_to_copies() {
+    for cold in crate::cold::CODES {
+        let dir = common::dir();
+        let at = dir.path();
+        let facts = extract(&crate::tidy::root().join(format!("tests/vectors/coded/{cold}.tar.gz")), at);
+        let reader = Volume::open_read_only(common::placement(at), &options()).unwrap();
+        assert!(reader.verify().is_clean());
+        assert_eq!((reader.health().whole(), reader.health().cold.present), (6, cold));
+        let lost = [0, 2, 5].map(|slot| common::slot(at, slot).join("cold-00000000"));
+        let stored = lost.each_ref().map(|path| fs::read(path).unwrap());
+        lost.iter().for_each(|path| fs::remove_file(path).unwrap());
+        let has_snapshot =
+            |volume: &Volume| assert_eq!(pages(&volume.view_at("first").unwrap()), expected(&facts["first"]));
+        is_whole(at, &facts, has_snapshot);
+        assert!(lost.map(|path| fs::read(path).unwrap()) == stored);
+        let volume = Volume::open(common::placement(at), &options().cold(Cold::Off)).unwrap();
+        assert!(volume.wait_cold(WAIT).unwrap());
+        has_snapshot(&volume);
+        volume.close().unwrap();
+    }
 }
 
 #[test]
@@ -311,6 +340,30 @@ mod generator {
         tar.args(["--sparse", "--owner=0", "--group=0", "-czf"]).arg(&archive).arg("-C").arg(at);
         assert!(tar.args(["a", "b", "c", "expected.json"]).status().unwrap().success());
         println!("{}: {} bytes", archive.display(), fs::metadata(&archive).unwrap().len());
+    }
+
+    #[test]
+    #[ignore = "writes the archives with fragments: see the module's first lines"]
+    fn write_coded() {
+        let dir = common::dir();
+        for cold in crate::cold::CODES {
+            let at = dir.path().join(cold.to_string());
+            let volume = create(&at, &options().cold(cold));
+            write_some(&volume, 30);
+            volume.snapshot("first").unwrap();
+            let first = pages(&volume.view());
+            volume.close().unwrap();
+            // After a kill the log goes on in another extent, so a stripe is complete with little in it.
+            let child = Child::start(child_main, &[(AT, at.to_str().unwrap().into())]);
+            (0..10).for_each(|_| drop(child.until("acknowledged", WAIT).unwrap()));
+            drop(child.kill());
+            let volume = Volume::open(common::placement(&at), &options()).unwrap();
+            write_some(&volume, 5);
+            assert!(volume.wait_repaired(WAIT) && volume.wait_cold(WAIT).unwrap());
+            assert!(volume.health().cold.fragment_bytes > 0);
+            volume.close().unwrap();
+            archive(&at, json!({ "first": first }));
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! The files were worked out from the layout, field by field, and no tool rewrites them. If a test here fails, the
 //! format has changed.
 
+use crate::cold::Cold;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::page_table::{self, TableRoot};
@@ -13,7 +14,8 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
-use crate::engine::format::superblock::{Durability, Geometry, PLACE, ScrubMark, Superblock};
+use crate::engine::format::stripe::{BUFFER, STRIPE, StripeHeader};
+use crate::engine::format::superblock::{ColdSetting, Durability, Geometry, PLACE, ScrubMark, Superblock};
 use crate::engine::format::tail_file;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::vote::Join;
@@ -317,7 +319,9 @@ fn superblocks_match_their_vectors() {
         ..superblock(1, Join::Full)
     };
     let second = Superblock { format: 2, ..first.clone() };
+    let cold = ColdSetting { present: Cold::TwoPlusFour, wanted: Cold::ThreePlusThree, changes: 5 };
     for (name, value) in [
+        ("founder, from 2+4 to 3+3", Superblock { cold, ..second.clone() }),
         ("founder", first),
         ("founder, format 2", second),
         ("unset", superblock(2, Join::Unset)),
@@ -349,11 +353,38 @@ fn a_tail_file_matches_its_vector() {
 }
 
 #[test]
+fn fragments_match_their_vectors() {
+    let file = sections(include_str!("../../tests/vectors/fragments.hex"));
+    let input = &file["input"];
+    let at = Lsn(7 * STRIPE);
+    for cold in [Cold::TwoPlusFour, Cold::ThreePlusThree] {
+        let header = StripeHeader::of(at, cold.code().unwrap(), SEED, input);
+        let mut parity = [None; SLOTS];
+        for (slot, got) in Slot::ALL.into_iter().zip(header.encode_all(input)) {
+            let name = format!("{cold}, slot {slot}");
+            let want = &file[&name[..]][..];
+            assert_same(&name, &got, want);
+            assert_eq!(StripeHeader::decode(want, at, SEED, slot).as_ref(), Some(&header), "{name}");
+            parity[slot.index()] = (0..header.code.data()).all(|data| header.slot_of(data) != slot).then_some(want);
+        }
+        let mut decoded = vec![0; BUFFER];
+        assert!(header.decode_all(&parity, &mut decoded).is_empty());
+        assert_same("input", &decoded[..input.len()], input);
+    }
+}
+
+#[test]
 fn file_names_match_their_vectors() {
     let mut file = sections(include_str!("../../tests/vectors/names.hex"));
     assert!(file.remove("contents of claim-7").unwrap().is_empty());
-    let names =
-        [FileName::Segment(0xABC), FileName::Claim(7), FileName::Epoch(7), FileName::Tail(30), FileName::Reserve];
+    let names = [
+        FileName::Segment(0xABC),
+        FileName::Cold(0xABC),
+        FileName::Claim(7),
+        FileName::Epoch(7),
+        FileName::Tail(30),
+        FileName::Reserve,
+    ];
     for name in names {
         let bytes = file.remove(&name.to_string()[..]).unwrap();
         assert_eq!(

@@ -91,7 +91,7 @@ impl StripeHeader {
         let input = &input[..STRIPE as usize];
         let mut lengths = [0; BLOCKS];
         for (length, block) in lengths.iter_mut().zip(input.chunks(CELL)).filter(|(_, block)| **block != ZEROS) {
-            *length = block.chunks(UNIT).rposition(|unit| *unit != ZEROS[..UNIT]).map_or(0, |last| last as u8 + 1);
+            *length = units_of(block);
         }
         let saves_little = bytes_of(&lengths) > input.len() / 16 * 15;
         StripeHeader::new(at, code, seed, crc32fast::hash(input), if saves_little { &FLAT } else { &lengths })
@@ -163,6 +163,18 @@ impl StripeHeader {
         }
         let checksum = self.checksum(fragment, number, out);
         out[PAYLOAD..].copy_from_slice(&checksum);
+    }
+
+    /// The fragments of the input, by slot.
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub fn encode_all(&self, input: &[u8]) -> [Vec<u8>; SLOTS] {
+        let mut dense = vec![0; BUFFER];
+        self.condense(input, &mut dense);
+        Slot::ALL.map(|slot| {
+            let mut cells = vec![ZEROS; 1 + self.columns];
+            cells.iter_mut().enumerate().for_each(|(number, cell)| self.encode_cell(slot, number, &dense, cell));
+            cells.concat()
+        })
     }
 
     fn checksum(&self, fragment: usize, number: usize, cell: &CellBytes) -> [u8; 4] {
@@ -281,6 +293,16 @@ impl StripeHeader {
 /// The slot that keeps a fragment of the stripe at `at`.
 pub fn slot_of(at: Lsn, fragment: usize) -> Slot {
     Slot(((at.0 / STRIPE + SLOT_ORDER[fragment]) % SLOTS as u64) as u8)
+}
+
+/// The units of a block that are left without the zeros at its end.
+fn units_of(block: &[u8]) -> u8 {
+    block.chunks_exact(UNIT).rposition(|unit| *unit != ZEROS[..UNIT]).map_or(0, |last| last as u8 + 1)
+}
+
+/// The number of dense bytes in some blocks of the log.
+pub fn dense_len(blocks: &[u8]) -> usize {
+    blocks.chunks(CELL).map(|block| usize::from(units_of(block)) * UNIT).sum()
 }
 
 fn bytes_of(lengths: &[u8]) -> usize {

@@ -31,13 +31,7 @@ fn flat_input() -> Vec<u8> {
 /// The header, and the fragments by slot.
 fn encode(code: ErasureCode, input: &[u8]) -> (StripeHeader, [Vec<u8>; SLOTS]) {
     let header = StripeHeader::of(AT, code, SEED, input);
-    let mut dense = vec![0; BUFFER];
-    header.condense(input, &mut dense);
-    let fragments = Slot::ALL.map(|slot| {
-        let mut cells = vec![ZEROS; 1 + header.columns];
-        cells.iter_mut().enumerate().for_each(|(number, cell)| header.encode_cell(slot, number, &dense, cell));
-        cells.concat()
-    });
+    let fragments = header.encode_all(input);
     (header, fragments)
 }
 
