@@ -1,7 +1,7 @@
-//! The command, run by root for other users and beside containers.
+//! The command, run by root for other users, beside containers, and on disks of its own.
 
-use crate::command::{command, ok, text};
-use crate::common;
+use crate::command::{command, ok, run, text};
+use crate::common::{self, Mount};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -43,4 +43,47 @@ fn a_program_in_another_container_does_what_the_command_asks() {
     container.kill().unwrap();
     container.wait().unwrap();
     assert!(ok(&["snapshots", v]).contains("from outside"));
+}
+
+/// Makes a directory on each disk, and returns the three as a volume's argument.
+fn directories(disks: &[Mount; 3], name: &str) -> String {
+    let azs = disks.each_ref().map(|disk| disk.path.join(name));
+    azs.iter().for_each(|az| std::fs::create_dir(az).unwrap());
+    azs.each_ref().map(|az| text(az)).join(",")
+}
+
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn the_production_template_takes_fragments_and_the_disks_hold_what_create_says() {
+    for (flags, form) in [(&[][..], "2+4"), (&["--cold", "off"], "off")] {
+        let dir = common::dir();
+        let disks = ["a", "b", "c"].map(|name| Mount::new(dir.path(), name, 200));
+        let v = directories(&disks, "db");
+        let created = ok(&[&["create", &v, "--template", "production", "--json"], flags].concat());
+        let created: serde_json::Value = serde_json::from_str(&created).unwrap();
+        assert_eq!(created["cold"], form);
+        let said = created["capacity_bytes"].as_u64().unwrap() >> 20;
+        let at = disks.each_ref().map(|disk| disk.path.join("db"));
+        let volume = quorate::Volume::open(at, &Default::default()).unwrap();
+        let held = (0..1000).take_while(|_| crate::cold::add_pages(&volume).is_ok()).count() as u64 / 2;
+        // Nothing is overwritten here, so the room for dead log is filled, too.
+        assert!((said * 135 / 100..said * 5 / 2).contains(&held), "{form}: {held} MiB, and {said} MiB were said");
+        volume.close().unwrap();
+    }
+}
+
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn without_holes_the_template_keeps_copies_and_a_named_form_makes_no_volume() {
+    let dir = common::dir();
+    let disks = ["a", "b", "c"].map(|name| Mount::ramfs(dir.path(), name));
+    let three = directories(&disks, "db");
+    let single = disks[0].path.join("single");
+    for v in [&three, text(&single)] {
+        let ran = run(&["create", v, "--allow-volatile", "--cold", "2+4"]);
+        assert!(ran.code != 0 && ran.err.contains("no holes") && ran.err.contains("--cold off"), "{}", ran.err);
+    }
+    ok(&["create", text(&single), "--allow-volatile", "--cold", "off"]);
+    let ran = run(&["create", &three, "--allow-volatile", "--template", "production"]);
+    assert!(ran.code == 0 && ran.err.contains("keeps six full copies"), "{}", ran.err);
 }

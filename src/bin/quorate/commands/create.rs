@@ -1,5 +1,7 @@
 //! The command `create`: makes a new volume in empty directories.
 
+mod capacity;
+
 use crate::cli_error::{CliError, at_path, is_of_key};
 use crate::commands::repair::cold::warn_of_risk;
 use crate::commands::settings::{self, Setting};
@@ -9,14 +11,14 @@ use crate::input::shared::{VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
 use crate::output::render;
-use quorate::{Cold, OpenError, Volume};
+use quorate::{Cold, ColdError, OpenError, Volume};
 use serde_json::json;
 use std::time::Duration;
 
 /// A choice of the window and the settings.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum VolumeTemplate {
-    /// Insist on three disks; a window of 1d, and deletion protection
+    /// Insist on three disks; a window of 1d, settled log in 2+4 fragments, and deletion protection
     Production,
     /// Any disks; a window of 1h, and `serve` sleeps after 5m without connections
     Dev,
@@ -60,9 +62,9 @@ pub struct CreateArguments {
     window: Option<Duration>,
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size, help = WINDOW_BYTES)]
     window_bytes: u64,
-    /// Keep settled log in fragments: 2+4 takes half the space, and 3+3 a third
-    #[arg(long, value_name = "FORM", default_value = "off")]
-    cold: Cold,
+    /// Keep settled log in fragments: 2+4 takes half the space, and 3+3 a third [default: the template's, or off]
+    #[arg(long, value_name = "FORM")]
+    cold: Option<Cold>,
 }
 
 /// The error of a creation, with what the user may have overlooked.
@@ -79,6 +81,18 @@ fn explain(ctx: &Context, path: &VolumePath, e: OpenError) -> CliError {
     CliError { message, ..e.into() }
 }
 
+/// Gives a new volume the form that the user has named, or else that of the template where the file systems allow it.
+fn choose_cold(volume: &Volume, named: Option<Cold>, is_production: bool) -> Result<(), ColdError> {
+    let Some(form) = named.or(is_production.then_some(Cold::TwoPlusFour)) else { return Ok(()) };
+    match volume.set_cold(form) {
+        Err(e @ ColdError::NoHoles(_)) if named.is_none() => {
+            warn(format!("the volume keeps six full copies, because {e}"));
+            Ok(())
+        }
+        other => other,
+    }
+}
+
 /// `quorate create`: makes the volume, and warns if AZs share a disk.
 pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     let CreateArguments { volume: ref path, template, page_size, pg_size, window, window_bytes, cold } = *arguments;
@@ -93,18 +107,25 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     if is_production && (window.is_zero() || window_bytes == 0) {
         return Err(CliError::usage("a production volume has a history window: give it a time and some bytes"));
     }
-    let mut options = ctx.options.clone().page_size(page_size).pg_size(pg_size).cold(cold);
+    let mut options = ctx.options.clone().page_size(page_size).pg_size(pg_size);
     if !window.is_zero() {
         options = options.window(window, window_bytes);
     }
     let volume = Volume::in_new_directory(&path.0, || Volume::create(path.0.clone(), &options));
     let volume = volume.map_err(|e| explain(ctx, path, e))?;
+    let chosen = choose_cold(&volume, cold, is_production);
     let health = volume.health();
     close(volume);
+    let remove = || path.slots().iter().try_for_each(|slot| std::fs::remove_dir_all(slot).map_err(at_path(slot)));
     if let Some(shared) = render::shared_device(&health.shared_devices).filter(|_| is_production) {
         // Only an open volume tells which disks lie below its directories.
-        path.slots().iter().try_for_each(|slot| std::fs::remove_dir_all(slot).map_err(at_path(slot)))?;
+        remove()?;
         return Err(CliError::new(format!("{shared}: a production volume needs three disks, so none was created")));
+    }
+    if let Err(e) = chosen {
+        remove()?;
+        let message = format!("{e}; no volume was created, and `--cold off` makes one with six full copies");
+        return Err(CliError { message, ..e.into() });
     }
     if path.0.is_single() {
         warn(
@@ -114,8 +135,13 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
         warn(format!("{shared}: put them on different disks"));
     }
     warn_of_risk(&health);
-    let facts = json!({ "created": health.volume.to_string(), "page_size": page_size, "pg_size": pg_size });
+    let capacity = capacity::measure(&health);
+    let facts = json!({ "created": health.volume.to_string(), "page_size": page_size, "pg_size": pg_size,
+        "cold": health.cold.wanted.to_string(), "capacity_bytes": capacity });
     let mut text = format!("created volume {} with pages of {}", health.volume, render::bytes(u64::from(page_size)));
+    if health.cold.wanted != Cold::Off {
+        text += &format!(", cold log in {} fragments", health.cold.wanted);
+    }
     if let Some((setting, value)) = template.map(VolumeTemplate::setting) {
         let change = format!("{}={value}", setting.name());
         settings::change(ctx, path, |settings| settings.set(setting, value)).map_err(|mut e| {
@@ -125,6 +151,10 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
         let window =
             if window.is_zero() { "no window".into() } else { format!("a window of {}", render::duration(window)) };
         text += &format!(", {window}, and the setting {change}");
+    }
+    if let Some(bytes) = capacity {
+        let history = if window.is_zero() { "" } else { " and history" };
+        text += &format!("; there is room for about {} of data{history}", render::bytes(bytes));
     }
     ctx.print(facts, text)
 }
