@@ -50,7 +50,7 @@ impl Cold {
     }
 }
 
-const ALL: [Cold; 3] = [Cold::Off, Cold::TwoPlusFour, Cold::ThreePlusThree];
+pub(crate) const ALL: [Cold; 3] = [Cold::Off, Cold::TwoPlusFour, Cold::ThreePlusThree];
 
 impl fmt::Display for Cold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -87,6 +87,31 @@ pub struct ColdHealth {
     /// Bytes that fragments take on all slots.
     pub fragment_bytes: u64,
     /// Bytes that all slots keep for the time when their disks are full.
+    pub reserve_bytes: u64,
+}
+
+/// Estimates of where a volume's bytes are, beyond those of [`Space`](crate::Space). [`Reader::usage`](crate::Reader::usage)
+/// makes them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct SpaceUsage {
+    /// The part of the reader's [`Space::dead`](crate::Space::dead) that past states keep. None without the volume's key.
+    pub history: Option<u64>,
+    /// The zeros that fill up blocks, in one copy of the log. They lie in live and in dead log.
+    pub padding: u64,
+    /// The space that each form would take.
+    pub forms: Vec<FormSpace>,
+}
+
+/// The space that a volume would take on all slots with one form of cold log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct FormSpace {
+    /// The form.
+    pub form: Cold,
+    /// Copies, fragments and the reserve. The space ahead of the log comes on top.
+    pub bytes: u64,
+    /// The reserve's part. After a change of the form the reserve grows to this size with later commits.
     pub reserve_bytes: u64,
 }
 

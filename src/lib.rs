@@ -96,7 +96,7 @@ pub use lsn::{EpochNumber, Lsn, PageId, Slot};
 #[cfg(not(quorate_loom))]
 pub use crate::{
     audit::Action,
-    cold::{Cold, ColdError, ColdHealth},
+    cold::{Cold, ColdError, ColdHealth, FormSpace, SpaceUsage},
     condition::{Condition, ConditionKind, Severity},
     error::{
         AskError, Branches, CloseError, CommitId, ForkError, HistoryError, OpenError, ReadError, ReplaceError,

@@ -3,6 +3,7 @@
 //! reports health.
 
 pub(crate) mod parent;
+mod usage;
 
 use crate::bugs::seeded_bug;
 use crate::condition::facts::Facts;

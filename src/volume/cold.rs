@@ -1,7 +1,8 @@
 //! The form of cold log: six copies, or six fragments.
 
-use crate::cold::{Cold, ColdError};
+use crate::cold::{Cold, ColdError, SpaceUsage};
 use crate::volume::Volume;
+use crate::volume::reader::Reader;
 use std::time::Duration;
 
 impl Volume {
@@ -37,5 +38,13 @@ impl Volume {
     /// [`ColdError::Stuck`] if the work has stood still for five seconds; or the volume takes no writes.
     pub fn wait_cold(&self, most: Duration) -> Result<bool, ColdError> {
         self.handle.writer.wait_cold(self.handle.writer.appended(), most)
+    }
+}
+
+impl Reader {
+    /// Estimates the history and the padding in the log, and the space that each form of cold log would take. It needs no
+    /// key. It samples at most 8 MiB of log, and begins no sample after a second. Samples that no slot has are left out.
+    pub fn usage(&self) -> SpaceUsage {
+        self.inner.usage()
     }
 }

@@ -87,6 +87,7 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
         None => (),
     }
     space_chart::print(ctx, health)?;
+    space_chart::print_usage(ctx, health, &reader.usage())?;
     if let Some(text) = history::info_line(&health.history) {
         line("history", text)?;
     }
@@ -199,7 +200,7 @@ fn facts(reader: &Reader, health: &Health) -> Value {
             "trouble": u.trouble, "caught_up": health.caught_up.map(render::rfc3339) })),
         "status": check::word(health.severity()), "conditions": check::facts(&health.conditions),
         "is_fork": reader.is_fork(), "forks": reader.forks().iter().map(forks::facts).collect::<Vec<_>>(),
-        "contents": contents::facts(reader),
+        "contents": contents::facts(reader), "usage": space_chart::usage_facts(health, &reader.usage()),
     })
 }
 

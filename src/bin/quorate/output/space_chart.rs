@@ -6,7 +6,7 @@ use crate::commands::info::print_labelled;
 use crate::commands::repair::{cold, compact};
 use crate::context::Context;
 use crate::output::render;
-use quorate::Health;
+use quorate::{Cold, FormSpace, Health, SpaceUsage};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -83,12 +83,58 @@ pub fn print(ctx: &Context, health: &Health) -> Result<(), CliError> {
     let [live, dead, pinned] = [s.live, s.dead, s.pinned].map(render::bytes);
     let bar = bar(s.live, s.pinned, s.allocated);
     print_labelled(ctx, "one copy", format_args!("{bar}  # live {live}, + pinned {pinned}, . dead {dead}"))?;
-    if health.cold.present != quorate::Cold::Off {
-        print_labelled(ctx, "cold log", cold::text(&health.cold))?;
-    }
     group_lines(&protection_groups(health), health.pg_size)
         .iter()
         .try_for_each(|(label, text)| print_labelled(ctx, label, text))
+}
+
+/// Each form's space, and what it saves against the chosen one.
+fn choices(chosen: Cold, usage: &SpaceUsage) -> impl Iterator<Item = (FormSpace, i64)> {
+    let now = usage.forms.iter().find(|space| space.form == chosen).map_or(0, |space| space.bytes);
+    usage.forms.iter().map(move |space| (*space, now as i64 - space.bytes as i64))
+}
+
+/// Prints where the bytes are, and what each form of cold log would take.
+pub fn print_usage(ctx: &Context, health: &Health, usage: &SpaceUsage) -> Result<(), CliError> {
+    let history = match usage.history {
+        Some(bytes) => format!("about {} of the dead log is history", render::bytes(bytes)),
+        None => "without the key all log counts as live".into(),
+    };
+    print_labelled(ctx, "in a copy", format_args!("about {} is padding; {history}", render::bytes(usage.padding)))?;
+    print_labelled(ctx, "cold log", cold::text(&health.cold))?;
+    choices(health.cold.wanted, usage).try_for_each(|(FormSpace { form, bytes, reserve_bytes, .. }, saved)| {
+        let difference = render::bytes(saved.unsigned_abs());
+        let change = match saved {
+            _ if form == health.cold.wanted => "as chosen".into(),
+            0 => "the same".into(),
+            1.. => format!("{difference} less"),
+            _ => format!("{difference} more"),
+        };
+        print_labelled(
+            ctx,
+            &format!("with {form}"),
+            format_args!(
+                "about {} on all slots ({} of it reserve), {change}",
+                render::bytes(bytes),
+                render::bytes(reserve_bytes)
+            ),
+        )
+    })
+}
+
+/// The `usage` object of `quorate info --json`.
+pub fn usage_facts(health: &Health, usage: &SpaceUsage) -> Value {
+    let forms: BTreeMap<String, Value> = choices(health.cold.wanted, usage)
+        .map(|(space, saved)| {
+            (
+                space.form.to_string(),
+                json!({ "bytes": space.bytes, "reserve_bytes": space.reserve_bytes, "saved": saved }),
+            )
+        })
+        .collect();
+    json!({ "live": usage.history.map(|_| health.space.live), "history": usage.history,
+        "dead": usage.history.map(|history| health.space.dead.saturating_sub(history)),
+        "padding": usage.padding, "forms": forms })
 }
 
 /// The `space` object of `quorate info --json`.

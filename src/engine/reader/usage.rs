@@ -1,0 +1,149 @@
+//! Estimates what the log consists of, and the space that it would take in each form of cold log.
+
+use crate::cold::{Cold, FormSpace, SpaceUsage};
+use crate::engine::checkpoint::freed::{FreedRanges, LogRange, bytes_in};
+use crate::engine::format::erasure_code::CELL;
+use crate::engine::format::stripe::{STRIPE, dense_len};
+use crate::engine::page::log_source::LogPlace;
+use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::reader::ReadOnlyVolume;
+use crate::engine::slot::reserve;
+use crate::error::SlotFault;
+use crate::lsn::{Lsn, SLOTS};
+use std::time::{Duration, Instant};
+
+/// The least and the most reserve of a slot without fragments.
+const RESERVE: std::ops::Range<u64> = 256 << 10..2304 << 10;
+const SAMPLES_MAX: u64 = 256;
+const SAMPLE_BYTES: u64 = 32 << 10;
+/// Slow disks give fewer samples.
+const SAMPLING_MAX: Duration = Duration::from_secs(1);
+
+/// The log that is kept, and the part of it that coding would reach.
+struct LogLayout {
+    kept: Vec<EpochEntry>,
+    codable: Vec<EpochEntry>,
+    end: Lsn,
+}
+
+impl LogLayout {
+    /// The last stripe stays in copies, and so does one of which a part is freed.
+    fn new(kept: Vec<EpochEntry>, freed: &FreedRanges, end: Lsn) -> LogLayout {
+        let mut in_copies = FreedRanges::default();
+        for range in freed.ranges() {
+            in_copies.add(LogRange { from: range.from.floor(STRIPE), to: range.to.ceil(STRIPE) });
+        }
+        let below = |entry: EpochEntry| EpochEntry { end: entry.end.min(end.floor(STRIPE)), ..entry };
+        let codable = in_copies.outside(&kept).into_iter().map(below).filter(|entry| entry.begin < entry.end).collect();
+        LogLayout { kept, codable, end }
+    }
+
+    fn bytes(&self) -> u64 {
+        bytes_in(&self.kept, Lsn::NONE, self.end)
+    }
+
+    /// The blocks of a sample. Steps of the golden ratio spread any number of samples evenly, and follow no period of the log.
+    fn sample(&self, number: u64) -> Option<LogRange> {
+        let fraction = (number + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let mut offset = ((u128::from(fraction) * u128::from(self.bytes())) >> 64) as u64;
+        for entry in &self.kept {
+            let end = entry.end.min(self.end);
+            let len = end.0.saturating_sub(entry.begin.0);
+            if offset < len {
+                let from = (entry.begin + offset).floor(SAMPLE_BYTES);
+                let to = (from + SAMPLE_BYTES).min(end.ceil(CELL as u64));
+                return Some(LogRange { from: from.max(entry.begin.floor(CELL as u64)), to });
+            }
+            offset -= len;
+        }
+        None
+    }
+
+    /// Each sample has its share of padding.
+    fn space(&self, form: Cold, samples: &[(LogRange, f64)]) -> FormSpace {
+        let is_coded = form != Cold::Off;
+        let for_fragments = if is_coded { reserve::cold_size(self.bytes()) } else { 0 };
+        let reserve_bytes = SLOTS as u64 * ((RESERVE.start + self.end.0 / 8).min(RESERVE.end) + for_fragments);
+        let codable = if is_coded { bytes_in(&self.codable, Lsn::NONE, self.end) } else { 0 };
+        let theirs = samples.iter().filter(|(range, _)| bytes_in(&self.codable, range.from, range.to) > 0);
+        // A stripe with less padding is flat.
+        let left_out = Some(padding_in(codable, theirs)).filter(|padding| *padding >= codable / 16).unwrap_or(0);
+        let fragments = (codable - left_out) * form.cost();
+        let copies = SLOTS as u64 * (self.bytes() - codable);
+        FormSpace { form, bytes: copies + fragments + reserve_bytes, reserve_bytes }
+    }
+}
+
+fn padding_in<'a>(bytes: u64, samples: impl Iterator<Item = &'a (LogRange, f64)>) -> u64 {
+    let shares: Vec<f64> = samples.map(|(_, share)| *share).collect();
+    (bytes as f64 * shares.iter().sum::<f64>() / shares.len().max(1) as f64) as u64
+}
+
+impl ReadOnlyVolume {
+    /// See [`Reader::usage`](crate::Reader::usage).
+    pub fn usage(&self) -> SpaceUsage {
+        let layout = LogLayout::new(self.recovered.kept(), &self.recovered.freed, self.recovered.log_end.end);
+        let begun = Instant::now();
+        let samples: Vec<(LogRange, f64)> = (0..layout.bytes().div_ceil(CELL as u64).min(SAMPLES_MAX))
+            .take_while(|_| self.reads.is_here() && begun.elapsed() < SAMPLING_MAX)
+            .filter_map(|number| layout.sample(number))
+            .filter_map(|range| Some((range, self.share_of_padding(range)?)))
+            .collect();
+        let has_key = !self.recovered.survey.vault.is_locked();
+        SpaceUsage {
+            history: has_key.then(|| self.bytes_of_past_states(&layout).min(self.space().dead)),
+            padding: padding_in(layout.bytes(), samples.iter()),
+            forms: crate::cold::ALL.map(|form| layout.space(form, &samples)).into(),
+        }
+    }
+
+    /// All log within the history window, and the older log that reclaiming has left for past states.
+    fn bytes_of_past_states(&self, layout: &LogLayout) -> u64 {
+        let oldest = self.past.bases.first().filter(|_| self.past.window.time_us > 0);
+        let window = oldest.map_or(layout.end, |base| base.redo);
+        let older = self.past.retained.iter().map(|r| bytes_in(&layout.kept, r.range.from, r.range.to.min(window)));
+        older.sum::<u64>() + bytes_in(&layout.kept, window, layout.end)
+    }
+
+    /// None if no slot has these blocks: a writer may have freed them, or a restore has not fetched them yet.
+    fn share_of_padding(&self, range: LogRange) -> Option<f64> {
+        let attempt = |place: &LogPlace<'_>| {
+            let bytes = place.read_shared((range.to - range.from) as usize).map_err(SlotFault::Io)?;
+            match dense_len(&bytes) {
+                0 => Err(SlotFault::NoCopy),
+                dense => Ok(1.0 - dense as f64 / bytes.len() as f64),
+            }
+        };
+        let lookup = self.reads.pages.reader.source.lookup();
+        // `find` may guess the layout of a stripe, and these bytes have no checksum that would show a wrong guess.
+        let decoded = self.recovered.survey.cold().is_on().then(|| lookup.in_fragments(range.from, &attempt));
+        decoded.flatten().or_else(|| lookup.find(range.from, &attempt).ok()).map(|(share, _)| share)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn layout(freed: std::ops::Range<u64>, end: u64) -> LogLayout {
+        let freed = FreedRanges::from_ranges(vec![LogRange { from: Lsn(freed.start), to: Lsn(freed.end) }]).unwrap();
+        let kept = freed.outside(&[EpochEntry { epoch: 1, begin: Lsn(0), end: Lsn::MAX }]);
+        LogLayout::new(kept, &freed, Lsn(end))
+    }
+
+    #[test]
+    fn the_last_stripe_and_partly_freed_ones_stay_in_copies() {
+        let layout = layout(9 << 20..17 << 20, 35 << 20);
+        let codable: Vec<_> = layout.codable.iter().map(|entry| entry.begin.0 >> 20..entry.end.0 >> 20).collect();
+        assert_eq!(codable, [0..8, 24..32]);
+    }
+
+    #[test]
+    fn the_first_samples_of_a_huge_log_spread_over_all_that_is_kept() {
+        let layout = layout(16 << 40..48 << 40, 64 << 40);
+        let mut by_eighth = [0u32; 8];
+        (0..32).for_each(|number| by_eighth[(layout.sample(number).unwrap().from.0 >> 43) as usize] += 1);
+        assert_eq!(by_eighth[2..6], [0; 4]);
+        assert!([0, 1, 6, 7].iter().all(|eighth| by_eighth[*eighth].abs_diff(8) <= 1), "{by_eighth:?}");
+    }
+}
