@@ -35,7 +35,7 @@ type Family = (&'static str, &'static str, Vec<Sample>);
 
 /// The metrics whose values only the writer knows. A reader beside a writer gives no samples of them, because zeros
 /// would look like a restart of the counters, and would end alerts.
-const OF_THE_WRITER: [&str; 19] = [
+const OF_THE_WRITER: [&str; 20] = [
     "slot_full",
     "slot_behind_bytes",
     "slot_written_bytes_total",
@@ -53,6 +53,7 @@ const OF_THE_WRITER: [&str; 19] = [
     "live_bytes",
     "dead_bytes",
     "pinned_bytes",
+    "cold_left_bytes",
     "log_max_bytes",
     "memory_bytes",
 ];
@@ -148,6 +149,9 @@ impl Health {
             ("named_forks", "Named forks", with_key(self.history.named_forks as u64)),
             ("fork_held_bytes", "Log in one copy that only forks keep", with_key(self.history.held_by_forks)),
             ("disk_bytes", "Space on all slots", one(self.device_bytes)),
+            ("copy_bytes", "Full copies on all slots", one(self.cold.copy_bytes)),
+            ("fragment_bytes", "Fragments on all slots", one(self.cold.fragment_bytes)),
+            ("cold_left_bytes", "Cold log in one copy that may lack its chosen form", one(self.cold.bytes_left)),
             ("log_bytes", "Log that counts for the limit", one(self.log_bytes)),
             ("log_max_bytes", "The limit", one(self.log_bytes_max)),
             ("memory_bytes", "Memory in use", one(self.memory_bytes)),

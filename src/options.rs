@@ -199,8 +199,8 @@ impl Options {
     }
 
     /// The form of cold log: see [`Volume::set_cold`](crate::Volume::set_cold). The volume remembers it, and an open without
-    /// this option changes nothing. A new volume has six full copies by default. A clone, a restore and a new standby do
-    /// as their origin does. A temporary volume always has full copies.
+    /// this option changes nothing. A new volume has six full copies by default. A clone, a named fork, a restore and a
+    /// new standby do as their origin does. A temporary volume always has full copies.
     pub fn cold(mut self, cold: Cold) -> Options {
         self.cold = Some(cold);
         self

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 /// Command lines with all arguments and flags.
 const ACCEPTED: &str = "
     create a,b,c --page-size 4KiB --pg-size 64MiB --window 2h30m --window-bytes 10GiB --json --threads --allow-volatile
-    create a,b,c --template production
+    create a,b,c --template production --cold 3+3
     settings a protection=off readers= --destroy
     import a,b,c file --name name
     import a file file
@@ -62,8 +62,8 @@ const ACCEPTED: &str = "
     backup stop a
     repair a --upstream url
     backup serve url
-    restore url a --at monday --wait
-    follow a --from url --once --poll 1s --poll-max 1m
+    restore url a --at monday --wait --cold 2+4
+    follow a --from url --once --poll 1s --poll-max 1m --cold off
     switch a url --plain
     promote a --end 4096
     tables a --at monday
@@ -179,7 +179,7 @@ fn keys(at: &str, value: &Value, all: &mut BTreeMap<String, &'static str>) {
 /// Progress of a long step. Whether such a line is printed depends on the machine.
 fn is_progress(line: &Value) -> bool {
     line.as_object().is_some_and(|line| {
-        line.len() == 1 && ["repair", "compact", "restore"].iter().any(|verb| line.contains_key(*verb))
+        line.len() == 1 && ["repair", "compact", "restore", "cold"].iter().any(|verb| line.contains_key(*verb))
     })
 }
 

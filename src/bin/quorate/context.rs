@@ -8,7 +8,7 @@ use crate::input::volume_path::VolumePath;
 use crate::output;
 use crate::output::{copies, progress};
 use quorate::printable::printable;
-use quorate::{CloseError, Options, Reader, RunningWriter, Volume};
+use quorate::{CloseError, Cold, Options, Reader, RunningWriter, Volume};
 use serde_json::Value;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -75,6 +75,11 @@ impl Context {
 
     pub fn branch(&self) -> Option<&str> {
         self.branch.as_deref()
+    }
+
+    /// The options, with the form of cold log if the user has named one.
+    pub fn options_with_cold(&self, cold: Option<Cold>) -> Options {
+        cold.into_iter().fold(self.options.clone(), Options::cold)
     }
 
     /// Makes every reader read what is left of a volume.

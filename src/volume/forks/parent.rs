@@ -127,7 +127,12 @@ impl<'a> Parent<'a> {
             Parent::Here(volume) => (volume.handle.writer.geometry, &volume.handle.writer.options),
             Parent::Elsewhere(reader, options) => (reader.inner.geometry(), options),
         };
+        let cold = match self {
+            Parent::Here(volume) => volume.handle.writer.replicator().cold().wanted,
+            Parent::Elsewhere(reader, _) => reader.inner.view().reads().pages.reader.cold,
+        };
         Ok(Options {
+            cold: Some(cold),
             page_size: geometry.page_size,
             pg_size: geometry.pg_size,
             keys: self.vault().fitting_keys()?,

@@ -3,6 +3,7 @@
 use super::{URL, bucket, no_backup};
 use crate::cli_error::CliError;
 use crate::commands::info::print_labelled;
+use crate::commands::repair::cold::finish_coding;
 use crate::context::{Context, close, note, warn};
 use crate::help::examples;
 use crate::input::restore_point;
@@ -10,7 +11,7 @@ use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
 use quorate::backup::{Archive, BackupError, Drilled, record_drill, record_verify};
-use quorate::{Clock, ConditionKind, Health, Moment, Options, Placement, Point, Reader, View};
+use quorate::{Clock, Cold, ConditionKind, Health, Moment, Options, Placement, Point, Reader, View};
 use serde_json::json;
 use std::time::{Duration, SystemTime};
 
@@ -169,18 +170,24 @@ pub struct RestoreArguments {
     /// The state: a snapshot's name, an LSN, or a time (see `backtrack --help`) [default: the newest]
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
-    /// End when all six copies are complete
+    /// End when all six copies are complete, and settled log has its form
     #[arg(long)]
     wait: bool,
+    /// The form of settled log: 2+4, 3+3, or off for six full copies [default: that of the original]
+    #[arg(long, value_name = "FORM")]
+    cold: Option<Cold>,
 }
 
 pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliError> {
-    let RestoreArguments { ref url, ref target, ref at, wait } = *arguments;
-    let archive = open(ctx, url, &ctx.options.clone().whole_max(COPIES_MAX))?;
+    let RestoreArguments { ref url, ref target, ref at, wait, cold } = *arguments;
+    let archive = open(ctx, url, &ctx.options_with_cold(cold).whole_max(COPIES_MAX))?;
     let point = point(&archive, at.as_deref())?;
     let Moment { lsn, time, .. } = archive.find(point.clone())?;
     let volume = quorate::Volume::in_new_directory(&target.0, || archive.restore(point, target.0.clone()))?;
     let waited = wait.then(|| wait_until_repaired(ctx, &volume, "restore", Duration::MAX)).transpose();
+    if matches!(waited, Ok(Some((_, true)))) {
+        finish_coding(ctx, &volume);
+    }
     let health = volume.health();
     close(volume);
     if waited?.is_some_and(|(_, is_whole)| !is_whole || health.whole() < 6) {

@@ -11,7 +11,7 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::signals;
 use quorate::backup::{Archive, StandbyHealth};
-use quorate::{Condition, ConditionKind, EpochNumber, Lsn, Volume};
+use quorate::{Cold, Condition, ConditionKind, EpochNumber, Lsn, Volume};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -40,11 +40,15 @@ pub struct FollowArguments {
     /// Double that time up to this one while nothing comes [default: it stays]
     #[arg(long, value_name = "TIME", value_parser = parse::time)]
     poll_max: Option<Duration>,
+    /// The form of settled log: 2+4, 3+3, or off for six full copies [default: it stays; at first that of the original]
+    #[arg(long, value_name = "FORM")]
+    cold: Option<Cold>,
 }
 
 pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError> {
-    let FollowArguments { volume, from, once, poll, poll_max } = arguments;
-    let (options, bucket) = (ctx.options.clone().poll(*poll, poll_max.unwrap_or(*poll)), bucket(from)?);
+    let FollowArguments { volume, from, once, poll, poll_max, cold } = arguments;
+    let options = ctx.options_with_cold(*cold).poll(*poll, poll_max.unwrap_or(*poll));
+    let bucket = bucket(from)?;
     let is_standby =
         || settings::health(ctx, volume).is_ok_and(|health| health.upstream.is_some_and(|from| from.follows));
     // New directories have no settings to read.

@@ -2,6 +2,7 @@
 
 use crate::cli_error::{CliError, at_path};
 use crate::commands::protection::Protection;
+use crate::commands::repair::cold::finish_coding;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::parse;
@@ -143,6 +144,7 @@ fn store_all(ctx: &Context, volume: &Volume, inputs: Vec<ImportedFile<'_>>) -> R
         // The pages of a file that this one replaced.
         store::free_or_warn(&store);
     }
+    finish_coding(ctx, volume);
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::Spinner;
 use crate::output::render;
-use quorate::{Cold, ColdHealth, Health};
+use quorate::{Cold, ColdError, ColdHealth, Health, Volume};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -51,8 +51,27 @@ pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
     warn_of_risk(&health);
     let after = health.device_bytes;
     let [was, is] = [before, after].map(render::bytes);
-    let facts = json!({ "before": before, "after": after, "cold": facts(&health.cold) });
+    let facts = json!({ "before": before, "after": after, "cold": progress_facts(&health.cold) });
     ctx.print(facts, format_args!("cold log is kept in {}; disk use on all slots: {is}, before {was}", name(form)))
+}
+
+/// Codes all that a command has written, if the volume keeps fragments. A failure is only a warning, because the data is
+/// safe in full copies.
+pub fn finish_coding(ctx: &Context, volume: &Volume) {
+    let health = volume.health();
+    let form = health.cold.wanted;
+    let coded = match health.slots.iter().find(|slot| slot.away.is_some() && !slot.full) {
+        _ if form == Cold::Off => return,
+        // Waiting would take seconds to tell the same.
+        Some(away) => Err(ColdError::Stuck(format!("slot {} is unavailable", away.slot)).into()),
+        None => wait(ctx, Duration::MAX, |most| Ok((volume.wait_cold(most)?, volume.health()))),
+    };
+    if let Err(e) = coded {
+        warn(format!(
+            "the data is stored, but not all in fragments: {}; `quorate cold VOLUME {form}` goes on",
+            e.message
+        ));
+    }
 }
 
 /// Takes turns until one says that the log has its form.
@@ -75,7 +94,7 @@ fn wait(
                 "stopped waiting with {left}: the volume's writer goes on, or run this again"
             )));
         }
-        progress.show(&facts(&health.cold), &left)?;
+        progress.show(&progress_facts(&health.cold), &left)?;
     }
 }
 
@@ -95,7 +114,14 @@ pub fn facts(cold: &ColdHealth) -> Value {
         "fragment_bytes": cold.fragment_bytes, "reserve_bytes": cold.reserve_bytes })
 }
 
-/// The same as a line of `info`.
+/// The same with the work that is left, which only the writer knows.
+fn progress_facts(cold: &ColdHealth) -> Value {
+    let mut facts = facts(cold);
+    facts["bytes_left"] = cold.bytes_left.into();
+    facts
+}
+
+/// The form and the space as a line of `info`.
 pub fn text(cold: &ColdHealth) -> String {
     let [copies, fragments, reserve] = [cold.copy_bytes, cold.fragment_bytes, cold.reserve_bytes].map(render::bytes);
     let way = if cold.present == cold.wanted { String::new() } else { format!(", on the way from {}", cold.present) };

@@ -3,6 +3,7 @@
 use crate::cli_error::CliError;
 use crate::commands::files::import::{self, STDIO};
 use crate::commands::protection::Protection;
+use crate::commands::repair::cold::finish_coding;
 use crate::commands::tables::text::{TextEntries, TextEntry};
 use crate::commands::tables::{AnyTable, TEXT};
 use crate::context::{Context, note, warn};
@@ -107,6 +108,7 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
         }
         ctx.print(json!({ "loaded": table, "entries": count }), format_args!("loaded {table} {count}"))?;
         give_back(store, GIVING_BACK + begun.elapsed());
+        finish_coding(ctx, store.volume());
         Ok(())
     })
 }
