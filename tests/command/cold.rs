@@ -1,8 +1,51 @@
-//! The command `cold`: on a closed volume without its key, and beside a writer.
+//! The command `cold`, and what the other commands do and tell about cold log.
 
-use crate::command::{ok, run, text};
+use crate::command::{json, ok, ran, run, text};
 use crate::common;
-use quorate::{Cold, Options, Volume};
+use quorate::{Cold, Options, PageId, Placement, Volume};
+use serde_json::Value;
+
+fn info(volume: &str) -> Value {
+    json(&ok(&["info", volume, "--json"]))
+}
+
+fn number(facts: &Value, path: &str) -> u64 {
+    facts.pointer(path).and_then(Value::as_u64).unwrap_or_else(|| panic!("{path}: {facts}"))
+}
+
+/// Text that does not pack.
+fn noise(mib: usize) -> String {
+    let mut random = common::Random::seeded();
+    (0..1 << 16).map(|_| char::from(b'a' + random.below(26) as u8)).collect::<String>().repeat(16 * mib)
+}
+
+/// Checks that the volume has this form, and no whole stripe in copies.
+fn check_coded(volume: &str, form: &str) {
+    let facts = info(volume);
+    assert_eq!(facts["space"]["cold"]["present"], form);
+    assert!(number(&facts, "/space/cold/fragment_bytes") > 15 << 20, "{}", facts["space"]);
+    assert!(number(&facts, "/space/cold/copy_bytes") < 48 << 20, "{}", facts["space"]);
+}
+
+/// Gives the volume each form, and compares its space with what `info` has said under the form before.
+fn check_predictions(volume: &str) {
+    for form in ["2+4", "3+3", "off"] {
+        let space = &info(volume)["usage"]["forms"][form];
+        let predicted = number(space, "/bytes") - number(space, "/reserve_bytes");
+        ok(&["cold", volume, form]);
+        let facts = info(volume);
+        let end = number(&facts, "/vcl");
+        let in_copies = if form == "off" { end } else { end % (8 << 20) };
+        let ahead = number(&facts, "/space/cold/copy_bytes") - 6 * in_copies;
+        let reserve = number(&facts, "/space/cold/reserve_bytes");
+        // The reserve also grows with the space ahead of the log.
+        assert!(reserve < number(space, "/reserve_bytes") + ahead, "{reserve}: {space}");
+        let real = number(&facts, "/space/device_bytes") - ahead - reserve;
+        println!("{form}: {predicted} predicted, {real} taken, {ahead} ahead of the log");
+        assert!(ahead <= 30 << 20 && predicted.abs_diff(real) < real / 10, "{}", facts["space"]);
+        assert_eq!(facts["usage"]["forms"][form]["saved"], 0);
+    }
+}
 
 #[cfg(feature = "encrypt")]
 #[test]
@@ -14,6 +57,11 @@ fn an_encrypted_volume_is_coded_repaired_and_verified_without_its_key() {
     std::fs::write(file, b"seventeen letters".repeat(1 << 20)).unwrap();
     ok(&["create", v, "--key", key]);
     ok(&["import", v, file, "--key", key]);
+    let with_key = json(&ok(&["info", v, "--json", "--key", key]));
+    let without = info(v);
+    assert!(with_key["usage"]["live"].is_u64() && without["usage"]["live"].is_null());
+    let path = "/usage/forms/2+4/bytes";
+    assert!(number(&with_key, path).abs_diff(number(&without, path)) < 4 << 20);
     assert!(ok(&["cold", v, "2+4"]).contains("2+4 fragments"));
     assert!(ok(&["info", v]).contains("2+4; on all slots 48."));
     std::fs::remove_dir_all(crate::cold::slot(&paths[0], 3)).unwrap();
@@ -33,9 +81,126 @@ fn a_running_writer_is_asked() {
     assert_eq!(volume.health().cold.wanted, Cold::ThreePlusThree);
     (0..18).for_each(|_| drop(crate::cold::add_pages(&volume).unwrap()));
     for (form, mib) in [("2+4", 24), ("off", 0)] {
-        ok(&["cold", v, form]);
-        assert_eq!(volume.health().cold.fragment_bytes >> 20, mib);
+        let result = json(ok(&["cold", v, form, "--json"]).lines().last().unwrap());
+        assert_eq!(result["cold"]["bytes_left"], 0);
+        let bytes = volume.health().cold.fragment_bytes;
+        assert_eq!(bytes >> 20, mib);
+        let metrics = ok(&["metrics", v]);
+        for sample in [&format!("fragment_bytes {bytes}\n"), "cold_left_bytes 0\n", "copy_bytes "] {
+            assert!(metrics.contains(&format!("\nquorate_{sample}")), "{sample}: {metrics}");
+        }
     }
     assert!(run(&["cold", v, "4+2"]).err.contains("write 2+4, 3+3 or off"));
     volume.close().unwrap();
+}
+
+#[test]
+fn info_predicts_the_space_of_a_bulk_load() {
+    let dir = common::dir();
+    let v = text(dir.path());
+    let volume = Volume::create(dir.path(), &Options::default()).unwrap();
+    (0..66).for_each(|_| drop(crate::cold::add_pages(&volume).unwrap()));
+    volume.close().unwrap();
+    let usage = &info(v)["usage"];
+    assert!(number(usage, "/padding") < 2 << 20 && number(usage, "/live") >= 33 << 20, "{usage}");
+    assert_eq!(usage["history"], 0);
+    check_predictions(v);
+}
+
+#[test]
+fn info_predicts_the_space_of_lone_commits_and_tells_their_padding_and_history() {
+    let dir = common::dir();
+    let v = text(dir.path());
+    ok(&["create", v, "--window", "1d"]);
+    let volume = Volume::open(dir.path(), &Options::default()).unwrap();
+    while volume.view().lsn().0 < 17 << 20 {
+        common::patch(&volume, PageId::ROOT, 0, &[7; 600]);
+    }
+    let padding = number(&info(v), "/usage/padding");
+    assert!((13 << 20..15 << 20).contains(&padding), "{padding}");
+    volume.close().unwrap();
+    let usage = &info(v)["usage"];
+    assert!(number(usage, "/history") > 16 << 20 && number(usage, "/dead") < 1 << 20, "{usage}");
+    let lines = ok(&["info", v]);
+    assert!(lines.lines().any(|line| line.starts_with("with 3+3      about ") && line.ends_with(" less")), "{lines}");
+    check_predictions(v);
+}
+
+#[test]
+fn import_load_and_restore_code_to_the_end_and_a_standby_takes_its_own_form() {
+    let dir = common::dir();
+    let paths = ["volume", "file", "restored", "standby"].map(|name| dir.path().join(name));
+    let [v, file, restored, standby] = paths.each_ref().map(|path| text(path));
+    std::fs::write(file, format!("{{\"key\":\"a\",\"value\":\"{}\"}}\n", noise(8))).unwrap();
+    ok(&["create", v, "--cold", "2+4"]);
+    for args in [&["import", v, file][..], &["load", v, "table", file]] {
+        ok(args);
+        check_coded(v, "2+4");
+    }
+    let url = format!("file://{}/bucket", dir.path().display());
+    ok(&["backup", "run", v, &url, "--once", "--plain"]);
+    ok(&["restore", &url, restored, "--wait", "--cold", "3+3"]);
+    check_coded(restored, "3+3");
+    ok(&["follow", standby, "--from", &url, "--once", "--cold", "3+3"]);
+    check_coded(standby, "3+3");
+
+    std::fs::rename(paths[2].join("az-1"), dir.path().join("away")).unwrap();
+    for args in [&["import", restored, file][..], &["load", restored, "other", file]] {
+        let ran = run(args);
+        assert!(ran.code == 0 && ran.err.contains("stored, but not all in fragments"), "{}", ran.err);
+    }
+}
+
+#[test]
+fn a_named_fork_takes_the_form_of_its_parent_and_codes_only_its_own_log() {
+    let dir = common::dir();
+    let at = Placement::from(dir.path());
+    let options = Options::default();
+    let volume = Volume::create(at.clone(), &options.clone().cold(Cold::ThreePlusThree)).unwrap();
+    volume.set_cold(Cold::TwoPlusFour).unwrap();
+    let mut pages = crate::cold::add_pages(&volume).unwrap();
+    volume.create_fork("near", None).unwrap();
+    volume.close().unwrap();
+    Volume::open_read_only(at.clone(), &options).unwrap().create_fork("far", None, &options).unwrap();
+    let far = Volume::open_read_only(at.fork("far").unwrap(), &options).unwrap();
+    assert_eq!(far.health().cold.wanted, Cold::TwoPlusFour);
+    let fork = Volume::open(at.fork("near").unwrap(), &crate::cold::options()).unwrap();
+    pages.extend((0..18).flat_map(|_| crate::cold::add_pages(&fork).unwrap()));
+    assert!(fork.wait_cold(common::PATIENCE).unwrap());
+    assert_eq!(fork.health().cold.fragment_bytes >> 20, 24);
+    crate::cold::check(&pages, |page| fork.read(page));
+    fork.close().unwrap();
+    assert_eq!(number(&info(text(dir.path())), "/space/cold/fragment_bytes"), 0);
+}
+
+#[test]
+#[ignore = "needs the earlier releases: .ci/first_release runs it"]
+fn earlier_releases_refuse_a_coded_volume_and_the_second_opens_it_after_off() {
+    for (release, refusal) in [("QUORATE_FIRST_RELEASE", "version 2"), ("QUORATE_SECOND_RELEASE", "features 0x20")] {
+        let program = std::env::var(release).unwrap();
+        let old = |args: &[&str]| ran(std::process::Command::new(&program).args(args).output().unwrap());
+        let dir = common::dir();
+        let paths = ["volume", "file", "out"].map(|name| dir.path().join(name));
+        let [v, file, out] = paths.each_ref().map(|path| text(path));
+        std::fs::create_dir(v).unwrap();
+        std::fs::write(file, noise(9)).unwrap();
+        assert_eq!([old(&["create", v]).code, old(&["import", v, file]).code], [0, 0]);
+        let uses = [&["verify", v][..], &["export", v, "file", out], &["import", v, file, "--name", "more"]];
+        ok(&["cold", v, "2+4"]);
+        assert_eq!(number(&info(v), "/space/cold/fragment_bytes") >> 20, 24);
+        for ran in uses.map(old) {
+            println!("{release}: {}", ran.err);
+            assert!(ran.code != 0 && ran.err.contains(refusal));
+        }
+        ok(&["cold", v, "off"]);
+        if release == "QUORATE_FIRST_RELEASE" {
+            // It knows only format 1, which no later writer leaves behind.
+            assert!(old(uses[1]).err.contains(refusal));
+            ok(uses[1]);
+        } else {
+            uses.map(old).iter().for_each(|ran| assert_eq!(ran.code, 0, "{}", ran.err));
+        }
+        assert!(std::fs::read(out).unwrap() == std::fs::read(file).unwrap());
+        ok(&["verify", v]);
+    }
 }
