@@ -75,6 +75,9 @@ impl Archive {
             let (view, _) = w.view_of(|finder| finder.below(found.base, found.moment.lsn))?;
             w.rewind(view, found.moment.lsn, w.history_deadline())?;
         }
+        if options.cold.is_none() {
+            opened.inherit_cold(self.states.newest.cold(&options).wanted)?;
+        }
         w.finish_clone()?;
         w.record(Action::Restored, &log.calls.name(), None);
         Ok(Volume::from(opened))

@@ -61,14 +61,12 @@ impl View {
         self.copy_to(&to, &self.options_of_clone(options)?)
     }
 
-    /// A clone has the page size of its origin, and its keys and its form of cold log unless it is given others.
+    /// A clone has the page size of its origin, and its keys unless it is given others.
     fn options_of_clone(&self, options: &Options) -> Result<Options, KeyError> {
         let vault = &self.state().reads().pages.reader.vault;
         vault.check_key()?;
         let keys = if options.keys.is_some() { options.keys.clone() } else { vault.fitting_keys()? };
-        let own = self.origin().map(|origin| origin.writer.replicator().cold().wanted);
-        let cold = options.cold.or(own).or(Some(self.state().reads().pages.reader.cold));
-        Ok(Options { page_size: self.page_size() as u32, keys, cold, backup: None, ..options.clone() })
+        Ok(Options { page_size: self.page_size() as u32, keys, backup: None, ..options.clone() })
     }
 
     /// As [`clone_to`](View::clone_to), if the clone can share its blocks with this volume. None if the pages would
@@ -100,6 +98,10 @@ impl View {
     fn copy_to(&self, to: &Placement, options: &Options) -> Result<Volume, HistoryError> {
         let clone = Volume::from(OpenVolume::create_clone(to, options)?);
         let writer = clone.handle.writer.clone();
+        if options.cold.is_none() {
+            let own = self.origin().map(|origin| origin.writer.replicator().cold().wanted);
+            clone.handle.inherit_cold(own.unwrap_or(self.state().reads().pages.reader.cold))?;
+        }
         let mut batch = Batch::default();
         let mut failed = None;
         let each = self.state().each_page(|page| {

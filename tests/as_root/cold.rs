@@ -109,8 +109,35 @@ fn a_clone_shares_the_fragments() {
 fn a_file_system_without_holes_keeps_full_copies() {
     let dir = common::dir();
     let disk = Mount::ramfs(dir.path(), "disk");
-    let volume = Volume::create(&disk.path, &options().allow_volatile(true)).unwrap();
+    let in_memory = options().allow_volatile(true);
+    let refusal = Volume::create(&disk.path, &in_memory.clone().cold(Cold::TwoPlusFour)).unwrap_err();
+    assert!(refusal.to_string().contains("no holes"), "{refusal}");
+    let volume = Volume::create(&disk.path, &in_memory).unwrap();
     assert!(matches!(volume.set_cold(Cold::TwoPlusFour), Err(ColdError::NoHoles(_))));
     assert_eq!(volume.health().cold.wanted, Cold::Off);
     volume.close().unwrap();
+}
+
+#[cfg(feature = "backup")]
+#[test]
+#[ignore = "needs root"]
+fn clones_and_restores_keep_full_copies_where_there_are_no_holes() {
+    use quorate::backup::{Archive, Backup, Bucket};
+    let [dir, origin, objects] = [(); 3].map(|()| common::dir());
+    let disks = ["clone", "restore"].map(|name| Mount::ramfs(dir.path(), name));
+    let bucket = Bucket::directory(objects.path()).unwrap();
+    let shipping = options().cold(Cold::TwoPlusFour).backup(Backup::to(bucket.clone()).plain(true));
+    let volume = Volume::create(origin.path(), &shipping).unwrap();
+    let pages: Vec<PageId> = (0..18).flat_map(|_| add_pages(&volume).unwrap()).collect();
+    assert!(volume.wait_cold(PATIENCE).unwrap());
+    let in_memory = options().allow_volatile(true);
+    let clone = volume.view().clone_to(&disks[0].path, &in_memory).unwrap();
+    volume.close().unwrap();
+    let restored = Archive::open(bucket, &in_memory).unwrap().restore(None, &disks[1].path).unwrap();
+    for copy in [clone, restored] {
+        assert!(copy.wait_repaired(PATIENCE) && copy.wait_cold(PATIENCE).unwrap());
+        assert_eq!(copy.health().cold.present, Cold::Off);
+        check(&pages, |page| copy.read(page));
+        copy.close().unwrap();
+    }
 }

@@ -132,9 +132,7 @@ impl OpenVolume {
             if self.is_temporary() {
                 return Err(ColdError::Temporary);
             }
-            if wanted != Cold::Off {
-                self.check_holes()?;
-            }
+            self.check_holes(wanted)?;
             if setting.with(wanted).goes_back() {
                 self.check_room_for_copies()?;
             }
@@ -142,8 +140,8 @@ impl OpenVolume {
         self.writer.set_cold(wanted)
     }
 
-    fn check_holes(&self) -> Result<(), ColdError> {
-        let Some(workers) = self.workers() else { return Ok(()) };
+    pub(super) fn check_holes(&self, wanted: Cold) -> Result<(), ColdError> {
+        let Some(workers) = self.workers().filter(|_| wanted != Cold::Off) else { return Ok(()) };
         let live = self.writer.replicator().quorum().live();
         let answers = workers.each(live, |_, dir| dir.has_holes());
         let without = Slot::ALL.into_iter().find(|slot| matches!(answers[slot.index()], Some(Ok(false))));

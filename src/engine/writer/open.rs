@@ -4,6 +4,7 @@ pub(crate) mod if_missing;
 mod temporary;
 
 use crate::bugs::seeded_bug;
+use crate::cold::{Cold, ColdError};
 use crate::condition::Condition;
 use crate::condition::status::{ProcessStatus, STATUS};
 use crate::engine::disk::Fleet;
@@ -116,6 +117,13 @@ impl std::fmt::Debug for OpenVolume {
     }
 }
 
+fn refused_cold(e: ColdError) -> OpenError {
+    match e.kind() {
+        ErrorKind::Invalid | ErrorKind::Full => OpenError::Options(e.to_string()),
+        _ => refusal(e.to_string()),
+    }
+}
+
 impl OpenVolume {
     pub fn create(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
         OpenVolume::create_as(at, options, NewVolume::Plain)
@@ -151,7 +159,13 @@ impl OpenVolume {
         let opened = create(&workers, geometry, Durability::Dsync)?;
         // There was no earlier writer. It is told only now, so that the lock also proves that a volume was here.
         Locks::tell_quiet(&locks);
-        OpenVolume::assemble(opened, azs, workers, locks, options, false, None)?.begin_new(keyring, options)
+        let volume = OpenVolume::assemble(opened, azs.clone(), workers, locks, options, false, None)?;
+        if let Err(e) = volume.check_holes(options.cold.unwrap_or_default()) {
+            drop(volume);
+            azs.remove(at).map_err(|(path, source)| OpenError::Io { path, source })?;
+            return Err(refused_cold(e));
+        }
+        volume.begin_new(keyring, options)
     }
 
     /// Gives a new volume its keys, page 0 and its history window.
@@ -249,10 +263,13 @@ impl OpenVolume {
     fn set_cold_of(&self, options: &Options) -> Result<(), OpenError> {
         let wanted =
             options.cold.filter(|cold| !self.is_temporary() && *cold != self.writer.replicator().cold().wanted);
-        wanted.map_or(Ok(()), |cold| self.set_cold(cold)).map_err(|e| match e.kind() {
-            ErrorKind::Invalid | ErrorKind::Full => OpenError::Options(e.to_string()),
-            _ => refusal(e.to_string()),
-        })
+        wanted.map_or(Ok(()), |cold| self.set_cold(cold)).map_err(refused_cold)
+    }
+
+    /// Takes the form of the volume that this one is made from, if the file systems allow it.
+    pub fn inherit_cold(&self, form: Cold) -> Result<(), OpenError> {
+        let wanted = if self.check_holes(form).is_ok() { form } else { Cold::Off };
+        self.set_cold_of(&Options::default().cold(wanted))
     }
 
     pub(super) fn workers(&self) -> Option<&Workers> {
