@@ -225,6 +225,10 @@ impl SlotDir for SimDir {
         self.write(name, offset, &whole, true, false)
     }
 
+    fn write_unflushed(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write(name, offset, bytes, false, false)
+    }
+
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
         for (offset, bytes) in writes {
             self.write(name, *offset, bytes, false, false)?;

@@ -9,17 +9,17 @@ const HUGE_PAGE: usize = 2 << 20;
 
 /// Calls `f` with the first `len` bytes of this thread's buffer, which grows if it is too small.
 pub fn with_buffer<R>(len: usize, f: impl FnOnce(&mut [u8]) -> io::Result<R>) -> io::Result<R> {
-    thread_local!(static BUFFER: std::cell::RefCell<Option<memmap2::MmapMut>> = const { std::cell::RefCell::new(None) });
-    BUFFER.with_borrow_mut(|buffer| {
-        if buffer.as_ref().is_none_or(|b| b.len() < len) {
-            let size = len.next_power_of_two();
-            *buffer = Some(if size < CHUNK { memmap2::MmapMut::map_anon(size)? } else { in_huge_pages(size)? });
-        }
-        match buffer {
-            Some(map) => f(&mut map[..len]),
-            None => Err(io::ErrorKind::OutOfMemory.into()),
-        }
-    })
+    thread_local!(static BUFFER: std::cell::Cell<Option<memmap2::MmapMut>> = const { std::cell::Cell::new(None) });
+    let size = len.next_power_of_two();
+    // It is taken out, so a call within `f` gets another one.
+    let mut map = match BUFFER.take().filter(|map| map.len() >= len) {
+        Some(map) => map,
+        None if size < CHUNK => memmap2::MmapMut::map_anon(size)?,
+        None => in_huge_pages(size)?,
+    };
+    let result = f(&mut map[..len]);
+    BUFFER.set(Some(map));
+    result
 }
 
 /// Maps memory that lies in as few pieces as possible. A device takes a limited number of them in a request: a virtio

@@ -651,6 +651,10 @@ impl SlotDir for FileDir {
         self.files.lock().open.retain(|name, _| !matches!(name, FileName::Cold(_)));
     }
 
+    fn write_unflushed(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_chunks(&*self.open(name, true)?, offset, bytes, ReadWriteFlags::empty())
+    }
+
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
         let fd = self.open(name, true)?;
         // Aligned ranges that follow each other go in one call, because the thread must be scheduled again

@@ -155,6 +155,11 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Writes durably. Creates the file if it is missing, durably too. Offset and length are multiples of the block.
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
+    /// Writes a range. It is durable after the next flush.
+    fn write_unflushed(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(name, offset, bytes)
+    }
+
     /// Writes several ranges. They are durable when the call returns, and may land in any order before.
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
         writes.iter().try_for_each(|(offset, bytes)| self.write_at(name, *offset, bytes))

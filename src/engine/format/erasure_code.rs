@@ -49,12 +49,28 @@ impl ErasureCode {
 }
 
 /// Words that are summed at a time. They fit into the vector registers.
-const WORDS: usize = 16;
+const WORDS: usize = 32;
 const LANE: usize = 8 * WORDS;
 
-/// Writes the sum of each source times its factor, by Horner's rule over the factors' bits. It needs no tables, and the
-/// compiler vectorizes it. Builds without optimization run `while` several times as fast as an iterator.
+/// Writes the sum of each source times its factor.
 pub fn combine(factors: Factors, sources: &[&CellBytes], out: &mut CellBytes) {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("avx2") {
+        #[target_feature(enable = "avx2")]
+        fn with_avx2(factors: Factors, sources: &[&CellBytes], out: &mut CellBytes) {
+            by_horner(factors, sources, out);
+        }
+        // SAFETY: the processor has AVX2.
+        #[allow(unsafe_code)]
+        return unsafe { with_avx2(factors, sources, out) };
+    }
+    by_horner(factors, sources, out);
+}
+
+/// Horner's rule over the factors' bits needs no tables, and the compiler vectorizes it. Builds without optimization run
+/// `while` several times as fast as an iterator.
+#[inline(always)]
+fn by_horner(factors: Factors, sources: &[&CellBytes], out: &mut CellBytes) {
     let bits = u8::BITS - (factors[0] | factors[1] | factors[2]).leading_zeros();
     for (n, out) in out.as_chunks_mut::<LANE>().0.iter_mut().enumerate() {
         let mut sum = [0; WORDS];

@@ -68,6 +68,8 @@ pub struct CodingFacts<'a> {
     pub repair_goes_on: bool,
     /// No earlier process lives, and none of its writes can land (K6).
     pub is_quiet: bool,
+    /// Commits are being made, and there is no hurry.
+    pub gives_way: bool,
 }
 
 impl CodingFacts<'_> {
@@ -374,6 +376,7 @@ mod tests {
             lacks: &|_, _| false,
             repair_goes_on: false,
             is_quiet: true,
+            gives_way: false,
         };
         changes.iter().for_each(|change| change(&mut facts));
         let mut pass = CodingPass::default();

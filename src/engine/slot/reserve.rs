@@ -74,6 +74,15 @@ pub fn allocate_for(need: SpaceNeed, dir: &dyn SlotDir, name: FileName, offset: 
     with_cold_parts(dir, need, || allocate_in_steps(dir, name, offset..offset + len))
 }
 
+/// Allocates the parts for fragments beside so many bytes of log. A disk that is nearly full refuses that. It gives only the
+/// part for swaps, because its other slot needs one, too.
+pub fn refill_after_swap(dir: &dyn SlotDir, log_bytes: u64) -> io::Result<()> {
+    if dir.allocate(FileName::Reserve, COLD_AT, cold_size(log_bytes).max(FOR_SWAPS)).is_ok() {
+        return Ok(());
+    }
+    refill_for_swaps(dir)
+}
+
 /// Allocates as much as the disk allows of the part for swaps.
 pub fn refill_for_swaps(dir: &dyn SlotDir) -> io::Result<()> {
     unless_full(allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + FOR_SWAPS))
@@ -88,7 +97,7 @@ pub fn give_up_cold_parts(dir: &dyn SlotDir) -> io::Result<()> {
 }
 
 /// The size of the reserve beside a log that ends at `tail`: a young volume has little to relocate.
-fn full_size(tail: Lsn) -> u64 {
+pub fn full_size(tail: Lsn) -> u64 {
     FIRST + (tail.0 / 8).min(REST_MAX) / SPACE_LEAST * SPACE_LEAST
 }
 

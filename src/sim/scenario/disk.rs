@@ -190,6 +190,10 @@ impl SlotDir for TestbedDir {
         self.write(name, offset, bytes, true)
     }
 
+    fn write_unflushed(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write(name, offset, bytes, false)
+    }
+
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
         writes.iter().try_for_each(|(offset, bytes)| self.write(name, *offset, bytes, false))?;
         self.flush(name)

@@ -58,6 +58,7 @@ impl<F: Fleet> Mirror<F> {
             lacks: &|slot, stretch| self.gaps[slot.index()].touches(stretch.from, stretch.to),
             repair_goes_on: true,
             is_quiet: true,
+            gives_way: false,
         };
         let pass = &mut self.coding.pass;
         let step = pass.next(&facts);

@@ -1,6 +1,7 @@
 //! Puts a stripe together from the fragments and the groups that slots have given. It reads no file.
 
 use crate::bugs::seeded_bug;
+use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::disk::buffers::in_huge_pages;
 use crate::engine::format::erasure_code::{CELL, ErasureCode};
 use crate::engine::format::group;
@@ -24,11 +25,15 @@ pub struct StripeSpec {
     pub at: Lsn,
     /// The parts of the log in it that are not freed.
     entries: Arc<[EpochEntry]>,
+    /// The bytes of log that are kept up to its end.
+    pub log_bytes: u64,
     pub geometry: Geometry,
     /// The epoch of the process that works on it.
     pub epoch: u64,
     /// The volume's code. Fragments of another one are read, and never written.
     pub code: Option<ErasureCode>,
+    /// The most bytes of one call that reads a copy, or writes or compares a fragment. It divides a frame.
+    pub call_bytes: usize,
 }
 
 /// The groups that verify in some bytes of a stripe, and the stretches without one.
@@ -42,7 +47,15 @@ impl StripeSpec {
     pub fn new(at: Lsn, kept: &[EpochEntry], geometry: Geometry, epoch: u64, code: Option<ErasureCode>) -> StripeSpec {
         let first = kept.partition_point(|entry| entry.end <= at);
         let entries = kept[first..].iter().take_while(|entry| entry.begin < at + STRIPE).copied().collect();
-        StripeSpec { at, entries, geometry, epoch, code }
+        StripeSpec {
+            at,
+            entries,
+            log_bytes: bytes_in(kept, Lsn::NONE, at + STRIPE),
+            geometry,
+            epoch,
+            code,
+            call_bytes: format::FRAME as usize,
+        }
     }
 
     pub fn entries(&self) -> &[EpochEntry] {

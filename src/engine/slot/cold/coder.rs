@@ -9,6 +9,9 @@ use crate::health::Gap;
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::io;
 
+/// A log write may wait for the call before it, so calls are short beside commits. That takes more processor time.
+const CALL_BESIDE_COMMITS: usize = 64 << 10;
+
 /// One step of a pass that is under way.
 pub struct CodingTask {
     /// The stripe, or the first one of a survey.
@@ -50,7 +53,11 @@ impl CodingTask {
                 (from, CodingStage::Survey { job, places: Box::default() })
             }
             PassStep::Swap(at) => {
-                let spec = StripeSpec::new(at, facts.kept, facts.geometry, facts.epoch, facts.setting.present.code());
+                let mut spec =
+                    StripeSpec::new(at, facts.kept, facts.geometry, facts.epoch, facts.setting.present.code());
+                if facts.gives_way {
+                    spec.call_bytes = CALL_BESIDE_COMMITS;
+                }
                 let purpose = match facts.setting.goes_back() {
                     true => SearchPurpose::ToCopies,
                     false => SearchPurpose::ToFragments { is_intact: !facts.freed.touches(at, spec.end()) },

@@ -1,7 +1,7 @@
 //! One slot's part of the work on a stripe. Its worker does it, so a disk that hangs holds up nothing else.
 
 use crate::bugs::seeded_bug;
-use crate::engine::disk::buffers::in_huge_pages;
+use crate::engine::disk::buffers::with_buffer;
 use crate::engine::disk::{self, SlotDir};
 use crate::engine::format::erasure_code::CELL;
 use crate::engine::format::file_name::FileName;
@@ -20,11 +20,7 @@ use crate::lsn::{Lsn, Slot, SlotSet, format};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
-
-/// Cells that are read in one call.
-const CELLS_READ: usize = format::FRAME as usize / CELL;
 
 /// The workers add to it side by side. None holds the lock during a call to its disk.
 pub type SharedAssembly = Arc<Mutex<StripeAssembly>>;
@@ -132,11 +128,22 @@ fn scan<T>(dir: &dyn SlotDir, (name, offset): (FileName, u64), len: usize, mut f
 }
 
 fn read_copy(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, into: &SharedAssembly) -> io::Result<()> {
+    const FRAME: usize = format::FRAME as usize;
+    let mut frame = Vec::new();
     let mut from = spec.at;
     while let Some(part) = part_at(spec.entries(), from, spec.end(), 1) {
         let base = part.from.floor(format::FRAME);
         let add = |bytes: &[u8]| into.lock().add_copy(SlotSet::NONE.with(slot), base, bytes);
-        scan(dir, FileName::segment_of(base, spec.geometry.pg_size), format::FRAME as usize, add)?;
+        let place = |offset: usize| FileName::segment_of(base + offset as u64, spec.geometry.pg_size);
+        if spec.call_bytes == FRAME {
+            scan(dir, place(0), FRAME, add)?;
+        } else {
+            for offset in (0..FRAME).step_by(spec.call_bytes) {
+                frame.resize(offset, 0);
+                scan(dir, place(offset), spec.call_bytes, |bytes| frame.extend_from_slice(bytes));
+            }
+            add(&frame)?;
+        }
         from = part.to;
     }
     Ok(())
@@ -146,8 +153,8 @@ fn wrong_cells(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, coded: &CodedSt
     let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
     let mut wrong = WrongCells::default();
     let cells = 1 + coded.header.columns;
-    for first in (0..cells).step_by(CELLS_READ) {
-        let numbers = first..cells.min(first + CELLS_READ);
+    for first in (0..cells).step_by(spec.call_bytes / CELL) {
+        let numbers = first..cells.min(first + spec.call_bytes / CELL);
         let compare = |read: &[u8]| coded.compare(slot, numbers.clone(), read, &mut wrong);
         scan(dir, (name, offset + (first * CELL) as u64), numbers.len() * CELL, compare);
     }
@@ -176,24 +183,33 @@ fn write_cells(
     blocks.dedup();
     // The slot may have the last good cell of a lost column.
     blocks.retain(|block| cells_of(*block).all(|number| coded.can_make(number)));
-    let mut buffer = in_huge_pages(coded.header.fragment_len())?;
-    for number in blocks.iter().flat_map(|block| cells_of(*block)) {
-        coded.header.encode_cell(slot, number, &coded.dense, &mut buffer.as_chunks_mut().0[number]);
-    }
-    let bytes_of = |run: &[usize]| run[0] * per_block * CELL..(run[0] + run.len()) * per_block * CELL;
-    let runs: Vec<Range<usize>> = blocks.chunk_by(|a, b| a + 1 == *b).map(bytes_of).collect();
-    let writes: Vec<(u64, &[u8])> = runs.into_iter().map(|run| (offset + run.start as u64, &buffer[run])).collect();
-    for (offset, bytes) in &writes {
-        reserve::allocate_for(need, dir, name, *offset, bytes.len() as u64)?;
+    let runs = || blocks.chunk_by(|a, b| a + 1 == *b);
+    let block_len = per_block * CELL;
+    for run in runs() {
+        reserve::allocate_for(need, dir, name, offset + (run[0] * block_len) as u64, (run.len() * block_len) as u64)?;
     }
     let end = (coded.header.fragment_len() as u64).next_multiple_of(spec.geometry.block());
     if places::fragment_end(dir, spec.at, spec.geometry.pg_size)? > end {
         // The rest of a fragment of another code.
         dir.punch(name, offset + end, STRIPE - end)?;
     }
-    seeded_bug!(FragmentInPlace: dir.write_many(FileName::segment_of(spec.at, spec.geometry.pg_size).0, &writes)?);
-    dir.write_many(name, &writes)?;
-    Ok(writes.iter().map(|(_, bytes)| bytes.len() as u64).sum())
+    for piece in runs().flat_map(|run| run.chunks(spec.call_bytes / block_len)) {
+        with_buffer(piece.len() * block_len, |buffer| {
+            for (number, cell) in (piece[0] * per_block..).zip(buffer.as_chunks_mut().0) {
+                match coded.can_make(number) {
+                    true => coded.header.encode_cell(slot, number, &coded.dense, cell),
+                    false => cell.fill(0),
+                }
+            }
+            let at = offset + (piece[0] * block_len) as u64;
+            seeded_bug!(FragmentInPlace: dir.write_unflushed(FileName::segment_of(spec.at, spec.geometry.pg_size).0, at, buffer)?);
+            dir.write_unflushed(name, at, buffer)
+        })?;
+    }
+    if !blocks.is_empty() {
+        dir.flush(name)?;
+    }
+    Ok((blocks.len() * block_len) as u64)
 }
 
 /// K10: the slot keeps a form that is whole. Otherwise it gets its fragment if that can be made, and else the groups.
@@ -261,7 +277,7 @@ fn punch_copy(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<StripeAnswer> 
     let (name, offset) = FileName::segment_of(spec.at, spec.geometry.pg_size);
     check_no_successor(dir, spec)?;
     unless_missing(punch(dir, name, offset, offset + STRIPE, PUNCH))?;
-    reserve::refill_for_swaps(dir)?;
+    reserve::refill_after_swap(dir, spec.log_bytes)?;
     Ok(StripeAnswer::Done)
 }
 

@@ -167,6 +167,7 @@ impl Replicator {
             lacks: &|slot, stretch| replicas.lacks(slot, stretch),
             repair_goes_on: repair.can_fill_gaps(now) && replicas.quorum.live().minus(replicas.full()) == SlotSet::ALL,
             is_quiet,
+            gives_way: !is_urgent && !repair.pause_after(LOOK, now).is_zero(),
         };
         if let Some(running) = &mut coding.running {
             if now >= running.until {
