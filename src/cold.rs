@@ -95,7 +95,9 @@ pub struct ColdHealth {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct SpaceUsage {
-    /// The part of the reader's [`Space::dead`](crate::Space::dead) that past states keep. None without the volume's key.
+    /// The log that the newest state needs, in one copy. None without the volume's key.
+    pub live: Option<u64>,
+    /// The other log that past states keep. None without the volume's key.
     pub history: Option<u64>,
     /// The zeros that fill up blocks, in one copy of the log. They lie in live and in dead log.
     pub padding: u64,
@@ -111,7 +113,7 @@ pub struct FormSpace {
     pub form: Cold,
     /// Copies, fragments and the reserve. The space ahead of the log comes on top.
     pub bytes: u64,
-    /// The reserve's part. After a change of the form the reserve grows to this size with later commits.
+    /// The reserve's part.
     pub reserve_bytes: u64,
 }
 

@@ -3,17 +3,16 @@
 use crate::cold::{Cold, FormSpace, SpaceUsage};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange, bytes_in};
 use crate::engine::format::erasure_code::CELL;
+use crate::engine::format::record::RecordKind;
 use crate::engine::format::stripe::{STRIPE, dense_len};
 use crate::engine::page::log_source::LogPlace;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::slot::reserve;
 use crate::error::SlotFault;
-use crate::lsn::{Lsn, SLOTS};
+use crate::lsn::{Lsn, PageId, SLOTS};
 use std::time::{Duration, Instant};
 
-/// The least and the most reserve of a slot without fragments.
-const RESERVE: std::ops::Range<u64> = 256 << 10..2304 << 10;
 const SAMPLES_MAX: u64 = 256;
 const SAMPLE_BYTES: u64 = 32 << 10;
 /// Slow disks give fewer samples.
@@ -42,10 +41,9 @@ impl LogLayout {
         bytes_in(&self.kept, Lsn::NONE, self.end)
     }
 
-    /// The blocks of a sample. Steps of the golden ratio spread any number of samples evenly, and follow no period of the log.
+    /// The blocks of a sample.
     fn sample(&self, number: u64) -> Option<LogRange> {
-        let fraction = (number + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        let mut offset = ((u128::from(fraction) * u128::from(self.bytes())) >> 64) as u64;
+        let mut offset = spread(number, self.bytes());
         for entry in &self.kept {
             let end = entry.end.min(self.end);
             let len = end.0.saturating_sub(entry.begin.0);
@@ -63,7 +61,7 @@ impl LogLayout {
     fn space(&self, form: Cold, samples: &[(LogRange, f64)]) -> FormSpace {
         let is_coded = form != Cold::Off;
         let for_fragments = if is_coded { reserve::cold_size(self.bytes()) } else { 0 };
-        let reserve_bytes = SLOTS as u64 * ((RESERVE.start + self.end.0 / 8).min(RESERVE.end) + for_fragments);
+        let reserve_bytes = SLOTS as u64 * (reserve::full_size(self.end) + for_fragments);
         let codable = if is_coded { bytes_in(&self.codable, Lsn::NONE, self.end) } else { 0 };
         let theirs = samples.iter().filter(|(range, _)| bytes_in(&self.codable, range.from, range.to) > 0);
         // A stripe with less padding is flat.
@@ -72,6 +70,12 @@ impl LogLayout {
         let copies = SLOTS as u64 * (self.bytes() - codable);
         FormSpace { form, bytes: copies + fragments + reserve_bytes, reserve_bytes }
     }
+}
+
+/// The place of a sample below `end`. Steps of the golden ratio spread any number of them evenly, and follow no period.
+fn spread(number: u64, end: u64) -> u64 {
+    let fraction = (number + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    ((u128::from(fraction) * u128::from(end)) >> 64) as u64
 }
 
 fn padding_in<'a>(bytes: u64, samples: impl Iterator<Item = &'a (LogRange, f64)>) -> u64 {
@@ -89,12 +93,44 @@ impl ReadOnlyVolume {
             .filter_map(|number| layout.sample(number))
             .filter_map(|range| Some((range, self.share_of_padding(range)?)))
             .collect();
-        let has_key = !self.recovered.survey.vault.is_locked();
+        let live = (!self.recovered.survey.vault.is_locked()).then(|| self.live_bytes(&layout));
         SpaceUsage {
-            history: has_key.then(|| self.bytes_of_past_states(&layout).min(self.space().dead)),
+            live,
+            history: live.map(|live| self.bytes_of_past_states(&layout).min(layout.bytes().saturating_sub(live))),
             padding: padding_in(layout.bytes(), samples.iter()),
             forms: crate::cold::ALL.map(|form| layout.space(form, &samples)).into(),
         }
+    }
+
+    /// The records of the checkpoint's pages, by a sample of them, and all log since.
+    fn live_bytes(&self, layout: &LogLayout) -> u64 {
+        let manifest = &self.recovered.newest().manifest;
+        let view = self.view();
+        let begun = Instant::now();
+        // A restore would wait for its bucket.
+        let count = if self.reads.pages.reader.is_restoring() { 0 } else { manifest.next_page.min(SAMPLES_MAX) };
+        let lengths: Vec<u64> = (0..count)
+            .take_while(|_| self.reads.is_here() && begun.elapsed() < SAMPLING_MAX)
+            .map(|number| PageId(spread(number, manifest.next_page)))
+            .filter_map(|page| self.chain_len(page, view.head(page)?.lsn))
+            .collect();
+        let mean = lengths.iter().sum::<u64>().checked_div(lengths.len() as u64);
+        let sampled = mean.map(|mean| mean * manifest.pages + bytes_in(&layout.kept, manifest.redo, layout.end));
+        sampled.unwrap_or(u64::MAX).min(self.space().live)
+    }
+
+    /// The bytes of a page's records from `at` down to its image. None if a writer has freed one.
+    fn chain_len(&self, page: PageId, mut at: Lsn) -> Option<u64> {
+        let mut len = 0;
+        for _ in 0..u8::MAX {
+            let record = self.reads.pages.record(page, at, CELL).ok()?;
+            len += record.len;
+            if record.fields.kind != RecordKind::Delta {
+                break;
+            }
+            at = record.fields.prev;
+        }
+        Some(len)
     }
 
     /// All log within the history window, and the older log that reclaiming has left for past states.

@@ -86,7 +86,6 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
         }
         None => (),
     }
-    space_chart::print(ctx, health)?;
     space_chart::print_usage(ctx, health, &reader.usage())?;
     if let Some(text) = history::info_line(&health.history) {
         line("history", text)?;

@@ -94,10 +94,21 @@ fn choices(chosen: Cold, usage: &SpaceUsage) -> impl Iterator<Item = (FormSpace,
     usage.forms.iter().map(move |space| (*space, now as i64 - space.bytes as i64))
 }
 
-/// Prints where the bytes are, and what each form of cold log would take.
+/// The health with the sampled figures in place of a reader's bounds.
+fn sampled(health: &Health, usage: &SpaceUsage) -> Health {
+    let mut health = health.clone();
+    let space = &mut health.space;
+    space.live = usage.live.unwrap_or(space.live);
+    space.pinned = usage.history.unwrap_or(0);
+    space.dead = space.allocated.saturating_sub(space.live + space.pinned);
+    health
+}
+
+/// Prints the chart, where the bytes are, and what each form of cold log would take.
 pub fn print_usage(ctx: &Context, health: &Health, usage: &SpaceUsage) -> Result<(), CliError> {
+    print(ctx, &sampled(health, usage))?;
     let history = match usage.history {
-        Some(bytes) => format!("about {} of the dead log is history", render::bytes(bytes)),
+        Some(bytes) => format!("about {} is history, which is the pinned log", render::bytes(bytes)),
         None => "without the key all log counts as live".into(),
     };
     print_labelled(ctx, "in a copy", format_args!("about {} is padding; {history}", render::bytes(usage.padding)))?;
@@ -132,8 +143,8 @@ pub fn usage_facts(health: &Health, usage: &SpaceUsage) -> Value {
             )
         })
         .collect();
-    json!({ "live": usage.history.map(|_| health.space.live), "history": usage.history,
-        "dead": usage.history.map(|history| health.space.dead.saturating_sub(history)),
+    json!({ "live": usage.live, "history": usage.history,
+        "dead": usage.live.map(|_| sampled(health, usage).space.dead),
         "padding": usage.padding, "forms": forms })
 }
 
