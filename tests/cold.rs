@@ -275,6 +275,28 @@ fn coded_log_is_rewound_to_cloned_and_freed() {
 }
 
 #[test]
+fn a_member_reads_across_swaps_and_goes_on_coding_as_the_heir() {
+    let dir = common::dir();
+    let at = dir.path();
+    let volume = Volume::create(at, &options().stall_max(2 * PATIENCE)).unwrap();
+    let pages = fill(&volume);
+    let heir = Volume::join(at, &options().heir(0).silent_after(PATIENCE)).unwrap();
+    let view = heir.view_fresh(PATIENCE).unwrap();
+    check(&pages, |page| view.read(page));
+    change(&volume, Cold::ThreePlusThree);
+    check(&pages, |page| view.read(page));
+    volume.set_cold(Cold::TwoPlusFour).unwrap();
+    volume.hand_over(PATIENCE).unwrap();
+    drop(volume);
+    let next = heir.wait_writer(PATIENCE).unwrap();
+    assert!(next.wait_cold(PATIENCE).unwrap() && next.wait_repaired(PATIENCE));
+    check(&pages, |page| view.read(page));
+    drop((view, next));
+    heir.leave().unwrap();
+    check_whole(at, &options(), &pages, Cold::TwoPlusFour, 3);
+}
+
+#[test]
 fn child_that_changes_the_form() {
     let Ok(at) = std::env::var("QUORATE_COLD_AT") else { return };
     let volume = Volume::open(Path::new(&at), &options()).unwrap();

@@ -49,7 +49,7 @@ fn check_predictions(volume: &str) {
 
 #[cfg(feature = "encrypt")]
 #[test]
-fn an_encrypted_volume_is_coded_repaired_and_verified_without_its_key() {
+fn an_encrypted_volume_is_coded_repaired_moved_and_verified_without_its_key() {
     let dir = common::dir();
     let paths = ["volume", "key", "file", "out"].map(|name| dir.path().join(name));
     let [v, key, file, out] = paths.each_ref().map(|path| text(path));
@@ -66,6 +66,12 @@ fn an_encrypted_volume_is_coded_repaired_and_verified_without_its_key() {
     assert!(ok(&["info", v]).contains("2+4; on all slots 48."));
     std::fs::remove_dir_all(crate::cold::slot(&paths[0], 3)).unwrap();
     ok(&["repair", v, "--wait"]);
+    let [a, b, c, spare] = ["a", "b", "c", "spare"].map(|name| dir.path().join(name));
+    [&a, &b, &c].into_iter().for_each(|az| std::fs::create_dir(az).unwrap());
+    ok(&["move", v, &[text(&a), text(&b), text(&c)].join(",")]);
+    ok(&["replace", v, "4", text(&spare), "--wait"]);
+    assert!(spare.join("cold-00000000").exists() && a.join("slot-0/cold-00000000").exists());
+    ok(&["scrub", v]);
     ok(&["verify", v]);
     ok(&["log", v]);
     ok(&["export", v, "file", out, "--key", key]);

@@ -1,7 +1,7 @@
 //! The checks of a volume after a power cut.
 
 use super::contents::{Contents, whole_commits};
-use super::plan::Plan;
+use super::plan::{Plan, STRIPE};
 use super::recording::Promised;
 use super::workload::azs;
 use super::{Outcome, random};
@@ -34,6 +34,16 @@ pub fn with_all_slots(at: &Path, plan: &Plan, promised: Promised) -> Outcome {
         return Err(format!("verify finds a loss: {found:?}").into());
     }
     Ok(())
+}
+
+/// Before any repair each slot has a whole form of the first stripe.
+pub fn with_first_stripe_whole(at: &Path, plan: &Plan, promised: Promised) -> Outcome {
+    let found = Volume::open_read_only(azs(at, plan), &plan.options())?.verify();
+    if !found.unreadable.is_empty() || found.differences.iter().any(|one| one.lsn.0 < STRIPE) {
+        return Err(format!("verify finds damage: {found:?}").into());
+    }
+    without_three_slots(at, plan, promised)?;
+    with_all_slots(at, plan, promised)
 }
 
 /// A commit with only three copies shows in one choice of three slots. So the long form tries all 20. The short one tries

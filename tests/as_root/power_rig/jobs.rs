@@ -1,7 +1,7 @@
 //! Runs workloads and checks on mounted images, each in a child process.
 
 use super::disks::Disks;
-use super::plan::{BRIEF, Plan};
+use super::plan::{BRIEF, Plan, SWAPS};
 use super::recording::{Cut, Promised, Recording};
 use super::stand_in::{self, StandIn};
 use super::{Outcome, checks, workload};
@@ -15,8 +15,10 @@ const MOST: Duration = Duration::from_secs(300);
 pub type Job = fn(&Path, &Plan, Promised) -> Outcome;
 
 /// A child gets its job by the name.
-const JOBS: [(&str, Job); 8] = [
+const JOBS: [(&str, Job); 10] = [
     ("whole run", |at, plan, _| workload::run(at, plan, plan.steps)),
+    ("swaps", |at, plan, _| workload::run(at, plan, SWAPS)),
+    ("first stripe", checks::with_first_stripe_whole),
     ("brief run", |at, plan, _| workload::run(at, plan, BRIEF)),
     ("all slots", checks::with_all_slots),
     ("three slots", checks::without_three_slots),

@@ -70,6 +70,21 @@ fn only_the_faulty_stand_ins_lose() {
     }
 }
 
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn no_cut_in_a_swap_leaves_a_slot_without_its_stripe() {
+    for kind in ["ext4", "xfs"] {
+        let recording = jobs::record("swaps", kind, &blank(kind, 3), 0).unwrap();
+        let first = recording.acknowledgements().pop().unwrap();
+        let cuts = common::cases(2, 30);
+        for turn in 1..=cuts {
+            let moment = first + (recording.events.len() - first) * turn as usize / (cuts as usize + 1);
+            let cut = recording.cut(moment, series::odds(turn), turn);
+            assert_eq!(jobs::check("first stripe", kind, &cut, 0), Ok(()), "{kind}, cut {turn}");
+        }
+    }
+}
+
 /// The third disk has every commit, so only the check without three slots can notice.
 #[test]
 #[ignore = "needs root: mounts file systems"]

@@ -1,10 +1,11 @@
 //! The workload and the options that a seed stands for. Pure.
 
 use super::random;
-use quorate::Options;
+use quorate::{Cold, Options};
 
 pub const CLIENTS_MAX: usize = 4;
 pub const SEGMENT: u64 = 64 << 20;
+pub const STRIPE: u64 = 8 << 20;
 
 /// All clients take each step together.
 #[derive(Clone, Copy, Debug)]
@@ -20,13 +21,18 @@ pub enum Step {
     Pause(u64),
     Compact,
     Reopen,
+    /// Large commits beyond the first stripe.
+    FillStripe,
+    Recode(Cold),
 }
-use Step::{Compact, FillSegment, Lone, Mixed, Pause, Reopen, Small};
+use Step::{Compact, FillSegment, FillStripe, Lone, Mixed, Pause, Recode, Reopen, Small};
 
 /// Each run begins so. The second burst outlasts the space that was zeroed beside the first, and goes on in that of the pause.
 pub const FIRST: &[Step] = &[Lone(200), Pause(400), Lone(270)];
 /// After a cut, and in the short form of the tests.
 pub const BRIEF: &[Step] = &[Small(30), Pause(250), Mixed(16), Reopen, Small(20)];
+/// After the last commit the first stripe is coded, goes back, and is coded again.
+pub const SWAPS: &[Step] = &[FillStripe, Reopen, Recode(Cold::ThreePlusThree), Recode(Cold::TwoPlusFour)];
 /// The long burst outlasts the space that the pause before it has zeroed. The one after it fits.
 const LONE: &[Step] =
     &[Small(50), Pause(1200), Small(1500), Pause(1000), Small(800), Reopen, Small(50), Pause(50), Small(50)];

@@ -2,7 +2,7 @@
 
 use super::Outcome;
 use super::contents::{Contents, whole_commits};
-use super::plan::{FIRST, Plan, SEGMENT, Step};
+use super::plan::{FIRST, Plan, SEGMENT, STRIPE, Step};
 use super::server::Witness;
 use crate::common::PATIENCE;
 use quorate::Volume;
@@ -47,6 +47,11 @@ impl Client<'_> {
             Step::Lone(_) => (),
             Step::Mixed(count) => drop(self.commit(contents, count, |n| n.is_multiple_of(8))?),
             Step::FillSegment => while self.commit(contents, 1, |_| true)? % SEGMENT < SEGMENT - (768 << 10) {},
+            Step::FillStripe => while self.commit(contents, 1, |_| true)? < STRIPE {},
+            Step::Recode(form) => {
+                contents.volume().set_cold(form)?;
+                contents.volume().wait_cold(PATIENCE)?.then_some(()).ok_or("coding has not ended")?;
+            }
             Step::Pause(millis) => std::thread::sleep(Duration::from_millis(millis)),
             Step::Compact if contents.volume().compact(PATIENCE) => (),
             Step::Compact => return Err("compact has not ended".into()),
