@@ -297,6 +297,20 @@ fn a_member_reads_across_swaps_and_goes_on_coding_as_the_heir() {
 }
 
 #[test]
+fn files_that_were_copied_without_holes_get_them_again() {
+    let dir = common::dir();
+    let at = dir.path();
+    let pages = coded(at, Cold::ThreePlusThree, &options());
+    for file in (0..6).flat_map(|n| [fragments(at, n), slot(at, n).join("seg-00000000")]) {
+        fs::write(&file, fs::read(&file).unwrap()).unwrap();
+    }
+    let volume = Volume::open(at, &options()).unwrap();
+    assert!(volume.wait_repaired(PATIENCE) && volume.wait_cold(PATIENCE).unwrap());
+    volume.close().unwrap();
+    check_whole(at, &options(), &pages, Cold::ThreePlusThree, 3);
+}
+
+#[test]
 fn child_that_changes_the_form() {
     let Ok(at) = std::env::var("QUORATE_COLD_AT") else { return };
     let volume = Volume::open(Path::new(&at), &options()).unwrap();

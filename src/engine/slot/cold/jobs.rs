@@ -188,11 +188,7 @@ fn write_cells(
     for run in runs() {
         reserve::allocate_for(need, dir, name, offset + (run[0] * block_len) as u64, (run.len() * block_len) as u64)?;
     }
-    let end = (coded.header.fragment_len() as u64).next_multiple_of(spec.geometry.block());
-    if places::fragment_end(dir, spec.at, spec.geometry.pg_size)? > end {
-        // The rest of a fragment of another code.
-        dir.punch(name, offset + end, STRIPE - end)?;
-    }
+    punch_behind(dir, spec, coded)?;
     for piece in runs().flat_map(|run| run.chunks(spec.call_bytes / block_len)) {
         with_buffer(piece.len() * block_len, |buffer| {
             for (number, cell) in (piece[0] * per_block..).zip(buffer.as_chunks_mut().0) {
@@ -210,6 +206,14 @@ fn write_cells(
         dir.flush(name)?;
     }
     Ok((blocks.len() * block_len) as u64)
+}
+
+/// Frees what lies behind the fragment: the rest of one of another code, or zeros in a file that was copied without holes.
+fn punch_behind(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStripe) -> io::Result<()> {
+    let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
+    let end = (coded.header.fragment_len() as u64).next_multiple_of(spec.geometry.block());
+    let has_more = places::fragment_end(dir, spec.at, spec.geometry.pg_size)? > end;
+    if has_more { dir.punch(name, offset + end, STRIPE - end) } else { Ok(()) }
 }
 
 /// K10: the slot keeps a form that is whole. Otherwise it gets its fragment if that can be made, and else the groups.
@@ -259,6 +263,7 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
     }
     if wrong.bad.is_empty() {
         seeded_bug!(SwapUnflushed: return punch_copy(dir, spec));
+        punch_behind(dir, spec, coded)?;
         // A killed process may have left it in the device's cache.
         dir.flush(name)?;
     } else if let Err(e) = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Swap) {
