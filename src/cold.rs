@@ -132,7 +132,8 @@ pub enum ColdError {
     NoHoles(PathBuf),
     /// Six copies do not fit. Nothing was changed.
     #[error(
-        "full copies need {} MiB more on the disk of slot {slot}, which has {} MiB free: remove data, or get larger disks",
+        "fragments must first go back to full copies, which need {} MiB more on the disk of slot {slot}; it has {} MiB \
+         free: remove data, or get larger disks",
         needed >> 20,
         free >> 20
     )]

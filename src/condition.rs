@@ -136,7 +136,7 @@ table! {
     MergeStuck, "merge_stuck", Warning, "entries of the write buffer cannot be merged into their tables",
         "make room, or bring a missing disk back; after a loss go back to an earlier state, or restore the backup";
     ColdStuck, "cold_stuck", Warning, "cold log cannot change its form, and new log takes the space of six copies",
-        "remove the cause, and the volume goes on by itself; watch the free space until then";
+        "remove the cause and watch the free space; a writer then goes on by itself, and so does `quorate cold`";
     MountStuck, "mount_stuck", Critical, "the mount cannot commit writes that it has answered",
         "remove the cause, and the mount tries again; if the writer has ended, stop the programs and mount again";
     ServerDown, "server_down", Critical, "`quorate serve` cannot keep its database server running",

@@ -1,5 +1,6 @@
 //! Derives conditions from facts. It is pure: writers and readers gather the facts, and get the same answers.
 
+use crate::cold::ColdHealth;
 use crate::condition::{Condition, ConditionKind};
 use crate::error::SlotFault;
 use crate::health::{Health, Limit, RepairHealth};
@@ -27,6 +28,7 @@ pub(crate) struct Facts {
     /// A slot that can be used has a gap.
     pub has_gaps: bool,
     pub repair: RepairHealth,
+    pub cold: ColdHealth,
     /// A process has the volume open for writing, or follows its bucket.
     pub is_held: bool,
     /// The last writer has not closed the volume.
@@ -67,6 +69,7 @@ impl Facts {
             full: health.slots.iter().filter(|slot| slot.full).map(|slot| slot.slot).collect(),
             has_gaps: health.slots.iter().any(|slot| slot.fault.is_none() && !slot.gaps.is_empty()),
             repair: health.repair,
+            cold: health.cold.clone(),
             is_held: health.holder.is_some(),
             is_cut_short: health.history.cut_short,
             backup: health.backup.clone(),
@@ -173,6 +176,11 @@ impl Facts {
         let is_standby = self.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         if self.is_unclosed && !self.is_held && !is_standby && !self.is_fenced {
             holds(ConditionKind::WriterDied, Duration::ZERO, "the last writer ended without closing the volume".into());
+        }
+        let ColdHealth { present, wanted, .. } = self.cold;
+        if present != wanted && !self.is_held && !is_standby && !self.is_fenced {
+            let cause = format!("cold log is on the way from {present} to {wanted}, and no process is doing it");
+            holds(ConditionKind::ColdStuck, Duration::ZERO, cause);
         }
         let (bytes, most) = self.log_bytes;
         if bytes * 100 > most * NEAR_LIMIT_PERCENT {

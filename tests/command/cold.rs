@@ -79,6 +79,37 @@ fn an_encrypted_volume_is_coded_repaired_moved_and_verified_without_its_key() {
 }
 
 #[test]
+fn the_check_tells_of_an_unfinished_change_and_of_lost_pages() {
+    use std::os::unix::fs::FileExt;
+    let dir = common::dir();
+    let paths = ["volume", "file", "away", "clone"].map(|name| dir.path().join(name));
+    let [v, file, away, clone] = paths.each_ref().map(|path| text(path));
+    std::fs::write(file, noise(17)).unwrap();
+    ok(&["create", v, "--cold", "3+3"]);
+    ok(&["import", v, file]);
+    ok(&["clone", v, clone]);
+    check_coded(clone, "3+3");
+
+    std::fs::rename(paths[0].join("az-2"), away).unwrap();
+    let stopped = run(&["cold", v, "2+4", "--timeout", "1"]);
+    assert!(stopped.code != 0 && stopped.err.contains("`quorate cold VOLUME 3+3` takes it back"), "{}", stopped.err);
+    std::fs::rename(away, paths[0].join("az-2")).unwrap();
+    let check = || run(&["info", v, "--check"]).out;
+    assert!(check().contains("on the way from 3+3 to 2+4"), "{}", check());
+    ok(&["cold", v, "2+4"]);
+    ok(&["repair", v, "--wait"]);
+    ok(&["info", v, "--check"]);
+
+    for slot in 0..5 {
+        let fragments = crate::cold::slot(&paths[0], slot).join("cold-00000000");
+        std::fs::File::options().write(true).open(fragments).unwrap().write_all_at(b"ROT", 2100 << 12).unwrap();
+    }
+    assert_ne!(run(&["verify", v]).code, 0);
+    let said = check();
+    assert!(said.contains("CRITICAL") && said.contains("cannot be read") && !said.contains("slot 5"), "{said}");
+}
+
+#[test]
 fn a_running_writer_is_asked() {
     let dir = common::dir();
     let v = text(dir.path());

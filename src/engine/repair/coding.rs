@@ -32,9 +32,9 @@ pub struct StripePlace {
 /// Why a stripe cannot change its form now.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CodingTrouble {
-    #[error("slot {0} is unavailable, and all six are needed; bring it back, or replace it")]
+    #[error("slot {0} is unavailable, and all six are needed; `quorate info --check` tells what to do")]
     Away(Slot),
-    #[error("slot {0} lacks a part of the log; make room on its disk if that is full, and run `quorate repair`")]
+    #[error("slot {0} lacks a part of the log; `quorate repair` fills it, or tells why it cannot")]
     Incomplete(Slot),
     #[error("the disk of slot {0} is full; free 20 MiB there")]
     Full(Slot),

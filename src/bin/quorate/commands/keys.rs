@@ -4,6 +4,7 @@ mod lock_out;
 
 use crate::cli_error::{CliError, at_path};
 use crate::commands::protection::Protection;
+use crate::commands::repair::cold::finish_coding;
 use crate::context::{Context, note};
 use crate::help::examples;
 use crate::input::shared::{SOURCE, VOLUME};
@@ -189,7 +190,9 @@ pub fn reseal(mut ctx: Context, arguments: &ResealArguments) -> Result<(), CliEr
     sealing(reader.health())?;
     let given = ctx.options.clone();
     match reader.running_writer() {
-        None => ctx.with_writer(path, |volume| wait(&ctx, || Ok((volume.reseal(TURN)?, volume.health()))))?,
+        None => ctx.with_writer(path, |volume| {
+            wait(&ctx, || Ok((volume.reseal(TURN)?, volume.health()))).map(|()| finish_coding(&ctx, volume))
+        })?,
         Some(writer) => {
             // The progress can be read without asking for the key each time.
             ctx.options = ctx.options.keys(None).caretaker(true);

@@ -252,7 +252,7 @@ fn finish(
                 format!("it is still in {}; if that has moved, name its new place with --upstream", upstream.url)
             }),
             None if unavailable.is_empty() && r.differences == 0 => {
-                "all slots are in reach, so restore the backup".into()
+                "all slots are in reach, so restore the backup; if `quorate verify` reads all pages, `quorate clone` will do".into()
             }
             None => "make an unavailable disk available again".into(),
         };

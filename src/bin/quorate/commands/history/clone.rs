@@ -5,6 +5,7 @@
 //! by a member, because a running writer keeps the log for its members.
 
 use crate::cli_error::CliError;
+use crate::commands::repair::cold::finish_coding;
 use crate::context::{Context, close, note};
 use crate::help::examples;
 use crate::input::past_state;
@@ -96,5 +97,5 @@ fn copy(ctx: &Context, view: &View, page_size: u32, target: &VolumePath) -> Resu
         let [bytes, rate] = [bytes, DISK_RATE].map(render::bytes);
         note(format!("blocks cannot be shared here: the six copies take up to {bytes}, and {time} at {rate}/s"));
     }
-    view.clone_to(target.0.clone(), &ctx.options).map(close)
+    view.clone_to(target.0.clone(), &ctx.options).inspect(|clone| finish_coding(ctx, clone)).map(close)
 }

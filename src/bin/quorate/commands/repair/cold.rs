@@ -1,7 +1,7 @@
 //! The command `cold`: chooses between full copies and fragments for the settled log, and waits until it has that form.
 
 use crate::cli_error::{CliError, SecondTry};
-use crate::context::{Context, warn};
+use crate::context::{Context, note, warn};
 use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{DAY, VOLUME};
@@ -35,7 +35,12 @@ pub struct ColdArguments {
 pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
     let ColdArguments { volume: ref path, form, timeout } = *arguments;
     let begun = Instant::now();
-    let before = ctx.open_reader(path)?.health().device_bytes;
+    let found = ctx.open_reader(path)?.health();
+    if found.upstream.is_some_and(|upstream| upstream.follows) {
+        return Err(CliError::new(format!("this is a standby: run `quorate follow` with `--cold {form}`")));
+    }
+    let before = found.device_bytes;
+    let earlier = found.cold.wanted;
     let health = ctx.across_writers(path, SecondTry::MayRepeat, || {
         let left = timeout.saturating_sub(begun.elapsed());
         let Some(writer) = ctx.running_writer(path)? else {
@@ -47,6 +52,11 @@ pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
         writer.set_cold(form)?;
         let mut health = ctx.open_reader(path)?.health();
         wait(ctx, left, |most| Ok((writer.wait_cold(most, &mut health)?, health.clone())))
+    });
+    let health = health.inspect_err(|_| {
+        if earlier != form && ctx.open_reader(path).is_ok_and(|reader| reader.health().cold.wanted == form) {
+            note(format!("the volume has stored the choice {form}; `quorate cold VOLUME {earlier}` takes it back"));
+        }
     })?;
     warn_of_risk(&health);
     let after = health.device_bytes;
@@ -84,14 +94,15 @@ fn wait(
     let mut progress = Spinner::new(ctx, "cold");
     loop {
         let (is_done, health) = turn(REPORT_INTERVAL.min(most.saturating_sub(begun.elapsed())))?;
-        let left = format!("{} of log left", render::bytes(health.cold.bytes_left));
+        let stage = if health.cold.present == health.cold.wanted { "" } else { " to go back to full copies" };
+        let left = format!("{} of log left{stage}", render::bytes(health.cold.bytes_left));
         if is_done {
             progress.finish();
             return Ok(health);
         } else if begun.elapsed() >= most {
             progress.finish();
             return Err(CliError::new(format!(
-                "stopped waiting with {left}: the volume's writer goes on, or run this again"
+                "stopped waiting with {left}: run this again, unless a running writer goes on"
             )));
         }
         progress.show(&progress_facts(&health.cold), &left)?;

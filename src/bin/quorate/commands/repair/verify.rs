@@ -33,6 +33,14 @@ pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
     forks::and_on_forks(ctx, &arguments.volume, &|path| verify(ctx, path))
 }
 
+/// Tells of a page that no slot gives, although all six are in reach.
+fn lost_page(verification: &Verification, health: &Health) -> Option<String> {
+    let has_all = health.upstream.is_none() && health.slots.iter().all(|slot| slot.fault.is_none());
+    let is_lost = |e: &ReadError| matches!(e, ReadError::Lost { .. }) && !lacked_descriptor(&e.to_string());
+    let (page, _) = verification.unreadable.iter().find(|(_, e)| has_all && is_lost(e))?;
+    Some(format!("pages cannot be read from any slot; the first one is page {page}"))
+}
+
 fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let reader = ctx.open_state(path)?;
     forks::warn_of_missing(&reader);
@@ -40,13 +48,17 @@ fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let health = reader.health();
     let is_locked = health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked);
     let damage = if verification.is_clean() && !is_locked { damage(ctx, path, &reader)? } else { None };
-    let unknown = verification.differences.iter().find(|d| is_news(d, &health));
+    let unknown = verification.differences.iter().filter(|d| is_news(d, &health));
+    // A good fragment counts as missing if too many others are damaged.
+    let unknown = unknown.min_by_key(|d| d.kind == DifferenceKind::Missing);
     if verification.is_clean() || unknown.is_some() {
         let cause = unknown.map(|d| format!("the copy on slot {} is bad at LSN {}: {}", d.slot, d.lsn, d.what));
         record(ctx, &reader, &health, ConditionKind::CopiesDamaged, cause);
     }
     if verification.is_clean() && !is_locked {
         record(ctx, &reader, &health, ConditionKind::TablesDamaged, damage.clone());
+    } else if let Some(cause) = lost_page(&verification, &health) {
+        record(ctx, &reader, &health, ConditionKind::TablesDamaged, Some(cause));
     }
     let error = (!verification.is_clean())
         .then(|| unfetched(&verification, &health).unwrap_or_else(|| error(&verification, &health)));
