@@ -2,8 +2,8 @@
 """Measures the tables of src/manual/performance.md, and writes them, their charts and the README's figures.
 
 The results of each table are stored in benches/results as soon as it is done. A table that fails keeps its old results, and the
-others go on. All tables take about an hour after the builds, on a machine that does nothing else. The table `mirrors` takes half of
-that. Each of its rows has a name, and is measured and stored like a table.
+others go on. All tables take about 75 minutes after the builds, on a machine that does nothing else. The table `mirrors` takes 30
+of them. Each of its rows has a name, and is measured and stored like a table.
 """
 
 import argparse
@@ -16,7 +16,7 @@ import sys
 import time
 from pathlib import Path
 
-from measuring import build, cluster, databases, disks, engines, failures, machine, mirrors, pages, results, volume
+from measuring import build, cluster, cold, databases, disks, engines, failures, machine, mirrors, pages, results, volume
 from measuring.process import Failed, Runner
 from measuring.subject import Job, Sizes, Subject
 
@@ -26,7 +26,7 @@ SUBJECTS = {
     for subject in [
         *[engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER, failures.MEMBERS],
         *[failures.REPAIR, failures.BACKUP, failures.SLOTS, volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
-        *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN],
+        *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, *cold.SUBJECTS],
     ]
 }
 LOGS = build.TARGET / "measure"

@@ -23,7 +23,7 @@ LIMIT = 3600
 PACKAGES = {
     "quorate": [
         *["--target-dir", str(TARGET), "--features", "cli,sqlite,mount,serve,encrypt-aws-lc,backup-s3"],
-        *["--bins", "--example=quorate_sqlite", "--bench=members", "--bench=backup", "--bench=sealed"],
+        *["--bins", "--example=quorate_sqlite", "--bench=members", "--bench=backup", "--bench=sealed", "--bench=cold"],
     ],
     "peers": ["--target-dir", str(TARGET / "peers"), "--manifest-path", "benches/peers/Cargo.toml"],
 }
