@@ -489,7 +489,8 @@ impl SimFile {
         self.doomed.clear();
         let mut back = 0;
         for (index, frame) in std::mem::take(&mut self.punched) {
-            if random.one_in(2) && !self.frames.contains_key(&index) {
+            let is_cut_off = index * FRAME as u64 + frame.highest_write as u64 > self.len;
+            if random.one_in(2) && !self.frames.contains_key(&index) && !is_cut_off {
                 self.forget_derived(index * FRAME as u64..(index + 1) * FRAME as u64);
                 self.frames.insert(index, frame);
                 back += 1;

@@ -127,6 +127,16 @@ fn regression_seeds_hold() {
 }
 
 #[test]
+fn regression_seeds_with_cold_log_hold() {
+    // A slot with a fragment ends its join point; a segment is punched and truncated before a power cut.
+    for seed in [101_832, 102_518] {
+        if let Err(e) = Simulation::new(seed).cold(true).run() {
+            panic!("seed {seed}: {}", e.what);
+        }
+    }
+}
+
+#[test]
 fn a_run_has_the_same_hash_in_every_build() {
     let hash = HASHED.iter().fold(0_u64, |all, (seed, mode)| {
         let report = Simulation::new(*seed).steps(150).mode(*mode).run().expect("no check fails");

@@ -9,6 +9,7 @@ use crate::engine::quorum::vote::Join;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::sim::file::BlockHash;
+use crate::sim::fragments::whole_fragment;
 use crate::sim::world::{Disks, newest_superblock};
 
 impl Disks {
@@ -145,7 +146,9 @@ impl Disks {
         let closed = s.history.entries().iter().filter(|e| e.end < Lsn::MAX);
         let lacks = |(at, hash): &(Lsn, BlockHash)| {
             let (name, offset) = FileName::segment_of(*at, g.pg_size);
-            !self.invariants.freed.holds(*at) && !files.get(&name).is_some_and(|f| f.has(offset, *hash))
+            !self.invariants.freed.holds(*at)
+                && !files.get(&name).is_some_and(|f| f.has(offset, *hash))
+                && whole_fragment(files, slot, *at, &g).is_none()
         };
         if let Some((at, _)) = closed.flat_map(|e| self.invariants.blocks_between(e.epoch, e.begin, e.end)).find(lacks)
         {
