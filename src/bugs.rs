@@ -563,6 +563,8 @@ bugs! {
     CodedByManifest,
     /// A standby that drops a part of a coded stripe keeps its fragments.
     CutWithinStripe,
+    /// A slot punches its copy before it writes its fragment.
+    PunchBeforeFragment,
 }
 
 #[cfg(quorate_bugs)]

@@ -171,6 +171,15 @@ impl Sim {
 mod tests {
     use crate::sim::{Mode, Simulation, runs};
 
+    #[cfg(quorate_bugs)]
+    #[test]
+    fn the_check_at_each_punch_notices_a_seeded_bug() {
+        use crate::bugs::{Bug, with};
+        let run = |seed| with(Bug::PunchBeforeFragment, || Simulation::new(seed).cold(true).run());
+        let failure = (0..10).find_map(|seed| run(seed).err()).expect("the bug is noticed");
+        assert!(failure.what.starts_with("K3"), "{}", failure.what);
+    }
+
     #[test]
     fn stripes_swap_in_both_directions_under_faults() {
         let mut counts = Vec::new();

@@ -256,6 +256,7 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
     let (name, offset) = FileName::fragment_of(spec.at, pg_size);
     unless_missing(dir.drain(name))?;
     let end_before = places::fragment_end(dir, spec.at, pg_size)?;
+    seeded_bug!(PunchBeforeFragment: punch_copy(dir, spec)?;);
     seeded_bug!(FragmentTrusted: if end_before > 0 { return punch_copy(dir, spec) });
     let wrong = wrong_cells(dir, slot, spec, coded);
     if !wrong.differing.is_empty() {
