@@ -13,6 +13,7 @@ const LEN: usize = STRIPE as usize;
 pub fn fragments(data: &[u8]) {
     decode_anything(data);
     decode_anything(&with_header_checksum(data));
+    // Only a choice from nothing fails. Input that has run out gives defaults.
     round_trip(&mut Unstructured::new(data)).unwrap();
 }
 

@@ -42,8 +42,8 @@ impl Volume {
 }
 
 impl Reader {
-    /// Estimates the history and the padding in the log, and the space that each form of cold log would take. It needs no
-    /// key. It samples at most 8 MiB of log, and begins no sample after a second. Samples that no slot has are left out.
+    /// Estimates what the log consists of, and the space that each form of cold log would take. It samples at most 8 MiB of
+    /// log, and with the key 256 pages, each for about a second at most. Samples that no slot has are left out.
     pub fn usage(&self) -> SpaceUsage {
         self.inner.usage()
     }

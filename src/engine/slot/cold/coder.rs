@@ -10,7 +10,7 @@ use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::io;
 
 /// A log write may wait for the call before it, so calls are short beside commits. That takes more processor time.
-const CALL_BESIDE_COMMITS: usize = 64 << 10;
+const CALL_BESIDE_COMMITS: usize = crate::lsn::format::BLOCK_MAX as usize;
 
 /// One step of a pass that is under way.
 pub struct CodingTask {

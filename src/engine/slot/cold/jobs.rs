@@ -142,6 +142,8 @@ fn read_copy(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, into: &SharedAsse
                 frame.resize(offset, 0);
                 scan(dir, place(offset), spec.call_bytes, |bytes| frame.extend_from_slice(bytes));
             }
+            // A hole gives no bytes, and may stand for the zeros of a group.
+            frame.resize(FRAME, 0);
             add(&frame)?;
         }
         from = part.to;

@@ -3,7 +3,7 @@
 use quorate::{Cold, Health};
 use std::os::unix::fs::MetadataExt;
 
-/// What a slot needs for its reserve and for checkpoints.
+/// The space that a slot needs for its reserve and for checkpoints.
 const SPARE: u64 = 8 << 20;
 /// The same with fragments: the reserve is larger, and two stripes are in copies.
 const SPARE_WITH_FRAGMENTS: u64 = 48 << 20;

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 /// Time between two reports of progress.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// Other commands wait for coding as long as `cold` does by default.
+const FINISH_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Keep settled log in fragments, which take less space
 ///
@@ -74,7 +76,7 @@ pub fn finish_coding(ctx: &Context, volume: &Volume) {
         _ if form == Cold::Off => return,
         // Waiting would take seconds to tell the same.
         Some(away) => Err(ColdError::Stuck(format!("slot {} is unavailable", away.slot)).into()),
-        None => wait(ctx, Duration::MAX, |most| Ok((volume.wait_cold(most)?, volume.health()))),
+        None => wait(ctx, FINISH_MAX, |most| Ok((volume.wait_cold(most)?, volume.health()))),
     };
     if let Err(e) = coded {
         warn(format!(
