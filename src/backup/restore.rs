@@ -48,14 +48,9 @@ impl Archive {
         target.history = target.history.succeed(state.lsn, number, reach(state.lsn));
         let (azs, first_locks) = new_directories(&to, &options, 1, true)?;
         let upstream = Upstream { url: log.calls.0.own_url(), follows: false, trouble: None, term: log.line.term };
-        let mut mirror = Mirror::new(
-            start(&azs, &options)?,
-            azs,
-            Geometry { volume, ..log.line.geometry },
-            upstream,
-            self.states.newest.cold(&options),
-            &options,
-        )?;
+        let mut mirror =
+            Mirror::new(start(&azs, &options)?, azs, Geometry { volume, ..log.line.geometry }, upstream, &options)?;
+        mirror.choose_cold(self.states.newest.cold())?;
         mirror.show(target, Lsn::NONE, true, log)?;
         log.forget_pieces();
         let mode = OpenMode { overrules: BY_FORCE, is_clone: true, keys: Some(&vault), ..OpenMode::default() };
@@ -74,9 +69,6 @@ impl Archive {
         if let Way::Kept(_, found) = way {
             let (view, _) = w.view_of(|finder| finder.below(found.base, found.moment.lsn))?;
             w.rewind(view, found.moment.lsn, w.history_deadline())?;
-        }
-        if options.cold.is_none() {
-            opened.inherit_cold(self.states.newest.cold(&options).wanted)?;
         }
         w.finish_clone()?;
         w.record(Action::Restored, &log.calls.name(), None);

@@ -121,10 +121,10 @@ fn a_file_system_without_holes_keeps_full_copies() {
 #[cfg(feature = "backup")]
 #[test]
 #[ignore = "needs root"]
-fn clones_and_restores_keep_full_copies_where_there_are_no_holes() {
-    use quorate::backup::{Archive, Backup, Bucket};
+fn clones_restores_and_standbys_keep_full_copies_where_there_are_no_holes() {
+    use quorate::backup::{Archive, Backup, BackupError, Bucket};
     let [dir, origin, objects] = [(); 3].map(|()| common::dir());
-    let disks = ["clone", "restore"].map(|name| Mount::ramfs(dir.path(), name));
+    let disks = ["clone", "restore", "standby"].map(|name| Mount::ramfs(dir.path(), name));
     let bucket = Bucket::directory(objects.path()).unwrap();
     let shipping = options().cold(Cold::TwoPlusFour).backup(Backup::to(bucket.clone()).plain(true));
     let volume = Volume::create(origin.path(), &shipping).unwrap();
@@ -133,8 +133,18 @@ fn clones_and_restores_keep_full_copies_where_there_are_no_holes() {
     let in_memory = options().allow_volatile(true);
     let clone = volume.view().clone_to(&disks[0].path, &in_memory).unwrap();
     volume.close().unwrap();
-    let restored = Archive::open(bucket, &in_memory).unwrap().restore(None, &disks[1].path).unwrap();
-    for copy in [clone, restored] {
+    let named = in_memory.clone().cold(Cold::TwoPlusFour);
+    let is_refused = |error: Option<BackupError>| error.is_some_and(|e| e.to_string().contains("no holes"));
+    let restore = |options| Archive::open(bucket.clone(), options).unwrap().restore(None, &disks[1].path);
+    assert!(is_refused(restore(&named).err()));
+    let restored = restore(&in_memory).unwrap();
+    assert!(restored.wait_repaired(PATIENCE));
+    let follow = |options| Volume::follow(&disks[2].path, bucket.clone(), options);
+    assert!(is_refused(follow(&named).err()), "a new standby");
+    drop(follow(&in_memory).unwrap());
+    assert!(is_refused(follow(&named).err()), "a standby that is there");
+    let promoted = follow(&in_memory).unwrap().promote(None).unwrap();
+    for copy in [clone, restored, promoted] {
         assert!(copy.wait_repaired(PATIENCE) && copy.wait_cold(PATIENCE).unwrap());
         assert_eq!(copy.health().cold.present, Cold::Off);
         check(&pages, |page| copy.read(page));

@@ -72,7 +72,6 @@ impl<F: Fleet> Mirror<F> {
         azs: Azs,
         geometry: Geometry,
         upstream: Upstream,
-        cold: ColdSetting,
         options: &Options,
     ) -> Result<Mirror<F>, OpenError> {
         if azs.block() > geometry.block_size {
@@ -100,7 +99,7 @@ impl<F: Fleet> Mirror<F> {
             scrub: ScrubMark::default(),
             mounts: workers.mounts(),
             upstream: Some(upstream),
-            cold,
+            cold: ColdSetting::default(),
         };
         let (freed, gaps, options) = (FreedRanges::default(), Default::default(), options.clone());
         let (end, spans, shipped) = (Lsn::NONE, Vec::new(), Lsn::MAX);

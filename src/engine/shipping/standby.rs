@@ -1,6 +1,7 @@
 //! A volume that follows a bucket: it finds its place in the bucket's log, asks for the next piece, and can take the
 //! backup over.
 
+use crate::cold::Cold;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::disk::Fleet;
 use crate::engine::format::backup_note::BackupNote;
@@ -71,10 +72,9 @@ impl Target {
 }
 
 impl StoredState {
-    /// The form of cold log for a new volume: that of the options, or else that of the volume which had this state.
-    pub fn cold(&self, options: &Options) -> ColdSetting {
-        let wanted = options.cold.or(self.outline.as_ref().map(|outline| outline.manifest.cold)).unwrap_or_default();
-        ColdSetting { present: wanted, wanted, changes: 0 }
+    /// The form of the original's cold log.
+    pub fn cold(&self) -> Cold {
+        self.outline.as_ref().map_or(Cold::Off, |outline| outline.manifest.cold)
     }
 }
 
@@ -142,8 +142,7 @@ impl<F: Fleet> Following<F> {
             }
         };
         let upstream = Upstream { url: calls.0.own_url(), follows: true, trouble: None, term: log.line.term };
-        let mut mirror =
-            Mirror::new(start(&azs, &options)?, azs, geometry, upstream, ColdSetting::default(), &options)?;
+        let mut mirror = Mirror::new(start(&azs, &options)?, azs, geometry, upstream, &options)?;
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
         let asked = Instant::now();
@@ -153,12 +152,13 @@ impl<F: Fleet> Following<F> {
         match local.map(|_| read(&following.mirror.azs)).transpose()?.flatten() {
             Some(local) => {
                 let change = options.cold.filter(|wanted| *wanted != local.cold.wanted);
+                following.mirror.check_holes(change.unwrap_or(Cold::Off))?;
                 following.mirror.shown.cold = change.map_or(local.cold, |wanted| local.cold.with(wanted));
                 following.take_up(local)?;
             }
             None => {
                 let state = StoredState::newest(&following.log)?;
-                following.mirror.shown.cold = state.cold(&options);
+                following.mirror.choose_cold(state.cold())?;
                 following.jump_to(&state, Lsn::NONE)?;
             }
         }

@@ -2,8 +2,8 @@
 
 use crate::cold::{Cold, ColdError, ColdHealth};
 use crate::engine::checkpoint::freed::bytes_in;
-use crate::engine::disk::Fleet;
 use crate::engine::format::stripe::STRIPE;
+use crate::engine::slot::cold::jobs::slot_without_holes;
 use crate::engine::slot::placement::{cold_health, device_bytes};
 use crate::engine::writer::Writer;
 use crate::engine::writer::open::OpenVolume;
@@ -141,10 +141,8 @@ impl OpenVolume {
     }
 
     pub(super) fn check_holes(&self, wanted: Cold) -> Result<(), ColdError> {
-        let Some(workers) = self.workers().filter(|_| wanted != Cold::Off) else { return Ok(()) };
         let live = self.writer.replicator().quorum().live();
-        let answers = workers.each(live, |_, dir| dir.has_holes());
-        let without = Slot::ALL.into_iter().find(|slot| matches!(answers[slot.index()], Some(Ok(false))));
+        let without = self.workers().and_then(|workers| slot_without_holes(workers, live, wanted));
         without.map_or(Ok(()), |slot| Err(ColdError::NoHoles(self.slot_path(slot))))
     }
 

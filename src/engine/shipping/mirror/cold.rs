@@ -1,8 +1,10 @@
 //! A mirror codes and repairs its cold log by itself, with the steps of a writer. It waits for each of them.
 
 use crate::bugs::seeded_bug;
+use crate::cold::{Cold, ColdError};
 use crate::engine::disk::Fleet;
 use crate::engine::format::stripe::STRIPE;
+use crate::engine::format::superblock::ColdSetting;
 use crate::engine::remote::log::RemoteLog;
 use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, PassStep};
 use crate::engine::repair::scheduler::part_at;
@@ -10,9 +12,10 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::mirror::Mirror;
 use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
-use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
+use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob, slot_without_holes};
 use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
 use crate::engine::slot::{frames, superblock_io};
+use crate::error::OpenError;
 use crate::health::Gap;
 use crate::lsn::{Lsn, Slot, SlotSet};
 use std::io;
@@ -37,6 +40,23 @@ fn run(workers: &impl Fleet, slots: SlotSet, job: StripeJob) -> Vec<(Slot, io::R
 }
 
 impl<F: Fleet> Mirror<F> {
+    /// Refuses fragments if a slot's file system has no holes.
+    pub fn check_holes(&self, wanted: Cold) -> Result<(), OpenError> {
+        let without = slot_without_holes(&*self.workers, SlotSet::ALL, wanted);
+        without.map_or(Ok(()), |slot| Err(OpenError::Options(ColdError::NoHoles(self.azs.slot(slot)).to_string())))
+    }
+
+    /// Chooses the form of a new volume. A form that the options name must be possible. The original's form gives way to
+    /// full copies.
+    pub fn choose_cold(&mut self, original: Cold) -> Result<(), OpenError> {
+        let wanted = match self.options.cold {
+            Some(named) => self.check_holes(named).map(|()| named)?,
+            None => self.check_holes(original).map_or(Cold::Off, |()| original),
+        };
+        self.shown.cold = ColdSetting { present: wanted, wanted, changes: 0 };
+        Ok(())
+    }
+
     /// Takes one step towards the chosen form. False if there is none to take now.
     ///
     /// It needs no fence check: a mirror takes no volume that another process holds, and each swap looks at the claims.

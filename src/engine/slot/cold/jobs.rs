@@ -1,8 +1,9 @@
 //! One slot's part of the work on a stripe. Its worker does it, so a disk that hangs holds up nothing else.
 
 use crate::bugs::seeded_bug;
+use crate::cold::Cold;
 use crate::engine::disk::buffers::with_buffer;
-use crate::engine::disk::{self, SlotDir};
+use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::format::erasure_code::CELL;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::{FRAGMENT_MAX, STRIPE};
@@ -21,6 +22,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
+
+const FRAME: usize = format::FRAME as usize;
 
 /// The workers add to it side by side. None holds the lock during a call to its disk.
 pub type SharedAssembly = Arc<Mutex<StripeAssembly>>;
@@ -127,28 +130,40 @@ fn scan<T>(dir: &dyn SlotDir, (name, offset): (FileName, u64), len: usize, mut f
     scanned.ok().and(result).unwrap_or_else(|| f(&read_or_empty(dir, name, offset, len).unwrap_or_default()))
 }
 
+/// The first of the slots whose file system has no holes, if the form needs them.
+pub fn slot_without_holes(workers: &impl Fleet, slots: SlotSet, wanted: Cold) -> Option<Slot> {
+    if wanted == Cold::Off {
+        return None;
+    }
+    let answers = workers.each(slots, |_, dir| dir.has_holes());
+    slots.iter().find(|slot| matches!(answers[slot.index()], Some(Ok(false))))
+}
+
 fn read_copy(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, into: &SharedAssembly) -> io::Result<()> {
-    const FRAME: usize = format::FRAME as usize;
     let mut frame = Vec::new();
     let mut from = spec.at;
     while let Some(part) = part_at(spec.entries(), from, spec.end(), 1) {
         let base = part.from.floor(format::FRAME);
         let add = |bytes: &[u8]| into.lock().add_copy(SlotSet::NONE.with(slot), base, bytes);
-        let place = |offset: usize| FileName::segment_of(base + offset as u64, spec.geometry.pg_size);
+        let place = FileName::segment_of(base, spec.geometry.pg_size);
         if spec.call_bytes == FRAME {
-            scan(dir, place(0), FRAME, add)?;
+            scan(dir, place, FRAME, add)?;
         } else {
-            for offset in (0..FRAME).step_by(spec.call_bytes) {
-                frame.resize(offset, 0);
-                scan(dir, place(offset), spec.call_bytes, |bytes| frame.extend_from_slice(bytes));
-            }
-            // A hole gives no bytes, and may stand for the zeros of a group.
-            frame.resize(FRAME, 0);
+            read_frame(dir, place, spec.call_bytes, &mut frame);
             add(&frame)?;
         }
         from = part.to;
     }
     Ok(())
+}
+
+/// Reads a frame in several calls. A hole gives no bytes, and may stand for the zeros of a group.
+fn read_frame(dir: &dyn SlotDir, (name, base): (FileName, u64), call_bytes: usize, frame: &mut Vec<u8>) {
+    frame.clear();
+    for offset in (0..FRAME).step_by(call_bytes) {
+        scan(dir, (name, base + offset as u64), call_bytes, |bytes| frame.extend_from_slice(bytes));
+        frame.resize(offset + call_bytes, 0);
+    }
 }
 
 fn wrong_cells(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, coded: &CodedStripe) -> WrongCells {
@@ -321,4 +336,27 @@ fn check_no_successor(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<()> {
 
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::disk::file::FileDir;
+    use crate::engine::disk::timed_reads::{ReadPool, TimedReads};
+
+    #[test]
+    fn holes_at_both_ends_of_a_frame_are_read_as_zeros() {
+        const CALL: usize = 64 << 10;
+        let path = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let dir = FileDir::new(path.path().into(), 4096, true, TimedReads::new(&ReadPool::new(true)));
+        let name = FileName::Segment(0);
+        for offset in [FRAME + CALL, 2 * FRAME] {
+            dir.write_at(name, offset as u64, &[7; 4096]).unwrap();
+        }
+        let mut frame = vec![1; FRAME];
+        read_frame(&dir, (name, format::FRAME), CALL, &mut frame);
+        let mut expected = vec![0; FRAME];
+        expected[CALL..][..4096].fill(7);
+        assert!(frame == expected);
+    }
 }
