@@ -87,3 +87,19 @@ fn without_holes_the_template_keeps_copies_and_a_named_form_makes_no_volume() {
     let ran = run(&["create", &three, "--allow-volatile", "--template", "production"]);
     assert!(ran.code == 0 && ran.err.contains("keeps six full copies"), "{}", ran.err);
 }
+
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn a_clone_that_fills_one_of_its_disks_warns() {
+    let [dir, origin, roomy] = [(); 3].map(|()| common::dir());
+    let volume = quorate::Volume::create(origin.path(), &Default::default()).unwrap();
+    for _ in 0..64 {
+        crate::cold::add_pages(&volume).unwrap();
+    }
+    volume.close().unwrap();
+    let disks = [("a", 200), ("b", 200), ("c", 48)].map(|(name, mib)| Mount::new(dir.path(), name, mib));
+    let ran = run(&["clone", text(origin.path()), &directories(&disks, "db")]);
+    assert!(ran.code == 0 && ran.err.contains("of the clone's 6 slots are complete"), "{}", ran.err);
+    let ran = run(&["clone", text(origin.path()), text(roomy.path())]);
+    assert!(ran.code == 0 && !ran.err.contains("slots are complete"), "{}", ran.err);
+}

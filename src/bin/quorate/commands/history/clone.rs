@@ -6,7 +6,7 @@
 
 use crate::cli_error::CliError;
 use crate::commands::repair::cold::finish_coding;
-use crate::context::{Context, close, note};
+use crate::context::{Context, close, note, warn};
 use crate::help::examples;
 use crate::input::past_state;
 use crate::input::shared::{PARENT, VOLUME};
@@ -39,7 +39,14 @@ pub struct CloneArguments {
 pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     let CloneArguments { volume: origin, target, at } = arguments;
     let lsn = Volume::in_new_directory(&target.0, || make_clone(ctx, origin, target, at.as_deref()))?.0;
-    let id = Volume::open_read_only(target.0.clone(), &ctx.options)?.health().volume.to_string();
+    let health = Volume::open_read_only(target.0.clone(), &ctx.options)?.health();
+    if health.whole() < health.slots.len() {
+        warn(format!(
+            "only {} of the clone's 6 slots are complete: check that its disks have space, and run `quorate repair` on it",
+            health.whole()
+        ));
+    }
+    let id = health.volume.to_string();
     crate::commands::forks::note_left_out(origin, "cloned");
     ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))
 }
