@@ -307,7 +307,8 @@ pub enum ReadError {
     NoSuchPage(PageId),
     /// No slot has a good copy.
     #[error(
-        "page {page}: the record at LSN {lsn} has no good copy on a reachable slot: {slots}; reconnect a missing disk"
+        "page {page}: the record at LSN {lsn} has no good copy on a reachable slot: {slots}; reconnect a missing disk; \
+         if none is missing, run `quorate verify`"
     )]
     Lost {
         /// The page that was read.

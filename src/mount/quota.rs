@@ -56,6 +56,8 @@ struct RoomWatch {
 pub(super) struct Capacity {
     pub pages: u64,
     pub free: u64,
+    /// The volume takes fragments, but a slot is missing or incomplete.
+    lacks_slot: bool,
 }
 
 /// The bytes by which a write quorum of slots can grow. Each slot in reach has its file system, and the free bytes there.
@@ -87,7 +89,8 @@ impl RoomWatch {
         let taken =
             health.space.allocated.max(health.device_bytes.saturating_sub(reserved) / slots.len().max(1) as u64);
         // With a slot away new log stays in full copies.
-        let is_coded = health.cold.wanted == health.cold.present && health.whole() == health.slots.len();
+        let lacks_slot = health.cold.wanted != Cold::Off && health.whole() < health.slots.len();
+        let is_coded = health.cold.wanted == health.cold.present && !lacks_slot;
         let per_byte = if is_coded { Cold::Off.cost() / health.cold.wanted.cost() } else { 1 };
         let own = health.device_bytes / slots.len().max(1) as u64;
         let in_fragments = (own + room(&slots)).saturating_sub(COLD_MAX + 2 * STRIPE) * per_byte;
@@ -97,7 +100,7 @@ impl RoomWatch {
         // The log grows to 1.35 times the pages with their deltas.
         let pages = log.saturating_sub(past + SPARE) / 3 * 2 / u64::from(health.page_size);
         let used = (self.at_open + volume.pages_gained()).max(0) as u64;
-        Capacity { pages: pages.max(used), free: pages.saturating_sub(used) }
+        Capacity { pages: pages.max(used), free: pages.saturating_sub(used), lacks_slot }
     }
 
     /// Reports the condition, and returns the time until the next measurement if one holds.
@@ -105,11 +108,11 @@ impl RoomWatch {
         let [bytes, free] = [capacity.pages, capacity.free].map(|pages| pages * volume.page_size() as u64);
         let mut wanted = self.wanted.lock();
         let lack = lack(bytes, free, *wanted);
-        let cause = format!(
-            "the mount has {} of {} MiB free; the rest of the disks is for the other copies, overwrites and past states",
-            free >> 20,
-            bytes >> 20
-        );
+        let why = match capacity.lacks_slot {
+            true => "a slot is missing or incomplete, so new data needs full copies: `quorate info` names the slot",
+            false => "the rest of the disks is for the other copies, overwrites and past states",
+        };
+        let cause = format!("the mount has {} of {} MiB free; {why}", free >> 20, bytes >> 20);
         for kind in [ConditionKind::MountFull, ConditionKind::MountNearlyFull] {
             volume.report(kind, (lack == Some(kind)).then(|| cause.clone()));
         }

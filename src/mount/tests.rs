@@ -133,6 +133,23 @@ fn a_full_mount_is_a_condition_until_there_is_room_again() {
 }
 
 #[test]
+fn a_full_mount_with_fragments_tells_of_a_missing_disk() {
+    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let options = Options::default().max_bytes(128 << 20).cold(crate::Cold::TwoPlusFour);
+    Store::create(dir.path(), &options).unwrap().close().unwrap();
+    std::fs::remove_dir_all(dir.path().join("az-1")).unwrap();
+    let store = Store::open(dir.path(), &options).unwrap();
+    let files = FileSystem::open(&store, Path::new("/mnt")).unwrap();
+    let file = files.make((TOP, "a"), FILE, &[]).unwrap().number;
+    let free = files.quota.measure(store.volume()).free * (16 << 10);
+    files.allocate(file, 0, free - (4 << 20)).unwrap();
+    files.quota.measure(store.volume());
+    let health = store.volume().health();
+    let cause = &health.condition(crate::ConditionKind::MountNearlyFull).unwrap().cause;
+    assert!(cause.contains("a slot is missing"), "{cause}");
+}
+
+#[test]
 fn the_fourth_slot_decides_on_the_room() {
     assert_eq!(quota::room(&[(1, 600); 6]), 100);
     assert_eq!(quota::room(&[(1, 0), (1, 0), (2, 80), (2, 80), (3, 600), (3, 600)]), 40);
