@@ -145,8 +145,12 @@ impl Sim {
         let w = self.world.lock();
         let good = SlotSet::ALL.minus(w.atlas.damaged());
         for at in stripes {
+            let (name, offset) = FileName::segment_of(at, PG);
+            // A block that a misdirected write has hit never counts as data, but it may be all of a small copy.
+            let was_hit = |slot: Slot| {
+                w.files[slot.index()].get(&name).is_some_and(|file| file.has_misdirected(offset, offset + STRIPE))
+            };
             let form = |slot: Slot| {
-                let (name, offset) = FileName::segment_of(at, PG);
                 let has_copy = !w.stripes_with_data(slot, name, offset..offset + STRIPE).is_empty();
                 let fragment = whole_fragment(&w.files[slot.index()], slot, at, &writer.geometry);
                 (has_copy, fragment.map(|header| header.code))
@@ -154,6 +158,7 @@ impl Sim {
             let may_be_copy = code.is_none() || w.freed().touches(at, at + STRIPE);
             let is_wrong = |slot: &Slot| match form(*slot) {
                 (true, _) => !may_be_copy,
+                (false, None) if was_hit(*slot) => !may_be_copy,
                 (false, own) => own.is_none() || own != code,
             };
             if let Some(slot) = good.iter().find(is_wrong) {

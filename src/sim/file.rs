@@ -625,6 +625,11 @@ impl SimFile {
         self.misdirected.extend(offset / BLOCK as u64..(offset + len as u64).div_ceil(BLOCK as u64));
     }
 
+    /// Whether a misdirected write has ever landed in a range.
+    pub fn has_misdirected(&self, from: u64, to: u64) -> bool {
+        self.misdirected.range(from / BLOCK as u64..to / BLOCK as u64).next().is_some()
+    }
+
     fn forget(&mut self, index: u64) {
         if let Some(frame) = self.frames.get_mut(&(index / BLOCKS as u64)) {
             frame.forget((index % BLOCKS as u64) as usize);

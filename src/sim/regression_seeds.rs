@@ -128,8 +128,9 @@ fn regression_seeds_hold() {
 
 #[test]
 fn regression_seeds_with_cold_log_hold() {
-    // A slot with a fragment ends its join point; a segment is punched and truncated before a power cut.
-    for seed in [101_832, 102_518] {
+    // A slot with a fragment ends its join point; a segment is punched and truncated before a power cut; a misdirected
+    // write hits the only block of a stripe.
+    for seed in [101_832, 102_518, 51_950_300_493] {
         if let Err(e) = Simulation::new(seed).cold(true).run() {
             panic!("seed {seed}: {}", e.what);
         }
