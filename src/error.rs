@@ -78,6 +78,9 @@ pub enum SlotFault {
     /// Its copy of the record does not verify: rotten, torn, or replaced by something else.
     #[error("its copy is damaged: {0}")]
     Damaged(String),
+    /// It has a fragment in place of a copy, which may well be good. Holds the number of good ones that are needed.
+    #[error("it has a fragment, and fewer than {0} slots have a good one")]
+    TooFewFragments(usize),
 }
 
 /// The faults of all slots that have one, as part of an error.

@@ -301,6 +301,7 @@ impl SlotFault {
             Self::Claimed => Retry,
             Self::Foreign(_) | Self::Swapped(_) => Invalid,
             Self::Blank | Self::NoSuperblock | Self::Apart { .. } | Self::NoCopy | Self::Damaged(_) => Damaged,
+            Self::TooFewFragments(_) => Damaged,
             Self::Missing | Self::NotMounted(_) | Self::TimedOut(_) => Unavailable,
         }
     }

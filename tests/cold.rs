@@ -112,6 +112,17 @@ fn any_two_or_three_slots_give_everything() {
 }
 
 #[test]
+fn too_few_good_fragments_are_not_called_damaged() {
+    let dir = common::dir();
+    let at = dir.path();
+    let pages = coded(at, Cold::ThreePlusThree, &options());
+    ["az-1", "az-2"].into_iter().for_each(|az| fs::remove_dir_all(at.join(az)).unwrap());
+    let view = Volume::open_read_only(at, &options().rescue(true)).unwrap().view();
+    let lost = pages.iter().find_map(|page| view.read(*page).err()).unwrap().to_string();
+    assert!(lost.contains("slot 0: it has a fragment") && !lost.contains("damaged"), "{lost}");
+}
+
+#[test]
 fn lost_slots_and_files_are_found_and_rebuilt_with_the_same_bytes() {
     for cold in CODES {
         let dir = common::dir();

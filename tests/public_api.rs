@@ -492,6 +492,7 @@ fn errors_name_their_values() {
         (Box::new(SlotFault::Blank), &[]),
         (Box::new(SlotFault::Claimed), &[]),
         (Box::new(SlotFault::Damaged(text())), &["a reason"]),
+        (Box::new(SlotFault::TooFewFragments(3)), &["fewer than 3 slots"]),
         (Box::new(SlotFault::Foreign(Uuid::from_u128(7))), &["00000000-0000-0000-0000-000000000007"]),
         (Box::new(SlotFault::Io(io())), &["unplugged"]),
         (Box::new(SlotFault::Missing), &[]),

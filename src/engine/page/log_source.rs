@@ -239,9 +239,7 @@ impl LogLookup<'_> {
         }
         for (slot, fault) in &mut faults {
             if let Some(header) = self.slots.header(*slot, at) {
-                let needed = header.code.data();
-                *fault =
-                    SlotFault::Damaged(format!("it has a fragment, and fewer than {needed} slots have a good one"));
+                *fault = SlotFault::TooFewFragments(header.code.data());
             }
         }
         Err(faults)

@@ -355,5 +355,6 @@ pub fn clone_fault(fault: &SlotFault) -> SlotFault {
         SlotFault::Claimed => SlotFault::Claimed,
         SlotFault::NoCopy => SlotFault::NoCopy,
         SlotFault::Damaged(what) => SlotFault::Damaged(what.clone()),
+        SlotFault::TooFewFragments(needed) => SlotFault::TooFewFragments(*needed),
     }
 }
