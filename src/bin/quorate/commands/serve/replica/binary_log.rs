@@ -23,6 +23,8 @@ static PASSWORD: LazyLock<Result<String, getrandom::Error>> =
     LazyLock::new(|| Ok(format!("Aa1-{:014x}{:014x}", getrandom::u64()? >> 8, getrandom::u64()? >> 8)));
 /// A replica's `server_id` is this plus its port, far from the small numbers that people choose.
 const FIRST_ID: u32 = 0x7100_0000;
+/// The most forks for one start of a replica of MySQL.
+const FORKS_MAX: usize = 3;
 /// The buffers for MyISAM and for Aria, and the parts of the memory limit of which all replicas get one for each.
 const SMALL_BUFFER: (u64, u64) = (16 << 20, 32);
 /// The options of both engines. Nothing reads the fork after a crash, so nothing is flushed.
@@ -152,15 +154,11 @@ impl ReplicaRecipe for BinaryLogReader {
         if !self.is_mysql {
             writer.ask("BACKUP STAGE BLOCK_COMMIT; FLUSH NO_WRITE_TO_BINLOG ENGINE LOGS;", limit)?;
         }
-        let before = self.log_status(writer, limit)?;
-        let store = fork()?;
-        let after = self.log_status(writer, limit)?;
+        let mut status = || self.log_status(writer, limit);
+        let (before, store) = if self.is_mysql { fork_within_one_file(status, fork)? } else { (status()?, fork()?) };
         writer.ask(self.either("BACKUP STAGE END;", "UNLOCK INSTANCE;"), limit)?;
         self.file = before.text("File")?.into();
         self.offset = before.number("Position")?;
-        if self.is_mysql && after.text("File")? != self.file {
-            return Err(CliError::new("the writer began a new binary log just while it was forked").into());
-        }
         Ok(store)
     }
 
@@ -234,6 +232,22 @@ impl ReplicaRecipe for BinaryLogReader {
     }
 }
 
+/// Forks again if the writer began a new binary log meanwhile, because the fork's last file is then unknown.
+fn fork_within_one_file<T>(
+    mut log_status: impl FnMut() -> Result<ResultRow, ReplicaFailure>,
+    fork: impl Fn() -> Result<T, CliError>,
+) -> Result<(ResultRow, T), ReplicaFailure> {
+    for _ in 0..FORKS_MAX {
+        let before = log_status()?;
+        let forked = fork()?;
+        if log_status()?.text("File")? == before.text("File")? {
+            return Ok((before, forked));
+        }
+    }
+    let why = format!("the writer began a new binary log during each of {FORKS_MAX} forks: raise --max-binlog-size");
+    Err(CliError::new(why).into())
+}
+
 fn password() -> Result<&'static str, CliError> {
     PASSWORD.as_deref().map_err(|e| CliError::new(format!("the system gives no random numbers: {e}")))
 }
@@ -276,6 +290,19 @@ fn progress(status: ResultRow) -> Result<ReplicaProgress, CliError> {
 mod tests {
     use super::super::session::rows;
     use super::*;
+
+    #[test]
+    fn a_fork_that_meets_a_new_binary_log_is_taken_again() {
+        // The files before and after each fork; the file and the number of the fork that counts.
+        for (files, wanted) in [("aa", Some("a1")), ("abbb", Some("b2")), ("abbccc", Some("c3")), ("abbccd", None)] {
+            let mut names = files.chars();
+            let status = || Ok(rows(&format!("File\n{}\n", names.next().unwrap())).remove(0));
+            let number = std::cell::Cell::new(1);
+            let forked = fork_within_one_file(status, || Ok(number.replace(number.get() + 1))).ok();
+            let found = forked.and_then(|(status, number)| Some(format!("{}{number}", status.text("File").ok()?)));
+            assert_eq!(found.as_deref(), wanted, "{files}");
+        }
+    }
 
     #[test]
     fn only_a_replica_whose_two_threads_run_has_a_position() {
