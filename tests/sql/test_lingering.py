@@ -28,6 +28,8 @@ class Lingering(Case):
         self.assertRaises(sqlite3.OperationalError, request, volume, "SELECT 1", linger="&linger=2s")
         request(volume, "INSERT INTO t0 VALUES (1)", linger="")
         until(lambda: not doors(volume))
+        # The control socket goes first. This waits for the rest of the close, before the files are removed.
+        request(volume, "INSERT INTO t0 VALUES (1)", linger="&linger=0")
 
     def test_commands_find_the_volume_closed(self):
         volume, bucket, key = self.volume(), f"file://{self.dir}/bucket", self.dir / "key"
