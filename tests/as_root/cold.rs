@@ -151,3 +151,22 @@ fn clones_restores_and_standbys_keep_full_copies_where_there_are_no_holes() {
         copy.close().unwrap();
     }
 }
+
+#[cfg(feature = "backup")]
+#[test]
+#[ignore = "needs root"]
+fn a_standby_that_takes_fragments_makes_no_slot_where_its_disk_is_not_mounted() {
+    use quorate::backup::{Backup, Bucket};
+    let [dir, origin, objects] = [(); 3].map(|()| common::dir());
+    let bucket = Bucket::directory(objects.path()).unwrap();
+    let volume = Volume::create(origin.path(), &options().backup(Backup::to(bucket.clone()).plain(true))).unwrap();
+    add_pages(&volume).unwrap();
+    volume.close().unwrap();
+    let disks = ["a", "b", "c"].map(|name| Mount::new(dir.path(), name, 200));
+    let at = disks.each_ref().map(|disk| disk.path.clone());
+    drop(Volume::follow(at.clone(), bucket.clone(), &options()).unwrap());
+    assert!(disks[2].unmount());
+    drop(Volume::follow(at, bucket, &options().cold(Cold::TwoPlusFour)).unwrap());
+    assert!(!disks[2].path.join("slot-4").exists());
+    assert!(disks[2].mount_again());
+}

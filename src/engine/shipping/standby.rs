@@ -24,7 +24,7 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::open::{new_directories, new_id};
 use crate::error::OpenError;
-use crate::lsn::Lsn;
+use crate::lsn::{Lsn, SlotSet};
 use crate::options::Options;
 use crate::placement::Placement;
 use crate::remote::{RemoteError, Upstream};
@@ -61,6 +61,8 @@ struct Local {
     /// The end of its log is known.
     is_recovered: bool,
     cold: ColdSetting,
+    /// The slots that have its files.
+    slots: SlotSet,
 }
 
 impl Target {
@@ -101,7 +103,14 @@ impl Local {
             }
         };
         let followed = own.upstream.as_ref().filter(|_| own.is_standby()).map(|upstream| upstream.term);
-        Ok(Some(Local { geometry, state, followed, is_recovered: recovered.is_some(), cold: survey.cold() }))
+        Ok(Some(Local {
+            geometry,
+            state,
+            followed,
+            is_recovered: recovered.is_some(),
+            cold: survey.cold(),
+            slots: survey.ours(),
+        }))
     }
 }
 
@@ -152,7 +161,7 @@ impl<F: Fleet> Following<F> {
         match local.map(|_| read(&following.mirror.azs)).transpose()?.flatten() {
             Some(local) => {
                 let change = options.cold.filter(|wanted| *wanted != local.cold.wanted);
-                following.mirror.check_holes(change.unwrap_or(Cold::Off))?;
+                following.mirror.check_holes(local.slots, change.unwrap_or(Cold::Off))?;
                 following.mirror.shown.cold = change.map_or(local.cold, |wanted| local.cold.with(wanted));
                 following.take_up(local)?;
             }

@@ -40,9 +40,9 @@ fn run(workers: &impl Fleet, slots: SlotSet, job: StripeJob) -> Vec<(Slot, io::R
 }
 
 impl<F: Fleet> Mirror<F> {
-    /// Refuses fragments if a slot's file system has no holes.
-    pub fn check_holes(&self, wanted: Cold) -> Result<(), OpenError> {
-        let without = slot_without_holes(&*self.workers, SlotSet::ALL, wanted);
+    /// Refuses fragments if the file system of one of the slots has no holes. It makes a slot's directory if that is missing.
+    pub fn check_holes(&self, slots: SlotSet, wanted: Cold) -> Result<(), OpenError> {
+        let without = slot_without_holes(&*self.workers, slots, wanted);
         without.map_or(Ok(()), |slot| Err(OpenError::Options(ColdError::NoHoles(self.azs.slot(slot)).to_string())))
     }
 
@@ -50,8 +50,8 @@ impl<F: Fleet> Mirror<F> {
     /// full copies.
     pub fn choose_cold(&mut self, original: Cold) -> Result<(), OpenError> {
         let wanted = match self.options.cold {
-            Some(named) => self.check_holes(named).map(|()| named)?,
-            None => self.check_holes(original).map_or(Cold::Off, |()| original),
+            Some(named) => self.check_holes(SlotSet::ALL, named).map(|()| named)?,
+            None => self.check_holes(SlotSet::ALL, original).map_or(Cold::Off, |()| original),
         };
         self.shown.cold = ColdSetting { present: wanted, wanted, changes: 0 };
         Ok(())
