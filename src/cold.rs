@@ -130,6 +130,12 @@ pub enum ColdError {
     /// A file system cannot free a part of a file. Nothing was changed.
     #[error("the file system of {} has no holes, so fragments would save nothing: use ext4, xfs or btrfs", .0.display())]
     NoHoles(PathBuf),
+    /// A member could not read the volume any more. Nothing was changed.
+    #[error("process {pid} has joined the volume with release 0.2.0, which cannot read fragments: upgrade or stop it")]
+    OlderMember {
+        /// The member's process; 0 if it runs in another namespace.
+        pid: u32,
+    },
     /// Six copies do not fit. Nothing was changed.
     #[error(
         "fragments must first go back to full copies, which need {} MiB more on the disk of slot {slot}; it has {} MiB \

@@ -412,7 +412,7 @@ impl ColdError {
             Self::Write(error) => error.kind(),
             Self::NoRoom { .. } => Full,
             Self::Stuck(_) => Unavailable,
-            Self::Name(_) | Self::Temporary | Self::NoHoles(_) => Invalid,
+            Self::Name(_) | Self::Temporary | Self::NoHoles(_) | Self::OlderMember { .. } => Invalid,
         }
     }
 }

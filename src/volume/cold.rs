@@ -26,7 +26,8 @@ impl Volume {
     /// ```
     ///
     /// # Errors
-    /// [`ColdError::NoHoles`], [`ColdError::NoRoom`] and [`ColdError::Temporary`]; or the volume takes no writes.
+    /// [`ColdError::NoHoles`], [`ColdError::NoRoom`], [`ColdError::OlderMember`] and [`ColdError::Temporary`]; or the
+    /// volume takes no writes.
     pub fn set_cold(&self, cold: Cold) -> Result<(), ColdError> {
         self.handle.set_cold(cold)
     }

@@ -1,7 +1,8 @@
 //! The command `cold`, and what the other commands do and tell about cold log.
 
-use crate::command::{json, ok, ran, run, text};
+use crate::command::{fails, json, ok, ran, run, text};
 use crate::common;
+use crate::members::until;
 use quorate::{Cold, Options, PageId, Placement, Volume};
 use serde_json::Value;
 
@@ -240,4 +241,25 @@ fn earlier_releases_refuse_a_coded_volume_and_the_second_opens_it_after_off() {
         assert!(std::fs::read(out).unwrap() == std::fs::read(file).unwrap());
         ok(&["verify", v]);
     }
+}
+
+#[test]
+#[ignore = "needs the earlier releases: .ci/first_release runs it"]
+fn fragments_wait_for_a_member_of_the_second_release_to_leave() {
+    let dir = common::dir();
+    let v = text(dir.path());
+    let volume = Volume::create(dir.path(), &Options::default()).unwrap();
+    common::patch(&volume, PageId::ROOT, 0, b"x");
+    // If the test fails, the member takes over and ends.
+    let mut old = std::process::Command::new(std::env::var("QUORATE_SECOND_RELEASE").unwrap());
+    let mut member = old.args(["run", v, "--silent-after", "2m", "--", "true"]).spawn().unwrap();
+    until(|| volume.health().members.iter().any(|member| member.seen.0 > 0));
+    fails(&["cold", v, "2+4"], 1, &[&format!("process {}", member.id()), "0.2.0"]);
+    assert_eq!(volume.health().cold.wanted, Cold::Off);
+
+    member.kill().unwrap();
+    member.wait().unwrap();
+    until(|| volume.health().members.is_empty());
+    ok(&["cold", v, "2+4"]);
+    volume.close().unwrap();
 }

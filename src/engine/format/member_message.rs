@@ -57,6 +57,8 @@ pub enum MemberMessage {
     /// writers take both messages for a ping.
     Stays(u64),
     Leaves,
+    /// A member's second message, from release 0.3.0 on. Older writers take it for a ping.
+    ReadsFragments,
     /// The heir may claim the volume until this wall clock time, in microseconds.
     Take(u64),
     /// The heir has opened this epoch.
@@ -85,6 +87,7 @@ impl MemberMessage {
             Self::Pong => "pong".into(),
             Self::Stays(micros) => format!("ping\nstays {micros}"),
             Self::Leaves => "ping\nleaves".into(),
+            Self::ReadsFragments => "ping\nfragments".into(),
             Self::Take(until) => format!("take {until}"),
             Self::Took(epoch) => format!("took {epoch}"),
             Self::Failed(why) => format!("failed\n{why}"),
@@ -107,6 +110,7 @@ impl MemberMessage {
             ("hold", &[redo, seen]) => Self::Hold { redo: Lsn(redo), seen: Lsn(seen), stuck: decode_stuck(text) },
             ("bad", &[lsn]) => Self::BadCopy(Lsn(lsn)),
             ("ping", []) if text == "leaves" => Self::Leaves,
+            ("ping", []) if text == "fragments" => Self::ReadsFragments,
             ("ping", []) => text.strip_prefix("stays ").and_then(|n| n.parse().ok()).map_or(Self::Ping, Self::Stays),
             ("pong", []) => Self::Pong,
             ("take", &[until]) => Self::Take(until),
@@ -125,7 +129,7 @@ mod tests {
     fn messages_keep_their_text_and_others_are_refused() {
         let all =
             "hello 1 7 8 255\na b\nc|hello 1 7 8 0\n|welcome 1 4096 18446744073709551615|hold 1 2|bad 9|ping|pong";
-        let more = "take 5|took 6|failed\nwhy|hold 1 2\nlocked:7:2:c3a40a|ping\nstays 7|ping\nleaves";
+        let more = "take 5|took 6|failed\nwhy|hold 1 2\nlocked:7:2:c3a40a|ping\nstays 7|ping\nleaves|ping\nfragments";
         for text in all.split('|').chain(more.split('|')) {
             assert_eq!(MemberMessage::decode(text).unwrap().encode(), text);
         }

@@ -89,6 +89,7 @@ impl Link {
             has_ended: false.into(),
             sleepers: 0.into(),
         };
+        send_message(&link.socket, &MemberMessage::ReadsFragments);
         if m.options.tier.is_some() {
             let most = m.options.silent_after.max(DOUBLED_MAX).as_micros();
             send_message(&link.socket, &MemberMessage::Stays(most.try_into().unwrap_or(u64::MAX)));

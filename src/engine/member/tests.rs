@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::engine::disk::connection::{receive, send_message};
+use crate::engine::disk::door;
 use crate::engine::format::member_message::MemberMessage;
-use crate::{PageId, Volume, WriteError};
+use crate::{Cold, ColdError, PageId, Volume, WriteError};
 
 const MOST: Duration = Duration::from_secs(120);
 
@@ -150,6 +151,36 @@ fn the_gate_opens_again_if_a_ready_heir_makes_no_claim() {
             is_told
         };
         assert!([2, 10, 60].map(Duration::from_secs).into_iter().any(closes_gate));
+    });
+}
+
+#[test]
+fn fragments_are_refused_beside_a_member_that_cannot_read_them() {
+    with_heir(|volume, heir| {
+        let until = |holds: &dyn Fn(&[crate::MemberInfo]) -> bool| {
+            let begun = Instant::now();
+            while !holds(&volume.health().members) {
+                assert!(begun.elapsed() < MOST);
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        };
+        let commit = append(volume).unwrap();
+        commit.wait().unwrap();
+        let seen = commit.lsn();
+        // This is all that release 0.2.0 says.
+        let older = door::connect(&volume.health().azs[0].path, commit.id().epoch, MOST).unwrap();
+        let identity = heir.follower.reads.pages.reader.volume();
+        send_message(&older, &MemberMessage::Hello { volume: identity, tier: None, address: String::new() });
+        receive(&older, true).unwrap();
+        send_message(&older, &MemberMessage::Hold { redo: Lsn::NONE, seen, stuck: None });
+        until(&|members| members.iter().filter(|member| member.seen >= seen).count() == 2);
+
+        let refused = volume.set_cold(Cold::TwoPlusFour);
+        assert!(matches!(refused, Err(ColdError::OlderMember { pid }) if pid == std::process::id()));
+        assert_eq!(volume.health().cold.wanted, Cold::Off);
+        drop(older);
+        until(&|members| members.len() == 1);
+        volume.set_cold(Cold::TwoPlusFour).unwrap();
     });
 }
 

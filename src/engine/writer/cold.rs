@@ -133,6 +133,9 @@ impl OpenVolume {
                 return Err(ColdError::Temporary);
             }
             self.check_holes(wanted)?;
+            if let Some(pid) = self.host.member_without_fragments().filter(|_| wanted != Cold::Off) {
+                return Err(ColdError::OlderMember { pid });
+            }
             if setting.with(wanted).goes_back() {
                 self.check_room_for_copies()?;
             }

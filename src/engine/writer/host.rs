@@ -50,6 +50,8 @@ pub(super) struct Seat {
 pub(super) struct Heard {
     seen: Lsn,
     pub stuck: Option<Stuck>,
+    /// A member that reads fragments says so before its first hold. None until it has sent one of the two.
+    reads_fragments: Option<bool>,
     /// The last answer in a hand-over.
     pub answer: Option<MemberMessage>,
     /// For an heir that has not taken its leave: the longest pause between two of its messages.
@@ -132,6 +134,11 @@ impl Host {
         self.seats().iter().any(|seat| seat.info.tier.is_some() && seat.heard.lock().stuck.is_none())
     }
 
+    /// The process of a member whose release knows no fragments.
+    pub fn member_without_fragments(&self) -> Option<u32> {
+        self.seats().iter().find(|seat| seat.heard.lock().reads_fragments == Some(false)).map(|seat| seat.info.pid)
+    }
+
     pub fn members(&self, vdl: Lsn) -> Vec<MemberInfo> {
         let info = |seat: &Arc<Seat>| {
             let heard = seat.heard.lock();
@@ -174,6 +181,7 @@ impl Seat {
                 _ if heard.rate.1 > MESSAGES_MAX => return Err(io::ErrorKind::QuotaExceeded.into()),
                 MemberMessage::Hold { redo, seen, stuck } => {
                     heard.seen = seen;
+                    heard.reads_fragments.get_or_insert(false);
                     if heard.stuck.is_some() != stuck.is_some() {
                         // It tells of the condition.
                         w.background.wake();
@@ -198,6 +206,7 @@ impl Seat {
                     }
                 }
                 MemberMessage::Leaves => heard.pause_max = None,
+                MemberMessage::ReadsFragments => heard.reads_fragments = Some(true),
                 MemberMessage::Pong | MemberMessage::Took(_) | MemberMessage::Failed(_) => {
                     heard.answer = Some(message);
                     w.progress.moved();

@@ -74,7 +74,7 @@ pub(crate) struct OpenVolume {
     real: Option<RealParts>,
     memory: Option<temporary::MemoryParts>,
     closing: AtomicBool,
-    host: Arc<Host>,
+    pub(super) host: Arc<Host>,
     /// See [`OpenVolume::retire`]. It is locked during a hand-over.
     retired: Mutex<bool>,
     io: &'static str,
