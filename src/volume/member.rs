@@ -136,13 +136,14 @@ impl Member {
     }
 
     /// A view with every commit that any writer has acknowledged before this call. It lists the slots' directories, and
-    /// during a fail-over it waits for the new writer.
+    /// during a fail-over it waits for the new writer. It is never older than an earlier fresh view of another member.
     ///
     /// # Errors
     /// [`FollowError::Late`] after `most`, and [`FollowError::NoBoard`]. A member that is stuck fails at once.
     pub fn view_fresh(&self, most: Duration) -> Result<View, FollowError> {
         let begun = Instant::now();
-        let lsn = self.inner().wait(most, || self.inner().fresh())?;
+        let fresh = || Ok(self.inner().fresh()?.filter(|_| !self.inner().is_unread_after_kill()));
+        let lsn = self.inner().wait(most, fresh)?;
         let view = self.view_at_least(lsn, most.saturating_sub(begun.elapsed()))?;
         // Otherwise a later fresh view of another member could be older than this one.
         self.inner().wait_for_board(view.lsn(), most.saturating_sub(begun.elapsed()))?;

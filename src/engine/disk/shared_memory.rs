@@ -64,6 +64,11 @@ pub fn has_stopped(heart: u64) -> bool {
     heart & OWNER_DIED != 0
 }
 
+/// Whether the kernel has stopped it, because its process has died. Only the kernel leaves the bit for waiters set.
+pub fn was_killed(heart: u64) -> bool {
+    has_stopped(heart) && heart & WAITERS != 0
+}
+
 pub fn stop_heart(heart: &AtomicU64) {
     heart.store(OWNER_DIED, Ordering::Release);
     wake_all(heart);
@@ -118,8 +123,21 @@ mod tests {
         let other = SharedMemory::open(&file, 4096).unwrap();
         let is_stopped = || has_stopped(other.as_ref()[1].load(Ordering::Relaxed));
         with_heart(&own.as_ref()[1], || assert!(!is_stopped()));
-        assert!(is_stopped());
+        assert!(is_stopped() && !was_killed(other.as_ref()[1].load(Ordering::Relaxed)));
         assert!(rustix::io::write(&file, b"x").is_err() && rustix::fs::ftruncate(&file, 0).is_err());
         assert!(MmapRaw::map_raw(&file).is_err() && SharedMemory::open(&file, 8192).is_err());
+    }
+
+    #[test]
+    fn a_heart_that_the_kernel_has_stopped_shows_a_kill() {
+        static HEART: AtomicU64 = AtomicU64::new(0);
+        // SAFETY: the thread holds no lock, and nothing joins it or borrows from it.
+        std::thread::spawn(|| with_heart(&HEART, || _ = unsafe { libc::syscall(libc::SYS_exit, 0) }));
+        let begun = std::time::Instant::now();
+        while !has_stopped(HEART.load(Ordering::Acquire)) {
+            assert!(begun.elapsed() < Duration::from_secs(120));
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        assert!(was_killed(HEART.load(Ordering::Acquire)));
     }
 }

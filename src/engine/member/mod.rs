@@ -14,6 +14,7 @@ use crate::engine::disk::Fleet;
 use crate::engine::disk::alarm::Alarm;
 use crate::engine::disk::haste::hurry;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::shared_memory::was_killed;
 use crate::engine::disk::work_end::FILES_CLOSED_MAX;
 use crate::engine::follower::Follower;
 use crate::engine::member::failure::{FollowFailure, PASSING};
@@ -77,6 +78,8 @@ struct Status {
     role: Role,
     /// No writer has refused a board since the last one gave it, so a fresh view waits for one.
     expects_board: bool,
+    /// The last epoch whose slots were read after its writer was killed.
+    read_after_kill: Option<u64>,
     trouble: Option<String>,
     failure: Option<FollowFailure>,
 }
@@ -124,7 +127,8 @@ impl Membership {
         let woken = alarm.clone();
         follower.reads.pages.reader.source.on_bad_copy(move || woken.ring());
         let expects_board = options.door && !follower.is_of_standby();
-        let status = Status { role: Role::Vacant(joined), expects_board, trouble: None, failure: None };
+        let role = Role::Vacant(joined);
+        let status = Status { role, expects_board, read_after_kill: None, trouble: None, failure: None };
         let member = Arc::new(Membership {
             supervisor: Mutex::new(Supervisor::new(&options)),
             status: Mutex::new(status),
@@ -438,6 +442,20 @@ impl Membership {
             Err(OpenError::Outbid { .. }) => Ok(None),
             other => Ok(other.map(|()| vdl)?),
         }
+    }
+
+    /// The epoch of the board that this member has, if its writer was killed.
+    fn killed_epoch(&self) -> Option<u64> {
+        let epoch = self.follower.history().last().epoch;
+        let board = self.follower.reads.pages.board.load();
+        board.as_ref().filter(|board| was_killed(board.heart().load(Ordering::Acquire))).map(|_| epoch)
+    }
+
+    /// The writer was killed, and the slots were not read since. They may have a commit that the board lacks, and that
+    /// another member shows already.
+    pub fn is_unread_after_kill(&self) -> bool {
+        let killed = self.killed_epoch();
+        killed.is_some() && self.own_writer().is_none() && self.status.lock().read_after_kill != killed
     }
 
     /// Waits until a living writer's board has reached `lsn`. A member that has read the slots may be ahead of it, and other

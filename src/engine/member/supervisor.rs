@@ -358,6 +358,7 @@ impl Supervisor {
         let is_needed = match m.role() {
             Role::Writer(_) => return NEVER,
             Role::Linked(_) => false,
+            _ if m.is_unread_after_kill() => true,
             _ => self.refreshed != Some(self.found) || self.found.1 > Some(m.follower.history().last().epoch),
         };
         if !is_needed && !m.is_failing() || m.check_not_diverged().is_err() {
@@ -366,8 +367,10 @@ impl Supervisor {
         }
         if self.refresh.at <= m.now() {
             let was_stuck = m.stuck().is_some();
+            let killed = m.killed_epoch();
             if m.note(self.follow_again(m)) {
                 self.refreshed = Some(self.found);
+                m.status.lock().read_after_kill = killed;
                 m.end_failure();
             }
             let is_stuck = m.stuck().is_some();

@@ -3,7 +3,9 @@
 use super::*;
 use crate::engine::disk::connection::{receive, send_message};
 use crate::engine::disk::door;
+use crate::engine::disk::shared_memory::{SharedMemory, wake_all};
 use crate::engine::format::member_message::MemberMessage;
+use crate::engine::log::board::{BOARD_BYTES, Board};
 use crate::{Cold, ColdError, PageId, Volume, WriteError};
 
 const MOST: Duration = Duration::from_secs(120);
@@ -74,6 +76,24 @@ fn a_fresh_view_waits_for_a_board_that_is_behind_its_member() {
     drop(engine);
     append(&volume).unwrap().wait().unwrap();
     assert!(member.view_fresh(MOST).unwrap().lsn() > seen);
+}
+
+#[test]
+fn a_fresh_view_after_a_kill_has_what_only_the_slots_have() {
+    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let volume = OpenVolume::create(&dir.path().into(), &options()).unwrap();
+    let writer = &volume.writer.clone();
+    let volume = Volume::from(volume);
+    let member = Volume::join(dir.path(), &options()).unwrap();
+    member.view_fresh(MOST).unwrap();
+    let board = writer.members.board(writer, || unreachable!("the member has a board"));
+    // The member sees a writer that dies between the writes of a commit and its place on the board.
+    writer.replicator().post_to(Arc::new(Board::over(SharedMemory::create(BOARD_BYTES).unwrap().0)));
+    let commit = append(&volume).unwrap();
+    commit.wait().unwrap();
+    board.heart().fetch_or(libc::FUTEX_OWNER_DIED.into(), Ordering::SeqCst);
+    wake_all(board.heart());
+    assert!(board.vdl() < commit.lsn() && member.view_fresh(MOST).unwrap().lsn() >= commit.lsn());
 }
 
 #[test]
