@@ -145,6 +145,21 @@ fn lost_slots_and_files_are_found_and_rebuilt_with_the_same_bytes() {
 }
 
 #[test]
+fn a_stray_write_behind_a_fragment_is_removed_by_repair() {
+    let dir = common::dir();
+    let at = dir.path();
+    let pages = coded(at, Cold::TwoPlusFour, &options());
+    let before = fs::read(fragments(at, 0)).unwrap();
+    damage(at, 0, 6 << 20);
+    assert_eq!(Volume::open_read_only(at, &options()).unwrap().health().whole(), 5);
+    let volume = Volume::open(at, &options()).unwrap();
+    assert!(volume.wait_repaired(PATIENCE));
+    volume.close().unwrap();
+    assert!(fs::read(fragments(at, 0)).unwrap() == before);
+    check_whole(at, &options(), &pages, Cold::TwoPlusFour, 3);
+}
+
+#[test]
 fn bad_cells_count_by_column_and_the_scrub_repairs_them() {
     let dir = common::dir();
     let at = dir.path();

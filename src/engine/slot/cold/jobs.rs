@@ -225,7 +225,8 @@ fn write_cells(
     Ok((blocks.len() * block_len) as u64)
 }
 
-/// Frees what lies behind the fragment: the rest of one of another code, or zeros in a file that was copied without holes.
+/// Frees what lies behind the fragment: the rest of one of another code, a stray write, or zeros in a file that was copied
+/// without holes.
 fn punch_behind(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStripe) -> io::Result<()> {
     let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
     let end = (coded.header.fragment_len() as u64).next_multiple_of(spec.geometry.block());
@@ -246,6 +247,8 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
             return Ok(StripeAnswer::Differs);
         }
         if wrong.bad.is_empty() {
+            // An open takes a place with data behind a hole for a gap, and would do so again and again.
+            punch_behind(dir, spec, coded)?;
             if flush {
                 dir.flush(FileName::fragment_of(spec.at, pg_size).0)?;
             }
