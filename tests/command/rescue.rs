@@ -35,6 +35,7 @@ fn files_are_exported_from_two_slots_and_losses_are_named() {
     let exported = run(&["export", v, "a", text(&out), "--rescue"]);
     assert_eq!(exported.code, 1, "{}", exported.err);
     assert!(exported.err.contains("1 part that no slot in reach has"), "{}", exported.err);
+    assert!(exported.err.contains("zeros in place of 4.0 KiB of its 80.0 KiB"), "{}", exported.err);
     let (got, mut want) = (fs::read(&out).unwrap(), fs::read(&a).unwrap());
     want[4096 * lost as usize..][..4096].fill(0);
     assert!(got == want, "all pages but the lost one are there");

@@ -142,14 +142,13 @@ pub fn export_file(
         }
         file => file?,
     };
-    let mut source = ExportedFile { file, page_size, losses: Losses::new(ctx) };
-    let lost = format!("{name} was exported, with zeros in place of what is lost");
+    let mut source = ExportedFile { file, page_size, losses: Losses::new(ctx), lost_bytes: 0 };
     if target == Path::new(STDIO) {
         write_to_stdout(&mut source)?;
-        return source.losses.finish(&lost);
+        return source.finish(name);
     }
     write_file(&mut source, target)?;
-    source.losses.finish(&lost)?;
+    source.finish(name)?;
     // Any message would become part of the exported file.
     if is_stdout(target) {
         return Ok(());
@@ -163,6 +162,7 @@ struct ExportedFile {
     file: ReadFile,
     page_size: usize,
     losses: Losses,
+    lost_bytes: u64,
 }
 
 impl ExportedFile {
@@ -173,12 +173,19 @@ impl ExportedFile {
             let len = (self.file.len() - at).min(self.page_size as u64) as usize;
             if let Err(e) = self.file.read_at(at, &mut block) {
                 self.losses.add(e)?;
+                self.lost_bytes += len as u64;
                 block.fill(0);
             }
             consume(&block[..len])?;
             at += len as u64;
         }
         Ok(())
+    }
+
+    /// Fails if something was lost, and tells how much.
+    fn finish(&self, name: &str) -> Result<(), CliError> {
+        let [lost, all] = [self.lost_bytes, self.file.len()].map(render::bytes);
+        self.losses.finish(&format!("{name} was exported with zeros in place of {lost} of its {all}"))
     }
 }
 
