@@ -136,7 +136,7 @@ impl Member {
     }
 
     /// A view with every commit that any writer has acknowledged before this call. It lists the slots' directories, and
-    /// during a fail-over it waits for the new writer. It is never older than an earlier fresh view of another member.
+    /// during a fail-over it waits for the new writer.
     ///
     /// # Errors
     /// [`FollowError::Late`] after `most`, and [`FollowError::NoBoard`]. A member that is stuck fails at once.
