@@ -187,15 +187,18 @@ mod tests {
 
     #[test]
     fn stripes_swap_in_both_directions_under_faults() {
-        let mut counts = Vec::new();
-        for mode in [Mode::Atlas, Mode::Beyond, Mode::Restores] {
-            for seed in 0..runs(16) {
+        let mut missing = vec!["swaps to fragments", "swaps to copies"];
+        // Few runs go back to copies, and any change of the engine's calls changes which ones do.
+        for seed in 0..64 {
+            for mode in [Mode::Atlas, Mode::Beyond, Mode::Restores] {
                 let run = Simulation::new(seed).mode(mode).cold(true).run();
-                counts.extend(run.unwrap_or_else(|f| panic!("{mode:?}, seed {seed}: {}", f.what)).counts);
+                let counts = run.unwrap_or_else(|f| panic!("{mode:?}, seed {seed}: {}", f.what)).counts;
+                missing.retain(|name| !counts.iter().any(|(own, count)| own == name && *count > 0));
+            }
+            if missing.is_empty() && seed + 1 >= runs(16) {
+                break;
             }
         }
-        for name in ["swaps to fragments", "swaps to copies"] {
-            assert!(counts.iter().any(|(own, count)| *own == name && *count > 0), "no {name}");
-        }
+        assert!(missing.is_empty(), "no run had {missing:?}");
     }
 }
