@@ -16,6 +16,15 @@ pub(crate) fn spawn<T: Send + 'static>(
     stack: Option<usize>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
+    // In a box, so that the standard library's code for threads is not compiled again for each caller.
+    spawn_boxed(name, stack, Box::new(work))
+}
+
+fn spawn_boxed<T: Send + 'static>(
+    name: &str,
+    stack: Option<usize>,
+    work: Box<dyn FnOnce() -> T + Send>,
+) -> io::Result<JoinHandle<T>> {
     let named = std::thread::Builder::new().name(name.into());
     stack.into_iter().fold(named, std::thread::Builder::stack_size).spawn(|| recorded(work))
 }

@@ -10,6 +10,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock;
 use crate::engine::format::superblock::ColdSetting;
 use crate::engine::slot::backup_files::BackupFiles;
+use crate::engine::slot::boxed_answer::BoxedAnswer;
 use crate::engine::slot::left_over;
 use crate::error::OpenError;
 use crate::health::AzHealth;
@@ -21,6 +22,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The three AZs of a volume, checked.
@@ -219,8 +221,16 @@ pub(crate) fn each_az<T: Send + 'static>(
     azs: [Option<&PathBuf>; 3],
     call: impl Fn(&Path) -> T + Send + Sync + 'static,
 ) -> ([Option<T>; 3], SlotSet) {
+    let (answers, silent) = ask_azs(azs, Arc::new(move |path| BoxedAnswer::new(call(path))));
+    (answers.map(|answer| answer.map(BoxedAnswer::into_inner)), silent)
+}
+
+/// The part of [`each_az`] that is the same for all types of answers.
+fn ask_azs(
+    azs: [Option<&PathBuf>; 3],
+    call: Arc<dyn Fn(&Path) -> BoxedAnswer + Send + Sync>,
+) -> ([Option<BoxedAnswer>; 3], SlotSet) {
     let (send, answers) = std::sync::mpsc::sync_channel(3);
-    let call = std::sync::Arc::new(call);
     let mut silent = SlotSet::NONE;
     for (az, path) in azs.into_iter().enumerate() {
         let Some(path) = path.cloned() else { continue };

@@ -16,6 +16,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::mounts::SlotMounts;
 use crate::engine::remote::seventh::SeventhCopy;
 use crate::engine::seal::vault::Vault;
+use crate::engine::slot::boxed_answer::BoxedAnswer;
 use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite};
@@ -34,6 +35,8 @@ use std::time::Instant;
 const QUEUE: usize = 16;
 
 type SlotHook = Box<dyn Fn(Slot) + Send + Sync>;
+type SlotCall = Arc<dyn Fn(Slot, &dyn SlotDir) -> io::Result<BoxedAnswer> + Send + Sync>;
+type SlotAnswer = Option<io::Result<BoxedAnswer>>;
 type Task = Box<dyn FnOnce(&Arc<FileDir>) + Send>;
 
 /// The threads of the six slots.
@@ -174,6 +177,51 @@ impl Workers {
             self.completions.done.lock().push(Completion::Job { slot, kind, output });
         }
     }
+
+    /// The part of [`Fleet::each`] that is the same for all types of answers.
+    fn ask(&self, set: SlotSet, call: SlotCall) -> [SlotAnswer; SLOTS] {
+        if !self.opener.is_here() {
+            // The threads are the parent's.
+            return Slot::ALL.map(|slot| set.contains(slot).then(|| Err(io::Error::other(ReadError::Forked))));
+        }
+        let (send, answers) = channel::<(Slot, io::Result<BoxedAnswer>)>(SLOTS);
+        let mut out: [SlotAnswer; SLOTS] = [const { None }; SLOTS];
+        let mut waiting = 0;
+        for slot in set.iter() {
+            let (call, send) = (call.clone(), send.clone());
+            let task: Task = Box::new(move |dir| {
+                // The caller may have stopped waiting.
+                let _ = send.send((slot, call(slot, &**dir)));
+            });
+            let worker = &self.slots[slot.index()];
+            let silent = worker.silent.load(Ordering::SeqCst) && !self.opened.load(Ordering::SeqCst);
+            if !silent && !worker.hangs.load(Ordering::SeqCst) && worker.tasks.try_send(task).is_ok() {
+                waiting += 1;
+            }
+            out[slot.index()] = Some(Err(io::ErrorKind::TimedOut.into()));
+        }
+        let mut deadline = AnswerDeadline::new(WRITE_QUORUM);
+        while waiting > 0
+            && let Ok((slot, answer)) = answers.recv_timeout(deadline.left())
+        {
+            if answer.is_ok() {
+                deadline.answered();
+            }
+            out[slot.index()] = Some(answer);
+            waiting -= 1;
+        }
+        if waiting > 0 {
+            let timed_out = |a: &SlotAnswer| matches!(a, Some(Err(e)) if e.kind() == io::ErrorKind::TimedOut);
+            for (worker, _) in self.slots.iter().zip(&out).filter(|(_, a)| timed_out(a)) {
+                worker.silent.store(true, Ordering::SeqCst);
+                // The call may have ended just now. Then this task takes the mark away.
+                if !worker.hangs.swap(true, Ordering::SeqCst) {
+                    let _ = worker.tasks.try_send(Box::new(|_| ()));
+                }
+            }
+        }
+        out
+    }
 }
 
 impl Drop for Workers {
@@ -212,49 +260,8 @@ impl Fleet for Workers {
         set: SlotSet,
         call: impl Fn(Slot, &dyn SlotDir) -> io::Result<T> + Send + Sync + 'static,
     ) -> [Option<io::Result<T>>; SLOTS] {
-        if !self.opener.is_here() {
-            // The threads are the parent's.
-            return Slot::ALL.map(|slot| set.contains(slot).then(|| Err(io::Error::other(ReadError::Forked))));
-        }
-        let call = Arc::new(call);
-        let (send, answers) = channel::<(Slot, io::Result<T>)>(SLOTS);
-        let mut out: [Option<io::Result<T>>; SLOTS] = [const { None }; SLOTS];
-        let mut waiting = 0;
-        for slot in set.iter() {
-            let (call, send) = (call.clone(), send.clone());
-            let task: Task = Box::new(move |dir| {
-                // The caller may have stopped waiting.
-                let _ = send.send((slot, call(slot, &**dir)));
-            });
-            let worker = &self.slots[slot.index()];
-            let silent = worker.silent.load(Ordering::SeqCst) && !self.opened.load(Ordering::SeqCst);
-            if !silent && !worker.hangs.load(Ordering::SeqCst) && worker.tasks.try_send(task).is_ok() {
-                waiting += 1;
-            }
-            out[slot.index()] = Some(Err(io::ErrorKind::TimedOut.into()));
-        }
-        let mut deadline = AnswerDeadline::new(WRITE_QUORUM);
-        while waiting > 0
-            && let Ok((slot, answer)) = answers.recv_timeout(deadline.left())
-        {
-            if answer.is_ok() {
-                deadline.answered();
-            }
-            out[slot.index()] = Some(answer);
-            waiting -= 1;
-        }
-        if waiting > 0 {
-            let timed_out =
-                |a: &Option<io::Result<T>>| matches!(a, Some(Err(e)) if e.kind() == io::ErrorKind::TimedOut);
-            for (worker, _) in self.slots.iter().zip(&out).filter(|(_, a)| timed_out(a)) {
-                worker.silent.store(true, Ordering::SeqCst);
-                // The call may have ended just now. Then this task takes the mark away.
-                if !worker.hangs.swap(true, Ordering::SeqCst) {
-                    let _ = worker.tasks.try_send(Box::new(|_| ()));
-                }
-            }
-        }
-        out
+        let answers = self.ask(set, Arc::new(move |slot, dir| call(slot, dir).map(BoxedAnswer::new)));
+        answers.map(|answer| Some(answer?.map(BoxedAnswer::into_inner)))
     }
 
     fn dirs(&self) -> SlotDirs {

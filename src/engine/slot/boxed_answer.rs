@@ -1,0 +1,20 @@
+//! An answer of another thread, with its type hidden.
+//!
+//! A channel is compiled again for each type that it carries, and dozens of types are asked of slots and AZs. With one
+//! type for all of them, the library is about a tenth smaller and builds faster.
+
+use std::any::Any;
+
+pub(super) struct BoxedAnswer(Box<dyn Any + Send>);
+
+impl BoxedAnswer {
+    pub fn new<T: Send + 'static>(answer: T) -> BoxedAnswer {
+        BoxedAnswer(Box::new(answer))
+    }
+
+    /// `T` must be the type that [`new`](BoxedAnswer::new) was given.
+    pub fn into_inner<T: 'static>(self) -> T {
+        let Ok(answer) = self.0.downcast() else { unreachable!("one function boxes and unboxes an answer") };
+        *answer
+    }
+}
