@@ -2,6 +2,9 @@
 //! fails if a count is more than 5 % above that in `benches/instructions.txt`; `-- --record` rewrites that file.
 //! Everything runs in one thread and in memory (`quorate::fuzzing::alone`), so that every run executes the same
 //! instructions. Another compiler version can give other counts.
+//!
+//! The test build has its own record, `benches/instructions_test_build.txt`, so that each change is checked without a
+//! release build: `.ci/cargo test --all-features --bench instructions`.
 #![allow(missing_docs, clippy::unwrap_used, reason = "a bench")]
 
 mod long_log;
@@ -165,8 +168,15 @@ fn count(name: &str) -> Result<u64, String> {
     }
 }
 
+/// The file with this build's counts, and the command that runs the comparison.
+const BUILD: (&str, &str) = if cfg!(debug_assertions) {
+    ("benches/instructions_test_build.txt", ".ci/cargo test --all-features --bench instructions")
+} else {
+    ("benches/instructions.txt", "cargo bench --features fuzzing --bench instructions")
+};
+
 fn record() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/instructions.txt")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(BUILD.0)
 }
 
 fn recorded() -> BTreeMap<String, u64> {
@@ -193,7 +203,7 @@ fn compare(record_anew: bool) -> Result<(), String> {
     if record_anew {
         return std::fs::write(record(), anew).map_err(|e| e.to_string());
     }
-    let advice = "to accept the new counts: cargo bench --features fuzzing --bench instructions -- --record";
+    let advice = format!("to accept the new counts: {} -- --record", BUILD.1);
     if wrong.is_empty() { Ok(()) } else { Err(format!("{wrong}{advice}")) }
 }
 
