@@ -559,6 +559,8 @@ bugs! {
     SyncUnawaited,
     /// A second fsync after a failed commit succeeds.
     FailureForgotten,
+    /// A cell of parity is used for decoding although it does not verify.
+    ParityUnverified,
     /// A standby takes the log below a manifest with cold log for coded, and does not fetch it.
     CodedByManifest,
     /// A standby that drops a part of a coded stripe keeps its fragments.

@@ -10,6 +10,7 @@
 //!
 //! A fragment depends on the input alone, so every process and release makes the same bytes.
 
+use crate::bugs::seeded_bug;
 use crate::cold::Cold;
 use crate::engine::format::erasure_code::{CELL, CellBytes, ErasureCode, Factors, combine};
 use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
@@ -18,17 +19,15 @@ use std::sync::Arc;
 
 /// The addresses of a stripe. It begins at a multiple of this.
 pub const STRIPE: u64 = 8 << 20;
-/// The length of a buffer for a stripe's input or dense bytes. The last cells reach beyond the stripe.
-pub const BUFFER: usize = STRIPE as usize + 4 * CELL;
+/// The length of a buffer for a stripe's input or dense bytes.
+pub const BUFFER: usize = StripeHeader::BUFFER;
 /// The length of the longest fragment.
 pub const FRAGMENT_MAX: usize = (1 + (STRIPE as usize).div_ceil(2 * PAYLOAD)) * CELL;
 /// A cell's bytes before its checksum.
 pub const PAYLOAD: usize = CELL - 4;
 
-const BLOCKS: usize = STRIPE as usize / CELL;
 /// Zeros are left out in units of this many bytes.
 const UNIT: usize = 32;
-const FLAT: [u8; BLOCKS] = [(CELL / UNIT) as u8; BLOCKS];
 const ZEROS: CellBytes = [0; CELL];
 /// The slots of the fragments of stripe 0: data fragments lie in different AZs. Each later stripe moves on by one slot.
 const SLOT_ORDER: [u64; SLOTS] = [0, 2, 4, 1, 3, 5];
@@ -39,8 +38,11 @@ const DIGEST_AT: usize = 20;
 const LENGTHS_AT: usize = 64;
 
 /// The first cell of each fragment.
+pub type StripeHeader = SizedHeader<{ STRIPE as usize / CELL }>;
+
+/// The header of a stripe of `BLOCKS` times 4 KiB. Only fuzzing uses another size than that of [`StripeHeader`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StripeHeader {
+pub struct SizedHeader<const BLOCKS: usize> {
     pub at: Lsn,
     pub code: ErasureCode,
     /// The seed of the log's checksums.
@@ -85,36 +87,42 @@ pub struct CellFaults {
     pub bad: SlotSet,
 }
 
-impl StripeHeader {
+impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
+    /// The bytes of the input.
+    pub const LEN: usize = BLOCKS * CELL;
+    /// The length of a buffer for the input or the dense bytes. The last cells reach beyond the stripe.
+    pub const BUFFER: usize = Self::LEN + 4 * CELL;
+    const FLAT: [u8; BLOCKS] = [(CELL / UNIT) as u8; BLOCKS];
+
     /// The header for an input.
-    pub fn of(at: Lsn, code: ErasureCode, seed: u32, input: &[u8]) -> StripeHeader {
-        let input = &input[..STRIPE as usize];
+    pub fn of(at: Lsn, code: ErasureCode, seed: u32, input: &[u8]) -> Self {
+        let input = &input[..Self::LEN];
         let mut lengths = [0; BLOCKS];
         for (length, block) in lengths.iter_mut().zip(input.chunks(CELL)).filter(|(_, block)| **block != ZEROS) {
             *length = units_of(block);
         }
         let saves_little = bytes_of(&lengths) > input.len() / 16 * 15;
-        StripeHeader::new(at, code, seed, crc32fast::hash(input), if saves_little { &FLAT } else { &lengths })
+        Self::new(at, code, seed, crc32fast::hash(input), if saves_little { &Self::FLAT } else { &lengths })
     }
 
-    fn new(at: Lsn, code: ErasureCode, seed: u32, digest: u32, lengths: &[u8; BLOCKS]) -> StripeHeader {
+    fn new(at: Lsn, code: ErasureCode, seed: u32, digest: u32, lengths: &[u8; BLOCKS]) -> Self {
         let columns = bytes_of(lengths).div_ceil(code.data() * PAYLOAD);
-        StripeHeader { at, code, seed, digest, lengths: (*lengths != FLAT).then(|| Arc::new(*lengths)), columns }
+        Self { at, code, seed, digest, lengths: (*lengths != Self::FLAT).then(|| Arc::new(*lengths)), columns }
     }
 
     /// Tells where the bytes of any flat stripe lie. No cell verifies by it.
-    pub fn of_flat(at: Lsn, code: ErasureCode) -> StripeHeader {
-        let columns = (STRIPE as usize).div_ceil(code.data() * PAYLOAD);
-        StripeHeader { at, code, seed: 0, digest: 0, lengths: None, columns }
+    pub fn of_flat(at: Lsn, code: ErasureCode) -> Self {
+        let columns = Self::LEN.div_ceil(code.data() * PAYLOAD);
+        Self { at, code, seed: 0, digest: 0, lengths: None, columns }
     }
 
     /// The header at the beginning of `bytes`, if it is that of this slot's fragment of the stripe at `at`.
-    pub fn decode(bytes: &[u8], at: Lsn, seed: u32, slot: Slot) -> Option<StripeHeader> {
+    pub fn decode(bytes: &[u8], at: Lsn, seed: u32, slot: Slot) -> Option<Self> {
         let cell: &CellBytes = bytes.first_chunk().filter(|cell| cell.starts_with(MAGIC))?;
         let code = Cold::from_number(cell[CODE_AT].into())?.code()?;
         let digest = u32::from_le_bytes(*cell[DIGEST_AT..].first_chunk()?);
-        let lengths = cell[LENGTHS_AT..].first_chunk().filter(|lengths| lengths.iter().all(|n| *n <= FLAT[0]))?;
-        let header = StripeHeader::new(at, code, seed, digest, lengths);
+        let lengths = cell[LENGTHS_AT..].first_chunk().filter(|lengths| lengths.iter().all(|n| *n <= Self::FLAT[0]))?;
+        let header = Self::new(at, code, seed, digest, lengths);
         let mut expected = ZEROS;
         header.encode_cell(slot, 0, &[], &mut expected);
         (expected == *cell).then_some(header)
@@ -126,7 +134,7 @@ impl StripeHeader {
 
     /// Whether the fragments were made from this input.
     pub fn is_of(&self, input: &[u8]) -> bool {
-        crc32fast::hash(&input[..STRIPE as usize]) == self.digest
+        crc32fast::hash(&input[..Self::LEN]) == self.digest
     }
 
     /// The bytes of each fragment.
@@ -142,7 +150,7 @@ impl StripeHeader {
         (0..SLOTS).take_while(|fragment| self.slot_of(*fragment) != slot).count()
     }
 
-    /// Writes a cell of a slot's fragment. Cell 0 is the header. `dense` has [`BUFFER`] bytes, and ends in zeros.
+    /// Writes a cell of a slot's fragment. Cell 0 is the header. `dense` has [`Self::BUFFER`] bytes, and ends in zeros.
     pub fn encode_cell(&self, slot: Slot, number: usize, dense: &[u8], out: &mut CellBytes) {
         let fragment = self.fragment_on(slot);
         let data = |i: usize| {
@@ -155,7 +163,7 @@ impl StripeHeader {
             out[MAGIC.len()..CODE_AT].copy_from_slice(&self.at.0.to_le_bytes());
             out[CODE_AT] = self.code.data() as u8;
             out[DIGEST_AT..][..4].copy_from_slice(&self.digest.to_le_bytes());
-            out[LENGTHS_AT..][..BLOCKS].copy_from_slice(self.lengths.as_deref().unwrap_or(&FLAT));
+            out[LENGTHS_AT..][..BLOCKS].copy_from_slice(self.lengths.as_deref().unwrap_or(&Self::FLAT));
         } else if fragment < self.code.data() {
             *out = *data(fragment);
         } else {
@@ -168,7 +176,7 @@ impl StripeHeader {
     /// The fragments of the input, by slot.
     #[cfg(any(test, feature = "fuzzing"))]
     pub fn encode_all(&self, input: &[u8]) -> [Vec<u8>; SLOTS] {
-        let mut dense = vec![0; BUFFER];
+        let mut dense = vec![0; Self::BUFFER];
         self.condense(input, &mut dense);
         Slot::ALL.map(|slot| {
             let mut cells = vec![ZEROS; 1 + self.columns];
@@ -203,8 +211,9 @@ impl StripeHeader {
             let column = run.columns.start + i;
             let mut good = |fragment: usize| {
                 let slot = self.slot_of(fragment);
-                let cell = cells[slot.index()]?.as_chunks::<CELL>().0.get(i);
-                let cell = cell.filter(|cell| self.verifies(slot, column + 1, cell));
+                let found = cells[slot.index()]?.as_chunks::<CELL>().0.get(i);
+                let cell = found.filter(|cell| self.verifies(slot, column + 1, cell));
+                seeded_bug!(ParityUnverified: cell = if fragment < self.code.data() { cell } else { found });
                 if cell.is_none() {
                     faults.bad.insert(slot);
                 }
@@ -240,7 +249,7 @@ impl StripeHeader {
             let run = CellRun { fragment, columns: 0..self.columns, bytes: 0..len };
             lost.extend(self.decode_run(&run, &cells, &mut buffer[fragment * len..][..len]).lost);
         }
-        self.expand(0..STRIPE as usize, buffer);
+        self.expand(0..Self::LEN, buffer);
         lost.sort_unstable();
         lost.dedup();
         lost
@@ -254,7 +263,7 @@ impl StripeHeader {
     }
 
     /// The runs that hold a range of the input.
-    pub fn runs(&self, range: Range<usize>) -> impl Iterator<Item = CellRun> + use<> {
+    pub fn runs(&self, range: Range<usize>) -> impl Iterator<Item = CellRun> + use<BLOCKS> {
         let dense = [range.start, range.end].map(|offset| self.dense_offset(offset));
         let len = self.columns * PAYLOAD;
         (0..self.code.data()).filter_map(move |fragment| {
@@ -282,7 +291,7 @@ impl StripeHeader {
     /// Writes the dense bytes of an input into a buffer of zeros.
     pub fn condense(&self, input: &[u8], dense: &mut [u8]) {
         let mut at = 0;
-        for (block, length) in input.chunks(CELL).zip(self.lengths.as_deref().unwrap_or(&FLAT)) {
+        for (block, length) in input.chunks(CELL).zip(self.lengths.as_deref().unwrap_or(&Self::FLAT)) {
             let len = usize::from(*length) * UNIT;
             dense[at..at + len].copy_from_slice(&block[..len]);
             at += len;
