@@ -5,6 +5,7 @@
 mod beside;
 
 use super::PAGE;
+use crate::engine::log::ring;
 use crate::sim::{Failure, Others, Report, Stage};
 use crate::{Lsn, Mtr, Page, PageId, ReadError, Unknown, View, Volume, WriteError};
 use arbitrary::Unstructured;
@@ -29,6 +30,8 @@ pub fn api(data: &[u8]) {
 }
 
 fn play(data: &[u8]) -> Result<Report, Box<Failure>> {
+    // New memory would cost a page fault for each page of the log.
+    ring::kept::begin();
     let mut script = Unstructured::new(data);
     let root = BTreeMap::from([(PageId::ROOT, vec![0; PAGE])]);
     let first = (Unknown { lsn: Lsn::NONE, epoch: 1 }, root);

@@ -7,8 +7,14 @@
 use crate::lsn::PageId;
 use crate::sync::atomic::{AtomicU64, Ordering, fence};
 
-/// Number of entries, of 24 bytes each.
-const SLOTS: usize = if cfg!(quorate_loom) { 1 } else { 16 << 10 };
+/// Number of entries, of 24 bytes each. Under cargo-fuzz, filling a large table would take longer than an input.
+const SLOTS: usize = if cfg!(quorate_loom) {
+    1
+} else if cfg!(fuzzing) {
+    16
+} else {
+    16 << 10
+};
 
 /// No page has this id.
 const NO_PAGE: u64 = u64::MAX;

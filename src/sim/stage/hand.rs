@@ -100,7 +100,7 @@ impl Stagehand {
         let scene = self.0.lock();
         let mut w = scene.sim.world.lock();
         w.faults.begin();
-        w.random.give(&stage.given);
+        w.random.give(stage.given.as_deref().unwrap_or_default());
         Ok(Volume::from(handle))
     }
 

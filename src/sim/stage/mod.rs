@@ -71,14 +71,14 @@ type Done = Result<(), Box<dyn Error>>;
 pub struct Stage {
     life: Life,
     options: Options,
-    given: Vec<u8>,
+    given: Option<Vec<u8>>,
 }
 
 impl Stage {
     /// The run of a seed, with about 2000 steps before the faults end. A step is one event of the simulation: a write
     /// becomes durable, time passes, a fault strikes.
     pub fn new(seed: u64) -> Stage {
-        Stage { life: Life::new(seed).steps(2000), options: Sim::options(true, true), given: Vec::new() }
+        Stage { life: Life::new(seed).steps(2000), options: Sim::options(true, true), given: None }
     }
 
     /// Ends the faults after about `steps` steps. A commit that is waited for takes about 20.
@@ -112,10 +112,10 @@ impl Stage {
     }
 
     /// Takes the simulation's random choices from `bytes`, from the last byte to the first, and then from the seed.
-    /// Once the faults are over the seed alone decides.
+    /// Once the faults are over the seed alone decides. The report has no hash then.
     #[cfg(feature = "fuzzing")]
     pub(crate) fn given(mut self, bytes: &[u8]) -> Stage {
-        self.given = bytes.to_vec();
+        self.given = Some(bytes.to_vec());
         self
     }
 

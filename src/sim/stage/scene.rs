@@ -38,6 +38,7 @@ impl Scene {
     pub fn new(stage: &Stage) -> Scene {
         let mut sim = Sim::new(&stage.life);
         sim.profile.seals = false;
+        sim.world.lock().is_hashed = stage.given.is_none();
         let mut options = stage.options.clone();
         options.checkpoint_bytes = options.checkpoint_bytes.min(256 << 10);
         options.merge_after = Duration::from_millis(300);
@@ -218,7 +219,8 @@ impl Scene {
     pub fn report(&self, seed: u64) -> Report {
         let mut w = self.sim.world.lock();
         // The hash covers the final contents of the disks, too.
-        for slot in 0..SLOTS {
+        let is_hashed = w.is_hashed;
+        for slot in (0..SLOTS).filter(|_| is_hashed) {
             let sums: Vec<String> = w.files[slot]
                 .iter()
                 .map(|(name, file)| format!("{name} {:?}", file.read(0, usize::MAX).map(|b| crc32fast::hash(&b))))

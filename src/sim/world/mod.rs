@@ -172,6 +172,8 @@ pub struct Disks {
     pub wall_us: u64,
     /// The hash of all events. Equal seeds give equal hashes on every machine.
     pub hash: u64,
+    /// Fuzzing needs no hash, which would take much of its time.
+    pub is_hashed: bool,
     pub trace: Option<Vec<String>>,
 }
 
@@ -238,6 +240,7 @@ impl Disks {
             now: Duration::ZERO,
             wall_us: 1_700_000_000_000_000,
             hash: 0xCBF2_9CE4_8422_2325,
+            is_hashed: true,
             trace: trace.then(Vec::new),
         }
     }
@@ -245,7 +248,7 @@ impl Disks {
     /// Adds an event to the run's hash, and to the trace if there is one. Texts of events must not change, or all
     /// hashes do.
     pub fn note(&mut self, event: fmt::Arguments<'_>) {
-        if Hashed(&mut self.hash).write_fmt(event).is_err() {
+        if self.is_hashed && Hashed(&mut self.hash).write_fmt(event).is_err() {
             unreachable!("every text can be hashed");
         }
         let now = self.now;
