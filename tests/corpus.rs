@@ -4,7 +4,8 @@
 //! cargo test --release --features fuzzing --test integration corpus:: -- --nocapture
 //! ```
 //!
-//! Each target mutates for `QUORATE_CORPUS_SECONDS`, 1 or 2 by default. An input that fails is stored as
+//! Each target runs a fixed number of mutations, which `QUORATE_SEED` chooses (1 by default). With
+//! `QUORATE_CORPUS_SECONDS` it mutates for that time instead. An input that fails is stored as
 //! `target/tmp/corpus-<target>`. To run it again, copy it to `fuzz/corpus/<target>/`.
 
 use crate::common;
@@ -76,7 +77,7 @@ fn fail(why: &str) -> ! {
     std::process::abort()
 }
 
-/// splitmix64. Its seed is fixed, so every run tries the same mutations.
+/// splitmix64. The same seed gives the same mutations.
 struct Random(u64);
 
 impl Random {
@@ -116,8 +117,16 @@ impl Random {
     }
 }
 
+fn number_in(variable: &str) -> Option<u64> {
+    let text = std::env::var(variable).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{variable} is {text:?}, which is not a number")))
+}
+
 /// Runs one target. The process must be its own, because a panic of any thread ends it.
-fn run(target: &'static str, function: fn(&[u8]), seconds: u64) {
+fn run(target: &'static str, function: fn(&[u8]), mutations: u64) {
+    let seed = number_in("QUORATE_SEED").unwrap_or(1);
+    let time = number_in("QUORATE_CORPUS_SECONDS").map(Duration::from_secs);
+    println!("{target}: QUORATE_SEED={seed}");
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         before(info);
@@ -146,69 +155,51 @@ fn run(target: &'static str, function: fn(&[u8]), seconds: u64) {
     };
     seeds.iter().for_each(|s| one(s.clone()));
     seeds.push(Vec::new());
-    let seconds = std::env::var("QUORATE_CORPUS_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(seconds);
-    let end = Instant::now() + Duration::from_secs(seconds);
-    let mut random = Random(1);
+    let begun = Instant::now();
+    let mut random = Random(seed);
     let mut count = 0;
-    while Instant::now() < end {
+    while time.map_or(count < mutations, |time| begun.elapsed() < time) {
         one(random.mutate(&seeds));
         count += 1;
     }
     println!("{target}: {} seeds, {count} mutations", seeds.len() - 1);
 }
 
-#[test]
-fn record() {
-    if common::in_own_process(record) {
-        run("record", quorate::fuzzing::record, 2);
-    }
+/// Makes a test for each target, with its number of mutations.
+macro_rules! targets {
+    ($($target:ident: $mutations:expr,)*) => {
+        $(#[test]
+        fn $target() {
+            if common::in_own_process($target) {
+                run(stringify!($target), quorate::fuzzing::$target, $mutations);
+            }
+        })*
+
+        #[test]
+        fn every_fuzz_target_has_a_test() {
+            // The published package has no directory `fuzz`.
+            let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/fuzz_targets"));
+            let known = [$(concat!(stringify!($target), ".rs")),*];
+            for file in files.into_iter().flatten() {
+                let name = file.unwrap().file_name();
+                assert!(known.iter().any(|known| name == *known), "add {name:?} to `targets!`");
+            }
+        }
+    };
 }
 
-#[test]
-fn superblock() {
-    if common::in_own_process(superblock) {
-        run("superblock", quorate::fuzzing::superblock, 2);
-    }
-}
-
-#[test]
-fn tails() {
-    if common::in_own_process(tails) {
-        run("tails", quorate::fuzzing::tails, 2);
-    }
-}
-
-#[test]
-fn api() {
-    if common::in_own_process(api) {
-        run("api", quorate::fuzzing::api, 2);
-    }
-}
-
-#[test]
-fn tree() {
-    if common::in_own_process(tree) {
-        run("tree", quorate::fuzzing::tree, 2);
-    }
-}
-
-#[test]
-fn journal() {
-    if common::in_own_process(journal) {
-        run("journal", quorate::fuzzing::journal, 1);
-    }
-}
-
-#[test]
-fn bucket() {
-    if common::in_own_process(bucket) {
-        run("bucket", quorate::fuzzing::bucket, 1);
-    }
-}
-
-#[test]
-fn fragments() {
-    if common::in_own_process(fragments) {
-        run("fragments", quorate::fuzzing::fragments, 1);
-    }
+// The numbers aim at a second of processor time for each target, with a library that is optimized a little.
+targets! {
+    record: 10_000,
+    superblock: 10_000,
+    tails: 60,
+    api: 10,
+    tree: 400,
+    damaged_tree: 800,
+    wide_tree: 100,
+    journal: 100,
+    damaged_journal: 100,
+    bucket: 1_500,
+    fragments: 1_500,
+    fragment_bytes: 1_000,
 }

@@ -1,4 +1,6 @@
 //! Fuzz target `api`: the input is a script of API calls on a simulated volume, with the simulation's faults.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate::fuzzing::api(data));
+use quorate::fuzzing;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzzing::run(fuzzing::api, data));

@@ -1,4 +1,6 @@
 //! Fuzz target `bucket`: the input is the objects of a backup, or the requests of a byte stream.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate::fuzzing::bucket(data));
+use quorate::fuzzing;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzzing::run(fuzzing::bucket, data));

@@ -1,4 +1,6 @@
-//! Fuzz target `fragments`: the input is a fragment, and also a stripe's contents and damage to its cells.
+//! Fuzz target `fragments`: the input is the contents of a small stripe, and damage to its cells.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate::fuzzing::fragments(data));
+use quorate::fuzzing;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzzing::run(fuzzing::fragments, data));

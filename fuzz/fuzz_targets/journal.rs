@@ -1,4 +1,6 @@
-//! Fuzz target `journal`: the input is the entries of journals, and damage to their pages and to the catalogue.
+//! Fuzz target `journal`: the input is the entries of a store's journals.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate::fuzzing::journal(data));
+use quorate::fuzzing;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzzing::run(fuzzing::journal, data));

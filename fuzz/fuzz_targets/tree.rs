@@ -1,4 +1,6 @@
-//! Fuzz target `tree`: the input is a script of changes to a tree, and of damage to its pages.
+//! Fuzz target `tree`: the input is a script of changes to a tree of small pages.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate::fuzzing::tree(data));
+use quorate::fuzzing;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzzing::run(fuzzing::tree, data));

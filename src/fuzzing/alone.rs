@@ -1,5 +1,5 @@
-//! A volume in memory and in one thread, for `benches/instructions.rs`: the same calls always take the same
-//! instructions.
+//! A volume in memory and in one thread, for `benches/instructions.rs` and the targets of journals: the same calls
+//! always take the same instructions.
 
 use super::memory::Slots;
 use crate::engine::disk::{Fleet, SlotDir};
@@ -42,6 +42,13 @@ impl EarlierWriters for Closed {
 impl Alone {
     /// Creates a volume, and closes it.
     pub fn new(options: Options) -> Alone {
+        let (alone, volume) = Alone::create(options);
+        volume.close().unwrap();
+        alone
+    }
+
+    /// Creates a volume, and leaves it open.
+    pub(super) fn create(options: Options) -> (Alone, Volume) {
         let alone = Alone { slots: Arc::default(), options };
         let id = uuid::Uuid::from_u128(7);
         let Options { page_size, pg_size, .. } = alone.options;
@@ -49,8 +56,7 @@ impl Alone {
         let opened = open::create(&*alone.slots, geometry, Durability::Dsync).unwrap();
         let (handle, _) = alone.stand_up(opened);
         handle.make_root().unwrap();
-        Volume::from(handle).close().unwrap();
-        alone
+        (alone, Volume::from(handle))
     }
 
     /// Opens the volume.

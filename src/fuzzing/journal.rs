@@ -1,8 +1,10 @@
-//! The target `journal`: a store finds journals that the input has filled, reads them and merges them. It is compared with a
-//! map. Input behind the entries damages the journals' pages, and the catalogue's entries for journals and trees. Then any
-//! result is right but a panic, an endless loop and a huge allocation.
+//! The targets `journal` and `damaged_journal`: a store finds journals that the input has filled, reads them and merges
+//! them. It is compared with a map. After damage to the journals' pages, and to the catalogue's entries for journals and
+//! trees, any result is right but a panic, an endless loop and a huge allocation.
 
-use super::{PAGE, Scratch, options};
+use super::alone::Alone;
+use super::{PAGE, options};
+use crate::engine::log::ring;
 use crate::lsn::PageId;
 use crate::store::buffer::journal::{Journal, JournalBatch, JournalEnd, JournalEntry, JournalKind, JournalSize};
 use crate::store::catalogue::Catalogue;
@@ -11,7 +13,7 @@ use crate::store::edit::Edit;
 use crate::store::node::CellValue;
 use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::tree::Tree;
-use crate::{Store, StoreError, Table, WriteTxn};
+use crate::{Store, StoreError, Table};
 use arbitrary::Unstructured;
 use std::collections::BTreeMap;
 
@@ -23,54 +25,88 @@ const ENTRIES_MAX: usize = 100_000;
 
 type JournalModel = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Writes journals, damages them, and uses the store.
+/// Writes journals, and compares the store with the map before and after their merge.
 pub fn journal(data: &[u8]) {
+    let JournalStore { store, mut model, .. } = JournalStore::new(&mut Unstructured::new(data));
+    forget_journals(&store);
+    assert!(look(&store).unwrap() == model, "the journals have other entries");
+    change_and_merge(&store).unwrap();
+    model.extend([(vec![1], vec![1; PAGE]), (vec![2], vec![2])]);
+    assert!(look(&store).unwrap() == model, "the merge has changed entries");
+}
+
+/// Writes journals, damages them, and uses the store.
+pub fn damaged_journal(data: &[u8]) {
     let mut u = Unstructured::new(data);
-    let scratch = Scratch::new();
-    let store = Store::create(&scratch.0, &options()).unwrap();
-    let mut model: JournalModel = (0..=u8::MAX).step_by(3).map(|key| (vec![key], vec![key; 100])).collect();
-    let fill =
-        |txn: &WriteTxn| model.iter().try_for_each(|(key, value)| txn.table(TABLE)?.insert(&key[..], &value[..]));
-    store.update(fill).unwrap().1.wait().unwrap();
-    let catalogue = store.inner.catalogue().unwrap();
-    let edit = || Edit::new(store.volume(), store.volume().begin());
-    let table = catalogue.table(&edit(), TABLE.name()).unwrap().unwrap().number;
-    let mut buffered = BTreeMap::new();
-    let mut journals = Vec::new();
-    for _ in 0..u.int_in_range(1..=3).unwrap_or(1) {
-        let mut edit = edit();
-        let journal = catalogue.make_journal(&mut edit, store.volume().appended(), LIMITS).unwrap();
-        drop(edit.finish().commit().unwrap());
-        let mut mtr = store.volume().begin();
-        JournalEnd::new(journal.list).write(&mut mtr, PAGE, &entries(&mut u, table, &mut buffered)).unwrap();
-        drop(mtr.commit().unwrap());
-        journals.push(journal);
-    }
-    for (key, value) in buffered {
-        drop(if let Some(value) = value { model.insert(key, value) } else { model.remove(&key) });
-    }
-    let is_whole = u.is_empty();
+    let JournalStore { store, catalogue, table, journals, .. } = JournalStore::new(&mut u);
     for _ in 0..DAMAGES_MAX {
-        let mut edit = edit();
+        let mut edit = edit(&store);
         // Earlier damage may be in the way.
         if !u.is_empty() && damage(&mut u, &mut edit, (catalogue, table), &journals).is_some() {
             drop(edit.finish().commit().unwrap());
         }
     }
+    forget_journals(&store);
+    let _ = look(&store);
+    let _ = change_and_merge(&store);
+    let _ = look(&store);
+}
+
+/// A store in memory with one table, and with journals for it.
+struct JournalStore {
+    store: Store,
+    catalogue: Catalogue,
+    table: u32,
+    journals: Vec<Journal>,
+    model: JournalModel,
+}
+
+impl JournalStore {
+    fn new(u: &mut Unstructured<'_>) -> JournalStore {
+        // New memory would cost a page fault for each page of the log.
+        ring::kept::begin();
+        let (_, volume) = Alone::create(options().zero_ahead(false).pack(false));
+        let store = Store::over(volume).unwrap();
+        // Three leaves below a branch.
+        let mut model: JournalModel = (0..=u8::MAX).step_by(27).map(|key| (vec![key], vec![key; 900])).collect();
+        let entries_of_tree = model.iter().map(|(key, value)| (&key[..], &value[..]));
+        drop(store.load(TABLE, entries_of_tree).unwrap());
+        let catalogue = store.inner.catalogue().unwrap();
+        let table = catalogue.table(&edit(&store), TABLE.name()).unwrap().unwrap().number;
+        let mut buffered = BTreeMap::new();
+        let mut journals = Vec::new();
+        for _ in 0..u.int_in_range(1..=3).unwrap_or(1) {
+            let mut edit = edit(&store);
+            let journal = catalogue.make_journal(&mut edit, store.volume().appended(), LIMITS).unwrap();
+            drop(edit.finish().commit().unwrap());
+            let mut mtr = store.volume().begin();
+            JournalEnd::new(journal.list).write(&mut mtr, PAGE, &entries(u, table, &mut buffered)).unwrap();
+            drop(mtr.commit().unwrap());
+            journals.push(journal);
+        }
+        for (key, value) in buffered {
+            drop(if let Some(value) = value { model.insert(key, value) } else { model.remove(&key) });
+        }
+        JournalStore { store, catalogue, table, journals, model }
+    }
+}
+
+fn edit(store: &Store) -> Edit {
+    Edit::new(store.volume(), store.volume().begin())
+}
+
+/// The store then finds the journals as it would after a kill.
+fn forget_journals(store: &Store) {
     store.volume().sync().wait().unwrap();
-    // The store finds the journals as it would after a kill.
     store.inner.lock_newest().journals = None;
-    let before = look(&store);
+}
+
+/// Makes a commit to the tree and one to a journal, and merges, whatever the steps before have met.
+fn change_and_merge(store: &Store) -> Result<(), StoreError> {
     let direct = store.insert(TABLE, &[1][..], &[1; PAGE][..]).map(drop);
     let small = store.insert(TABLE, &[2][..], &[2][..]).map(drop);
     let merged = store.wait_freed();
-    let after = look(&store);
-    if is_whole {
-        assert!(before.unwrap() == model, "the journals have other entries");
-        direct.and(small).and(merged).unwrap();
-        model.extend([(vec![1], vec![1; PAGE]), (vec![2], vec![2])]);
-        assert!(after.unwrap() == model, "the merge has changed entries");
-    }
+    direct.and(small).and(merged)
 }
 
 /// The entries of a journal. `buffered` has the keys whose values the journals tell.
@@ -151,7 +187,7 @@ fn look(store: &Store) -> Result<JournalModel, StoreError> {
     let verified = txn.verify();
     let table = txn.table(TABLE)?;
     let len = table.len();
-    let one = table.get(&[9][..]);
+    let one = table.get(&[27][..]);
     let from_behind = table.iter().rev().map_while(Result::ok).take(ENTRIES_MAX).count();
     assert!(from_behind < ENTRIES_MAX, "a range ends");
     let mut found = JournalModel::new();
@@ -161,7 +197,7 @@ fn look(store: &Store) -> Result<JournalModel, StoreError> {
         found.insert(key.value().to_vec(), value.value().to_vec());
     }
     verified?;
-    let agrees = one?.map(|value| value.value().to_vec()).as_ref() == found.get(&[9][..])
+    let agrees = one?.map(|value| value.value().to_vec()).as_ref() == found.get(&[27][..])
         && [len? as usize, from_behind] == [found.len(); 2];
     if agrees { Ok(found) } else { Err(StoreError::Other("two ways to read a table disagree".into())) }
 }

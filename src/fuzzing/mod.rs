@@ -19,15 +19,31 @@ mod tree;
 pub use api::api;
 pub use bucket::bucket;
 pub use codec::{record, superblock};
-pub use fragments::fragments;
-pub use journal::journal;
+pub use fragments::{fragment_bytes, fragments};
+pub use journal::{damaged_journal, journal};
 pub use tails::tails;
-pub use tree::tree;
+pub use tree::{damaged_tree, tree, wide_tree};
 
 use crate::Options;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+/// Runs a target. In a build with `--cfg quorate_bugs`, the variable `QUORATE_BUG` may name a seeded bug to switch on.
+pub fn run(target: fn(&[u8]), data: &[u8]) {
+    #[cfg(quorate_bugs)]
+    if let Some(bug) = *NAMED_BUG {
+        return crate::bugs::with(bug, || target(data));
+    }
+    target(data);
+}
+
+#[cfg(quorate_bugs)]
+static NAMED_BUG: std::sync::LazyLock<Option<crate::bugs::Bug>> = std::sync::LazyLock::new(|| {
+    let name = std::env::var("QUORATE_BUG").ok()?;
+    let bug = crate::bugs::Bug::ALL.iter().find(|bug| format!("{bug:?}") == name);
+    Some(*bug.unwrap_or_else(|| panic!("QUORATE_BUG is {name:?}, which is not a seeded bug: see src/bugs.rs")))
+});
 
 /// A directory in memory that is deleted when the value is dropped.
 struct Scratch(PathBuf);

@@ -1,5 +1,5 @@
-//! The target `tree`: a script of changes to a tree over pages in memory, compared with a map. Input behind the script
-//! damages pages. Then any result is right but a panic and an endless loop.
+//! The targets `tree`, `damaged_tree` and `wide_tree`: a script of changes to a tree over pages in memory, compared with
+//! a map. After damage to pages any result is right but a panic and an endless loop.
 
 use crate::lsn::PageId;
 use crate::store::node::{CellValue, key_max, near_max};
@@ -20,15 +20,43 @@ const ENTRIES_MAX: usize = 100_000;
 
 type TreeModel = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Runs a script of changes.
+/// Runs a script of changes on pages of 256 to 1,024 bytes, where a few dozen entries make a tree of several levels.
 pub fn tree(data: &[u8]) {
     let mut u = Unstructured::new(data);
-    let mut pages = MemoryPages::new(4096 << u.int_in_range(0..=4).unwrap_or(0));
+    let page_size = small_page_size(&mut u);
+    grow(&mut u, page_size, STEPS_MAX);
+}
+
+/// Runs a short script on such pages, and damages them.
+pub fn damaged_tree(data: &[u8]) {
+    let mut u = Unstructured::new(data);
+    let page_size = small_page_size(&mut u);
+    let steps = u.int_in_range(0..=63).unwrap_or(0);
+    let (pages, tree) = grow(&mut u, page_size, steps);
+    let _ = damage(&mut u, pages, tree);
+}
+
+/// Does both on pages of the real sizes, where offsets reach the limit of 16 bits.
+pub fn wide_tree(data: &[u8]) {
+    let mut u = Unstructured::new(data);
+    let page_size = 4096 << u.int_in_range(0..=4).unwrap_or(0);
+    let steps = u.int_in_range(0..=STEPS_MAX).unwrap_or(0);
+    let (pages, tree) = grow(&mut u, page_size, steps);
+    let _ = damage(&mut u, pages, tree);
+}
+
+fn small_page_size(u: &mut Unstructured<'_>) -> usize {
+    256 << u.int_in_range(0..=2).unwrap_or(0)
+}
+
+/// Makes a tree by at most `steps` changes, and compares it with the map.
+fn grow(u: &mut Unstructured<'_>, page_size: usize, steps: usize) -> (MemoryPages, Tree) {
+    let mut pages = MemoryPages::new(page_size);
     let root = pages.alloc().unwrap();
     let tree = Tree::format(&mut pages, root, 1).unwrap();
     let mut model = TreeModel::new();
-    for _ in 0..u.int_in_range(0..=STEPS_MAX).unwrap_or(0) {
-        if step(&mut u, &mut pages, tree, &mut model).is_err() {
+    for _ in 0..steps {
+        if step(u, &mut pages, tree, &mut model).is_err() {
             // The input is at its end.
             break;
         }
@@ -41,7 +69,7 @@ pub fn tree(data: &[u8]) {
         assert_eq!(entries.next(&pages).unwrap(), Some((key.clone().into(), Stored::Near(value.clone().into()))));
     }
     assert_eq!(entries.next(&pages).unwrap(), None);
-    let _ = damage(&mut u, pages, tree);
+    (pages, tree)
 }
 
 /// A few bytes, sometimes with many equal ones before them or behind.
