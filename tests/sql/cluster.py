@@ -1,7 +1,5 @@
 """Starts `quorate serve` for tests, and talks to its servers."""
 
-import atexit
-import functools
 import json
 import os
 import select
@@ -12,11 +10,9 @@ import time
 from pathlib import Path
 
 import psycopg2
-from common import PATIENCE, QUORATE, Case, free_port, run, until
+from common import MYSQL, PATIENCE, QUORATE, Case, free_port, run, shared, until
 
 PASSWORD = "a password for tests"
-# The directory of MySQL's programs, which Debian does not have.
-MYSQL = Path(os.environ.get("QUORATE_MYSQL", "/var/cache/quorate-ci/mysql/bin"))
 
 
 class Serve(subprocess.Popen):
@@ -79,14 +75,6 @@ class Serve(subprocess.Popen):
         until(lambda: text in self.log())
 
 
-@functools.cache
-def templates():
-    """The directory of the volumes that all tests of this run copy."""
-    directory = tempfile.TemporaryDirectory(prefix="quorate-", dir="/var/tmp")
-    atexit.register(directory.cleanup)
-    return Path(directory.name)
-
-
 class ClusterCase(Case):
     def setUp(self):
         super().setUp()
@@ -97,13 +85,15 @@ class ClusterCase(Case):
 
     def served_volume(self, engine="postgres", parent=None):
         """A volume that has the server's files already, which take long to create."""
-        template, volume = templates() / engine, (parent or self.dir) / "volume"
-        if not template.exists():
+
+        def make(template):
             first = self.dir / "template"
             run(QUORATE, "create", first)
             self.stop(self.serve(first, engine))
             first.rename(template)
-        run("cp", "--archive", template, volume)
+
+        volume = (parent or self.dir) / "volume"
+        run("cp", "--archive", shared(engine, make), volume)
         return str(volume)
 
     def command(self, volume, engine="postgres", *more, password=True):

@@ -1,22 +1,36 @@
-"""Volumes, mounts and servers for the tests of this directory. `.ci/sql` runs them."""
+"""Volumes, mounts and servers for the tests of this directory. `.ci/servers` runs them."""
 
 import ctypes
+import fcntl
 import json
 import os
+import random
 import select
 import shutil
-import socket
+import sqlite3
 import subprocess
 import tempfile
 import time
 import unittest
+from contextlib import closing
 from pathlib import Path
 
 QUORATE = Path(os.environ["QUORATE"])
+EXTENSION = str(QUORATE.parent / "examples/libquorate_sqlite")
+# Whether the tests run in their long forms.
+LONG = "QUORATE_LONG" in os.environ
+SEED = int(os.environ.get("QUORATE_SEED", "1"))
+# The directory of this run. Other accounts can reach it.
+TEST_DIR = Path(os.environ["QUORATE_TEST_DIR"])
+# The programs that Debian does not have.
+PROGRAMS = Path(os.environ["QUORATE_PROGRAMS"])
+MYSQL, POSTGRES_18, NODE = PROGRAMS / "mysql/bin", PROGRAMS / "postgresql18/bin", PROGRAMS / "node/bin/node"
 # Only a test that fails waits this many seconds.
 PATIENCE = 240
 REMOTE, OTHER_REMOTE = "192.0.2.1", "192.0.2.2"
 CLONE_NEWNET = 0x4000_0000
+# In a new network the kernel chooses ports from 32768 upwards.
+PORTS = iter(range(10000, 32768))
 
 
 def run(*command, status=0, **options):
@@ -53,14 +67,34 @@ def check_keys(command, printed):
 
 
 def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
+    """A port that nobody else takes: each worker has a network of its own, and gives out no port twice."""
+    return next(PORTS)
+
+
+def shared(name, make):
+    """A directory for all tests of this run. The first one that needs it calls `make` with its path."""
+    path, done = TEST_DIR / f"shared-{name}", TEST_DIR / f"shared-{name}.done"
+    with open(TEST_DIR / f"shared-{name}.lock", "w") as lock:
+        fcntl.lockf(lock, fcntl.LOCK_EX)
+        if not done.exists():
+            if path.exists():
+                shutil.rmtree(path)
+            make(path)
+            done.touch()
+    return path
+
+
+def connect(volume, name="db"):
+    with closing(sqlite3.connect(":memory:")) as loader:
+        loader.enable_load_extension(True)
+        loader.load_extension(EXTENSION)
+    return closing(sqlite3.connect(f"file:{name}?vfs=quorate&volume={volume}", uri=True, isolation_level=None))
 
 
 class Case(unittest.TestCase):
     def setUp(self):
-        # Other accounts can reach it, and it lies on a disk.
-        self.dir = Path(tempfile.mkdtemp(prefix="quorate-", dir="/var/tmp"))
+        self.random = random.Random(f"{SEED} {self.id()}")
+        self.dir = Path(tempfile.mkdtemp(prefix="t", dir=TEST_DIR))
         self.dir.chmod(0o755)
         self.addCleanup(shutil.rmtree, self.dir)
 

@@ -1,15 +1,11 @@
 """The packages, built and installed once, and the code of the manual's recipes."""
 
-import atexit
-import functools
 import os
 import re
-import shutil
 import sys
-import tempfile
 from pathlib import Path
 
-from common import QUORATE, Case, run
+from common import PROGRAMS, QUORATE, Case, run, shared
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -21,26 +17,21 @@ def recipes(heading):
     return re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
 
 
-@functools.cache
 def built():
     """A directory with the packages."""
-    out = Path(tempfile.mkdtemp(prefix="quorate-", dir="/var/tmp"))
-    atexit.register(shutil.rmtree, out)
-    run(sys.executable, ROOT / ".ci/packages.py", "--built", QUORATE.parent, "--out", out)
-    return out
+    return shared("packages", lambda out: run(sys.executable, ROOT / ".ci/packages.py", "--built", QUORATE.parent, "--out", out))
 
 
-@functools.cache
 def site():
     """The directory in which the wheel is installed."""
-    run(sys.executable, "-m", "pip", "install", "--no-index", "--target", built() / "site", *built().glob("*.whl"))
-    return built() / "site"
+    install = [sys.executable, "-m", "pip", "install", "--no-index", *built().glob("*.whl")]
+    return shared("site", lambda target: run(*install, "--target", target))
 
 
 class WithWheel(Case):
     def setUp(self):
         super().setUp()
-        modules = os.pathsep.join([str(site()), os.environ["PYTHONPATH"]])
+        modules = os.pathsep.join([str(site()), str(PROGRAMS / "python")])
         self.options = {"cwd": self.dir, "env": {**os.environ, "PYTHONPATH": modules}}
         self.quorate("create", "db")
 

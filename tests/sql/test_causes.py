@@ -9,8 +9,7 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from common import PATIENCE, QUORATE, run, until
-from test_extension import connect
+from common import PATIENCE, QUORATE, connect, run, until
 from test_writers import BEGIN, SERVANT, Processes, doors
 
 # Fails unless another process has the turn.
@@ -81,7 +80,9 @@ class Causes(Processes):
             door.unlink()
             os.utime(door.with_suffix(""), (1, 1))
         commands = [self.program(*words) for words in [("forget", volume, "s"), ("repair", volume, "--wait")]]
-        time.sleep(1)
+        # A command pauses between its attempts.
+        for command in commands:
+            until(lambda command=command: command.poll() is not None or "nanosleep" in Path(f"/proc/{command.pid}/wchan").read_text())
         writer.stdin.close()
         self.assertEqual([command.wait(PATIENCE) for command in commands], [0, 0])
         self.assertIn(b"whole", commands[1].stdout.read())

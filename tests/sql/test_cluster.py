@@ -3,23 +3,21 @@
 import itertools
 import json
 import os
-import random
 import shutil
 import signal
 import socket
 import subprocess
 import sys
 import time
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
 
 import psycopg2
-from cluster import MYSQL, ClusterCase
-from common import PATIENCE, QUORATE, check_keys, free_port, run, until
+import pytest
+from cluster import ClusterCase
+from common import LONG, PATIENCE, QUORATE, check_keys, free_port, run, until
 
-LONG = bool(os.environ.get("QUORATE_LONG"))
 SMALL = ["--", "-c", "shared_buffers=32MB"]
 
 
@@ -454,7 +452,7 @@ class FailOver(ClusterCase):
         self.writer.sql("CREATE SCHEMA ledger; CREATE TABLE ledger.t(n int PRIMARY KEY)")
         kinds = [self.kill_server, self.kill_serve, self.stop_serve, self.pause_serve, self.hand_over]
         faults = list(itertools.islice(itertools.cycle(kinds), 50 if LONG else count))
-        random.Random(engine).shuffle(faults)
+        self.random.shuffle(faults)
         with ThreadPoolExecutor() as pool:
             ledger = Ledger(self.writer, pool)
             try:
@@ -485,7 +483,7 @@ class FailOver(ClusterCase):
     def test_mariadb(self):
         self.keep_ledger("mariadb", 5)
 
-    @unittest.skipUnless((MYSQL / "mysqld").exists(), "MySQL is not installed")
+    @pytest.mark.long
     def test_mysql(self):
         self.keep_ledger("mysql", 5)
 

@@ -9,10 +9,10 @@ import socket
 import subprocess
 import sys
 import threading
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import pytest
 from common import PATIENCE, until
 from packages import WithWheel, recipes
 
@@ -50,6 +50,7 @@ print(json.dumps([check, list(Order.objects.order_by("number").values_list("name
 """
 
 
+@pytest.mark.long
 class Django(WithWheel):
     def project(self, settings):
         self.python("-m", "django", "startproject", "web", ".")
@@ -144,6 +145,6 @@ class Django(WithWheel):
         count = self.check(recipes("Django")[0])
         self.assertEqual(self.quorate("sqlite", "db", "site.db", "SELECT count(*) FROM shop_order"), str(count))
 
-    @unittest.skipUnless(os.environ.get("QUORATE_LONG"), "it tests only this test")
     def test_an_ordinary_file_does_the_same(self):
+        """It tests only this test."""
         self.check(f"{recipes('Django')[0]}DATABASES['default']['NAME'] = BASE_DIR / 'ordinary.db'")

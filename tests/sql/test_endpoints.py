@@ -6,18 +6,16 @@ import socket
 import ssl
 import struct
 import subprocess
-import unittest
 from contextlib import closing, suppress
-from pathlib import Path
 from unittest import mock
 
 import psycopg2
-from cluster import MYSQL, PASSWORD, ClusterCase
-from common import OTHER_REMOTE, PATIENCE, QUORATE, REMOTE, free_port, run, until
+import pytest
+from cluster import PASSWORD, ClusterCase
+from common import LONG, MYSQL, OTHER_REMOTE, PATIENCE, POSTGRES_18, QUORATE, REMOTE, free_port, run, until
 from test_servers import rust_driver
 
 LOCAL = "127.0.0.1"
-POSTGRES_18 = os.environ.get("QUORATE_POSTGRES_18")
 
 
 class Endpoints(ClusterCase):
@@ -125,7 +123,10 @@ class Postgres(Endpoints):
         strict = f"sslmode=verify-full sslrootcert={chain} channel_binding=require"
         self.assertEqual(psql(conninfo(self.reader, strict), "SELECT pg_is_in_recovery()"), "f")
         url = conninfo(self.writer, f"password='{PASSWORD}'")
-        self.assertEqual(rust_driver(mock.Mock(facts={"ready": url})), 3)
+        if LONG:
+            self.assertEqual(rust_driver(mock.Mock(facts={"ready": url})), 3)
+        else:
+            psql(url, "CREATE TABLE driver AS SELECT generate_series(1, 3)")
 
         self.until_idle()
         sessions = [self.connect(conninfo(self.writer, strict)) for _ in range(3)]
@@ -160,12 +161,12 @@ class Postgres(Endpoints):
         for info in conninfo(self.writer, "sslmode=require"), conninfo(self.reader, "sslmode=disable"):
             self.assertIn("no server took the connection within 1s", psql(info, status=2))
 
-    @unittest.skipUnless(POSTGRES_18, "QUORATE_POSTGRES_18 names the programs of PostgreSQL 18")
+    @pytest.mark.long
     def test_direct_tls_and_long_cancel_keys(self):
         self.begin("postgres", "--bindir", POSTGRES_18, readers=1, is_new=True)
         for port in self.writer, self.reader:
             direct = "sslmode=require channel_binding=require sslnegotiation=direct max_protocol_version=3.2"
-            self.check_cancel(conninfo(port, direct), Path(POSTGRES_18) / "psql")
+            self.check_cancel(conninfo(port, direct), POSTGRES_18 / "psql")
 
 
 class Mysql(Endpoints):
@@ -210,6 +211,6 @@ class Mysql(Endpoints):
     def test_mariadb(self):
         self.check("mariadb", "mariadb", "--skip-ssl", "--ssl-verify-server-cert")
 
-    @unittest.skipUnless(MYSQL.exists(), "QUORATE_MYSQL names the programs of MySQL")
+    @pytest.mark.long
     def test_mysql(self):
         self.check("mysql", MYSQL / "mysql", "--ssl-mode=DISABLED", "--ssl-mode=VERIFY_IDENTITY")

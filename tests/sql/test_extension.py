@@ -8,22 +8,11 @@ import re
 import shutil
 import sqlite3
 import subprocess
-import unittest
 from contextlib import closing
 from pathlib import Path
 
-from common import PATIENCE, QUORATE, Case, run
-
-EXTENSION = str(QUORATE.parent / "examples/libquorate_sqlite")
-NODE = os.environ.get("QUORATE_NODE")
-LOGIC_TESTS = os.environ.get("QUORATE_SQLLOGICTEST")
-
-
-def connect(volume, name="db"):
-    with closing(sqlite3.connect(":memory:")) as loader:
-        loader.enable_load_extension(True)
-        loader.load_extension(EXTENSION)
-    return closing(sqlite3.connect(f"file:{name}?vfs=quorate&volume={volume}", uri=True, isolation_level=None))
+import pytest
+from common import EXTENSION, NODE, PATIENCE, QUORATE, Case, connect, run
 
 
 def shell(volume):
@@ -148,7 +137,7 @@ class Extension(Case):
             other.executescript(both)
         self.assertEqual([run(QUORATE, "sqlite", volume, "db", "SELECT n FROM t") for volume in volumes], ["10", "21"])
 
-    @unittest.skipUnless(NODE, "QUORATE_NODE names no Node.js with node:sqlite")
+    @pytest.mark.long
     def test_node(self):
         volume = self.volume()
         script = """
@@ -184,11 +173,14 @@ class Extension(Case):
             self.assertIn(found, [f"ok\n{last}", f"ok\n{last + 1}"])
         run(QUORATE, "verify", volume)
 
-    @unittest.skipUnless(LOGIC_TESTS, "QUORATE_SQLLOGICTEST names no directory with files of sqllogictest")
+    @pytest.mark.long
     def test_sqllogictest(self):
         """Each answer is that of the same SQLite in memory. A few recorded answers are those of older versions."""
         volume, right, count = self.volume(), 0, 0
-        for file in sorted(Path(LOGIC_TESTS).rglob("*.test")):
+        directory = Path(os.environ["QUORATE_SQLLOGICTEST"])
+        files = sorted(directory.rglob("*.test"))
+        self.assertTrue(files, f"{directory} has no files of sqllogictest; set QUORATE_SQLLOGICTEST to a directory that has")
+        for file in files:
             with connect(volume, count) as db, closing(sqlite3.connect(":memory:", isolation_level=None)) as plain:
                 for words, sql, recorded in records(file):
                     ours, theirs = (answer(one, words, sql, "values hashing" in recorded) for one in (db, plain))

@@ -5,8 +5,7 @@ import shutil
 import sqlite3
 from unittest import mock
 
-from common import QUORATE, Case, run, until
-from test_extension import connect
+from common import LONG, QUORATE, Case, connect, run, until
 from test_writers import doors
 
 
@@ -34,7 +33,7 @@ class Lingering(Case):
     def test_commands_find_the_volume_closed(self):
         volume, bucket, key = self.volume(), f"file://{self.dir}/bucket", self.dir / "key"
         commands = [["verify", volume], ["compact", volume], ["sqlite", volume, "db", "DELETE FROM t"], ["snapshot", volume, "s"]]
-        if os.environ.get("QUORATE_LONG"):
+        if LONG:
             commands += [[verb, volume] for verb in ["ls", "tables", "scrub", "repair", "snapshots", "branches"]]
             commands += [
                 ["import", volume, __file__],

@@ -6,17 +6,16 @@ import signal
 import subprocess
 import threading
 import time
-import unittest
 from contextlib import closing, contextmanager
 from datetime import datetime
 from pathlib import Path
 
-from cluster import MYSQL, PASSWORD, ClusterCase
-from common import OTHER_REMOTE, PATIENCE, QUORATE, REMOTE, check_keys, free_port, run, until
+import pytest
+from cluster import PASSWORD, ClusterCase
+from common import MYSQL, OTHER_REMOTE, PATIENCE, QUORATE, REMOTE, check_keys, free_port, run, until
 
 ODD = "pä'ß \"\\ $$;#"
 SUPERUSER = {"postgres": "postgres", "mariadb": "root", "mysql": "root"}
-needs_mysql = unittest.skipUnless(os.environ.get("QUORATE_LONG") and MYSQL.is_dir(), "needs QUORATE_LONG and MySQL")
 
 
 def client(engine, port, password, user=None, host="127.0.0.1"):
@@ -240,7 +239,7 @@ class Logins(ClusterCase):
     def test_first_run_of_mariadb(self):
         self.check_first_run("mariadb")
 
-    @needs_mysql
+    @pytest.mark.long
     def test_first_run_of_mysql(self):
         self.check_first_run("mysql")
 
@@ -257,7 +256,7 @@ class Logins(ClusterCase):
     def test_tokens_of_mariadb(self):
         self.check_tokens("mariadb")
 
-    @needs_mysql
+    @pytest.mark.long
     def test_tokens_of_mysql(self):
         self.check_tokens("mysql")
 

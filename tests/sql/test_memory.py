@@ -18,7 +18,7 @@ class Memory(Case):
             limit = "memory.limit_in_bytes"
         else:
             own, above, limit = Path("/sys/fs/cgroup" + groups[""]), Path("/sys/fs/cgroup"), "memory.max"
-        group = above / f"quorate-sql-{os.getpid()}-{free_port()}"
+        group = above / f"quorate-sql-{self.dir.name}-{free_port()}"
         group.mkdir()
         self.addCleanup(group.rmdir)
         (group / limit).write_text(str(mib << 20))

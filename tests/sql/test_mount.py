@@ -2,26 +2,22 @@
 
 import ctypes
 import errno
-import importlib.util
 import json
 import mmap
 import os
-import random
 import shutil
 import struct
 import subprocess
 import threading
 import time
-import unittest
 from contextlib import suppress
 from pathlib import Path
 
-from common import PATIENCE, QUORATE, Case, free_port, run, until
+import lmdb
+import pytest
+from common import LONG, PATIENCE, PROGRAMS, QUORATE, Case, free_port, run, until
 
-LONG = "QUORATE_LONG" in os.environ
 PAGE = 8192
-KERNEL = tuple(map(int, os.uname().release.split(".")[:2]))
-new_kernel = unittest.skipIf(KERNEL < (6, 19), "the kernel's cache may not be coherent with direct writes")
 
 
 def write_from_unmapped_memory(file, data, offset):
@@ -44,14 +40,15 @@ class Mount(Case):
             call(*arguments)
         self.assertEqual(failed.exception.errno, code)
 
+    @pytest.mark.long
     def test_pjdfstest(self):
         _, at = self.mount(self.volume())
-        print(run("pjdfstest", "-c", Path(__file__).with_name("pjdfstest.toml"), "-p", at).splitlines()[-1])
+        print(run(PROGRAMS / "pjdfstest/bin/pjdfstest", "-c", Path(__file__).with_name("pjdfstest.toml"), "-p", at).splitlines()[-1])
 
     def test_ordinary_tools_keep_contents_and_attributes(self):
         tree, volume = self.dir / "tree", self.volume()
         (tree / "a/empty").mkdir(parents=True)
-        (tree / "a/größe").write_bytes(os.urandom(3_000_001))
+        (tree / "a/größe").write_bytes(self.random.randbytes(3_000_001))
         os.chown(tree / "a/größe", 12, 34)
         os.utime(tree / "a/größe", (5, 10**9))
         (tree / "hard").hardlink_to(tree / "a/größe")
@@ -104,10 +101,10 @@ class Mount(Case):
     def overwrite_until_killed(self, process, paths):
         """Overwrites pages with the number of the write. Returns the page of each write, and how many were synced."""
         files, order, synced = [os.open(path, os.O_RDWR) for path in paths], [], 0
-        killer = threading.Timer(random.uniform(0.02, 0.1), self.kill, [process])
+        killer = threading.Timer(self.random.uniform(0.02, 0.1), self.kill, [process])
         with self.assertRaises((OSError, AssertionError)):
             while True:
-                order.append(random.randrange(32))
+                order.append(self.random.randrange(32))
                 write_from_unmapped_memory(files[order[-1] // 16], struct.pack("Q", len(order)) * 1024, order[-1] % 16 * PAGE)
                 if len(order) == 50:
                     os.fdatasync(files[0])
@@ -136,12 +133,12 @@ class Mount(Case):
             self.assertGreaterEqual(last, synced)
             self.assertTrue(found == b"".join(struct.pack("Q", newest.get(page, 0)) * 1024 for page in range(32)))
 
-    @new_kernel
+    @pytest.mark.new_kernel
     def test_the_kernel_caches_tables_and_a_part_of_a_page_is_never_stored(self):
         volume = self.volume()
         process, at = self.mount(volume, options=["--cache-postgres"])
         (at / "base/1").mkdir(parents=True)
-        cached, refusing, pages = at / "base/1/2", at / "base/1/3", os.urandom(4 * PAGE)
+        cached, refusing, pages = at / "base/1/2", at / "base/1/3", self.random.randbytes(4 * PAGE)
         for offset, code, call in [(5, errno.EINVAL, lambda file: None), (PAGE, errno.EIO, os.fsync)]:
             with open(refusing, "w+b", buffering=0) as file:
                 file.write(pages)
@@ -165,7 +162,7 @@ class Mount(Case):
         self.assertFails(errno.ENOTCONN, os.close, file)
         self.assertEqual(cached.read_bytes(), b"direct" + pages[6:])
 
-    @unittest.skipUnless(LONG, "waits for stall_max")
+    @pytest.mark.long
     def test_no_call_succeeds_after_the_quorum_is_lost(self):
         disks = [self.disk(name, 400, "xfs") for name in "abc"]
         process, at = self.mount(self.volume(*disks))
@@ -178,7 +175,7 @@ class Mount(Case):
                 self.assertFails(errno.EIO, call, file)
         self.assertIn("I/O error", process.log())
 
-    @new_kernel
+    @pytest.mark.new_kernel
     def test_a_shared_mapping_shows_each_write(self):
         volume = self.volume()
         process, at = self.mount(volume)
@@ -200,11 +197,8 @@ class Mount(Case):
                 self.kill(process)
         self.assertEqual((self.mount(volume)[1] / "file").read_bytes()[:6], b"stored")
 
-    @new_kernel
-    @unittest.skipUnless(importlib.util.find_spec("lmdb"), "needs python3-lmdb")
+    @pytest.mark.new_kernel
     def test_lmdb_keeps_its_commits_after_a_kill(self):
-        import lmdb
-
         volume = self.volume()
         process, at = self.mount(volume)
         with lmdb.open(str(at / "db")) as db:
@@ -215,8 +209,8 @@ class Mount(Case):
         with lmdb.open(str(self.mount(volume)[1] / "db")) as db, db.begin() as txn:
             self.assertEqual(list(txn.cursor()), [(b"%02d" % n, bytes([n]) * 3000) for n in range(50)])
 
-    @new_kernel
-    @unittest.skipUnless(LONG and shutil.which("etcd"), "needs QUORATE_LONG and etcd")
+    @pytest.mark.new_kernel
+    @pytest.mark.long
     def test_etcd_keeps_its_commits_after_a_kill(self):
         volume, (client, peer) = self.volume(), (f"http://127.0.0.1:{free_port()}" for _ in range(2))
         urls = [f"--{name}-urls={client}" for name in ["listen-client", "advertise-client"]]
@@ -277,7 +271,7 @@ class Mount(Case):
         self.assertTrue(states == want, list(map(len, states)))
 
     def test_a_file_that_is_read_in_order_is_read_ahead(self):
-        volume, contents = self.volume(), os.urandom(4 << 20)
+        volume, contents = self.volume(), self.random.randbytes(4 << 20)
         (self.dir / "file").write_bytes(contents)
         run(QUORATE, "import", volume, self.dir / "file")
         process, at = self.mount(volume)
@@ -304,14 +298,14 @@ class Mount(Case):
     def test_full_disks_refuse_growth_and_take_overwrites(self):
         volume = self.volume(*(self.disk(name, 140, "ext4") for name in "abc"))
         process, at = self.mount(volume)
-        free, block = shutil.disk_usage(at).free, os.urandom(256 << 10)
+        free, block = shutil.disk_usage(at).free, self.random.randbytes(256 << 10)
         with open(at / "kept", "wb", buffering=0) as kept, open(at / "rest", "wb", buffering=0) as rest:
             self.assertFails(errno.ENOSPC, os.posix_fallocate, kept.fileno(), 0, 1 << 40)
             os.posix_fallocate(kept.fileno(), 0, 32 * len(block))
             self.assertFails(errno.ENOSPC, lambda: [rest.write(block) for _ in range(1000)])
             self.assertAlmostEqual(rest.tell() + 32 * len(block), free, delta=free / 3)
             for i in range(200):
-                os.pwrite(kept.fileno(), os.urandom(len(block)), i % 32 * len(block))
+                os.pwrite(kept.fileno(), self.random.randbytes(len(block)), i % 32 * len(block))
             os.fsync(kept)
         (at / "rest").unlink()
         until(lambda: shutil.disk_usage(at).free > free / 3)
@@ -322,7 +316,7 @@ class Mount(Case):
         disk = self.disk("xfs", 3000, "xfs")
         volume = self.volume(disk)
         process, at = self.mount(volume)
-        (at / "large").write_bytes(os.urandom(12 << 20))
+        (at / "large").write_bytes(self.random.randbytes(12 << 20))
         (at / "file").write_text("old")
         run(QUORATE, "snapshot", volume, "old")
         (at / "file").write_text("new")

@@ -2,16 +2,14 @@
 
 import itertools
 import os
-import random
 import signal
 import struct
 import subprocess
 import threading
 from contextlib import suppress
 
-from common import PATIENCE, QUORATE, Case, run, until
+from common import LONG, PATIENCE, QUORATE, Case, run, until
 
-LONG = "QUORATE_LONG" in os.environ
 RECORD = 5000
 
 
@@ -91,8 +89,8 @@ class Queue(Case):
 
     def change(self, at, files, state):
         """Chooses a call. Returns it, and the files after it."""
-        name, other = random.sample("abcd", 2)
-        state, kind = dict(state), random.randrange(24)
+        name, other = self.random.sample("abcd", 2)
+        state, kind = dict(state), self.random.randrange(24)
         if name not in state:
             state[name] = b""
             return lambda: files.update({name: os.open(at / name, os.O_CREAT | os.O_RDWR)}), state
@@ -102,12 +100,12 @@ class Queue(Case):
         if kind == 1:
             state[other] = state.pop(name)
             return lambda: ((at / name).rename(at / other), files.update({other: files[name]})), state
-        offset = random.randrange(100_000)
+        offset = self.random.randrange(100_000)
         if kind == 2:
             state[name] = state[name][:offset].ljust(offset, b"\0")
             return lambda: os.ftruncate(files[name], offset), state
         # The longest write that is one request from memory that is not aligned.
-        data = memoryview(os.urandom(1 + (1020 << 10 if kind == 3 else random.randrange(1, 30_000))))[1:]
+        data = memoryview(self.random.randbytes(1 + (1020 << 10 if kind == 3 else self.random.randrange(1, 30_000))))[1:]
         state[name] = state[name][:offset].ljust(offset, b"\0") + data + state[name][offset + len(data) :]
         return lambda: os.pwrite(files[name], data, offset), state
 
@@ -118,7 +116,7 @@ class Queue(Case):
             for path in at.iterdir():
                 path.unlink()
             files, opened, states = {}, set(), [{}]
-            killer = threading.Timer(random.uniform(0.02, 0.1), self.kill, [process])
+            killer = threading.Timer(self.random.uniform(0.02, 0.1), self.kill, [process])
             with self.assertRaises(OSError):
                 for calls in itertools.count():
                     call, state = self.change(at, files, states[-1])

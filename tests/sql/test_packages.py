@@ -8,18 +8,19 @@ import os
 import shutil
 import sys
 import tarfile
-import unittest
 import zipfile
 from email import message_from_bytes
 from pathlib import Path
 
+import pytest
 import tomllib
-from common import QUORATE, Case, run
+from common import NODE, PROGRAMS, QUORATE, Case, run, shared
 from packages import ROOT, WithWheel, built, recipes, site
+
+pytestmark = pytest.mark.long
 
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]["version"]
 LICENCES = ["LICENSE-APACHE", "LICENSE-MIT", "LICENSE-THIRD-PARTY"]
-NODE = os.environ.get("QUORATE_NODE")
 # Makes `sqlite3` look like that of a Python without loadable extensions.
 WITHOUT_LOADING = """
 import sqlite3
@@ -105,19 +106,19 @@ class Wheel(WithWheel):
 
 
 class NpmArchive(Case):
-    @classmethod
-    def setUpClass(cls):
-        cls.project = built() / "project"
-        cls.project.mkdir()
-        (cls.project / "package.json").write_text("{}")
-        shutil.copy(*built().glob("*.tgz"), cls.project)
-        shutil.copy(Path(__file__).with_name("node") / "orders.mjs", cls.project)
-        env = {**os.environ, "npm_config_offline": "true", "npm_config_cache": str(built() / "cache")}
-        run("bash", "-ec", recipes("Build and install")[2], cwd=cls.project, env=env)
-        (cls.project / "node_modules/better-sqlite3").symlink_to(os.environ["QUORATE_BETTER_SQLITE3"])
+    @staticmethod
+    def install(project):
+        project.mkdir()
+        (project / "package.json").write_text("{}")
+        shutil.copy(*built().glob("*.tgz"), project)
+        shutil.copy(Path(__file__).with_name("node") / "orders.mjs", project)
+        env = {**os.environ, "npm_config_offline": "true", "npm_config_cache": str(project / "cache")}
+        run("bash", "-ec", recipes("Build and install")[2], cwd=project, env=env)
+        (project / "node_modules/better-sqlite3").symlink_to(PROGRAMS / "better-sqlite3/node_modules/better-sqlite3")
 
     def setUp(self):
         super().setUp()
+        self.project = shared("npm", self.install)
         run(self.project / "node_modules/.bin/quorate", "create", self.dir / "db")
 
     def check_recipe(self, node, name, recipe):
@@ -135,7 +136,6 @@ class NpmArchive(Case):
     def test_the_recipe_for_better_sqlite3(self):
         self.check_recipe("node", "recipe.cjs", recipes("Node.js")[0])
 
-    @unittest.skipUnless(NODE, "QUORATE_NODE names no Node.js with node:sqlite")
     def test_the_recipe_for_node_sqlite(self):
         self.check_recipe(NODE, "recipe.mjs", recipes("Node.js")[1])
 

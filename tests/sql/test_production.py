@@ -8,7 +8,7 @@ from pathlib import Path
 
 from browser import Browser
 from cluster import ClusterCase
-from common import PATIENCE, QUORATE, Case, free_port, run, until
+from common import LONG, PATIENCE, QUORATE, Case, free_port, run, until
 
 
 def settings(volume, *changes):
@@ -56,6 +56,15 @@ class Services(ClusterCase):
 
     def until_metrics(self, *lines):
         until(lambda: {f"quorate_{line}" for line in lines} <= set(get(self.metrics).splitlines()))
+
+    def check_page(self, process):
+        browser = Browser(self)
+        browser.open(f"http://127.0.0.1:{self.metrics}/")
+        addresses = [f"127.0.0.1:{process.port(reader)}" for reader in (False, True)]
+        browser.wait_for("OK", "PostgreSQL", "running", *addresses, "serving", " ms", self.bucket, "(scratch)")
+        for width, scheme in [(1000, "dark"), (360, "light")]:
+            browser.look("cluster", width, scheme)
+            until(lambda: browser.value("document.documentElement.scrollWidth <= innerWidth"))
 
     def test_they_follow_the_writer_and_the_backup_has_every_row(self):
         key = ["--key", self.dir / "key"]
@@ -105,14 +114,8 @@ class Services(ClusterCase):
         self.until_metrics("status 1", 'condition{name="backup_failing"} 1')
         (self.dir / "later").mkdir()
         self.until_metrics("status 0", "replicas_serving 2", 'endpoint_connections{endpoint="reader"} 0')
-
-        browser = Browser(self)
-        browser.open(f"http://127.0.0.1:{self.metrics}/")
-        addresses = [f"127.0.0.1:{process.port(reader)}" for reader in (False, True)]
-        browser.wait_for("OK", "PostgreSQL", "running", *addresses, "serving", " ms", self.bucket, "(scratch)")
-        for width, scheme in [(1000, "dark"), (360, "light")]:
-            browser.look("cluster", width, scheme)
-            until(lambda: browser.value("document.documentElement.scrollWidth <= innerWidth"))
+        if LONG:
+            self.check_page(process)
 
         # Neither the backup nor the page that keeps coming holds the servers awake.
         settings(volume, "sleep-after=1s")

@@ -1,18 +1,17 @@
 """Runs random SQL on a volume and on ordinary files, and compares the answers, the names of their columns, and the errors.
 
-QUORATE_LONG runs more seeds, and QUORATE_SEED=N only that one.
+The seeds count up from QUORATE_SEED. The long form runs more of them.
 """
 
 import hashlib
 import multiprocessing
-import os
 import random
 import sqlite3
 import tempfile
 from contextlib import closing
 from pathlib import Path
 
-from common import PATIENCE, QUORATE, Case
+from common import LONG, PATIENCE, QUORATE, SEED, Case
 
 # All differences that are by design. Each is named by words of the manual's page, which must be there.
 JOURNAL_MODES = {"WAL": "", "OFF": "= DELETE", "PERSIST": "= TRUNCATE"}
@@ -355,10 +354,9 @@ class RandomSql(Case):
     def compare(self, connections, overlap=False, pipes=None):
         load()
         volume = self.volume()
-        only = os.environ.get("QUORATE_SEED")
         # Each change of the process that writes opens the volume.
         quick, long, steps = (1, 5, 150) if pipes else (2, 30, 400)
-        for seed in [int(only)] if only else range(long if os.environ.get("QUORATE_LONG") else quick):
+        for seed in range(SEED, SEED + (long if LONG else quick)):
             with self.subTest(seed=seed), tempfile.TemporaryDirectory(dir=self.dir) as files:
                 stored = {name: f"file:{name}{seed}?vfs=quorate&volume={volume}" for name in STORED}
                 stored[ORDINARY] = f"file:{files}/beside?vfs=unix"
@@ -370,7 +368,7 @@ class RandomSql(Case):
                 try:
                     Run(seed, all_twins, overlap).steps(steps)
                 except AssertionError as difference:
-                    self.fail("\n".join([*log, str(difference), f"QUORATE_SEED={seed} runs these steps again"]))
+                    self.fail("\n".join([*log, str(difference), f"QUORATE_SEED={seed} begins with these steps"]))
                 finally:
                     for twins in all_twins:
                         twins.stored.do("close")

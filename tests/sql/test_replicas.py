@@ -7,15 +7,13 @@ import subprocess
 import tempfile
 import threading
 import time
-import unittest
 from contextlib import closing
 from pathlib import Path
 from unittest import mock
 
-from cluster import MYSQL, ClusterCase
-from common import PATIENCE, QUORATE, free_port, run, until
-
-POSTGRES_18 = Path(os.environ.get("QUORATE_POSTGRES_18", "/nonexistent"))
+import pytest
+from cluster import ClusterCase
+from common import LONG, PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
 
 
 def ask(connection, text):
@@ -117,7 +115,7 @@ class Postgres(ReplicaCase):
     def test_a_replica_that_starts_under_load_gets_exactly_the_writers_rows(self):
         self.check_rows()
 
-    @unittest.skipUnless((POSTGRES_18 / "postgres").exists(), "QUORATE_POSTGRES_18 names no programs")
+    @pytest.mark.long
     def test_so_does_one_of_postgresql_18(self):
         self.check_rows("--bindir", POSTGRES_18, volume=self.volume())
 
@@ -187,7 +185,7 @@ class Postgres(ReplicaCase):
         self.spoil(serve, replica, "COPY (SELECT WHERE false) TO PROGRAM 'rm promote'; SELECT pg_promote(false)")
         self.assertEqual(serve.sql(self.is_replica, reader=True), "t")
 
-    @unittest.skipUnless(os.environ.get("QUORATE_LONG"), "it takes a minute")
+    @pytest.mark.long
     def test_fifteen_replicas_share_the_connections(self):
         serve = self.cluster(readers=15)
         serve.replicas(15)
@@ -298,7 +296,7 @@ class BinaryLog(ReplicaCase):
         schema = "USE d; CREATE TABLE new AS SELECT # AS n; INSERT INTO new SELECT n FROM old; DROP TABLE old; RENAME TABLE new TO old"
         rows = "".join(f"SELECT count(*), sum(n) FROM d.{name};" for name in [*engines, "old"])
         # Each kill doubles the pause before the next replica, up to a minute.
-        for turn in range(20 if "QUORATE_LONG" in os.environ else 1):
+        for turn in range(20 if LONG else 1):
             replica = self.renew_under_load(serve, *inserts, inserts[0], schema, kills=turn < 3)
             self.assert_same(serve, replica, rows)
         serve.sql("FLUSH BINARY LOGS")
@@ -353,7 +351,7 @@ class BinaryLog(ReplicaCase):
         port = self.start("mariadb", serve.volume, "--port", free_port()).facts["port"]
         self.assertEqual(run(*serve.client(), f"-P{port}", input=f"SELECT @@log_bin; {rows}", env=serve.environment), f"1\n{wanted}")
 
-    @unittest.skipUnless((MYSQL / "mysqld").exists(), "QUORATE_MYSQL names no programs")
+    @pytest.mark.long
     def test_a_replica_of_mysql_gets_exactly_the_writers_rows(self):
         serve, _ = self.check_rows("mysql", "InnoDB")
         [replica] = serve.replicas(1)

@@ -9,7 +9,7 @@ from pathlib import Path
 from unittest import mock
 
 import psycopg2
-from common import PATIENCE, QUORATE, Case, free_port, run, until
+from common import LONG, PATIENCE, PROGRAMS, QUORATE, Case, free_port, run, until
 
 
 def pg(server):
@@ -22,8 +22,7 @@ def psql(server, sql, database="postgres"):
 
 def rust_driver(server):
     """Runs the crate `driver`, which adds three rows. Returns the number of all its rows."""
-    where = ["--manifest-path", Path(__file__).parent / "driver/Cargo.toml", "--target-dir", QUORATE.parent / "driver"]
-    return int(run("cargo", "run", "--quiet", "--locked", *where, "--", server.facts["ready"]))
+    return int(run(PROGRAMS / "driver/debug/driver", server.facts["ready"]))
 
 
 def my(server):
@@ -63,7 +62,8 @@ class Servers(Case):
         self.assertEqual(psql(server, "SHOW listen_addresses"), "127.0.0.1")
         self.assertEqual(psql(server, "SHOW shared_buffers"), "512MB")
         psql(server, "CREATE EXTENSION amcheck; CREATE TABLE t(n serial PRIMARY KEY, x text)")
-        self.assertEqual(rust_driver(server), 3)
+        if LONG:
+            self.assertEqual(rust_driver(server), 3)
         with open(Path(server.facts["data"]) / "postgresql.conf", "a") as settings:
             settings.write("data_directory = '/nowhere'\n")
 
@@ -72,7 +72,8 @@ class Servers(Case):
             server = self.serve("postgres", volume)
             self.assertLessEqual(set(keys), set(map(int, psql(server, "SELECT n FROM t").split())))
             self.assertEqual(psql(server, "SELECT bt_index_check('t_pkey', true); SELECT * FROM verify_heapam('t')"), "")
-        self.assertEqual(rust_driver(server), 6)
+        if LONG:
+            self.assertEqual(rust_driver(server), 6)
 
         # A mistake is undone with a dump of a second server, which runs on the past.
         count, before = psql(server, "SELECT count(*) FROM t"), datetime.now(timezone.utc).isoformat()

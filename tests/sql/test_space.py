@@ -2,8 +2,7 @@
 
 import json
 
-from common import QUORATE, Case, run
-from test_extension import connect
+from common import QUORATE, Case, connect, run
 
 
 class Space(Case):

@@ -4,6 +4,7 @@ import shutil
 import signal
 import time
 
+import pytest
 from browser import Browser
 from common import QUORATE, Case, run, until
 
@@ -11,6 +12,7 @@ HOSTILE = "<img src=x onerror=document.title=1>&amp;'\""
 LAYOUT = "[document.documentElement.scrollWidth <= innerWidth, getComputedStyle(document.body).backgroundColor]"
 
 
+@pytest.mark.long
 class StatusPage(Case):
     def test_the_page_follows_the_volume_and_withdraws_an_old_verdict(self):
         volume = self.dir / HOSTILE

@@ -4,10 +4,14 @@ import gzip
 import json
 import sqlite3
 import subprocess
+import tempfile
 from pathlib import Path
 
+import pytest
 from common import Case, run
 from packages import ROOT, built
+
+pytestmark = pytest.mark.long
 
 FILES = [
     "bin/quorate",
@@ -28,11 +32,17 @@ class SystemPackages(Case):
         self.assertEqual([name for name in FILES if not (prefix / name).is_file()], [])
         self.assertIn(b".TH QUORATE-SETTINGS", gzip.decompress((prefix / "share/man/man1/quorate-settings.1.gz").read_bytes()))
 
+    def cover(self, directory):
+        """Only this test sees what it changes in the directory, because its worker has mounts of its own."""
+        upper, work = (self.enterContext(tempfile.TemporaryDirectory()) for _ in range(2))
+        Path(upper).chmod(0o755)
+        run("mount", "-t", "overlay", "-o", f"lowerdir={directory},upperdir={upper},workdir={work}", "overlay", directory)
+        self.addCleanup(run, "umount", "--lazy", directory)
+
     def test_the_debian_package_is_installed_runs_the_demo_and_is_removed(self):
         (package,) = built().glob("quorate_*.deb")
-        if Path("/usr/bin/quorate").exists():
-            self.skipTest("this machine has a quorate installed, which the test would remove")
-        self.addCleanup(run, "dpkg", "--purge", "quorate")
+        for directory in ["/usr", "/var/lib/dpkg", "/var/cache", "/var/log"]:
+            self.cover(directory)
         # A container may be set up to leave out manuals.
         run("dpkg", "--path-include=/usr/share/*", "--install", package)
         self.check_files(Path("/usr"))

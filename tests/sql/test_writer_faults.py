@@ -8,16 +8,14 @@ import socket
 import sqlite3
 import subprocess
 import time
-import unittest
 from contextlib import contextmanager
 from pathlib import Path
 from unittest import mock
 
-from common import PATIENCE, QUORATE, run, until
-from test_extension import connect
+import pytest
+from common import LONG, PATIENCE, QUORATE, connect, run, until
 from test_writers import SERVANT, Processes, doors
 
-LONG = os.environ.get("QUORATE_LONG")
 # Runs each line of its input, and answers with the rows or with the error's code.
 REPORTER = """
 import sqlite3
@@ -100,7 +98,7 @@ class Senders(Processes):
         sender.send_signal(signal.SIGCONT)
         self.assertEqual([self.line(sender), self.ask(sender, READ)], ["SQLITE_IOERR_FSYNC", "[(1,)]"])
 
-    @unittest.skipUnless(LONG, "QUORATE_LONG is not set")
+    @pytest.mark.long
     def test_a_commit_fails_if_its_writer_is_stopped_in_it(self):
         volume, writer, sender = self.pair()
         with self.transaction_up_to(COMMITTED, volume, sender):
@@ -142,7 +140,7 @@ class Senders(Processes):
             self.assertRegex(self.ask(sender, last), "^SQLITE_IOERR")
             self.assertEqual(run(QUORATE, "sqlite", volume, "db", READ), "0")
 
-    @unittest.skipUnless(LONG, "QUORATE_LONG is not set")
+    @pytest.mark.long
     def test_a_file_that_is_replaced_refuses_the_transaction_that_has_read_it(self):
         volume, writer, sender = self.pair()
         self.ask(sender, "BEGIN", RAISE)
@@ -177,7 +175,7 @@ class Senders(Processes):
         run(QUORATE, "restore", bucket, self.dir / "restored")
         self.assertEqual(run(QUORATE, "sqlite", self.dir / "restored", "db", READ), "3")
 
-    @unittest.skipUnless(LONG, "QUORATE_LONG is not set")
+    @pytest.mark.long
     def test_a_running_backup_follows_the_writer_from_process_to_process(self):
         volume, writer, sender = self.pair()
         bucket = f"file://{self.dir}/bucket"

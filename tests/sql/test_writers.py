@@ -1,7 +1,6 @@
 """Several processes write a volume through the extension, and some are killed or stopped."""
 
 import os
-import random
 import select
 import signal
 import sqlite3
@@ -11,10 +10,9 @@ import time
 from pathlib import Path
 from unittest import mock
 
-from common import PATIENCE, QUORATE, Case, run
-from test_extension import connect
+from common import LONG, PATIENCE, QUORATE, Case, connect, run
 
-BEGIN = "import os, sys\nfrom test_extension import connect\nvolume = sys.argv[1]\n"
+BEGIN = "import os, sys\nfrom common import connect\nvolume = sys.argv[1]\n"
 # Moves money, and prints the name of each transfer once it is committed. Any error ends it.
 TELLER = """
 for n in range(10**6):
@@ -71,11 +69,11 @@ class Processes(Case):
 
 class Writers(Processes):
     def test_kills_lose_no_transfer_and_fail_nobody_else(self):
-        volume, told, choice = self.volume(), set(), random.Random(1)
+        volume, told, choice = self.volume(), set(), self.random
         with connect(volume) as db:
             db.executescript("CREATE TABLE bank(money); INSERT INTO bank VALUES (0), (0); CREATE TABLE done(name)")
             tellers = [self.python(TELLER, volume) for _ in range(3)]
-            for turn in range(60 if os.environ.get("QUORATE_LONG") else 3):
+            for turn in range(60 if LONG else 3):
                 for teller in tellers:
                     told.add(name := self.line(teller))
                     self.assertEqual(db.execute("SELECT count(*) FROM done WHERE name = ?", (name,)).fetchall(), [(1,)])

@@ -1,4 +1,4 @@
-"""The servers of these tests, each on loopback and without telemetry. `.ci/stores` installs them and runs the tests."""
+"""The servers of these tests, each on loopback and without telemetry. `.ci/servers` installs them and runs the tests."""
 
 import base64
 import hmac
@@ -15,7 +15,7 @@ from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from common import PATIENCE, QUORATE, Case, free_port, run, until
+from common import NODE, PATIENCE, PROGRAMS, QUORATE, TEST_DIR, Case, free_port, run, until
 
 # The secret of every account. No message may have it.
 SECRET = "c2VjcmV0IG9mIHRoZSB0ZXN0"
@@ -28,7 +28,7 @@ class Server:
 
     def __init__(self, case):
         self.case, self.port = case, free_port()
-        self.dir = Path(tempfile.mkdtemp(prefix="quorate-server-", dir="/var/tmp"))
+        self.dir = Path(tempfile.mkdtemp(prefix="server-", dir=TEST_DIR))
         case.addClassCleanup(shutil.rmtree, self.dir)
 
     def start(self, *command, **variables):
@@ -58,7 +58,7 @@ class Minio(Server):
         if tls:
             self.certify()
         self.start(
-            *["minio", "server", "--quiet", "--address", f"127.0.0.1:{self.port}", "--certs-dir", "certs", "data"],
+            *[PROGRAMS / "minio/bin/minio", "server", "--quiet", "--address", f"127.0.0.1:{self.port}", "--certs-dir", "certs", "data"],
             MINIO_ROOT_USER="admin",
             MINIO_ROOT_PASSWORD=SECRET,
             MINIO_SITE_REGION=self.REGION,
@@ -81,7 +81,7 @@ class Minio(Server):
         """Runs MinIO's client, which calls this server `own`."""
         host = f"{self.scheme}://admin:{SECRET}@127.0.0.1:{self.port}"
         variables = {**BARE, "HOME": str(self.dir), "MC_HOST_own": host, "SSL_CERT_FILE": str(self.authority)}
-        return run("mc", "--quiet", *arguments, env=variables, **options)
+        return run(PROGRAMS / "minio/bin/mc", "--quiet", *arguments, env=variables, **options)
 
     def variables(self, user="admin"):
         keys = {"AWS_ACCESS_KEY_ID": user, "AWS_SECRET_ACCESS_KEY": SECRET}
@@ -109,7 +109,8 @@ class Azurite(Server):
         super().__init__(case)
         self.endpoint = f"http://127.0.0.1:{self.port}/tests"
         options = ["--disableTelemetry", "--inMemoryPersistence", "--skipApiVersionCheck", "--silent"]
-        self.start("azurite-blob", "--blobHost", "127.0.0.1", "--blobPort", self.port, *options, AZURITE_ACCOUNTS=f"tests:{SECRET}")
+        program = [NODE, PROGRAMS / "azurite/node_modules/.bin/azurite-blob"]
+        self.start(*program, "--blobHost", "127.0.0.1", "--blobPort", self.port, *options, AZURITE_ACCOUNTS=f"tests:{SECRET}")
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE)
         headers = {"x-ms-version": self.VERSION, "x-ms-date": formatdate(usegmt=True)}
         connection.request("PUT", f"/tests/backups?restype=container&{self.signature('rwdlc')}", headers=headers)

@@ -1,8 +1,10 @@
 """Backups to Azurite, which ignores the offset of a list."""
 
+import pytest
 from servers import SECRET, Azurite, StoreCase
 
 
+@pytest.mark.long
 class Azure(StoreCase):
     @classmethod
     def setUpClass(cls):
