@@ -6,7 +6,6 @@ import select
 import signal
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 import psycopg2
@@ -61,18 +60,21 @@ class Serve(subprocess.Popen):
 
     def status_when(self, condition):
         """Waits for a status for which `condition` holds, and returns it."""
-        end = time.monotonic() + PATIENCE
-        while not condition(status := self.status()):
-            assert time.monotonic() < end, f"{status}\n{self.log()}"
-            time.sleep(0.05)
-        return status
+        last = {}
+
+        def holds():
+            last["status"] = self.status()
+            return condition(last["status"])
+
+        until(holds, lambda: f"{last['status']}\n{self.log()}")
+        return last["status"]
 
     def replicas(self, count):
         """Waits until there are exactly so many replicas, and all of them serve. Returns their status."""
         return self.status_when(lambda now: [one["state"] for one in now["replicas"]] == ["serving"] * count)["replicas"]
 
     def logged(self, text):
-        until(lambda: text in self.log())
+        until(lambda: text in self.log(), self.log)
 
 
 class ClusterCase(Case):

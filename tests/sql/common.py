@@ -40,11 +40,16 @@ def run(*command, status=0, **options):
     return (ran.stderr if status else ran.stdout).strip()
 
 
-def until(condition):
+def until(condition, describe=lambda: ""):
+    """A condition that starts programs is checked less often, so that it leaves the processors to what it waits for."""
     end = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.05)
+    while True:
+        begun = time.monotonic()
+        if condition():
+            return
+        now = time.monotonic()
+        assert now < end, f"the condition does not hold after {PATIENCE} s\n{describe()}"
+        time.sleep(min(0.02 + 4 * (now - begun), 0.3))
 
 
 def keys(value, at=""):

@@ -120,6 +120,7 @@ class Life(ClusterCase):
                 self.assertIn(message, run(QUORATE, "serve", volume, *arguments, status=status))
         self.assertEqual(set(json.loads(run(QUORATE, "--json", "settings", volume)).values()), {None})
 
+    @pytest.mark.long
     def test_a_stop_works_at_any_moment_of_a_start(self):
         volume = self.volume()
         for sign in ["", "creating the files", "starting PostgreSQL"]:
@@ -211,6 +212,7 @@ class Life(ClusterCase):
             self.assertEqual(serve.sql("SELECT 1"), "1")
             return done.result()
 
+    @pytest.mark.long
     def test_asleep_it_takes_no_processor_time_and_little_memory(self):
         volume = self.served_volume()
         serve = self.serve(volume, "postgres", "--reader-port", free_port(), *SMALL)
@@ -255,6 +257,7 @@ class Life(ClusterCase):
             self.assertEqual(hear("STOPPING=1"), [])
             self.assertEqual(first.sql("SELECT 1"), "1")
 
+    @pytest.mark.long
     def test_an_encrypted_volume_with_a_backup_loses_a_disk_and_its_writer(self):
         disks = [self.disk(name, 2000, "xfs") for name in "abc"]
         key, wrong = self.dir / "key", self.dir / "wrong"
@@ -297,6 +300,7 @@ class Life(ClusterCase):
         serve.terminate()
         self.assertEqual(serve.wait(PATIENCE), 1, serve.log())
 
+    @pytest.mark.long
     def test_a_user_who_is_not_root_has_replicas_and_fail_over(self):
         home, devices, program = self.dir / "home", self.dir / "dev", self.dir / "quorate"
         shutil.copy(QUORATE, program)
@@ -477,6 +481,7 @@ class FailOver(ClusterCase):
         self.stop(self.writer)
         run(QUORATE, "verify", self.served)
 
+    @pytest.mark.long
     def test_postgres(self):
         self.keep_ledger("postgres", 20)
 

@@ -233,9 +233,11 @@ class Logins(ClusterCase):
         else:
             self.refuses(self.serve(volume, engine), "", user="later")
 
+    @pytest.mark.long
     def test_first_run_of_postgres(self):
         self.check_first_run("postgres")
 
+    @pytest.mark.long
     def test_first_run_of_mariadb(self):
         self.check_first_run("mariadb")
 
@@ -243,9 +245,11 @@ class Logins(ClusterCase):
     def test_first_run_of_mysql(self):
         self.check_first_run("mysql")
 
+    @pytest.mark.long
     def test_open_volume_of_postgres(self):
         self.check_open_volume("postgres", "CREATE USER app")
 
+    @pytest.mark.long
     def test_open_volume_of_mariadb(self):
         app = "app@localhost IDENTIFIED VIA unix_socket OR mysql_native_password"
         self.check_open_volume("mariadb", f"CREATE USER root@'%', ''@localhost, {app}")
@@ -253,6 +257,7 @@ class Logins(ClusterCase):
     def test_tokens_of_postgres(self):
         self.check_tokens("postgres")
 
+    @pytest.mark.long
     def test_tokens_of_mariadb(self):
         self.check_tokens("mariadb")
 

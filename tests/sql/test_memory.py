@@ -4,6 +4,7 @@ import os
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 from common import Case, free_port
 from test_servers import mariadb, psql
 
@@ -32,6 +33,7 @@ class Memory(Case):
         with self.limited(384):
             return self.start(verb, volume, "--port", free_port(), *more)
 
+    @pytest.mark.long
     def test_postgres(self):
         volume = self.volume()
         server = self.serve("postgres", volume)

@@ -25,8 +25,8 @@ def write_from_unmapped_memory(file, data, offset):
     with mmap.mmap(-1, len(data) + 4096) as memory:
         memory[100 : 100 + len(data)] = data
         memory.madvise(mmap.MADV_DONTNEED, 8192, 4096)
-        with memoryview(memory) as view:
-            assert os.pwrite(file, view[100 : 100 + len(data)], offset) == len(data)
+        with memoryview(memory) as view, view[100 : 100 + len(data)] as part:
+            assert os.pwrite(file, part, offset) == len(data)
 
 
 class Mount(Case):

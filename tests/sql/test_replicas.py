@@ -148,6 +148,7 @@ class Postgres(ReplicaCase):
             until(lambda: ask(session, "SELECT count(*) FROM t WHERE v = 'after the crash'") == 1)
         self.stop(serve)
 
+    @pytest.mark.long
     def test_a_replica_that_does_not_follow_is_left_out(self):
         serve = self.cluster()
         [replica] = serve.replicas(1)
@@ -197,6 +198,7 @@ class Postgres(ReplicaCase):
             self.assertEqual(ask(session, "SELECT n FROM mark WHERE pg_is_in_recovery()"), 7)
         self.stop(serve)
 
+    @pytest.mark.long
     def test_replicas_are_renewed_and_scaled_around_a_long_session(self):
         serve = self.cluster(readers="1..2")
         [old] = serve.replicas(1)
@@ -243,6 +245,7 @@ class Postgres(ReplicaCase):
         self.assertIn("could not create symbolic link", serve.log())
         self.assertEqual(serve.sql("TABLE t", reader=True), "7")
 
+    @pytest.mark.long
     def test_a_volume_with_a_key_has_replicas_and_a_kill_leaves_none_behind(self):
         key = self.dir / "key"
         run(QUORATE, "key", "new", key)
@@ -263,6 +266,7 @@ class Postgres(ReplicaCase):
         self.stop(serve)
         self.assertNotIn("scratch", run(QUORATE, "forks", serve.volume))
 
+    @pytest.mark.long
     def test_replicas_come_back_after_a_rewind_and_after_sleep(self):
         serve = self.cluster()
         serve.sql("CREATE TABLE mark AS SELECT 0 AS n; CREATE TABLE t AS SELECT 1")

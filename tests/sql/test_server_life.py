@@ -12,6 +12,7 @@ from pathlib import Path
 from unittest import mock
 
 import psycopg2
+import pytest
 from common import PATIENCE, QUORATE, Case, free_port, run, until
 from test_servers import mariadb, my, pg, psql
 
@@ -43,6 +44,7 @@ class Life(Case):
         self.addCleanup(process.terminate)
         return process
 
+    @pytest.mark.long
     def test_a_kill_ends_the_sessions_of_postgres_and_an_heir_those_of_a_pause(self):
         volume = self.volume()
         server = self.serve("postgres", volume)
@@ -75,6 +77,7 @@ class Life(Case):
         self.assertEqual(psql(server, "INSERT INTO t VALUES (2); SELECT count(*) FROM t WHERE n = 2"), "2", heir.log())
         self.assertFalse(home.exists() or is_mounted(home))
 
+    @pytest.mark.long
     def test_postgres_stops_while_it_recovers_from_a_crash(self):
         volume = self.volume()
         server = self.serve("postgres", volume)
@@ -106,6 +109,7 @@ class Life(Case):
         os.kill(server.facts["pid"], signal.SIGCONT)
         self.assertEqual(server.wait(PATIENCE), 0, server.log())
 
+    @pytest.mark.long
     def test_postgres_takes_its_own_settings_and_tells_of_those_that_it_cannot(self):
         volume = self.volume()
         server = self.serve("postgres", volume)
@@ -159,6 +163,7 @@ class Life(Case):
             refusal = run(QUORATE, "postgres", volume, "--port", free_port(), "--bindir", self.dir / directory, status=1)
             self.assertIn(message, refusal)
 
+    @pytest.mark.long
     def test_a_copy_of_a_standby_does_not_follow_its_primary(self):
         primary = self.serve("postgres", self.volume())
         psql(primary, "CREATE TABLE t AS SELECT 42")
@@ -188,6 +193,7 @@ class Life(Case):
         clone = self.serve("postgres", self.dir / "clone")
         until(lambda: psql(clone, "SELECT to_regclass('t')") == "")
 
+    @pytest.mark.long
     def test_mariadb_stops_at_any_moment_and_its_past_has_its_options(self):
         volume = self.volume()
         options = ["--", "--log-bin=bin", "--lower-case-table-names=1"]

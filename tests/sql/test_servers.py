@@ -9,6 +9,7 @@ from pathlib import Path
 from unittest import mock
 
 import psycopg2
+import pytest
 from common import LONG, PATIENCE, PROGRAMS, QUORATE, Case, free_port, run, until
 
 
@@ -114,6 +115,7 @@ class Servers(Case):
         self.stop(server)
         self.assertIn("database system is shut down", server.log())
 
+    @pytest.mark.long
     def test_a_clone_of_postgres_writes_no_archive_or_log_of_its_origin(self):
         volume, clone = self.volume(), self.dir / "clone"
         (self.dir / "outside").mkdir()
