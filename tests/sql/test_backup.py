@@ -5,6 +5,7 @@ import subprocess
 import time
 from datetime import datetime, timezone
 
+import pytest
 from common import QUORATE, Case, free_port, run, until
 from test_servers import psql
 
@@ -13,6 +14,7 @@ class Backups(Case):
     def backup(self, volume):
         return json.loads(run(QUORATE, "info", volume, "--json"))["backup"] or {}
 
+    @pytest.mark.long
     def test_postgres_is_restored_to_a_moment(self):
         volume, url = self.volume(), f"file://{self.dir}/bucket"
         server = self.start("postgres", volume, "--port", free_port())

@@ -139,6 +139,7 @@ class Life(Case):
         run(QUORATE, "snapshot", volume, "prepared")
         self.assertEqual(psql(self.serve("postgres", volume, "--at", "prepared"), "SELECT gid FROM pg_prepared_xacts"), "p")
 
+    @pytest.mark.long
     def test_all_programs_come_from_one_directory(self):
         volume, calls = self.volume(), self.dir / "calls"
         calls.touch()

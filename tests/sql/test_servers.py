@@ -134,6 +134,7 @@ class Servers(Case):
         self.stop(self.serve("postgres", clone, *options))
         self.assertIn("archive_command", run(QUORATE, "postgres", clone, "--port", free_port(), status=1))
 
+    @pytest.mark.long
     def test_a_clone_of_mariadb_shares_no_files_with_its_origin(self):
         volume, outside = self.volume(), self.dir / "outside"
         outside.mkdir()

@@ -3,6 +3,7 @@
 import json
 import time
 
+import pytest
 from common import PATIENCE, until
 from servers import Minio, Relay, StoreCase
 
@@ -33,6 +34,7 @@ class S3(StoreCase):
         self.quorate("backup", "drill", self.url)
         self.assertNotIn("never", self.quorate("backup", "status", self.url))
 
+    @pytest.mark.long
     def test_a_backup_goes_on_without_the_right_to_delete(self):
         writer = self.minio.user("writer", "GetObject", "ListBucket", "PutObject")
         self.ship(self.url, "first", "old", "new", **writer)
