@@ -82,6 +82,9 @@ mod sync;
 mod verification;
 #[cfg(not(quorate_loom))]
 mod volume;
+#[cfg(all(test, not(quorate_loom)))]
+#[path = "../tests/common/waits.rs"]
+mod waits;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -635,7 +635,7 @@ mod as_root {
         }
         volume(at()).close().unwrap();
         // A close returns when four slots have the clean mark. The others may get it a little later.
-        std::thread::sleep(Duration::from_millis(100));
+        azs.iter().for_each(|az| common::until_closed(az));
         // One read-only AZ: it is unavailable for a writer, and can be read.
         {
             let _ro = ReadOnly::new(&azs[1]);

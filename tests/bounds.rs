@@ -1,7 +1,7 @@
 //! Upper bounds: the write calls of a short run, disk and memory of an empty volume, the bytes that recovery reads.
 //! Also the log across protection groups, commits of many threads, and tickets on executors.
 
-use crate::common::{self, Child, resident_private, say};
+use crate::common::{self, Child, let_time_pass, resident_private, say};
 use quorate::{Options, PageId, ReadError, Slot, Volume, WriteError};
 use std::fs;
 use std::future::Future;
@@ -54,7 +54,7 @@ fn child_main() {
                 scope.spawn(|| {
                     while !done.load(Ordering::Relaxed) {
                         most.fetch_max(resident_private(), Ordering::Relaxed);
-                        std::thread::sleep(Duration::from_millis(1));
+                        let_time_pass(Duration::from_millis(1));
                     }
                 });
                 let volume = Volume::open(at, &options()).unwrap();
@@ -96,7 +96,7 @@ fn an_open_a_commit_and_a_close_take_few_write_calls() {
         let run = |turn: u8, idle: Duration| {
             let volume = Volume::open(dir.path(), &options).unwrap();
             common::patch(&volume, PageId::ROOT, 0, &[turn]);
-            std::thread::sleep(idle);
+            let_time_pass(idle);
             close(volume)
         };
         // A busy machine adds calls, so one try of twenty is enough.
@@ -237,7 +237,7 @@ fn recovery_reads_only_the_log_past_the_newest_manifest() {
         volume.close().unwrap();
         let child = child(dir.path(), "commits");
         child.until("open", common::PATIENCE).unwrap();
-        std::thread::sleep(Duration::from_millis(300));
+        let_time_pass(Duration::from_millis(300));
         drop(child.kill());
         let reader = Volume::open_read_only(dir.path(), &options()).unwrap();
         let health = reader.health();

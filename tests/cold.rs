@@ -1,6 +1,6 @@
 //! Cold log in fragments, on real files: it is read, verified, repaired, freed and copied, and goes back to full copies.
 
-use crate::common::{self, PATIENCE, Random};
+use crate::common::{self, PATIENCE, Random, let_time_pass};
 use quorate::{Cold, ColdError, ConditionKind, Options, Page, PageId, ReadError, Volume, WriteError};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -355,7 +355,7 @@ fn any_three_slots_give_everything_after_a_kill_in_a_swap() {
     for _ in 0..common::cases(2, 40) {
         let child = common::Child::start(child_that_changes_the_form, &[("QUORATE_COLD_AT", at.display().to_string())]);
         child.until("changed", PATIENCE).unwrap();
-        std::thread::sleep(std::time::Duration::from_millis(random.below(1500)));
+        let_time_pass(std::time::Duration::from_millis(random.below(1500)));
         child.kill();
         let first = random.below(6) as u8;
         let gone = [0, 1, 3].map(|n| (slot(at, (first + n) % 6), at.join(format!("gone-{n}"))));

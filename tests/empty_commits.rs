@@ -1,6 +1,6 @@
 //! Commits that change no byte. The writer acknowledges them without a write, and a writer that was taken over does not.
 
-use crate::common::{self, PATIENCE};
+use crate::common::{self, PATIENCE, until};
 use quorate::{Commit, Options, PageId, Store, StoreError, Table, Volume, WriteError};
 use std::error::Error;
 use std::path::Path;
@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const ROLES: Table<&str, &str> = Table::new("roles");
 
@@ -54,12 +54,12 @@ fn awaited(commit: Commit) -> Result<(), WriteError> {
 }
 
 fn polled(commit: &Commit) -> Result<(), WriteError> {
-    let begun = Instant::now();
-    while !commit.wait_for(Duration::ZERO)? {
-        assert!(begun.elapsed() < PATIENCE);
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    Ok(())
+    let mut is_durable = Ok(false);
+    until(|| {
+        is_durable = commit.wait_for(Duration::ZERO);
+        !matches!(is_durable, Ok(false))
+    });
+    is_durable.map(drop)
 }
 
 const COMMITS: [(&str, Call); 12] = [

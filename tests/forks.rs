@@ -1,11 +1,11 @@
 //! Programs that fork while a volume is open. The child gets a copy of the handles, and none of the volume's threads.
 #![allow(unsafe_code, reason = "the standard library cannot fork")]
 
-use crate::common::{Child, dir, in_own_process, patch, say};
+use crate::common::{Child, dir, holds_within, in_own_process, let_time_pass, patch, say};
 use quorate::{Commit, OpenError, Options, PageId, Point, Reader, Slot, Store, Table, Volume};
 use std::io::{PipeWriter, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 unsafe extern "C" {
     fn fork() -> i32;
@@ -32,15 +32,12 @@ fn in_child(work: impl FnOnce(&mut PipeWriter)) -> (i32, Option<String>) {
         let mut said = String::new();
         read.read_to_string(&mut said).map(|_| said).unwrap_or_default()
     });
-    let (begun, mut status) = (Instant::now(), 0);
+    let mut status = 0;
     // SAFETY: `status` is a valid place for the child's status.
-    while unsafe { waitpid(child, &mut status, 1) } == 0 {
-        if begun.elapsed() > MOST {
-            assert!(crate::common::run("kill", &["-9", &child.to_string()]));
-            // SAFETY: as above.
-            unsafe { waitpid(child, &mut status, 0) };
-        }
-        std::thread::sleep(Duration::from_millis(2));
+    if !holds_within(MOST, || unsafe { waitpid(child, &mut status, 1) } != 0) {
+        assert!(crate::common::run("kill", &["-9", &child.to_string()]));
+        // SAFETY: as above.
+        unsafe { waitpid(child, &mut status, 0) };
     }
     let said = said.join().unwrap();
     (child, (status == 0).then_some(said))
@@ -204,14 +201,14 @@ fn a_parent_that_is_killed() {
     // SAFETY: the child only sleeps, and ends.
     let child = unsafe { fork() };
     if child == 0 {
-        std::thread::sleep(3 * MOST);
+        let_time_pass(3 * MOST);
         // SAFETY: it takes a number, and ends the process.
         unsafe { _exit(0) }
     }
     // The harness has begun a line.
     say("");
     say(format_args!("forked {child}"));
-    std::thread::sleep(3 * MOST);
+    let_time_pass(3 * MOST);
 }
 
 #[test]
@@ -240,12 +237,9 @@ fn a_lock_that_a_child_inherited_is_told_as_such() {
     }
     taken.unwrap();
     // The child holds its lock until the signal has ended it.
-    let begun = Instant::now();
-    while let Err(e) = Volume::open(temp.path(), &Options::default()) {
-        assert!(
-            matches!(e, OpenError::LockInherited { .. } | OpenError::Locked { .. }) && begun.elapsed() < MOST,
-            "{e}"
-        );
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    let is_free = || match Volume::open(temp.path(), &Options::default()) {
+        Err(OpenError::LockInherited { .. } | OpenError::Locked { .. }) => false,
+        opened => opened.map(|_| true).unwrap(),
+    };
+    assert!(holds_within(MOST, is_free), "the lock stays");
 }

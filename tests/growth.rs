@@ -1,7 +1,7 @@
 //! Growth: protection groups are created before the log reaches them, the log stops at its limit, and memory stays
 //! below the maximum that `Health` names.
 
-use crate::common::{self, Child, Random, resident_private, say};
+use crate::common::{self, Child, Random, let_time_pass, resident_private, say, until_or};
 use quorate::{ConditionKind, Options, PageId, Slot, Volume, WriteError};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -34,11 +34,8 @@ fn no_commit_waits_for_the_next_protection_group() {
             let next = volume.health().tail.0 / EXTENT + 1;
             // A writer that is idle near the border gets the file without a commit.
             if next * EXTENT - volume.health().tail.0 < 8 * MIB {
-                let begun = Instant::now();
-                while !(0..6).all(|slot| has_segment(&volume, slot, next)) {
-                    assert!(begun.elapsed() < common::PATIENCE, "group {next} is not created ahead of the log");
-                    std::thread::sleep(Duration::from_millis(1));
-                }
+                let is_there = || (0..6).all(|slot| has_segment(&volume, slot, next));
+                until_or(is_there, || format!("group {next} is not created ahead of the log"));
                 let before = volume.health().space_waits;
                 while volume.health().tail.0 < next * EXTENT {
                     n += 1;
@@ -191,7 +188,7 @@ fn sparse_changes_cost_little_log_and_are_all_found() {
     }
     volume.close().unwrap();
     let volume = Volume::open(dir.path(), &options).unwrap();
-    let (from, mut random) = (volume.health().tail, Random(77));
+    let (from, mut random) = (volume.health().tail, Random::new(77));
     let mut model = std::collections::BTreeMap::new();
     let check = |view: &quorate::View, model: &std::collections::BTreeMap<PageId, Option<u64>>, every: usize| {
         for (page, n) in model.iter().step_by(every) {
@@ -273,7 +270,7 @@ fn child_main() {
     let watch = || {
         while !done.load(Ordering::Relaxed) {
             most.fetch_max(resident_private(), Ordering::Relaxed);
-            std::thread::sleep(Duration::from_millis(1));
+            let_time_pass(Duration::from_millis(1));
         }
     };
     std::thread::scope(|scope| {
@@ -305,7 +302,7 @@ fn child_main() {
             for i in 1..=4 {
                 let volume = &volume;
                 scope.spawn(move || {
-                    let (mut random, mut views, mut n) = (Random(i * 7919), Vec::new(), 0);
+                    let (mut random, mut views, mut n) = (Random::new(i * 7919), Vec::new(), 0);
                     while Instant::now() < until {
                         let mut mtr = volume.begin();
                         for _ in 0..20 {

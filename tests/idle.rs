@@ -1,6 +1,6 @@
 //! An idle volume costs nothing: no thread wakes, and little memory is resident.
 
-use crate::common;
+use crate::common::{self, let_time_pass, until};
 use quorate::{Options, PageId, Volume};
 use std::time::{Duration, Instant};
 
@@ -62,7 +62,7 @@ fn an_idle_volume_sleeps() {
     let (begun, mut since, mut before) = (Instant::now(), Instant::now(), switches(""));
     assert!(!before.is_empty());
     while since.elapsed() < ASLEEP {
-        std::thread::sleep(Duration::from_millis(500));
+        let_time_pass(Duration::from_millis(500));
         let now = switches("");
         if now != before {
             assert!(begun.elapsed() < 12 * ASLEEP, "threads still wake: {before:?}, then {now:?}");
@@ -87,9 +87,9 @@ fn an_idle_volume_sleeps() {
 /// rarer, and work that follows the last commit ends at some time.
 fn wakes_at_most(what: &str, most: f64) {
     let count = || switches("voluntary").iter().map(|(_, switches)| switches).sum::<u64>();
-    crate::members::until(|| {
+    until(|| {
         let (begun, before) = (Instant::now(), count());
-        std::thread::sleep(Duration::from_secs(2));
+        let_time_pass(Duration::from_secs(2));
         // A thread that has ended takes its count with it.
         let rate = count().checked_sub(before).map(|wakes| wakes as f64 / begun.elapsed().as_secs_f64());
         println!("{what}: {rate:.1?} a second");

@@ -1,7 +1,7 @@
 //! Kills: a child process commits from several threads, prints each acknowledged commit, and is killed at random.
 //! Afterwards no acknowledged commit may be missing.
 
-use crate::common::{self, Child, Random, say};
+use crate::common::{self, Child, Random, let_time_pass, say, until};
 use quorate::{Options, Page, PageId, ReadError, Unknown, Volume};
 use std::collections::BTreeMap;
 use std::fs;
@@ -106,7 +106,7 @@ fn child_main() {
         say("created");
         common::patch(&volume, PageId::ROOT, 0, b"first");
         say("acked");
-        return std::thread::sleep(Duration::from_secs(60));
+        return let_time_pass(Duration::from_secs(60));
     }
     let options = options(std::env::var(IO_URING).unwrap() == "1");
     let volume = Volume::open(common::placement(Path::new(&at)), &options).unwrap();
@@ -127,7 +127,7 @@ fn child_main() {
                         say(format!("acked {thread} {n}"));
                     }
                     if n.is_multiple_of(97) {
-                        std::thread::sleep(Duration::from_millis(30));
+                        let_time_pass(Duration::from_millis(30));
                     }
                 }
             });
@@ -249,17 +249,17 @@ fn kill_at_random(io_uring: bool, azs: Azs, rounds: u64) {
         // Some are killed while they open, some before a checkpoint, some after one.
         let mut said = Vec::new();
         if random.below(4) == 0 {
-            std::thread::sleep(Duration::from_millis(random.below(40)));
+            let_time_pass(Duration::from_millis(random.below(40)));
         } else {
             let state = child.until("state", common::PATIENCE).expect("the child opens the volume");
             said.push(state);
-            std::thread::sleep(Duration::from_millis(2 + random.below(150)));
+            let_time_pass(Duration::from_millis(2 + random.below(150)));
             if azs == Azs::Move && away.is_none() && random.below(3) == 0 {
                 // Renamed while the child runs: its open files go on working, its paths do not.
                 let az = random.below(3) as usize;
                 rename(az, false);
                 (away, moves) = (Some(az), moves + 1);
-                std::thread::sleep(Duration::from_millis(random.below(60)));
+                let_time_pass(Duration::from_millis(random.below(60)));
             }
         }
         said.append(&mut child.kill());
@@ -339,7 +339,7 @@ fn slots_are_compared_soon_after_a_kill() {
         took < Duration::from_secs(10) || !is_local
     };
     // On a busy machine even this may take long. A writer that waits is never soon.
-    crate::members::until(is_soon);
+    until(is_soon);
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn a_killed_creation_leaves_a_volume_or_none() {
         let variables = [(AT, dir.path().to_str().unwrap().to_string()), (IO_URING, "create".to_string())];
         let child = Child::start(child_main, &variables);
         child.until("begins", common::PATIENCE).unwrap();
-        std::thread::sleep(Duration::from_micros(random.below(60_000)));
+        let_time_pass(Duration::from_micros(random.below(60_000)));
         let said = child.kill();
         let said = |what: &str| said.iter().any(|l| l == what);
         match Volume::open(common::placement(dir.path()), &options(true)) {
@@ -445,7 +445,7 @@ fn nothing_acknowledged_is_missing_with_any_three_slots_bad_after_a_kill() {
     for round in 0..rounds().div_ceil(5) {
         let child = Child::start(child_main, &variables);
         let first = child.until("state", common::PATIENCE).expect("the child opens the volume");
-        std::thread::sleep(Duration::from_millis(2 + random.below(100)));
+        let_time_pass(Duration::from_millis(2 + random.below(100)));
         known.hear(&[first]);
         known.hear(&child.kill());
         for _ in 0..3 {

@@ -1,7 +1,7 @@
 //! Kills during rewinds: afterwards the volume has the state before the rewind or the one that it went back to, as a
 //! whole.
 
-use crate::common::{self, Child, Random, say};
+use crate::common::{self, Child, Random, let_time_pass, say};
 use quorate::{Lsn, Options, PageId, View, Volume};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,10 +31,10 @@ fn number(view: &View) -> u64 {
 fn child_main() {
     let Ok(at) = std::env::var(AT) else { return };
     say("");
-    let mut random = Random::seeded();
     let volume = Volume::open(Path::new(&at), &options()).unwrap();
     let (mut n, mut lsns) = (number(&volume.view()), vec![(volume.view().lsn(), number(&volume.view()))]);
     let mut next = std::env::var("QUORATE_REWIND_NEXT").unwrap().parse::<u64>().unwrap();
+    let mut random = Random::stream(next);
     loop {
         for _ in 0..random.below(30) {
             let mut mtr = volume.begin();
@@ -99,7 +99,7 @@ fn a_rewind_happens_as_a_whole_or_not_at_all() {
             lines.push(child.line(common::PATIENCE).unwrap_or_else(|| panic!("kill {kill}: {lines:?}")));
         }
         // During the first rewind, or a later one.
-        std::thread::sleep(Duration::from_micros(random.below(40_000)));
+        let_time_pass(Duration::from_micros(random.below(40_000)));
         lines.extend(child.kill());
         let (mut under_way, mut naming) = (None, None);
         for line in &lines {

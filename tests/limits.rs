@@ -1,15 +1,15 @@
 //! Limits of the process: they cost time, and no slot and no commit.
 
-use crate::common::{PATIENCE, dir, patch};
-use crate::members::{heir, until};
+use crate::common::{PATIENCE, dir_for_other_accounts, patch, until, until_or};
+use crate::members::heir;
 use quorate::{Event, FollowError, Limit, Options, PageId, Via, Volume};
 use rustix::process::{Resource, Rlimit, setrlimit};
+
 use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 const AT: &str = "QUORATE_TEST_LIMITS_AT";
 /// Limits of threads and of locked memory do not hold for root, so root runs these tests as this user.
@@ -22,29 +22,19 @@ fn alone<F: Fn()>(_test: F) -> Option<PathBuf> {
     if let Some(at) = std::env::var_os(AT) {
         return Some(at.into());
     }
-    let temp = dir();
+    let (temp, program) = dir_for_other_accounts(&std::env::current_exe().unwrap());
     let at = temp.path().join("volume");
     std::fs::create_dir(&at).unwrap();
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([name, "--exact", "--nocapture"]).env(AT, &at).current_dir("/");
+    let mut command = Command::new(program);
+    command.args([name, "--exact", "--nocapture", "--include-ignored"]).env(AT, &at).current_dir("/");
     if rustix::process::geteuid().is_root() {
         std::os::unix::fs::chown(&at, Some(USER), Some(USER)).unwrap();
         std::os::unix::fs::chown(temp.path(), Some(USER), Some(USER)).unwrap();
         command.uid(USER).gid(USER);
     }
-    match command.output() {
-        Err(e) if e.kind() == std::io::ErrorKind::PermissionDenied => {
-            println!("not run: another user cannot start this program where it lies")
-        }
-        output => {
-            let output = output.unwrap();
-            let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-            assert!(
-                output.status.success() && out.contains("1 passed"),
-                "{name} failed in its own process: {out}{err}"
-            );
-        }
-    }
+    let output = command.output().unwrap();
+    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && out.contains("1 passed"), "{name} failed in its own process: {out}{err}");
     None
 }
 
@@ -60,12 +50,12 @@ fn with_events() -> (Options, Arc<Mutex<Vec<Event>>>) {
 }
 
 /// Waits until the volume has told `event`.
+#[track_caller]
 fn until_told(events: &Mutex<Vec<Event>>, event: Event) {
-    let begun = Instant::now();
-    while !events.lock().unwrap().contains(&event) {
-        assert!(begun.elapsed() < PATIENCE, "not told: {event:?}, but {:?}", events.lock().unwrap());
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    until_or(
+        || events.lock().unwrap().contains(&event),
+        || format!("not told: {event:?}, but {:?}", events.lock().unwrap()),
+    );
 }
 
 fn no_slot_left(volume: &Volume, events: &Mutex<Vec<Event>>) {
@@ -115,9 +105,18 @@ fn without_new_threads_an_idle_volume_takes_the_next_commit() {
     let Some(at) = alone(without_new_threads_an_idle_volume_takes_the_next_commit) else { return };
     let (options, events) = with_events();
     let volume = Volume::create(at.as_path(), &options).unwrap();
+    let is_submitter =
+        |task: &PathBuf| std::fs::read_to_string(task.join("comm")).is_ok_and(|name| name == "quorate-io\n");
+    let tasks = || std::fs::read_dir("/proc/self/task").unwrap().map(|task| task.unwrap().path());
+    let mut submitters = Vec::new();
+    // A thread names itself when it begins to run.
+    until(|| {
+        submitters.extend(tasks().filter(is_submitter));
+        !submitters.is_empty() || volume.health().io != "io_uring"
+    });
     patch(&volume, PageId::ROOT, 0, b"before");
     // The thread that submits log writes ends after a second without one.
-    std::thread::sleep(Duration::from_millis(2500));
+    until(|| submitters.is_empty() || submitters.iter().any(|task| !task.exists()));
     limit(Resource::Nproc, 1);
     assert!(std::thread::Builder::new().spawn(|| ()).is_err());
     patch(&volume, PageId::ROOT, 0, b"no new thread");
@@ -203,13 +202,12 @@ fn a_volume_without_an_inotify_instance_commits_and_tells() {
 }
 
 #[test]
+#[ignore = "needs io_uring, and its directory on ext4 or xfs"]
 fn a_volume_goes_on_when_io_uring_is_forbidden_after_the_open() {
     let Some(at) = alone(a_volume_goes_on_when_io_uring_is_forbidden_after_the_open) else { return };
     let (options, events) = with_events();
     let volume = Volume::create(at.as_path(), &options.cache_bytes(0)).unwrap();
-    if volume.health().io != "io_uring" {
-        return println!("not run: this kernel or file system has volumes without io_uring");
-    }
+    assert_eq!(volume.health().io, "io_uring", "this test needs io_uring, and its directory on ext4 or xfs");
     let put = |i: u64| {
         let mut mtr = volume.begin();
         let page = mtr.alloc().unwrap();
@@ -290,7 +288,7 @@ fn a_clone_copies_its_pages_where_blocks_cannot_be_shared() {
 #[cfg(feature = "cli")]
 #[test]
 fn more_files_are_imported_than_can_be_open_at_once() {
-    let temp = dir();
+    let temp = crate::common::dir();
     let volume = temp.path().join("volume");
     std::fs::create_dir(&volume).unwrap();
     (0..1500).for_each(|i| std::fs::write(temp.path().join(format!("file-{i}")), [i as u8; 100]).unwrap());
@@ -306,7 +304,7 @@ fn more_files_are_imported_than_can_be_open_at_once() {
 #[cfg(feature = "cli")]
 #[test]
 fn a_reader_with_too_few_descriptors_ends_and_names_the_limit() {
-    let temp = dir();
+    let temp = crate::common::dir();
     let volume = Volume::create(temp.path(), &Options::default()).unwrap();
     patch(&volume, PageId::ROOT, 0, b"page");
     volume.close().unwrap();

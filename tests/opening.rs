@@ -1,6 +1,8 @@
 //! `open_or_create` and `join_or_create`: where a new store appears, and where none must.
 
-use crate::common::{Child, PATIENCE, Random, azs, bytes_below, cases, dir, in_own_process, make_azs, say};
+use crate::common::{
+    Child, PATIENCE, Random, azs, bytes_below, cases, dir, in_own_process, let_time_pass, make_azs, say,
+};
 use quorate::{OpenError, Options, Placement, Store, StoreError, Table, Volume};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -268,7 +270,7 @@ fn creating_child() {
     let store = Store::open_or_create(at, &options_of_round(round.parse().unwrap())).unwrap();
     store.insert(USERS, 7, "Ada").unwrap().wait().unwrap();
     say("acknowledged");
-    std::thread::sleep(PATIENCE);
+    let_time_pass(PATIENCE);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Reclaiming: extents are punched once their pages are dead or relocated, and empty protection groups are removed.
 
-use crate::common;
 use crate::common::random_writes::{Churn, PAGE, PG, options};
+use crate::common::{self, until_or};
 use quorate::{PageId, Volume};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -144,11 +144,7 @@ fn many_short_calls_finish_a_compaction() {
     let dir = common::dir();
     let volume = Volume::create(dir.path(), &options()).unwrap();
     common::patch(&volume, PageId::ROOT, 0, b"changed");
-    let begun = Instant::now();
-    while !volume.compact(Duration::ZERO) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "each call begins again");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    until_or(|| volume.compact(Duration::ZERO), || "each call begins again");
 }
 
 #[test]
@@ -167,16 +163,10 @@ fn dead_log_that_gathers_beside_commits_is_reclaimed_after_the_last_one() {
             mtr.commit().unwrap().wait().unwrap();
         }
     };
-    let until = |holds: fn(quorate::Health) -> bool| {
-        let begun = Instant::now();
-        while !holds(volume.health()) {
-            assert!(begun.elapsed() < common::PATIENCE, "{:?}", volume.health().space);
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    };
+    let space = || format!("{:?}", volume.health().space);
     // Nearly an extent below the redo point is dead then. The cleaner looks at it after some more log.
     write(66);
-    until(|health| health.redo.0 >= 64 << 20);
+    until_or(|| volume.health().redo.0 >= 64 << 20, space);
     write(5);
-    until(|health| health.space.allocated < 32 << 20);
+    until_or(|| volume.health().space.allocated < 32 << 20, space);
 }

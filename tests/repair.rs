@@ -1,6 +1,6 @@
 //! Repair on real disks: wiped directories, truncated segments and damaged bytes are repaired while the volume is open.
 
-use crate::common::{self, Child, Mount, Random};
+use crate::common::{self, Child, Mount, Random, let_time_pass, until, until_or};
 use quorate::{Event, Options, PageId, Placement, Slot, Volume};
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -75,7 +75,7 @@ fn child_main() {
                     if n % 64 == 0 && stop.exists() {
                         break;
                     }
-                    std::thread::sleep(Duration::from_millis(1));
+                    let_time_pass(Duration::from_millis(1));
                 }
             });
         }
@@ -102,7 +102,7 @@ fn an_az_is_wiped_a_segment_cut_and_bytes_flipped_under_load() {
     common::remove_live(&azs[0]);
     fs::create_dir(&azs[0]).unwrap();
     let wiped = Instant::now();
-    std::thread::sleep(Duration::from_millis(300));
+    let_time_pass(Duration::from_millis(300));
     // Both slots of another AZ are damaged: one loses half of its segment, the other gets changed bits.
     let segment = |slot: u8| {
         let path = common::slot(at, slot).join("seg-00000000");
@@ -119,12 +119,9 @@ fn an_az_is_wiped_a_segment_cut_and_bytes_flipped_under_load() {
     }
     flipped.sync_all().unwrap();
     // The blank slots rejoin within seconds.
-    while !(0..2).all(|s| common::slot(at, s).join("seg-00000000").exists()) {
-        assert!(wiped.elapsed() < common::PATIENCE, "the blank AZ did not rejoin");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until(|| (0..2).all(|s| common::slot(at, s).join("seg-00000000").exists()));
     println!("rejoined after {:?}", wiped.elapsed());
-    std::thread::sleep(Duration::from_secs(2));
+    let_time_pass(Duration::from_secs(2));
     fs::write(at.join("stop"), b"").unwrap();
     let lines = child.join(Duration::from_secs(240));
     let mut acked = [0; THREADS as usize];
@@ -165,27 +162,21 @@ fn a_disk_in_trouble(kind: &str, mib: u64) {
         }
         n
     };
-    let until = |what: &str, done: &dyn Fn() -> bool| {
-        let deadline = Instant::now() + common::PATIENCE;
-        while !done() {
-            assert!(Instant::now() < deadline, "{what}: {:#?}", volume.health());
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    };
+    let health = || format!("{:#?}", volume.health());
     let live = || volume.health().slots.iter().all(|s| s.away.is_none() && !s.full);
     commits(100);
     disk.fill();
     commits(2500);
     assert!(!live(), "{kind}: all slots are live on a full disk");
     disk.make_room();
-    until("the slots rejoin once there is space", &|| live());
+    until_or(live, || format!("no rejoin once there is space: {}", health()));
     assert!(volume.wait_repaired(common::PATIENCE), "{:#?}", volume.health());
     commits(10);
     if disk.remount("ro") {
         commits(400);
         assert!(!live(), "{kind}: all slots are live on a read-only disk");
         assert!(disk.remount("rw"));
-        until("the slots rejoin once the disk is writable", &|| live());
+        until_or(live, || format!("no rejoin once the disk is writable: {}", health()));
     } else {
         println!("{kind}: not remounted, because files are open");
     }
@@ -225,11 +216,8 @@ fn a_bad_copy_that_a_read_finds_is_repaired() {
     for _ in 0..12 {
         pages.iter().for_each(|p| assert!(volume.read(*p).unwrap()[..] == image(p.0)));
     }
-    let deadline = Instant::now() + common::PATIENCE;
-    while !told.lock().unwrap().iter().any(|e| matches!(e, Event::Mended { slot: Slot(4), .. })) {
-        assert!(Instant::now() < deadline, "{:?}", told.lock().unwrap());
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    let is_mended = || told.lock().unwrap().iter().any(|e| matches!(e, Event::Mended { slot: Slot(4), .. }));
+    until_or(is_mended, || format!("{:?}", told.lock().unwrap()));
     assert!(told.lock().unwrap().iter().any(|e| matches!(e, Event::BadCopy { .. })));
     assert!(volume.health().repair.mends > 0 && volume.health().bad_copies > 0);
     volume.scrub();
@@ -265,11 +253,7 @@ fn handler_commits(stall_max: Duration) -> bool {
     // Without one AZ, two events come and four slots still take commits. Without another, a commit fails in time.
     let remove_az = |az: usize, events: usize| {
         common::remove_live(&common::azs(dir.path())[az]);
-        let begun = Instant::now();
-        while told.lock().unwrap().len() < events {
-            assert!(begun.elapsed() < common::PATIENCE, "{:?}", told.lock().unwrap());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        until_or(|| told.lock().unwrap().len() >= events, || format!("{:?}", told.lock().unwrap()));
     };
     remove_az(0, 2);
     if !told.lock().unwrap().iter().all(|(_, committed, ended)| *committed && !ended) {

@@ -1,6 +1,6 @@
 //! Snapshots, the history window, and rewinds that are done and undone, checked against a plain list of states.
 
-use crate::common::{self, Mount, Random, is_shared};
+use crate::common::{self, Mount, Random, is_shared, let_time_pass};
 use quorate::{HistoryError, Lsn, Options, PageId, Point, View, Volume, WriteError};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -300,7 +300,7 @@ fn writers_beside_rewinds_start_again() {
             let mut mtr = volume.begin();
             mtr.patch(PageId::ROOT, 0, &n.to_le_bytes());
             mtr.commit().unwrap().wait().unwrap();
-            std::thread::sleep(Duration::from_millis(20));
+            let_time_pass(Duration::from_millis(20));
             let done = volume.backtrack("empty").unwrap();
             assert_eq!(number(&volume.view().read(PageId::ROOT).unwrap()), 0, "rewind {n}");
             let undone = volume.view_at(done.undo).unwrap();

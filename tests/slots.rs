@@ -2,8 +2,8 @@
 //! enough slots are good, the open succeeds and the data is right. Otherwise the error is typed. A wrong disk is
 //! refused and left unchanged.
 
-use crate::common;
 use crate::common::fixture::{Fixture, PAGE, empty, open, read_only, replace, slot, unreachable};
+use crate::common::{self, let_time_pass, until, until_or};
 use quorate::{OpenError, PageId, Slot, SlotFault, SlotFaults, SuperFault};
 use std::collections::BTreeMap;
 use std::fs;
@@ -327,7 +327,7 @@ fn one(fixture: &Fixture, case: &Case, of: &str, what: &str) {
         text.fill(turn);
         common::patch(&volume, PageId::ROOT, 0, &text);
         // Time for an unavailable slot to be tried again, and for the filler record.
-        std::thread::sleep(Duration::from_millis(60));
+        let_time_pass(Duration::from_millis(60));
         let health = volume.health();
         for s in case.untouched {
             assert!(health.slots[usize::from(*s)].away.is_some(), "{what}: slot {s} is in use");
@@ -495,10 +495,10 @@ fn a_slot_without_superblocks_rejoins_unless_it_holds_unknown_data() {
             volume.close().unwrap();
             assert!(read_only(&at).unwrap().verify().is_clean(), "{what}");
         } else {
-            std::thread::sleep(Duration::from_secs(2));
+            let_time_pass(Duration::from_secs(2));
             assert!(away().is_some(), "{what}: the slot has rejoined");
-            let why = volume.health().slots[3].fault.clone().unwrap_or_default();
-            assert!(why.contains("no superblock"), "{what}: {why}");
+            let why = || volume.health().slots[3].fault.clone().unwrap_or_default();
+            until_or(|| why().contains("no superblock"), || format!("{what}: {}", why()));
             volume.close().unwrap();
             assert!(contents(&slot(&at, 3)) == before, "{what}: changed");
         }
@@ -533,15 +533,13 @@ fn a_replaced_az_still_votes_once_its_decision_has_left_the_superblocks() {
 /// The contents of a directory once its writer's first background jobs are done, because these create and remove files.
 fn at_rest(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut last = None;
-    for _ in 0..50 {
+    until(|| {
+        let_time_pass(Duration::from_millis(100));
         let now = std::panic::catch_unwind(|| contents(path)).ok();
-        if now.is_some() && now == last {
-            break;
-        }
-        last = now;
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    last.expect("the directory keeps changing")
+        let before = std::mem::replace(&mut last, now);
+        before.is_some() && before == last
+    });
+    last.unwrap()
 }
 
 #[test]
@@ -555,11 +553,12 @@ fn an_az_of_another_open_volume_is_left_alone() {
         let theirs = open(&other).unwrap();
         fs::remove_dir_all(az).unwrap();
         std::os::unix::fs::symlink(&common::azs(&other)[1], az).unwrap();
+        assert!(theirs.wait_repaired(common::PATIENCE));
         let before = at_rest(&common::azs(&other)[1]);
         let volume = open(&at).unwrap();
         fixture.check(|p| volume.read(p), "beside another volume's AZ");
         common::patch(&volume, PageId::ROOT, 0, b"ours");
-        std::thread::sleep(Duration::from_millis(60));
+        let_time_pass(Duration::from_millis(60));
         volume.close().unwrap();
         assert!(contents(&common::azs(&other)[1]) == before, "{of}: another volume's AZ was changed");
         common::patch(&theirs, PageId::ROOT, 0, b"theirs");
@@ -594,7 +593,7 @@ fn a_slot_that_rejoins_gets_no_write_after_the_close() {
         volume.drill(&[Slot(2), Slot(3)], common::PATIENCE).unwrap();
         [2, 3].iter().for_each(|s| common::remove_live(&slot(&at, *s)));
         volume.drill(&[], Duration::ZERO).unwrap();
-        std::thread::sleep(Duration::from_micros(round % 6 * 600));
+        let_time_pass(Duration::from_micros(round % 6 * 600));
         let begun = std::time::Instant::now();
         volume.close().unwrap();
         // A close waits a second for a slot's thread, because its disk may hang.
@@ -603,7 +602,7 @@ fn a_slot_that_rejoins_gets_no_write_after_the_close() {
         }
         let names = |s| fs::read_dir(slot(&at, s)).map_or(0, Iterator::count);
         let (closed, bytes) = ([2, 3].map(names), common::bytes_below(&at));
-        std::thread::sleep(Duration::from_millis(30));
+        let_time_pass(Duration::from_millis(30));
         assert!([2, 3].map(names) == closed && common::bytes_below(&at) == bytes, "round {round}: {closed:?}");
     }
 }
@@ -613,9 +612,9 @@ fn a_commit_that_waits_in_vain_for_space_on_lost_slots_ends_the_writer() {
     let dir = common::in_memory();
     let options = quorate::Options::default().allow_volatile(true).stall_max(Duration::from_secs(3));
     let azs = common::make_azs(dir.path());
-    let volume = quorate::Volume::create(azs.clone(), &options).unwrap();
     // A filler that waits would end the writer, too.
-    std::thread::sleep(Duration::from_secs(1));
+    let volume = quorate::Volume::create(azs.clone(), &options.idle_after(Duration::MAX)).unwrap();
+    assert!(volume.wait_repaired(common::PATIENCE));
     common::lose_az(&azs[0]);
     common::lose_az(&azs[1]);
     let mut mtr = volume.begin();
@@ -625,5 +624,5 @@ fn a_commit_that_waits_in_vain_for_space_on_lost_slots_ends_the_writer() {
         mtr.put(page, vec![7; volume.page_size()]);
     }
     mtr.commit().and_then(|commit| commit.wait()).unwrap_err();
-    crate::members::until(|| volume.health().ended.is_some());
+    until(|| volume.health().ended.is_some());
 }

@@ -5,7 +5,7 @@ mod encoding;
 #[cfg(feature = "redb")]
 mod from_redb;
 
-use crate::common::{self, Child, Random, say};
+use crate::common::{self, Child, Random, let_time_pass, say, until};
 use quorate::{Lsn, Options, PageId, Store, StoreError, Table, Volume, WriteError};
 use std::collections::BTreeMap;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -103,7 +103,7 @@ fn transactions_are_whole_after_kills() {
             // The next one is on its way.
             child.until("large", common::PATIENCE).expect("the child writes more than an MTR holds");
         }
-        std::thread::sleep(Duration::from_millis(random.below(300)));
+        let_time_pass(Duration::from_millis(random.below(300)));
         for line in child.kill() {
             let mut words = line.split(' ');
             if words.next() == Some("acked") {
@@ -245,11 +245,10 @@ fn removing_makes_room_on_a_full_volume() {
     for remove in removals.into_iter().take(common::cases(1, 2) as usize) {
         let moved = store.volume().health().space.moved;
         remove(&store).unwrap().1.wait().unwrap();
-        let begun = std::time::Instant::now();
-        while let Err(e) = store.insert(BLOBS, (1, 0), &[0; 3_000_000][..]) {
-            assert!(is_full(&e) && begun.elapsed() < common::PATIENCE, "{e}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        until(|| match store.insert(BLOBS, (1, 0), &[0; 3_000_000][..]) {
+            Err(e) if is_full(&e) => false,
+            inserted => inserted.map(|_| true).unwrap(),
+        });
         store.read().unwrap().verify().unwrap();
         store.wait_freed().unwrap();
         let moved = store.volume().health().space.moved - moved;

@@ -1,7 +1,7 @@
 //! Two writers. The second one is refused, and learns which process has the volume open. Or it takes over, and from
 //! then on the first one acknowledges nothing.
 
-use crate::common::{self, Child, say};
+use crate::common::{self, Child, let_time_pass, say, until, until_or};
 use quorate::{AskError, CloseError, Lsn, OpenError, Options, PageId, ReadError, Unknown, Volume, WriteError};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -137,7 +137,7 @@ fn take_over(io_uring: bool, stopped: bool) {
     let dir = common::dir();
     create(dir.path()).close().unwrap();
     let (child, _, epoch) = child(dir.path(), io_uring);
-    std::thread::sleep(Duration::from_millis(50));
+    let_time_pass(Duration::from_millis(50));
     if stopped {
         child.signal("STOP");
     }
@@ -337,9 +337,7 @@ fn a_stopped_writer_is_not_asked() {
     writer.snapshot("while it runs").unwrap();
     child.signal("STOP");
     // The kernel stops the process a little later.
-    while !std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap().contains(") T ") {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    until(|| std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap().contains(") T "));
     let begun = Instant::now();
     assert!(matches!(writer.scrub(), Err(AskError::Stopped { pid: stopped }) if stopped == pid));
     assert!(begun.elapsed() < common::AT_ONCE, "it waits for an answer");
@@ -357,10 +355,8 @@ fn a_writer_keeps_its_lock_when_all_its_disks_are_replaced() {
     for az in &azs {
         std::fs::rename(az, az.with_extension("old")).unwrap();
         std::fs::create_dir(az).unwrap();
-        let begun = Instant::now();
-        while !volume.wait_repaired(SOON) || volume.health().whole() < 6 {
-            assert!(begun.elapsed() < SOON, "{:?}", volume.health().slots);
-        }
+        let is_whole = || volume.wait_repaired(SOON) && volume.health().whole() == 6;
+        until_or(is_whole, || format!("{:?}", volume.health().slots));
     }
     assert!(matches!(Volume::open(azs.clone(), &options()), Err(OpenError::Locked { .. })));
     let reader = Volume::open_read_only(azs.clone(), &options()).unwrap();

@@ -1,12 +1,12 @@
 //! Async programs: no future blocks its worker. Each runtime has one thread, so a future that blocked would stop all tasks.
 
-use crate::common::{self, PATIENCE};
+use crate::common::{self, PATIENCE, let_tasks_run, until};
 use quorate::{Options, Store, StoreError, Table};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 #[path = "../examples/job_queue.rs"]
 mod job_queue;
@@ -28,7 +28,7 @@ async fn futures_can_be_spawned_and_a_watch_can_be_cancelled() {
         while names.len() < 20 {
             tokio::select! {
                 batch = watch.changed() => names.extend(batch.unwrap().into_iter().map(|c| c.key.value().to_string())),
-                () = tokio::task::yield_now() => sleep(TICK).await,
+                () = tokio::task::yield_now() => let_tasks_run(TICK).await,
             }
         }
         names
@@ -67,12 +67,7 @@ async fn sixteen_closures_run_at_a_time_and_one_that_is_dropped_before_its_turn_
         future
     };
     let mut futures: Vec<_> = (0..20).map(start).collect();
-    let sixteen = async {
-        while begun.load(Ordering::SeqCst) < 16 {
-            sleep(TICK).await;
-        }
-    };
-    timeout(PATIENCE, sixteen).await.unwrap();
+    until(|| begun.load(Ordering::SeqCst) >= 16);
     futures.drain(16..19);
     drop(open);
     for future in futures {
@@ -92,7 +87,7 @@ async fn write_while_stalled(store: &Store, mend: impl FnOnce()) {
     let sync = tokio::spawn(store.volume().sync());
     let blocked = tokio::spawn(store.run(|store| Ok(store.insert(BLOBS, 0, &vec![7; 200_000][..])?.wait()?)));
     for _ in 0..50 {
-        sleep(TICK).await;
+        let_tasks_run(TICK).await;
     }
     assert!(!commit.is_finished() && !blocked.is_finished() && !watcher.is_finished());
     mend();
@@ -108,12 +103,7 @@ async fn other_tasks_go_on_while_disks_are_away() {
     let azs = common::make_azs(dir.path());
     let store = Store::create(common::placement(dir.path()), &Options::default().stall_max(PATIENCE)).unwrap();
     azs[1..].iter().for_each(|az| std::fs::rename(az, az.with_extension("away")).unwrap());
-    let missed = async {
-        while store.volume().health().slots.iter().filter(|slot| slot.away.is_some()).count() < 4 {
-            sleep(TICK).await;
-        }
-    };
-    timeout(PATIENCE, missed).await.unwrap();
+    until(|| store.volume().health().slots.iter().filter(|slot| slot.away.is_some()).count() >= 4);
     write_while_stalled(&store, || {
         azs[1..].iter().for_each(|az| std::fs::rename(az.with_extension("away"), az).unwrap())
     })

@@ -1,22 +1,14 @@
 //! Stores in memory: they behave as those on disks do, cost little, and leave nothing.
 
-use crate::common::{PATIENCE, dir, in_own_process, resident_private};
+use crate::common::{PATIENCE, dir, in_own_process, resident_private, until};
 use quorate::{OpenError, Options, ReplaceError, Slot, Store, StoreError, Table, WriteError};
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const USERS: Table<u64, &str> = Table::new("users");
 
 fn name(store: &Store, user: u64) -> Option<String> {
     store.read().unwrap().table(USERS).unwrap().get(user).unwrap().map(|name| name.value().to_string())
-}
-
-fn until(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < PATIENCE, "{what}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
 }
 
 /// Uses tables, files, a snapshot and a rewind.
@@ -94,7 +86,7 @@ fn a_commit_needs_four_slots_and_reaches_six() {
     assert_eq!(volume.health().slots.iter().filter(|slot| slot.scl >= Some(commit.lsn())).count(), 4);
     volume.drill(&[], Duration::ZERO).unwrap();
     let has_all = |slot: &quorate::SlotHealth| slot.scl >= Some(commit.lsn()) && slot.gaps.is_empty();
-    until("the slots do not rejoin", || volume.health().slots.iter().all(has_all));
+    until(|| volume.health().slots.iter().all(has_all));
     volume.scrub();
     assert!(volume.wait_repaired(PATIENCE));
     assert_eq!(volume.health().conditions, []);
@@ -135,7 +127,7 @@ fn it_is_full_at_its_limit_and_gives_memory_back() {
     let before = store.volume().health().device_bytes;
     store.update(|txn| txn.remove_table("blobs")).unwrap().1.wait().unwrap();
     assert!(store.volume().compact(PATIENCE));
-    until("no memory is given back", || store.volume().health().device_bytes < before / 3 * 2);
+    until(|| store.volume().health().device_bytes < before / 3 * 2);
     store.insert(BLOBS, 0, &blob[..]).unwrap().wait().unwrap();
 }
 
@@ -160,7 +152,7 @@ fn it_takes_no_descriptor_and_leaves_nothing() {
         used().close().unwrap();
         drop(used());
     }
-    until("threads are left", || count("task") == threads);
+    until(|| count("task") == threads);
     assert_eq!(count("fd"), descriptors);
     assert!(resident_private() < memory + (8 << 20), "{memory} bytes have grown to {}", resident_private());
 }

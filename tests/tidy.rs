@@ -216,6 +216,31 @@ fn tests_that_need_root_are_in_modules_as_root() {
     assert!(count > 0);
 }
 
+/// A sleep that waits for something fails on a busy machine. `common::until` and `common::let_time_pass` take its place.
+#[test]
+fn tests_do_not_sleep() {
+    // The programs of earlier releases stay as they are. The other two are a generator and a watchdog.
+    let others = ["tests/common", "tests/released", "tests/old_volumes.rs", "tests/corpus.rs"];
+    let (mut wrong, mut seen) = (Vec::new(), 0);
+    for file in ["src", "tests"].into_iter().flat_map(|top| files(&root().join(top))) {
+        let name = file.strip_prefix(root()).unwrap();
+        if name.extension().is_none_or(|e| e != "rs") || others.iter().any(|other| name.starts_with(other)) {
+            continue;
+        }
+        let text = std::fs::read_to_string(&file).unwrap();
+        let is_test = name.iter().any(|part| part.to_string_lossy().trim_end_matches(".rs").ends_with("tests"));
+        let tests = if is_test { &text[..] } else { &text[without_tests(&text).len()..] };
+        seen += usize::from(!tests.is_empty());
+        // Methods with this name are the library's own.
+        let calls = tests.match_indices(concat!("sleep", "(")).map(|(at, _)| &tests[..at]);
+        if calls.into_iter().any(|before| !before.ends_with(|c: char| c.is_alphanumeric() || "._".contains(c))) {
+            wrong.push(name.to_path_buf());
+        }
+    }
+    assert!(seen > 200, "only {seen} files with tests were found");
+    assert!(wrong.is_empty(), "use `until` or `let_time_pass` of tests/common/waits.rs in {wrong:#?}");
+}
+
 /// A panic in a scoped thread reaches its caller, and that of a key's provider is the program's own.
 #[test]
 fn threads_of_the_library_start_where_their_panics_are_recorded() {

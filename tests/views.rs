@@ -1,6 +1,6 @@
 //! Views: the pages in which two of them differ, and how long a view can be read.
 
-use crate::common::{self, Random};
+use crate::common::{self, Random, let_time_pass, until};
 use quorate::{Options, PageId, ReadError, View, Volume};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -93,20 +93,14 @@ fn a_view_that_is_too_old_is_revoked_and_a_young_one_is_not() {
     let volume = Volume::create(dir.path(), &options).unwrap();
     let begun = Instant::now();
     let old = volume.view();
-    std::thread::sleep(Duration::from_millis(400));
+    let_time_pass(Duration::from_millis(400));
     let young = volume.view();
     let gone = |view: &View| matches!(view.read(PageId::ROOT), Err(ReadError::ReadPointGone(_)));
-    while !gone(&old) {
-        assert!(begun.elapsed() < common::PATIENCE, "the old view is not revoked");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    until(|| gone(&old));
     assert!(begun.elapsed() >= Duration::from_millis(690), "{:?}", begun.elapsed());
     // On a busy machine a view may be revoked late, but never early.
     assert!(!gone(&young) || begun.elapsed() >= Duration::from_millis(1090));
-    while !gone(&young) {
-        assert!(begun.elapsed() < common::PATIENCE, "the young view is not revoked");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    until(|| gone(&young));
     assert!(begun.elapsed() >= Duration::from_millis(1090), "{:?}", begun.elapsed());
     assert!(old.pages().is_err() && volume.view().read(PageId::ROOT).is_ok());
     volume.close().unwrap();

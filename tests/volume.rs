@@ -1,7 +1,6 @@
 //! First steps with a volume: commit, read, close, open.
 
-use crate::common;
-use crate::members::until;
+use crate::common::{self, until, until_or};
 use quorate::{Options, PageId, Volume};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -173,13 +172,10 @@ fn a_staggered_commit_and_its_filler_reach_all_six_slots_without_another_call() 
     let volume = Volume::create(dir.path(), &Options::default().stagger(true)).unwrap();
     let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, b"last");
-    let (committed, begun) = (mtr.commit().unwrap().lsn(), std::time::Instant::now());
+    let committed = mtr.commit().unwrap().lsn();
     let has_all = |health: quorate::Health| {
         health.vdl > committed && health.slots.iter().all(|slot| slot.scl == Some(health.vcl))
     };
-    while !has_all(volume.health()) {
-        assert!(begun.elapsed() < common::PATIENCE, "{:#?}", volume.health());
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    until_or(|| has_all(volume.health()), || format!("{:#?}", volume.health()));
     assert!(Volume::open_read_only(dir.path(), &Options::default()).unwrap().verify().is_clean());
 }

@@ -1,6 +1,6 @@
 //! Watches of tables: what they report, and how they end.
 
-use crate::common::{self, PATIENCE};
+use crate::common::{self, PATIENCE, let_time_pass, until};
 use quorate::{
     ChangeBatch, DecodeError, Decoder, Encoder, ErrorKind, Lsn, Options, Store, StoreError, Table, Value, Volume, Watch,
 };
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const NUMBERS: Table<u64, u64> = Table::new("numbers");
 const OTHER: Table<u64, &[u8]> = Table::new("other");
@@ -38,14 +38,6 @@ fn put(store: &Store, key: u64, value: u64) {
 
 fn change(store: &Store, change: impl FnMut(&quorate::WriteTxn) -> Result<(), StoreError>) {
     store.update(change).unwrap().1.wait().unwrap();
-}
-
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < PATIENCE, "{what}");
-        std::thread::sleep(Duration::from_millis(2));
-    }
 }
 
 #[test]
@@ -321,9 +313,7 @@ fn a_commit_that_is_not_durable_is_not_reported() {
     for (n, az) in azs[1..].iter().enumerate() {
         std::fs::rename(az, dir.path().join(format!("away-{n}"))).unwrap();
     }
-    until("the slots are not missed", || {
-        store.volume().health().slots.iter().filter(|s| s.away.is_some()).count() == 4
-    });
+    until(|| store.volume().health().slots.iter().filter(|s| s.away.is_some()).count() == 4);
     assert!(store.insert(NUMBERS, 1, 1).and_then(|commit| Ok(commit.wait()?)).is_err());
     assert!(store.volume().sync().wait().is_err());
     assert!(matches!(awaited(&mut watch), Err(StoreError::Write(quorate::WriteError::ReadOnly(_)))));
@@ -349,7 +339,7 @@ fn a_member_watches_across_fail_overs() {
     write(1, 2, 0);
     members[1].writer().unwrap().close().unwrap();
     let writer = || members[..2].iter().position(|member| member.writer().is_ok());
-    until("no heir takes over", || writer().is_some());
+    until(|| writer().is_some());
     write(writer().unwrap(), 3, 0);
     members[0].member().clone().leave().unwrap();
     write(1, 4, 1);
@@ -368,10 +358,10 @@ fn a_watch_that_nobody_reads_holds_no_old_state() {
         store.insert(OTHER, 0, &vec![n; 500_000][..]).unwrap().wait().unwrap();
     }
     let durable = store.read().unwrap().lsn();
-    until("the watch stays behind", || idle.lsn() >= durable);
+    until(|| idle.lsn() >= durable);
     assert!(store.volume().compact(PATIENCE));
     let view = store.volume().view();
-    until("views are not revoked", || view.read(quorate::PageId::ROOT).is_err());
+    until(|| view.read(quorate::PageId::ROOT).is_err());
     put(&store, 1, 1);
     assert_eq!(now(&mut idle), [(1, None, Some(1))]);
     assert_eq!(now(&mut unread), [(2, None, Some(2))]);
@@ -400,7 +390,7 @@ fn a_watch_that_is_too_far_behind_is_told_so() {
     assert!(watch.wait().ok().is_none_or(|batch| batch.is_partial));
     store.volume().snapshot("a checkpoint").unwrap();
     let view = store.volume().view();
-    until("views are not revoked", || view.read(quorate::PageId::ROOT).is_err());
+    until(|| view.read(quorate::PageId::ROOT).is_err());
     let error = loop {
         match watch.wait() {
             Ok(batch) => assert!(batch.is_partial),
@@ -442,12 +432,12 @@ fn a_thousand_watches_share_a_thread_that_sleeps_and_ends() {
         [Options::default().heir(0), Options::default()].map(|options| Store::join(dir.path(), &options).unwrap());
     let opened = members[0].wait_writer(PATIENCE).unwrap();
     watches.extend([members[0].watch(NUMBERS), members[1].watch(NUMBERS), opened.watch(NUMBERS)].map(Result::unwrap));
-    until("a thread wakes although nothing happens", || {
+    until(|| {
         let both = || [threads("quorate-changes"), threads("quorate-bg")];
         let before = both();
-        std::thread::sleep(Duration::from_millis(400));
+        let_time_pass(Duration::from_millis(400));
         before == both()
     });
     drop(watches);
-    until("the thread stays", || threads("quorate-changes").is_empty());
+    until(|| threads("quorate-changes").is_empty());
 }

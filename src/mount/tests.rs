@@ -8,6 +8,7 @@ use crate::error::HistoryError;
 use crate::options::Options;
 use crate::store::error::StoreError;
 use crate::store::file::TOP;
+use crate::waits::until;
 use fuser::Errno;
 
 const FILE: [u32; 4] = [libc::S_IFREG | 0o600, 1, 1, 0];
@@ -125,11 +126,7 @@ fn a_full_mount_is_a_condition_until_there_is_room_again() {
     assert!(is_refused(files.allocate(b, 0, 16 << 20), Errno::ENOSPC) && holds(MountFull));
     // No later call measures.
     files.set_len(a, 0).unwrap();
-    let begun = std::time::Instant::now();
-    while holds(MountFull) || holds(MountNearlyFull) {
-        assert!(begun.elapsed().as_secs() < 120);
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    until(|| !holds(MountFull) && !holds(MountNearlyFull));
 }
 
 #[test]
@@ -188,14 +185,6 @@ fn each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all() {
     });
     states.dedup();
     assert!(states == prefixes);
-}
-
-fn until(holds: impl Fn() -> bool) {
-    let begun = std::time::Instant::now();
-    while !holds() {
-        assert!(begun.elapsed().as_secs() < 120);
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
 }
 
 /// Opens the queue, and gives it room. Returns two empty files.

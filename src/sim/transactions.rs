@@ -580,7 +580,7 @@ impl History {
             let mut script = self.begin(store)?;
             (0..1 + self.random.below(4)).try_for_each(|_| script.step(txn, &mut self.random))?;
             last = Some((script.began.0, script.used.clone()));
-            std::thread::sleep(self.closure_time);
+            crate::waits::let_time_pass(self.closure_time);
             attempts += 1;
             // Later attempts keep other commits waiting.
             match clients.pop().filter(|_| attempts < 3) {
@@ -951,7 +951,7 @@ fn tables_are_whole_after_rewinds_beneath_threads() {
         for round in 0..if super::is_long() { 100 } else { 5 } {
             let name = round.to_string();
             store.volume().snapshot(&name).unwrap();
-            std::thread::sleep(Duration::from_millis(50));
+            crate::waits::let_time_pass(Duration::from_millis(50));
             store.volume().backtrack(&name[..]).unwrap();
         }
         is_over.store(true, std::sync::atomic::Ordering::Relaxed);

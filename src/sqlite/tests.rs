@@ -427,9 +427,9 @@ fn a_sent_transaction_keeps_no_dropped_store_open_and_outlives_it() {
     sender.write_at(0, &[7; 512]).unwrap();
     drop(store);
     // The thread of the transaction has a handle for a moment in each second.
-    let open = || Store::open(dir.path(), &Options::default());
-    let store =
-        (0..20).find_map(|_| open().inspect_err(|_| std::thread::sleep(Duration::from_millis(100))).ok()).unwrap();
+    let mut opened = None;
+    crate::waits::until(|| opened.insert(Store::open(dir.path(), &Options::default())).is_ok());
+    let store = opened.unwrap().unwrap();
     register(&store).unwrap();
     sender.end_commit().unwrap();
     assert_eq!(store.read().unwrap().file("file").unwrap().len(), 512);

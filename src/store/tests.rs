@@ -4,7 +4,6 @@ use super::*;
 use crate::{Held, ReadTable};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 const NUMBERS: Table<u64, u64> = Table::new("numbers");
 const TEXTS: Table<&str, &str> = Table::new("texts");
@@ -169,11 +168,7 @@ fn long_values_come_back_and_their_pages_are_freed() {
     store.update(|txn| txn.remove_table("blobs")).unwrap();
     check(&store);
     // In the background.
-    let begun = std::time::Instant::now();
-    while store.volume().view().pages().unwrap().len() > 4 {
-        assert!(begun.elapsed() < Duration::from_secs(60));
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    crate::waits::until(|| store.volume().view().pages().unwrap().len() <= 4);
     check(&store);
 }
 

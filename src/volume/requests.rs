@@ -709,7 +709,7 @@ mod tests {
         let (_opening, _) = Locks::take(&azs, 7, true, "").unwrap();
         let az = azs.paths[1].clone();
         let opens = std::thread::spawn(move || {
-            std::thread::sleep(Duration::from_millis(100));
+            crate::waits::let_time_pass(Duration::from_millis(100));
             Door::open(vec![door::listen(&az, 7, 0o600).unwrap()], |_| Ok(String::new()), |_, _| Ok(())).unwrap()
         });
         asks(7).unwrap();

@@ -166,7 +166,6 @@ impl std::fmt::Debug for View {
 mod tests {
     use crate::options::Options;
     use crate::volume::Volume;
-    use std::time::{Duration, Instant};
 
     #[test]
     fn pages_are_counted_in_leaves_runs_and_layers_and_unchanged_leaves_are_not_read() {
@@ -205,13 +204,10 @@ mod tests {
         mtr.commit().unwrap().wait().unwrap();
         volume.close().unwrap();
         let volume = Volume::open(dir.path(), &Options::default()).unwrap();
-        let (view, begun) = (volume.view(), Instant::now());
+        let view = volume.view();
         assert!(!pages.iter().any(|page| view.is_cached(*page)));
         assert_eq!(view.start_prefetch(&pages), 40);
-        while !pages.iter().all(|page| view.is_cached(*page)) {
-            assert!(begun.elapsed() < Duration::from_secs(120));
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        crate::waits::until(|| pages.iter().all(|page| view.is_cached(*page)));
         assert!(pages.iter().all(|page| view.read(*page).unwrap()[9] == page.0 as u8));
         volume.close().unwrap();
         assert_eq!(view.start_prefetch(&pages), 0);

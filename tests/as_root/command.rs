@@ -1,10 +1,9 @@
 //! The command, run by root for other users, beside containers, and on disks of its own.
 
 use crate::command::{command, ok, run, text};
-use crate::common::{self, Mount};
+use crate::common::{self, Mount, until};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 #[test]
 #[ignore = "needs root: makes files for another user"]
@@ -34,11 +33,10 @@ fn a_program_in_another_container_does_what_the_command_asks() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    let begun = Instant::now();
-    while !ok(&["info", v]).contains("writer        a process in another container") {
-        assert!(begun.elapsed() < common::PATIENCE && container.try_wait().unwrap().is_none());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    until(|| {
+        assert!(container.try_wait().unwrap().is_none());
+        ok(&["info", v]).contains("writer        a process in another container")
+    });
     ok(&["snapshot", v, "from outside"]);
     container.kill().unwrap();
     container.wait().unwrap();

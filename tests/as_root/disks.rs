@@ -1,6 +1,6 @@
 //! Disks that are full, hang or die. They are small file systems on loop devices.
 
-use crate::common::{self, Mount};
+use crate::common::{self, Mount, let_time_pass, until_or};
 use quorate::{Away, CloseError, OpenError, Options, PageId, Placement, Volume, WriteError};
 use std::time::{Duration, Instant};
 
@@ -77,11 +77,8 @@ fn a_full_az_does_not_stall_commits() {
         }
         // With free space its slots rejoin by themselves.
         disks.mounts[1].make_room();
-        let deadline = Instant::now() + common::PATIENCE;
-        while volume.health().slots.iter().any(|s| s.away.is_some()) {
-            assert!(Instant::now() < deadline, "{:#?}", volume.health().slots);
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let slots = || volume.health().slots;
+        until_or(|| slots().iter().all(|s| s.away.is_none()), || format!("{:#?}", slots()));
         put(&volume, PageId::ROOT, 5000).unwrap().wait().unwrap();
         volume.close().unwrap();
         let volume = Volume::open(disks.at(), &options()).unwrap();
@@ -193,12 +190,11 @@ fn a_hung_az_does_not_stall_commits() {
         assert!(health.slots.iter().filter(|s| s.slot.az() == 1).all(|s| s.away.is_some()), "{:#?}", health.slots);
         assert_eq!(number(&volume, PageId::ROOT), 2500);
         disks.mounts[1].thaw();
-        let deadline = Instant::now() + common::PATIENCE;
-        while volume.health().slots.iter().any(|s| s.away.is_some()) {
-            assert!(Instant::now() < deadline, "the slots do not rejoin: {:#?}", volume.health().slots);
+        let have_rejoined = || {
             put(&volume, PageId::ROOT, 2501).unwrap().wait().unwrap();
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            volume.health().slots.iter().all(|s| s.away.is_none())
+        };
+        until_or(have_rejoined, || format!("the slots do not rejoin: {:#?}", volume.health().slots));
         volume.close().unwrap();
         let volume = Volume::open(disks.at(), &options).unwrap();
         assert_eq!(number(&volume, PageId::ROOT), 2501);
@@ -237,7 +233,7 @@ fn a_device_that_hangs_in_its_journal_does_not_stall_commits() {
     let volume = Volume::create(Placement::new(azs.to_vec()), &options()).unwrap();
     // Enough that the log goes on in space that is zeroed.
     (0..100).for_each(|n| put(&volume, PageId::ROOT, n).unwrap().wait().unwrap());
-    std::thread::sleep(Duration::from_millis(300));
+    let_time_pass(Duration::from_millis(300));
     for slot in ["slot-4", "slot-5"] {
         let segment = std::fs::File::open(azs[2].join(slot).join("seg-00000000")).unwrap();
         segment.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
@@ -245,7 +241,7 @@ fn a_device_that_hangs_in_its_journal_does_not_stall_commits() {
     let directory = std::fs::File::open(&inner.path).unwrap();
     disks.mounts[2].freeze();
     let journal = std::thread::spawn(move || rustix::fs::syncfs(directory));
-    std::thread::sleep(Duration::from_millis(300));
+    let_time_pass(Duration::from_millis(300));
     let commit = |n| put(&volume, PageId::ROOT, n)?.wait_for(common::AT_ONCE);
     let stalled = (100..120).map(commit).find(|result| !matches!(result, Ok(true)));
     disks.mounts[2].thaw();
@@ -608,12 +604,8 @@ fn a_failed_log_write_does_not_count_as_a_copy() {
         for n in 2..=100 {
             put(&volume, PageId::ROOT, n).unwrap().wait().unwrap();
         }
-        let begun = Instant::now();
         let lacks = |s: &quorate::SlotHealth| s.away.is_some() || !s.gaps.is_empty();
-        while !volume.health().slots[2..4].iter().all(lacks) {
-            assert!(begun.elapsed() < common::PATIENCE, "{:#?}", volume.health().slots);
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        until_or(|| volume.health().slots[2..4].iter().all(lacks), || format!("{:#?}", volume.health().slots));
         disk.make_room();
         assert!(volume.wait_repaired(common::PATIENCE), "{:#?}", volume.health());
         volume.close().unwrap();

@@ -164,7 +164,7 @@ fn a_volume_has_blocks_that_its_disks_can_write() {
     let azs = common::make_azs(&disk.path);
     let begun = std::time::Instant::now();
     put_and_close(&azs, 7);
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < common::AT_ONCE, "{:?}", begun.elapsed());
     let volume = Volume::open(Placement::new(&azs), &options()).unwrap();
     assert_eq!((volume.health().block_size, volume.read(PageId::ROOT).unwrap()[0]), (16 << 10, 7));
     assert!(volume.health().slots.iter().all(|s| s.away.is_none()), "{:?}", volume.health().slots);

@@ -2,7 +2,7 @@
 //! space comes back. The disks are small file systems on loop devices.
 
 use crate::command::{command, ok, run, text};
-use crate::common::{self, Mount, Random};
+use crate::common::{self, Mount, Random, let_time_pass};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ impl FullVolume {
         let volume = azs.iter().map(|az| text(az)).collect::<Vec<_>>().join(",");
         ok(&["create", &volume, "--pg-size", "64MiB"]);
         let file = dir.path().join("file");
-        let mut random = common::Random::seeded();
+        let mut random = Random::stream(1);
         std::fs::write(&file, (0..6_000_000).map(|_| random.below(256) as u8).collect::<Vec<u8>>()).unwrap();
         FullVolume { disks, volume, file, dir }
     }
@@ -90,7 +90,7 @@ fn something_can_be_removed_after_kills() {
     for _ in 0..12 {
         let args = ["import", &volume.volume, text(&volume.file), "--name", "more"];
         let mut import = command(&args).stderr(std::process::Stdio::null()).spawn().unwrap();
-        std::thread::sleep(Duration::from_millis(random.below(400)));
+        let_time_pass(Duration::from_millis(random.below(400)));
         import.kill().unwrap();
         import.wait().unwrap();
     }

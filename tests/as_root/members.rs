@@ -1,6 +1,6 @@
 //! Members beside a frozen disk, and as another user in a container.
 
-use crate::common::{self, Mount};
+use crate::common::{self, Mount, until};
 use crate::members::processes::Group;
 
 #[test]
@@ -28,7 +28,7 @@ fn an_heir_takes_over_beside_a_frozen_az() {
 #[test]
 #[ignore = "needs root"]
 fn another_user_follows_from_a_container_and_can_ask_for_nothing() {
-    use crate::members::{MOST, heir, until};
+    use crate::members::{MOST, heir};
     use quorate::{Options, PageId, Via, Volume};
     use std::os::unix::fs::PermissionsExt;
     if let Ok(at) = std::env::var("CONTAINED_AT") {

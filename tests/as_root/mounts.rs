@@ -1,11 +1,10 @@
 //! Disks that are not mounted, mounted late, new or emptied.
 
-use crate::common::{self, Mount, run};
+use crate::common::{self, Mount, run, until};
 use quorate::{Away, Event, Options, PageId, Placement, Volume};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 /// Three disks with a volume, of which each AZ lies `below` a mount point, which may be that itself.
 struct Disks {
@@ -54,19 +53,11 @@ fn is_not_mounted(event: &Event) -> bool {
     matches!(event, Event::SlotLeft { why: Away::NotMounted, .. })
 }
 
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// Waits until all six copies are whole, and lie on the disks.
 fn wait_until_whole(volume: &Volume, azs: &[PathBuf]) {
     let slot = |s: usize| azs[s / 2].join(format!("slot-{s}/seg-00000000"));
     let is_whole = || volume.health().whole() == 6 && (0..6).all(|s| slot(s).exists());
-    wait_until("the copies do not become whole", is_whole);
+    until(is_whole);
 }
 
 /// The files of a directory, without the lock files that a closed volume may leave.
@@ -83,7 +74,7 @@ fn a_disk_that_is_not_mounted_gets_no_copy_and_rejoins_when_it_is_mounted() {
     assert!(disks.last().unmount());
     let (volume, events) = open(disks.at());
     let away = || volume.health().slots.iter().filter(|s| s.away == Some(Away::NotMounted)).count();
-    wait_until("the volume does not notice the mount point", || away() == 2);
+    until(|| away() == 2);
     common::patch(&volume, PageId::ROOT, 0, &[2]);
     // A reader, as `quorate info` is one, names the command.
     let reader = Volume::open_read_only(disks.at(), &options()).unwrap();
@@ -100,7 +91,7 @@ fn a_disk_that_is_not_mounted_gets_no_copy_and_rejoins_when_it_is_mounted() {
     // The user's word: the copy shall lie there all the same.
     fs::create_dir(disks.azs[2].join("slot-4")).unwrap();
     let (volume, _) = open(disks.at());
-    wait_until("the directory that the user made is not filled", || volume.health().slots[4].away.is_none());
+    until(|| volume.health().slots[4].away.is_none());
     assert!(!disks.azs[2].join("slot-5").exists());
     volume.close().unwrap();
 }
@@ -170,7 +161,7 @@ fn a_disk_that_is_mounted_over_a_plain_directory_is_filled_with_an_event() {
     fs::remove_dir_all(azs[2].join("slot-5")).unwrap();
     let (volume, _) = open(Placement::new(&azs));
     let not_mounted = || volume.health().slots[4..].iter().all(|s| s.away == Some(Away::NotMounted));
-    wait_until("the volume does not notice the mount point", not_mounted);
+    until(not_mounted);
     volume.close().unwrap();
     assert_eq!(names(&azs[2]), [""; 0]);
 }

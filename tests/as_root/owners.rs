@@ -1,6 +1,6 @@
 //! Files belong to the owner of the volume, also when root runs a command on it. Needs root.
 
-use crate::common::{dir, patch};
+use crate::common::{dir, patch, until_or};
 use quorate::{Options, PageId, Slot, Volume};
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -50,11 +50,9 @@ fn what_root_makes_belongs_to_the_owner_of_the_volume() {
     volume.replace(Slot(1), &given).unwrap();
     volume.replace(Slot(4), apart.join("new")).unwrap();
     // A slot whose directory has vanished is made again.
-    std::fs::remove_dir_all(at.join("az-1/slot-2")).unwrap();
-    let begun = std::time::Instant::now();
-    while !(volume.wait_repaired(Duration::from_secs(1)) && volume.health().whole() == 6) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{:?}", volume.health().slots);
-    }
+    crate::common::remove_live(&at.join("az-1/slot-2"));
+    let is_whole = || volume.wait_repaired(Duration::from_secs(1)) && volume.health().whole() == 6;
+    until_or(is_whole, || format!("{:?}", volume.health().slots));
     volume.view().clone_to(clone.as_path(), &options).unwrap().close().unwrap();
     [&at, &clone, &given, &apart].into_iter().for_each(|below| check(below));
     volume.close().unwrap();

@@ -1,10 +1,10 @@
 //! A close, a drop and the end of a command leave the disk free to be unmounted at once.
 
-use crate::common::{self, Mount, PATIENCE};
+use crate::common::{self, Mount, PATIENCE, until};
 use quorate::{Options, PageId, Store, Table, Via, Volume};
 use rustix::mount::{UnmountFlags, unmount};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 const TABLE: Table<u64, u64> = Table::new("table");
 const ROUNDS: u64 = 3;
@@ -73,11 +73,7 @@ fn members_that_have_left_free_the_disk() {
         let volume = Volume::open(&*at, &Options::default()).unwrap();
         let heir = Volume::join(&*at, &Options::default().heir(0)).unwrap();
         let reader = Volume::join(&*at, &Options::default()).unwrap();
-        let begun = Instant::now();
-        while [&heir, &reader].iter().any(|member| member.health().via != Via::Board) {
-            assert!(begun.elapsed() < PATIENCE);
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        until(|| [&heir, &reader].iter().all(|member| member.health().via == Via::Board));
         volume.hand_over(PATIENCE).unwrap();
         reader.view_fresh(PATIENCE).unwrap();
         drop(volume);

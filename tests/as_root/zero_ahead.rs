@@ -1,7 +1,6 @@
 //! Space ahead of the log is zeroed where that makes small commits faster, and nowhere else.
 
-use crate::common::{self, Mount};
-use crate::members::until;
+use crate::common::{self, Mount, let_time_pass, until};
 use quorate::{Options, PageId, Placement, Volume, WriteError};
 use std::time::Duration;
 
@@ -16,13 +15,13 @@ fn written(at: &Placement, options: &Options, least: u64) -> u64 {
     let volume = Volume::create(at.clone(), options).unwrap();
     for i in 0..COMMITS {
         common::patch(&volume, PageId::ROOT, i * 8, &i.to_le_bytes());
-        std::thread::sleep(Duration::from_millis(3));
+        let_time_pass(Duration::from_millis(3));
     }
     // A slot may be behind, and its worker may still be zeroing.
     let (vdl, sum) = (volume.health().vdl, || volume.health().slots.iter().map(|s| s.bytes_written).sum());
     until(|| volume.health().slots.iter().all(|s| s.scl >= Some(vdl)) && sum() >= least);
     // Zeroing that must not happen gets time to show.
-    std::thread::sleep(Duration::from_millis(300));
+    let_time_pass(Duration::from_millis(300));
     let bytes = sum();
     volume.close().unwrap();
     let volume = Volume::open(at.clone(), options).unwrap();
@@ -95,7 +94,7 @@ fn pages_that_fit(zero: bool) -> (usize, usize) {
         }
         pages.push(page);
         if pages.len().is_multiple_of(20) {
-            std::thread::sleep(Duration::from_millis(40));
+            let_time_pass(Duration::from_millis(40));
             if volume.health().slots.iter().any(|slot| slot.full) {
                 first_full = first_full.min(pages.len());
             }

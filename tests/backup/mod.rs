@@ -17,7 +17,7 @@ mod tap;
 mod transport;
 mod zeroing;
 
-use crate::common::{self, PATIENCE};
+use crate::common::{self, PATIENCE, until};
 use quorate::backup::{Archive, Backup, BackupError};
 use quorate::sim::SimulatedStore;
 use quorate::{Event, Lsn, Options, PageId, RemoteError, View, Volume};
@@ -108,14 +108,6 @@ impl Site {
 
     fn bytes_stored(&self) -> usize {
         self.store.with_objects(|objects| objects.values().map(Vec::len).sum())
-    }
-}
-
-fn until(mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < PATIENCE, "it did not happen");
-        std::thread::sleep(Duration::from_millis(5));
     }
 }
 

@@ -11,7 +11,7 @@ const FAULTS: StoreFaults =
 #[test]
 fn all_that_was_told_as_shipped_is_restored_and_followed_under_faults() {
     for seed in 0..common::cases(2, 40) {
-        let (site, mut random) = (Site::new(seed), common::Random(seed * 2 + 1));
+        let (site, mut random) = (Site::new(seed), common::Random::stream(seed));
         site.store.set_faults(FAULTS);
         let options = site.options().backup(site.backup().claim_wait(SECOND));
         let mut volume = Volume::create(site.dir("a"), &options).unwrap();
@@ -122,8 +122,8 @@ fn a_branch_is_kept_from_its_cut_and_not_from_its_last_commit() {
     let volume = site.open("a", site.backup());
     write_shipped(&volume, 1);
     volume.close().unwrap();
-    std::thread::sleep(8 * SECOND);
-    site.ship("image", &site.backup().adopt(true).keep(5 * SECOND)).unwrap();
+    site.pass(100 * SECOND);
+    site.ship("image", &site.backup().adopt(true).keep(60 * SECOND)).unwrap();
     let [term] = site.archive().status().unwrap().branches[..] else { panic!("the branch is gone") };
     assert_eq!(
         number(&Archive::open_branch(site.store.bucket(), term, &site.options()).unwrap().view(None).unwrap()),
@@ -224,12 +224,12 @@ fn a_later_run_keeps_states_as_long_as_the_last_one_did() {
     // This run has nothing to ship.
     site.ship("a", &site.backup().keep(3600 * SECOND)).unwrap();
     (1..3).for_each(|round| _ = ship(round, site.backup()));
-    std::thread::sleep(3 * SECOND);
+    site.pass(3 * SECOND);
     ship(3, site.backup());
     check_filled(&site.archive().view(Some(first.into())).unwrap(), 3, 0);
     let later = ship(4, site.backup().keep(SECOND));
     (5..7).for_each(|round| _ = ship(round, site.backup()));
-    std::thread::sleep(3 * SECOND);
+    site.pass(3 * SECOND);
     ship(7, site.backup());
     assert!(site.archive().status().unwrap().oldest.lsn > later);
 }

@@ -1,6 +1,7 @@
 //! One volume and its backup: restores, lag, retention, gaps, and mending.
 
 use super::*;
+use crate::common::let_time_pass;
 use quorate::backup::{Audit, Late};
 use quorate::sim::StoreFaults;
 use quorate::{Action, CloseError, Keys, OpenError, Point, ReadError, Secret, WriteError};
@@ -211,7 +212,7 @@ fn old_states_are_deleted_and_snapshots_keep_theirs() {
     site.ship("a", &site.backup()).unwrap();
     let before = site.bytes_stored();
     check_filled(&site.archive().view(Some(old[1].into())).unwrap(), 9, 2);
-    std::thread::sleep(3 * SECOND);
+    site.pass(3 * SECOND);
     write(&volume, 5);
     site.ship("a", &site.backup().keep(SECOND)).unwrap();
 
@@ -259,7 +260,7 @@ fn a_drill_runs_by_itself_and_leaves_its_proof() {
     until(|| {
         n += 1;
         write_shipped(&volume, n);
-        std::thread::sleep(SECOND / 10);
+        let_time_pass(SECOND / 10);
         volume.health().backup.unwrap().proved.is_some()
     });
     until(|| site.has_event(|event| matches!(event, Event::BackupDrilled { passed: true, .. })));

@@ -156,7 +156,7 @@ fn a_standby_fills_a_wiped_disk_frees_log_and_outlives_the_retention() {
     check_whole(site.dir("b"));
 
     (6..=8).for_each(|round| _ = churn(round));
-    std::thread::sleep(3 * SECOND);
+    site.pass(3 * SECOND);
     write(&volume, 1);
     let last = site.ship("a", &site.backup().keep(SECOND)).unwrap();
     let standby = site.follow("b");

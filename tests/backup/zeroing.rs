@@ -1,6 +1,7 @@
 //! A backup and all other work of a volume, while pauses zero space ahead of its log.
 
 use super::*;
+use crate::common::let_time_pass;
 use rustix::fs::{SeekFrom, seek};
 
 /// Beside commits less than this is zeroed ahead.
@@ -25,7 +26,7 @@ fn burst(volume: &Volume) -> u64 {
         (last + 1..=last + 150).for_each(|number| write(volume, number));
         last += 150;
         let is_far_ahead = || {
-            std::thread::sleep(Duration::from_millis(2));
+            let_time_pass(Duration::from_millis(2));
             let health = volume.health();
             health.slots.iter().any(|slot| written_to(slot) > health.tail.0 + BESIDE_COMMITS)
         };

@@ -3,8 +3,7 @@
 use super::interface::check_keys;
 use super::members::Running;
 use super::{command, fails, json, ok, ran, run, text};
-use crate::common;
-use crate::members::until;
+use crate::common::{self, let_time_pass, until};
 use quorate::backup::{Archive, Bucket};
 use quorate::{Options, Store, Table};
 use std::fs;
@@ -235,7 +234,7 @@ fn shippers_and_standbys_are_killed_beside_a_writer() {
         }
         let start = |args: &[&str]| command(args).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         for mut child in [start(&ship), start(&ship), start(&follow)] {
-            std::thread::sleep(Duration::from_millis(random.below(80)));
+            let_time_pass(Duration::from_millis(random.below(80)));
             child.kill().unwrap();
             child.wait().unwrap();
         }

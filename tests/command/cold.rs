@@ -1,8 +1,7 @@
 //! The command `cold`, and what the other commands do and tell about cold log.
 
 use crate::command::{fails, json, ok, ran, run, text};
-use crate::common;
-use crate::members::until;
+use crate::common::{self, until};
 use quorate::{Cold, Options, PageId, Placement, Volume};
 use serde_json::Value;
 

@@ -2,8 +2,7 @@
 
 use super::members::Running;
 use super::{json, ok, run, text};
-use crate::common;
-use crate::members::until;
+use crate::common::{self, until};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io::Write;

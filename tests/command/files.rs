@@ -2,7 +2,7 @@
 
 use super::interface::check_keys;
 use super::{command, fails, json, ok, run, text};
-use crate::common;
+use crate::common::{self, let_time_pass};
 use quorate::{Options, Volume};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -11,14 +11,8 @@ use std::time::Instant;
 
 /// Pseudo-random bytes, so that no two pages are equal.
 fn bytes(len: usize, seed: u64) -> Vec<u8> {
-    let mut x = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    let mut next = || {
-        x ^= x << 13;
-        x ^= x >> 7;
-        x ^= x << 17;
-        x
-    };
-    (0..len.div_ceil(8)).flat_map(|_| next().to_le_bytes()).take(len).collect()
+    let mut random = common::Random::new(seed);
+    (0..len.div_ceil(8)).flat_map(|_| random.next().to_le_bytes()).take(len).collect()
 }
 
 /// A new volume with small pages, so that trees soon have several levels.
@@ -176,7 +170,7 @@ fn a_killed_import_leaves_a_file_whole_or_not_at_all() {
             break;
         }
         let mut child = command(&["import", v, text(&b), "--name", "file"]).stdout(Stdio::piped()).spawn().unwrap();
-        std::thread::sleep(whole * (round % 8 + 1) / 9);
+        let_time_pass(whole * (round % 8 + 1) / 9);
         child.kill().unwrap();
         let said = BufReader::new(child.stdout.take().unwrap()).lines().next();
         child.wait().unwrap();

@@ -1,7 +1,7 @@
 //! Snapshots, the history window, rewinds and clones.
 
 use super::{command, fails, json, ok, run, text};
-use crate::common;
+use crate::common::{self, let_time_pass};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Stdio;
@@ -129,7 +129,7 @@ fn a_rewind_can_name_a_time() {
     ok(&["create", v, "--page-size", "4KiB", "--pg-size", "64MiB", "--window", "1d"]);
     ok(&["import", v, text(&file), "--name", "a"]);
     // A moment that lies between the two, however long each of them takes.
-    let pause = || std::thread::sleep(std::time::Duration::from_millis(20));
+    let pause = || let_time_pass(std::time::Duration::from_millis(20));
     pause();
     let now = std::process::Command::new("date").args(["--utc", "+%FT%T.%6NZ"]).output().unwrap();
     pause();

@@ -6,14 +6,13 @@
 //! cli,sim --test integration command::`, and then `sort -u`.
 
 use super::{json, ran, run, text};
-use crate::common;
+use crate::common::{self, until, until_or};
 use quorate::{Options, Volume};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
-use std::time::{Duration, Instant};
 
 /// Command lines with all arguments and flags.
 const ACCEPTED: &str = "
@@ -258,11 +257,8 @@ fn json_output_keeps_its_keys() {
     volume.pause_repair(true);
     let slot = common::slot(&dir.path().join("volume"), 1);
     common::remove_live(&slot);
-    let begun = Instant::now();
-    while !slot.join("seg-00000000").exists() || volume.health().slots[1].away.is_some() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{:#?}", volume.health());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let has_rejoined = || slot.join("seg-00000000").exists() && volume.health().slots[1].away.is_none();
+    until_or(has_rejoined, || format!("{:#?}", volume.health()));
     check("repair beside a writer that is not done", 1, &["repair", v]);
     volume.close().unwrap();
 
@@ -309,10 +305,10 @@ fn json_output_of_keys_and_processes_keeps_its_keys() {
     check("sqlite --import", &["sqlite", v, "copy", "--import", database]);
     check("branches", &["branches", v]);
     let writer = Running::start(&["run", v, "--json", "--silent-after", "1h"]);
-    crate::members::until(|| run(&["members", v]).code == 0);
+    until(|| run(&["members", v]).code == 0);
     let heir = Running::start(&["run", v, "--json", "--silent-after", "1h"]);
     check_keys("run", &heir.1);
-    crate::members::until(|| super::ok(&["members", v]).contains("heir"));
+    until(|| super::ok(&["members", v]).contains("heir"));
     check("who", &["who", v]);
     check("members", &["members", v]);
     check("metrics", &["metrics", v]);

@@ -1,8 +1,7 @@
 //! The command on encrypted volumes.
 
 use super::{command, fails, json, ok, ran, text};
-use crate::common::{self, Child};
-use crate::members::until;
+use crate::common::{self, Child, let_time_pass, until};
 use quorate::{Keys, Options, PageId, Store, Volume};
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -176,7 +175,7 @@ fn child_that_uses_a_key() {
     common::say("\nopen");
     until(|| at.join("close").exists());
     volume.close().unwrap();
-    std::thread::sleep(2 * common::PATIENCE);
+    let_time_pass(2 * common::PATIENCE);
 }
 
 #[test]

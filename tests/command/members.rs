@@ -1,8 +1,7 @@
 //! The verbs for writers and members.
 
 use super::{command, fails, json, ok, run, text};
-use crate::common;
-use crate::members::until;
+use crate::common::{self, until};
 use quorate::{Options, Store, Table};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Stdio};

@@ -2,13 +2,12 @@
 
 use super::interface::check_keys;
 use super::{command, fails, json, ok, run, text};
-use crate::common;
+use crate::common::{self, until};
 use quorate::{OpenError, Options, PageId, Placement, Volume};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 /// The three directories as one argument.
 fn argument(azs: &[PathBuf; 3]) -> String {
@@ -75,15 +74,11 @@ fn a_move_that_was_killed_goes_on() {
         let mut moving = command(&["move", text(&trial), &argument(&azs)]);
         let mut moving = moving.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         // Killed once so many of nine steps have begun: a slot's directory is there, or an AZ is a link.
-        let begun = Instant::now();
         let steps = || {
             let slots = (0..6).filter(|slot| common::slot(&at, *slot).exists()).count();
             slots + (0..3).filter(|az| trial.join(format!("az-{az}")).is_symlink()).count()
         };
-        while steps() < 1 + case as usize * 5 % 9 && moving.try_wait().unwrap().is_none() {
-            assert!(begun.elapsed() < common::PATIENCE);
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        until(|| steps() > case as usize * 5 % 9 || moving.try_wait().unwrap().is_some());
         moving.kill().unwrap();
         moving.wait().unwrap();
         assert_eq!(ok(&["export", text(&trial), "a", "-"]), fs::read_to_string(file!()).unwrap());

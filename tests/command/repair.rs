@@ -2,16 +2,16 @@
 //! removed.
 
 use super::{fails, ok, run, text};
-use crate::common::{self, slot};
+use crate::common::{self, let_time_pass, slot, until, until_or};
 use quorate::{Options, PageId, ReplaceError, Slot, Volume};
 use std::fs;
 use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-const MOST: Duration = Duration::from_secs(60);
+const MOST: Duration = common::PATIENCE;
 
 fn options() -> Options {
     Options::default().page_size(4096).pg_size(64 << 20)
@@ -55,16 +55,7 @@ fn flip(file: &Path, at: u64) {
 fn empty(dir: &Path) {
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         let path = entry.path();
-        if path.is_dir() { fs::remove_dir_all(path).unwrap() } else { fs::remove_file(path).unwrap() }
-    }
-}
-
-/// Waits until `is_so`, as long as a slow machine may need.
-fn until(what: &str, is_so: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < MOST, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
+        if path.is_dir() { common::remove_live(&path) } else { fs::remove_file(path).unwrap() }
     }
 }
 
@@ -84,12 +75,12 @@ fn verify_tells_the_unfinished_writes_of_a_killed_writer_from_damage() {
     let (live, at) = (common::dir(), dir.path());
     let volume = Volume::create(common::make_azs(live.path()), &options().idle_after(MOST * 10)).unwrap();
     let groups = [1, 2, 3].map(|seed| {
-        let mut random = common::Random(seed);
+        let mut random = common::Random::new(seed);
         let begin = volume.health().tail.0.next_multiple_of(4096);
         common::patch(&volume, PageId::ROOT, 0, &[(); 1200].map(|()| random.below(256) as u8));
         begin
     });
-    until("six copies", || volume.health().slots.iter().all(|slot| slot.scl >= Some(volume.health().vdl)));
+    until(|| volume.health().slots.iter().all(|slot| slot.scl >= Some(volume.health().vdl)));
     common::copy(live.path(), at);
     let v = &named(at);
     let segment = |number: u8| slot(at, number).join("seg-00000000");
@@ -184,7 +175,7 @@ fn a_slot_is_replaced_under_load_and_again_when_it_is_a_link() {
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let commits_go_on = || {
                 let before = commits.load(Ordering::Relaxed);
-                until("commits go on", || commits.load(Ordering::Relaxed) > before + 10);
+                until(|| commits.load(Ordering::Relaxed) > before + 10);
             };
             commits_go_on();
             // By another process: first a directory is replaced, then a link.
@@ -195,21 +186,18 @@ fn a_slot_is_replaced_under_load_and_again_when_it_is_a_link() {
                 commits_go_on();
             }
             // By the writer itself.
-            let old = loop {
-                // Under load a slot may be behind for a moment.
-                match volume.replace(Slot(2), &news[2]) {
-                    Err(ReplaceError::TooFew { .. }) => std::thread::sleep(Duration::from_millis(10)),
-                    other => break other.unwrap(),
-                }
-            };
+            let mut replaced = None;
+            // Under load a slot may be behind for a moment.
+            until(|| !matches!(replaced.insert(volume.replace(Slot(2), &news[2])), Err(ReplaceError::TooFew { .. })));
+            let old = replaced.unwrap().unwrap();
             assert!(old.unwrap().ends_with("slot-2.replaced-2"));
-            until("the slot is live", || volume.health().slots[2].away.is_none());
+            until(|| volume.health().slots[2].away.is_none());
             commits_go_on();
         }));
         stop.store(true, Ordering::Relaxed);
         result.unwrap();
     });
-    until("all are live", || all_live(&volume));
+    until(|| all_live(&volume));
     assert!(volume.wait_repaired(MOST));
     assert_clean(at);
     // The old directories are kept, because they are the user's to delete.
@@ -304,11 +292,11 @@ fn a_link_to_an_unmounted_disk_is_a_missing_slot_and_not_a_blank_one() {
     );
     let volume = open(at);
     common::patch(&volume, PageId::ROOT, 0, b"five");
-    std::thread::sleep(Duration::from_millis(500));
+    let_time_pass(Duration::from_millis(500));
     assert!(volume.health().slots[4].away.is_some() && !disk.exists(), "something was created through the link");
     // The slot rejoins while the volume is open.
     fs::rename(dir.path().join("unmounted"), &disk).unwrap();
-    until("the slot rejoins", || all_live(&volume));
+    until(|| all_live(&volume));
     assert!(volume.wait_repaired(MOST));
     volume.close().unwrap();
     ok(&["verify", v]);
@@ -333,7 +321,7 @@ fn an_interrupted_replacement_can_be_repeated() {
     // there.
     fs::rename(&place, &aside).unwrap();
     let volume = open(at);
-    std::thread::sleep(Duration::from_millis(200));
+    let_time_pass(Duration::from_millis(200));
     assert!(volume.health().slots[2].away.is_some() && !place.exists());
     volume.close().unwrap();
     assert!(ok(&["info", v]).contains("cut short"));
@@ -355,10 +343,11 @@ fn a_blank_directory_rejoins_an_idle_volume() {
     let at = dir.path();
     let volume = volume(at);
     volume.sync().wait().unwrap();
+    assert!(volume.wait_repaired(MOST));
     let azs = common::azs(at);
     let cases: [(&str, &dyn Fn()); 4] = [
         ("a slot's directory is emptied", &|| empty(&slot(at, 0))),
-        ("a slot's directory is gone", &|| fs::remove_dir_all(slot(at, 5)).unwrap()),
+        ("a slot's directory is gone", &|| common::remove_live(&slot(at, 5))),
         ("an AZ is emptied", &|| empty(&azs[1])),
         ("an AZ is another directory", &|| {
             fs::rename(&azs[2], at.join("away")).unwrap();
@@ -366,10 +355,10 @@ fn a_blank_directory_rejoins_an_idle_volume() {
         }),
     ];
     for (what, change) in cases {
-        std::thread::sleep(Duration::from_millis(500));
+        let_time_pass(Duration::from_millis(500));
         let formatted = |s: u8| fs::read_dir(slot(at, s)).is_ok_and(|d| d.count() > 1);
         change();
-        until(what, || (0..6).all(formatted) && all_live(&volume));
+        until_or(|| (0..6).all(formatted) && all_live(&volume), || what);
         assert!(volume.wait_repaired(MOST), "{what}");
         assert_clean(at);
     }
@@ -389,7 +378,7 @@ fn beside_a_writer_repair_reports_what_is_left() {
     assert!(ok(&["scrub", v]).contains("whole"));
     volume.pause_repair(true);
     empty(&slot(at, 1));
-    until("the slot is formatted", || slot(at, 1).join("seg-00000000").is_file() && all_live(&volume));
+    until(|| slot(at, 1).join("seg-00000000").is_file() && all_live(&volume));
     fails(&["repair", v], 1, &["not whole", &pid]);
     fails(&["repair", v, "--wait", "--timeout", "1"], 1, &["not whole"]);
     volume.pause_repair(false);
@@ -487,13 +476,13 @@ fn a_program_records_damage_unasked_and_ends_it_when_the_good_copy_is_back() {
     fs::rename(&az, &away).unwrap();
     let volume = Volume::open(Path::new(v), &Options::default()).unwrap();
     volume.scrub();
-    until("it is recorded", || Path::new(v).join("az-0/condition-no_good_copy").exists());
+    until(|| Path::new(v).join("az-0/condition-no_good_copy").exists());
     assert!(is_lost(&volume));
 
     fs::rename(&away, &az).unwrap();
-    until("the slots are back", || all_live(&volume));
+    until(|| all_live(&volume));
     volume.scrub();
-    until("it has ended", || volume.wait_repaired(MOST) && !is_lost(&volume));
+    until(|| volume.wait_repaired(MOST) && !is_lost(&volume));
     volume.close().unwrap();
     assert!(!checks_as_lost(v));
 }
@@ -556,7 +545,7 @@ fn a_repair_that_waits_for_a_missing_disk_says_so() {
     let (v, _) = &with_a_file(dir.path());
     let volume = Volume::open(Path::new(v), &Options::default()).unwrap();
     common::remove_live(&Path::new(v).join("az-1"));
-    until("the writer names the cause", || {
+    until(|| {
         volume.wait_repaired(Duration::from_millis(10));
         volume.health().slots[2].fault.as_ref().is_some_and(|why| why.contains("its directory is missing"))
     });

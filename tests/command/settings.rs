@@ -1,7 +1,7 @@
 //! `quorate settings`: the settings stay with their volume, whatever happens to its disks.
 
 use super::{command, fails, json, ok, run, text};
-use crate::common;
+use crate::common::{self, let_time_pass};
 use quorate::{Options, Volume};
 use serde_json::Value;
 use std::fs;
@@ -85,7 +85,7 @@ fn a_killed_change_leaves_the_old_settings_or_the_new_ones() {
     for round in 2..common::cases(30, 300) {
         let changes = [format!("port={round}"), format!("max-connections={round}")];
         let mut child = command(&["settings", at, &changes[0], &changes[1]]).stdout(Stdio::null()).spawn().unwrap();
-        std::thread::sleep(Duration::from_millis(round % 30 * 2));
+        let_time_pass(Duration::from_millis(round % 30 * 2));
         child.kill().unwrap();
         let is_done = child.wait().unwrap().success();
         let all = json(&ok(&["settings", at, "--json"]));

@@ -1,7 +1,7 @@
 //! Reading after the writer was killed and slots were lost. Nothing proves the last acknowledged commit then.
 
 use super::{fails, ok, run, text};
-use crate::common;
+use crate::common::{self, until};
 use quorate::{Options, ReadTxn, Store, Table, Volume};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,11 +17,10 @@ fn killed(dir: &Path, lost: &[u8], write: impl FnOnce(&Store)) -> PathBuf {
     store.insert(TABLE, "k", "old").unwrap().wait().unwrap();
     store.volume().snapshot("before").unwrap();
     write(&store);
-    let begun = std::time::Instant::now();
-    while Some(store.volume().health()).is_some_and(|h| h.slots.iter().any(|slot| slot.scl < Some(h.tail))) {
-        assert!(begun.elapsed() < common::PATIENCE);
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    until(|| {
+        let health = store.volume().health();
+        health.slots.iter().all(|slot| slot.scl >= Some(health.tail))
+    });
     for slot in (0..6).filter(|slot| !lost.contains(slot)) {
         let name = format!("az-{}/slot-{slot}", slot / 2);
         std::fs::create_dir_all(left.join(&name)).unwrap();

@@ -1,7 +1,7 @@
 //! The words that people type and read: how volumes are named, moments in time, standard input and output, and errors.
 
 use super::{command, fails, json, ok, ran, run, text};
-use crate::common;
+use crate::common::{self, holds_within};
 use quorate::{Options, Volume};
 use std::ffi::OsString;
 use std::io::Write;
@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 #[test]
 fn a_single_directory_is_made_and_may_have_any_name() {
@@ -57,12 +57,13 @@ fn a_name_that_looks_like_a_time_stays_as_it_is_in_an_error() {
 
 #[test]
 fn a_lack_of_permission_is_called_that() {
-    let dir = common::dir();
+    let (dir, program) = common::dir_for_other_accounts(env!("CARGO_BIN_EXE_quorate").as_ref());
     let at = dir.path().join("v");
     ok(&["create", text(&at)]);
     let lock = |mode| std::fs::set_permissions(&at, PermissionsExt::from_mode(mode)).unwrap();
     lock(0);
-    let mut ls = command(&["ls", text(&at)]);
+    let mut ls = Command::new(program);
+    ls.args(["ls", text(&at)]).current_dir("/");
     // Root may read everything, so another user tries.
     if std::fs::metadata("/proc/self").unwrap().uid() == 0 {
         ls.uid(65534);
@@ -183,13 +184,13 @@ fn a_killed_bench_leaves_no_file() {
     ok(&["create", v]);
     let mut bench = command(&["bench", v, "--seconds", "60", "--only", "read_hot_1"]);
     let mut bench = bench.stdout(Stdio::null()).spawn().unwrap();
-    let begun = SystemTime::now();
     // The file is stored once the log has its 64 MiB.
     let log = || Volume::open_read_only(dir.path(), &Options::default()).map_or(0, |reader| reader.visible().0);
-    while log() < 64 << 20 {
-        assert!(begun.elapsed().unwrap() < Duration::from_secs(300) && bench.try_wait().unwrap().is_none());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let is_stored = || {
+        assert!(bench.try_wait().unwrap().is_none());
+        log() >= 64 << 20
+    };
+    assert!(holds_within(Duration::from_secs(300), is_stored));
     bench.kill().unwrap();
     bench.wait().unwrap();
     assert_eq!(ok(&["ls", v]), "");

@@ -2,8 +2,7 @@
 
 use super::members::Running;
 use super::{command, fails, json, ok, run, text};
-use crate::common;
-use crate::members::until;
+use crate::common::{self, until};
 use quorate::backup::{BackupError, record_drill};
 use quorate::{Lsn, Options, PageId};
 use std::fs;

@@ -45,6 +45,7 @@ impl Fixture {
         }
         mtr.commit().unwrap().wait().unwrap();
         volume.close().unwrap();
+        super::until_closed(&live);
         super::copy(&live, &old);
 
         // More log: some in an epoch that has ended, some in the newest one.
@@ -62,13 +63,10 @@ impl Fixture {
         let volume = Volume::open(super::placement(&live), &options()).unwrap();
         change(&volume, 2);
         // The filler record after idleness tells recovery that the last commit was durable.
-        let begun = std::time::Instant::now();
-        while !ends_with_filler(&live) {
-            assert!(begun.elapsed() < super::PATIENCE, "no filler record follows the last commit");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        super::until(|| ends_with_filler(&live));
         super::copy(&live, &dir.path().join("killed"));
         volume.close().unwrap();
+        super::until_closed(dir.path());
         super::copy(&live, &dir.path().join("closed"));
         Fixture { dir, expected }
     }

@@ -2,20 +2,22 @@
 //! disks.
 
 pub mod fixture;
+mod random;
 pub mod random_writes;
+mod waits;
+
+pub use random::{Random, seed};
+pub use waits::{PATIENCE, holds_within, let_time_pass, until, until_or};
 
 use quorate::{PageId, Placement, Volume};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
-
-/// How long a test waits for what must happen. A busy machine takes long, and only a test that fails waits to the end.
-pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The limit for calls that must return at once, also on a busy machine. The things that they must not wait for take
 /// longer: a disk hangs until the test lets it go on, and [`Options::stall_max`](quorate::Options::stall_max) is 30 s.
@@ -35,6 +37,40 @@ pub fn in_memory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").expect("this test needs a tmpfs at /dev/shm")
 }
 
+/// A directory that other accounts can enter, and a path at which they can start `program`. The checkout may lie in a home
+/// directory that is closed to them: then both are in /var/tmp.
+pub fn dir_for_other_accounts(program: &Path) -> (tempfile::TempDir, PathBuf) {
+    let is_open = |path: &Path| path.ancestors().all(|part| part.metadata().unwrap().permissions().mode() & 1 == 1);
+    let is_reachable = |path: &Path| is_open(path) && is_open(&path.canonicalize().unwrap());
+    let is_checkout_open = is_reachable(env!("CARGO_TARGET_TMPDIR").as_ref());
+    let temp = if is_checkout_open { dir() } else { tempfile::tempdir_in("/var/tmp").unwrap() };
+    fs::set_permissions(&temp, fs::Permissions::from_mode(0o755)).unwrap();
+    if is_reachable(program) {
+        return (temp, program.into());
+    }
+    let copy = temp.path().join(program.file_name().unwrap());
+    // A program cannot start while it is open for writing, and the child of another test could inherit a file of ours.
+    assert!(run("install", &["-m", "755", program.to_str().unwrap(), copy.to_str().unwrap()]));
+    (temp, copy)
+}
+
+/// Waits until this process has no file below `at` open. A close waits only briefly for the last two slots, so their threads
+/// may still write after it.
+#[track_caller]
+pub fn until_closed(at: &Path) {
+    let at = at.canonicalize().unwrap();
+    let open = || {
+        let files = fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| fs::read_link(fd.ok()?.path()).ok());
+        files.filter(|file| file.starts_with(&at)).collect::<Vec<_>>()
+    };
+    until_or(|| open().is_empty(), || format!("still open: {:?}", open()));
+}
+
+/// [`let_time_pass`] for a task: the others go on meanwhile.
+pub async fn let_tasks_run(time: Duration) {
+    tokio::time::sleep(time).await;
+}
+
 /// Commits one patch, durably.
 pub fn patch(volume: &Volume, page: PageId, offset: u32, bytes: &[u8]) {
     let mut mtr = volume.begin();
@@ -51,24 +87,6 @@ pub fn remove_live(dir: &Path) {
         }
     }
     panic!("{} cannot be emptied", dir.display());
-}
-
-/// A xorshift generator. `seeded` prints its seed, so that a failure can be repeated.
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn seeded() -> Random {
-        let seed = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_nanos() as u64 | 1;
-        println!("seed {seed}");
-        Random(seed)
-    }
-
-    pub fn below(&mut self, n: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % n
-    }
 }
 
 /// The paths of three AZ directories below `at`.
@@ -254,16 +272,12 @@ impl Child {
 
     /// Waits until the child ends by itself, and checks that it succeeded. Returns the lines that were not read yet.
     pub fn join(mut self, most: Duration) -> Vec<String> {
-        let deadline = Instant::now() + most;
-        while Instant::now() < deadline {
-            if let Some(status) = self.process.try_wait().unwrap() {
-                let lines: Vec<String> = self.lines.iter().collect();
-                assert!(status.success(), "the child failed: {lines:#?}");
-                return lines;
-            }
-            std::thread::sleep(Duration::from_millis(5));
+        if !holds_within(most, || self.process.try_wait().unwrap().is_some()) {
+            panic!("the child did not end in {most:?}: {:#?}", self.kill());
         }
-        panic!("the child did not end in {most:?}: {:#?}", self.kill());
+        let lines: Vec<String> = self.lines.iter().collect();
+        assert!(self.process.wait().unwrap().success(), "the child failed: {lines:#?}");
+        lines
     }
 }
 
@@ -338,11 +352,7 @@ impl Mount {
 
     /// Waits for threads of a closed volume, which keep its files open for a moment.
     pub fn unmount(&self) -> bool {
-        let unmount = || run("umount", &[self.path.to_str().unwrap()]);
-        (0..200).any(|_| {
-            std::thread::sleep(Duration::from_millis(20));
-            unmount()
-        })
+        holds_within(AT_ONCE, || run("umount", &[self.path.to_str().unwrap()]))
     }
 
     /// Mounts it after `unmount`.
@@ -484,5 +494,5 @@ pub fn lose_az(az: &Path) {
     let aside = az.with_extension("lost");
     std::fs::rename(az, &aside).unwrap();
     // A call that is under way can still make a file there.
-    crate::members::until(|| std::fs::remove_dir_all(&aside).is_ok());
+    until(|| std::fs::remove_dir_all(&aside).is_ok());
 }

@@ -5,14 +5,14 @@ pub mod processes;
 mod sqlite;
 pub mod stuck;
 
-use crate::common;
+use crate::common::{self, until};
 use quorate::{
     FollowError, HandOverError, Lsn, Member, NotHere, Options, PageId, Slot, Store, Table, Via, View, Volume,
     WriteError,
 };
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Only a test that fails waits this long.
 pub const MOST: Duration = Duration::from_secs(120);
@@ -20,15 +20,6 @@ pub const MOST: Duration = Duration::from_secs(120);
 /// An heir that a busy machine does not make take over.
 pub fn heir(tier: u8) -> Options {
     Options::default().heir(tier).silent_after(MOST).address(format!("tier\n{tier} ü"))
-}
-
-#[track_caller]
-pub fn until(mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < MOST);
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 fn write(volume: &Volume, n: u64) -> Result<Lsn, WriteError> {

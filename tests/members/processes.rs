@@ -3,8 +3,8 @@
 //! The writer counts in two pages, with its epoch beside the count. Each process tells what it acknowledges and sees. If
 //! any of that were lost, a later writer would reach the same count in another epoch.
 
-use super::{MOST, until};
-use crate::common::{self, Child, Random, say};
+use super::MOST;
+use crate::common::{self, Child, Random, let_time_pass, say, until};
 use quorate::{Member, Options, PageId, Placement, ReadError, View, Volume, WriteError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ fn fork(member: &Member) {
                 libc::write(1, c"\nforked 0 0\n".as_ptr().cast(), 12);
             }
             libc::close(1);
-            libc::sleep(1);
+            let_time_pass(Duration::from_secs(1));
             libc::_exit(0);
         }
     }
@@ -73,7 +73,7 @@ fn child_main() {
         if turn % 150 == 0 {
             fork(&member);
         }
-        std::thread::sleep(Duration::from_millis(5));
+        let_time_pass(Duration::from_millis(5));
     }
 }
 
@@ -155,14 +155,14 @@ impl Group {
         let (writer, any) = (self.listen().acked.1, random.below(4) as usize);
         let pause = |children: &[Child], millis| {
             children.iter().for_each(|child| child.signal("STOP"));
-            std::thread::sleep(Duration::from_millis(millis));
+            let_time_pass(Duration::from_millis(millis));
             children.iter().for_each(|child| child.signal("CONT"));
         };
         match random.below(10) {
             0..3 => self.kill(None, |_| ()),
             3 => {
                 // The second one may be opening the volume.
-                self.kill(None, |_| std::thread::sleep(Duration::from_millis(random.below(60))));
+                self.kill(None, |_| let_time_pass(Duration::from_millis(random.below(60))));
                 self.kill(Some(any), |_| ());
             }
             4 => self.kill(Some(any), |_| ()),

@@ -1,7 +1,7 @@
 //! SQLite on members.
 
-use super::{MOST, heir, until};
-use crate::common;
+use super::{MOST, heir};
+use crate::common::{self, until};
 use quorate::{Options, Store, Via};
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 

@@ -1,7 +1,7 @@
 //! Members that cannot follow the log: they refuse reads, tell the writer, and go on when the cause has gone.
 
-use super::{MOST, linked, number, until, write};
-use crate::common;
+use super::{MOST, linked, number, write};
+use crate::common::{self, until};
 use quorate::{FollowError, Lsn, Member, Options, PageId, ReadError, StuckKind, Volume};
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! Conflicts go by keys and ranges, every transaction gets through, and no call grows faster than its job.
 
-use crate::common::processor_time;
+use crate::common::{let_time_pass, processor_time, until};
 use quorate::{ErrorKind, Options, Store, StoreError, Table, WriteTable, WriteTxn};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -30,14 +30,6 @@ fn is_conflict(txn: WriteTxn) -> bool {
     match txn.commit() {
         Err(StoreError::Conflict) => true,
         commit => commit.map(|_| false).unwrap(),
-    }
-}
-
-fn wait_until(is_true: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_true() {
-        assert!(begun.elapsed() < Duration::from_secs(120));
-        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -187,7 +179,7 @@ fn a_slow_update_gets_through_and_holds_up_no_other_table() {
         while !is_over.load(Ordering::SeqCst) {
             store.insert(table, 0, count.load(Ordering::SeqCst)).unwrap().wait().unwrap();
             count.fetch_add(1, Ordering::SeqCst);
-            std::thread::sleep(Duration::from_millis(1));
+            let_time_pass(Duration::from_millis(1));
         }
     };
     let mut runs = 0;
@@ -198,11 +190,11 @@ fn a_slow_update_gets_through_and_holds_up_no_other_table() {
             runs += 1;
             txn.tables()?;
             txn.table(NUMBERS)?.replace(0, 7)?;
-            std::thread::sleep(Duration::from_millis(30));
+            let_time_pass(Duration::from_millis(30));
             // The first run meets a conflict. During the others the second table is written.
             let count = &written[usize::from(runs > 1)];
             let before = count.load(Ordering::SeqCst);
-            wait_until(|| count.load(Ordering::SeqCst) > before + 2);
+            until(|| count.load(Ordering::SeqCst) > before + 2);
             Ok(())
         });
         is_over.store(true, Ordering::SeqCst);
@@ -373,7 +365,7 @@ fn commits_to_other_tables_go_on_beside_a_large_one() {
     let store = store_with(&Options::default().write_buffer_bytes(1 << 20));
     drop(store.insert(OTHER, 0, 0).unwrap());
     // On a loaded machine the other thread may get no turn.
-    wait_until(|| {
+    until(|| {
         let txn = store.write().unwrap();
         fill(&mut txn.table(NUMBERS).unwrap(), 30_000).unwrap();
         let has_read = store.write().unwrap();
@@ -385,7 +377,7 @@ fn commits_to_other_tables_go_on_beside_a_large_one() {
             while !large.is_finished() {
                 drop(store.add(OTHER, 0, 1).unwrap());
                 ends.push(begun.elapsed());
-                std::thread::sleep(Duration::from_millis(2));
+                let_time_pass(Duration::from_millis(2));
             }
             ends.push(begun.elapsed());
             (ends.windows(2).map(|two| two[1] - two[0]).max().unwrap(), large.join().unwrap())
@@ -412,7 +404,7 @@ fn large_commit_beside(store: &Store, share: f64, meanwhile: impl FnOnce()) -> R
     let txn = large(store);
     std::thread::scope(|scope| {
         let commit = scope.spawn(|| Ok(txn.commit()?.wait().map(drop)?));
-        std::thread::sleep(delay);
+        let_time_pass(delay);
         drop(store.add(OTHER, 0, 1).unwrap());
         meanwhile();
         commit.join().unwrap()

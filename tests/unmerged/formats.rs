@@ -4,8 +4,8 @@
 //! cargo test --all-features --test integration unmerged::formats::generator -- --ignored
 //! ```
 
-use super::{BLOBS, NOTES, Notes, notes, on_disk, open, options, read, until, write};
-use crate::common;
+use super::{BLOBS, NOTES, Notes, notes, on_disk, open, options, read, write};
+use crate::common::{self, until};
 use quorate::{PageId, ReadTxn, Store, Table, Volume};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -55,7 +55,7 @@ fn the_first_commit_to_a_table_changes_the_mark_and_the_table_gets_its_count() {
         store.update(|txn| txn.table(NUMBERS)?.remove_range(round * 200..round * 200 + 190)).unwrap().1.wait().unwrap();
         store.wait_freed().unwrap();
     }
-    until("the table gets no count", || len_and_reads(dir.path()).1 < 12);
+    until(|| len_and_reads(dir.path()).1 < 12);
     store.close().unwrap();
     assert_eq!(len_and_reads(dir.path()).0, 2007 - 5 * 190);
     on_disk(dir.path()).verify().unwrap();

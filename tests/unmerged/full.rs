@@ -1,7 +1,7 @@
 //! The volume or its disk fills up before a journal is merged.
 
-use super::{BLOBS, NOTES, Notes, durable, notes, options, read, stuck, until, write};
-use crate::common::{self, PATIENCE};
+use super::{BLOBS, NOTES, Notes, durable, notes, options, read, stuck, write};
+use crate::common::{self, PATIENCE, until};
 use quorate::{ErrorKind, Lsn, Store, StoreError, Volume};
 use std::time::Instant;
 
@@ -23,7 +23,7 @@ fn fill(store: &Store, blob: usize, removes: bool) -> Lsn {
 
 /// The merge is stuck, the notes can be read, and commits are refused without using up the room for removals.
 fn is_full(store: &Store) {
-    until("the merge is not stuck", || stuck(store).is_some());
+    until(|| stuck(store).is_some());
     let note = "x".repeat(700);
     let more: Vec<u64> = (3000..4000).collect();
     for _ in 0..common::cases(2, 20) {
@@ -37,7 +37,7 @@ fn is_full(store: &Store) {
 
 /// The merge ends by itself, and commits work.
 fn recovers(store: &Store, mut left: Notes) {
-    until("the merge does not end", || stuck(store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());
+    until(|| stuck(store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());
     assert!(read(&store.read().unwrap()) == left);
     let more = notes(5000..5100, "more", 700);
     write(store, &more);
@@ -50,7 +50,7 @@ fn recovers(store: &Store, mut left: Notes) {
 fn a_removal_in_the_journal_makes_room_in_a_volume_at_its_limit() {
     let volume = Volume::temporary_with(&options().max_bytes(128 << 20).stall_max(PATIENCE)).unwrap();
     fill(&Store::over(volume.clone()).unwrap(), 50 << 20, true);
-    let mut random = common::Random(7);
+    let mut random = common::Random::new(7);
     let page: Vec<u8> = (0..4096).map(|_| random.below(256) as u8).collect();
     let grow = || {
         let mut mtr = volume.begin();
@@ -159,7 +159,7 @@ mod as_root {
             let disk = Mount::new(dir.path(), "disk", 160);
             let store = crate::unmerged::create(&disk.path);
             // It cannot be packed.
-            let mut random = common::Random(7);
+            let mut random = common::Random::new(7);
             let value: Vec<u8> = (0..70_000).map(|_| b'0' + random.below(64) as u8).collect();
             let value = |key: u64| std::str::from_utf8(&value[key as usize % 100 * 700..][..700]).unwrap();
             let batch = |store: &Store, from: u64| {

@@ -1,7 +1,7 @@
 //! Leaves and journal pages of which no copy is good.
 
-use super::{BLOBS, NOTES, Notes, create, notes, on_disk, open, options, read, stuck, unmerged, until, write};
-use crate::common;
+use super::{BLOBS, NOTES, Notes, create, notes, on_disk, open, options, read, stuck, unmerged, write};
+use crate::common::{self, until};
 use quorate::{ErrorKind, Store, StoreError, Table, Volume};
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -50,7 +50,7 @@ fn a_lost_leaf_stops_no_other_merge_and_no_freeing_and_goes_with_its_table() {
     let dir = common::dir();
     let store = with_lost_leaf(dir.path());
     store.update(|txn| txn.remove_table("notes")).unwrap().1.wait().unwrap();
-    until("the condition stays", || stuck(&store).is_none());
+    until(|| stuck(&store).is_none());
     assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
     let before = store.bytes_freed();
     store.insert(BLOBS, 2, &[2; 100_000][..]).unwrap().wait().unwrap();
@@ -75,9 +75,9 @@ fn entries_of_a_lost_leaf_are_merged_when_it_is_back() {
     let dir = common::dir();
     drop(with_lost_leaf(dir.path()));
     let store = open(dir.path());
-    until("the next writer has no condition", || stuck(&store).is_some());
+    until(|| stuck(&store).is_some());
     replace(dir.path(), "<bad 500>", "<old 500>");
-    until("the merge does not end", || stuck(&store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());
+    until(|| stuck(&store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());
     let mut all = notes(0..1000, "old", 50);
     all.extend([0, 500, 999].map(|key| (key, "new".into())));
     assert!(read(&store.read().unwrap()) == all);
@@ -103,7 +103,7 @@ fn commits_go_on_beside_a_merge_that_fails() {
     assert!(store.get(NOTES, 1).unwrap().unwrap().value().starts_with("<29 1>"));
     assert!(store.get(NOTES, 1399).unwrap().unwrap().value().starts_with("<new 1399>"));
     store.update(|txn| txn.remove_table("notes")).unwrap().1.wait().unwrap();
-    until("the condition stays", || stuck(&store).is_none());
+    until(|| stuck(&store).is_none());
 }
 
 /// A store with a file, and a snapshot of the old notes. The journal page with the new note 150 is lost.
@@ -134,7 +134,7 @@ fn a_lost_journal_page_stops_tables_and_no_files_until_a_rewind() {
     store.update(|txn| txn.file("file")?.write_at(4, b"!")).unwrap().1.wait().unwrap();
     assert_eq!(store.read().unwrap().files().unwrap()[0].len, 5);
     store.volume().backtrack("old").unwrap();
-    until("the condition stays", || stuck(&store).is_none());
+    until(|| stuck(&store).is_none());
     assert!(read(&store.read().unwrap()) == notes(0..200, "old", 50));
     write(&store, &notes(0..300, "newer", 50));
     store.wait_freed().unwrap();

@@ -4,12 +4,11 @@ mod formats;
 mod full;
 mod lost;
 
-use crate::common::{self, PATIENCE};
+use crate::common;
 use quorate::{Commit, ConditionKind, Lsn, Options, ReadTxn, Store, Table, Volume};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 const NOTES: Table<u64, &str> = Table::new("notes");
 const BLOBS: Table<u64, &[u8]> = Table::new("blobs");
@@ -78,13 +77,4 @@ fn unmerged(at: &Path, fill: impl Fn(&Store) -> Lsn) {
 /// The cause of the condition.
 fn stuck(store: &Store) -> Option<String> {
     store.volume().health().condition(ConditionKind::MergeStuck).map(|condition| condition.cause.clone())
-}
-
-#[track_caller]
-fn until(what: &str, mut is_done: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_done() {
-        assert!(begun.elapsed() < PATIENCE, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }

@@ -1,10 +1,10 @@
 //! A scratch fork's state is held as long as the fork lives, and nothing is left afterwards.
 
 use super::{NOTES, PAGE, have_only, new_pages, new_volume, note, options, overwrite_and_compact};
-use crate::common::{self, Child, PATIENCE, say};
+use crate::common::{self, Child, PATIENCE, let_time_pass, say, until};
 use quorate::{ErrorKind, PageId, Placement, ReadError, Store, Volume};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// They take 8 MiB, so that reclaiming has something to do.
 const PAGES: usize = 2048;
@@ -33,11 +33,7 @@ fn a_fork_outlasts_the_limits_of_views_and_its_end_releases_its_state() {
     assert!(fork.health().space.allocated >= 512 * PAGE as u64 && have_only(&parent, &pages, 2));
     fork.close().unwrap();
     assert!(unnamed_files(dir.path()).is_empty() && parent.forks().is_empty());
-    let begun = Instant::now();
-    while held(&parent) > 0 {
-        assert!(begun.elapsed() < PATIENCE);
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    until(|| held(&parent) == 0);
 }
 
 #[test]
@@ -75,7 +71,7 @@ fn child_with_a_scratch_fork() {
     for _ in 0..PATIENCE.as_secs() * 10 {
         common::patch(&fork, PageId::ROOT, 0, b"child");
         say(if have_only(&fork, pages, 1) { "right" } else { "wrong" });
-        std::thread::sleep(Duration::from_millis(100));
+        let_time_pass(Duration::from_millis(100));
     }
 }
 

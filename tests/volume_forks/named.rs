@@ -1,7 +1,7 @@
 //! Named forks last through kills and the loss of a disk, and are never read without their parent.
 
 use super::{NOTES, have_only, new_pages, new_volume, note, options, overwrite_and_compact};
-use crate::common::{self, Child, PATIENCE, Random, say};
+use crate::common::{self, Child, PATIENCE, Random, let_time_pass, say, until_or};
 use quorate::{ForkError, OpenError, Options, Placement, Store, Volume};
 use std::fs;
 use std::path::Path;
@@ -112,11 +112,8 @@ fn an_open_fork_fills_a_new_disk_once_its_parent_has() {
         let parent = Volume::open(at.clone(), &options()).unwrap();
         assert!(parent.wait_repaired(PATIENCE));
         parent.close().unwrap();
-        let begun = std::time::Instant::now();
-        while !(az.join("forks/trial").exists() && fork.volume().wait_repaired(PATIENCE)) {
-            assert!(begun.elapsed() < PATIENCE, "{:#?}", fork.volume().health());
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
+        let is_repaired = || az.join("forks/trial").exists() && fork.volume().wait_repaired(PATIENCE);
+        until_or(is_repaired, || format!("{:#?}", fork.volume().health()));
     }
     assert!(matches!(Volume::open(trial.clone(), &options()), Err(OpenError::Locked { .. })));
     fork.close().unwrap();
@@ -157,7 +154,7 @@ fn a_change_of_keys_beside_the_making_of_a_fork_leaves_no_fork_with_former_keys(
     for _ in 0..common::cases(8, 100) {
         let (made, changed) = std::thread::scope(|scope| {
             let made = scope.spawn(|| parent.create_fork("trial", None));
-            std::thread::sleep(Duration::from_micros(random.below(micros)));
+            let_time_pass(Duration::from_micros(random.below(micros)));
             let changed = parent.rekey(key(present + 1));
             (made.join().unwrap(), changed)
         });
@@ -202,7 +199,7 @@ fn kills_lose_no_commit_of_a_fork_and_leave_a_fork_whole_or_not_at_all() {
         let variables = [("FORKED_VOLUME", dir.path().display().to_string())];
         let child = Child::start(child_that_makes_writes_and_removes_forks, &variables);
         child.until("forking", PATIENCE).unwrap();
-        std::thread::sleep(Duration::from_millis(random.below(400)));
+        let_time_pass(Duration::from_millis(random.below(400)));
         let last = child.kill().iter().filter_map(|line| line.strip_prefix("acknowledged ")?.parse().ok()).max();
         let fork = Store::open(trial.clone(), &options()).unwrap();
         assert!(has_both_notes(&fork) && (1..=last.unwrap_or(0)).all(|key| note(&fork, key).is_some()));

@@ -43,7 +43,7 @@ fn check(view: &View, model: &PageModel) {
 fn forks_and_forks_of_forks_follow_a_model() {
     for seed in 1..=common::cases(2, 100) {
         println!("seed {seed}");
-        let mut random = Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+        let mut random = Random::stream(seed);
         let parent = Volume::temporary_with(&options()).unwrap();
         let mut all =
             vec![(parent, PageModel::from([(PageId::ROOT, vec![0; PAGE])]), Vec::<(String, PageModel)>::new())];

@@ -85,7 +85,7 @@ impl ModelledStore {
 fn tables_and_files_of_a_parent_and_its_forks_follow_a_model() {
     for seed in 1..=common::cases(1, 50) {
         println!("seed {seed}");
-        let mut random = Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+        let mut random = Random::stream(seed);
         let (_dir, at, parent) = new_volume(&options());
         let mut all = vec![ModelledStore::new(parent, Some(at), StoreModel::default())];
         for step in 0..90 {

@@ -12,8 +12,7 @@ mod keys;
 mod members;
 mod states;
 
-use crate::common::{self, Child, PATIENCE, say};
-use crate::members::until;
+use crate::common::{self, Child, PATIENCE, say, until};
 use quorate::{Commit, Lsn, Options, ReadTxn, Store, Table, View, Volume, Watch};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

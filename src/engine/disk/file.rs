@@ -888,7 +888,7 @@ mod tests {
                 for _ in 0..300 {
                     // SAFETY: the thread lives until this scope ends.
                     unsafe { pthread_kill(own, number) };
-                    std::thread::sleep(Duration::from_micros(100));
+                    crate::waits::let_time_pass(Duration::from_micros(100));
                 }
             });
             fallocate(&file, FallocateFlags::empty(), 0, 32 << 20).unwrap();
@@ -962,11 +962,10 @@ mod tests {
         assert!(is_cached(), "data that was just written is in the page cache");
         // The kernel keeps a page that it is using just then.
         let is_dropped = || {
-            std::thread::sleep(Duration::from_millis(10));
             dir.read_anew();
             !is_cached()
         };
-        assert!((0..100).any(|_| is_dropped()), "reopening the file drops its data from the page cache");
+        crate::waits::until_or(is_dropped, || "reopening the file drops its data from the page cache");
         assert_eq!(dir.read(name, 0, 4096).unwrap(), [7; 4096]);
     }
 

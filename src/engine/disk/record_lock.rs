@@ -147,8 +147,6 @@ mod tests {
         assert!(!is_free(&asks).unwrap());
         drop(ring);
         // The kernel ends a ring in the background.
-        while !is_free(&asks).unwrap() {
-            std::thread::sleep(std::time::Duration::from_millis(1));
-        }
+        crate::waits::until(|| is_free(&asks).unwrap());
     }
 }

@@ -133,11 +133,7 @@ mod tests {
         static HEART: AtomicU64 = AtomicU64::new(0);
         // SAFETY: the thread holds no lock, and nothing joins it or borrows from it.
         std::thread::spawn(|| with_heart(&HEART, || _ = unsafe { libc::syscall(libc::SYS_exit, 0) }));
-        let begun = std::time::Instant::now();
-        while !has_stopped(HEART.load(Ordering::Acquire)) {
-            assert!(begun.elapsed() < Duration::from_secs(120));
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        crate::waits::until(|| has_stopped(HEART.load(Ordering::Acquire)));
         assert!(was_killed(HEART.load(Ordering::Acquire)));
     }
 }

@@ -383,10 +383,11 @@ mod tests {
         assert_eq!(watch.plan.limits.take_news()[0], Event::LimitMet { limit: Limit::Inotify });
         // Claims that were read before the new watch began do not count.
         watch.claims_read();
-        while watch.events.is_none() {
-            assert_eq!(watch.fence_check(), FenceCheck::Unsure);
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        crate::waits::until(|| {
+            let has_begun = watch.events.is_some();
+            assert!(has_begun || watch.fence_check() == FenceCheck::Unsure);
+            has_begun
+        });
         assert_eq!(watch.fence_check(), FenceCheck::Unsure);
         watch.claims_read();
         assert_eq!((watch.fence_check(), watch.plan.limits.now()), (FenceCheck::Clear, vec![]));

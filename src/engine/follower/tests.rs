@@ -5,7 +5,6 @@ use crate::engine::recovery::recover::recover;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::start;
 use crate::{PageId, Volume};
-use std::time::Instant;
 
 fn with_follower(test: impl FnOnce(&Volume, &Follower)) {
     let (dir, options) = (tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap(), Options::default());
@@ -38,12 +37,9 @@ fn the_page_table_stays_until_a_new_view_is_registered() {
         std::thread::scope(|scope| {
             // This thread holds the view up just before it is registered. By then the view has a handle of `reads`.
             let stays = scope.spawn(|| {
-                let (_views, begun) = (follower.reads.views.lock(), Instant::now());
+                let _views = follower.reads.views.lock();
                 has_locked.wait();
-                while Arc::strong_count(&follower.reads) == handles {
-                    assert!(begun.elapsed() < Duration::from_secs(120));
-                    std::thread::sleep(Duration::from_millis(1));
-                }
+                crate::waits::until(|| Arc::strong_count(&follower.reads) != handles);
                 follower.shown.is_locked()
             });
             has_locked.wait();

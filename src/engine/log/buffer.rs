@@ -691,7 +691,7 @@ mod tests {
         log.publish(second);
         std::thread::scope(|scope| {
             scope.spawn(|| assert!(log.wait_published(end, std::time::Duration::from_secs(120))));
-            std::thread::sleep(std::time::Duration::from_millis(100));
+            crate::waits::let_time_pass(std::time::Duration::from_millis(100));
             log.publish(first);
         });
         assert!(begun.elapsed() < std::time::Duration::from_secs(60), "the wait ended by its timeout");

@@ -177,13 +177,6 @@ fn the_gate_opens_again_if_a_ready_heir_makes_no_claim() {
 #[test]
 fn fragments_are_refused_beside_a_member_that_cannot_read_them() {
     with_heir(|volume, heir| {
-        let until = |holds: &dyn Fn(&[crate::MemberInfo]) -> bool| {
-            let begun = Instant::now();
-            while !holds(&volume.health().members) {
-                assert!(begun.elapsed() < MOST);
-                std::thread::sleep(Duration::from_millis(5));
-            }
-        };
         let commit = append(volume).unwrap();
         commit.wait().unwrap();
         let seen = commit.lsn();
@@ -193,13 +186,13 @@ fn fragments_are_refused_beside_a_member_that_cannot_read_them() {
         send_message(&older, &MemberMessage::Hello { volume: identity, tier: None, address: String::new() });
         receive(&older, true).unwrap();
         send_message(&older, &MemberMessage::Hold { redo: Lsn::NONE, seen, stuck: None });
-        until(&|members| members.iter().filter(|member| member.seen >= seen).count() == 2);
+        crate::waits::until(|| volume.health().members.iter().filter(|member| member.seen >= seen).count() == 2);
 
         let refused = volume.set_cold(Cold::TwoPlusFour);
         assert!(matches!(refused, Err(ColdError::OlderMember { pid }) if pid == std::process::id()));
         assert_eq!(volume.health().cold.wanted, Cold::Off);
         drop(older);
-        until(&|members| members.len() == 1);
+        crate::waits::until(|| volume.health().members.len() == 1);
         volume.set_cold(Cold::TwoPlusFour).unwrap();
     });
 }

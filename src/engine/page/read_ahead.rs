@@ -75,11 +75,7 @@ mod tests {
         assert_eq!((1..100).filter(|n| add(*n)).count(), WAITING_MAX);
         drop(release);
         (1..=WAITING_MAX).for_each(|n| assert_eq!(told.recv_timeout(patience), Ok(n)));
-        let begun = std::time::Instant::now();
-        while ahead.queue.lock().has_thread {
-            assert!(begun.elapsed() < patience);
-            std::thread::sleep(IDLE_MAX / 10);
-        }
+        crate::waits::until(|| !ahead.queue.lock().has_thread);
         assert!(add(7) && told.recv_timeout(patience) == Ok(7));
     }
 }

@@ -334,7 +334,6 @@ fn in_background(call: impl FnOnce() + Send + 'static) {
 mod tests {
     use super::*;
     use crate::placement::Placement;
-    use std::time::Instant;
 
     #[test]
     fn removing_old_locks_and_asking_for_their_holders_do_not_disturb_each_other() {
@@ -345,10 +344,6 @@ mod tests {
         asking.try_lock_shared().unwrap();
         let (mut locks, _) = Locks::take(&azs, 2, false, "").unwrap();
         locks.remove_old(2, None);
-        let begun = Instant::now();
-        while old.exists() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "the lock counts as held");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        crate::waits::until(|| !old.exists());
     }
 }

@@ -310,7 +310,6 @@ pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenEr
 mod tests {
     use super::*;
     use crate::engine::disk::ANSWER_MAX;
-    use std::time::Duration;
 
     #[test]
     fn a_slot_that_was_silent_once_is_left_out_for_the_rest_of_the_open() {
@@ -333,11 +332,7 @@ mod tests {
         });
         assert!(matches!(&answers[4], Some(Err(e)) if e.kind() == io::ErrorKind::TimedOut));
         drop(release);
-        let begun = Instant::now();
-        while workers.slots[4].hangs.load(Ordering::SeqCst) {
-            assert!(begun.elapsed() < Duration::from_secs(120), "the slot still counts as hanging");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        crate::waits::until(|| !workers.slots[4].hangs.load(Ordering::SeqCst));
         assert_eq!(answered(&workers), SlotSet::ALL.without(Slot(4)));
         workers.leave_out(SlotSet::NONE.with(Slot(1)));
         assert_eq!(answered(&workers), SlotSet::ALL.without(Slot(4)).without(Slot(1)));

@@ -215,11 +215,9 @@ fn a_dropped_store_leaves_its_journal_and_a_closed_one_does_not() {
 fn an_idle_store_merges_and_ends_its_thread() {
     let store = Store::temporary().unwrap();
     (0..2).for_each(|key| store.insert(TABLE, key, &[1][..]).unwrap().wait().unwrap());
-    let begun = std::time::Instant::now();
-    while store.read().unwrap().has_unfreed_pages().unwrap() || store.inner.lock_newest().has_merger {
-        assert!(begun.elapsed().as_secs() < 120);
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    crate::waits::until(|| {
+        !store.read().unwrap().has_unfreed_pages().unwrap() && !store.inner.lock_newest().has_merger
+    });
     assert!(!store.inner.merge_some(Lsn::MAX).unwrap());
     check(&store.read().unwrap(), &Entries::from([(0, vec![1]), (1, vec![1])]));
 }

@@ -224,9 +224,7 @@ mod tests {
         let long = turns.wait(TableScope::of(["a"]), TurnKind::Reserved(LONG), LONG).unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| turns.wait(TableScope::All, TurnKind::Exclusive, LONG).map(drop).unwrap());
-            while turns.queue.lock().0.len() < 2 {
-                std::thread::sleep(Duration::from_millis(1));
-            }
+            crate::waits::until(|| turns.queue.lock().0.len() >= 2);
             let lets = elsewhere(|| turns.lets(None, || TableScope::of(["b"])));
             let later = elsewhere(|| turns.wait(TableScope::of(["b"]), TurnKind::Reserved(LONG), LONG).unwrap());
             drop(long);

@@ -1,11 +1,12 @@
 //! The checks of a volume after a power cut.
 
+use super::Outcome;
 use super::contents::{Contents, whole_commits};
 use super::plan::{Plan, STRIPE};
 use super::recording::Promised;
 use super::workload::azs;
-use super::{Outcome, random};
 use crate::common;
+use crate::common::Random;
 use quorate::{Difference, DifferenceKind, View, Volume};
 use std::collections::BTreeSet;
 use std::fs;
@@ -53,7 +54,7 @@ fn choices(seed: u64) -> Vec<Vec<usize>> {
         let slots = |set: u8| (0..6).filter(|slot| set >> slot & 1 == 1).collect();
         return (0u8..64).filter(|set| set.count_ones() == 3).map(slots).collect();
     }
-    let mut random = random(seed);
+    let mut random = Random::new(seed);
     [0, 2, 4].map(|first| vec![first, first + 1, (first + 2 + random.below(4) as usize) % 6]).into()
 }
 

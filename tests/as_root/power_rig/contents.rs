@@ -1,9 +1,10 @@
 //! The commits of the clients, and the check that a state consists of whole ones. Each client counts its commits in the
 //! volume, and all its other bytes follow from the count.
 
+use super::Outcome;
 use super::plan::CLIENTS_MAX;
 use super::recording::Promised;
-use super::{Outcome, random};
+use crate::common::Random;
 use quorate::{Commit, PageId, ReadTxn, Store, Table, View, Volume};
 use std::sync::LazyLock;
 
@@ -23,10 +24,10 @@ const LONG_VALUE: usize = 100_000;
 /// Bytes that depend on the numbers. They can be packed to a half.
 fn noise(numbers: [u64; 3], len: usize) -> &'static [u8] {
     static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
-        let mut random = random(0);
+        let mut random = Random::new(0);
         (0..256 << 10).map(|at| if at % 64 < 32 { random.below(256) as u8 } else { 0 }).collect()
     });
-    let at = random(numbers[0] << 56 | numbers[1] << 48 | numbers[2]).below((NOISE.len() - len) as u64);
+    let at = Random::new(numbers[0] << 56 | numbers[1] << 48 | numbers[2]).below((NOISE.len() - len) as u64);
     &NOISE[at as usize..][..len]
 }
 
@@ -36,14 +37,14 @@ fn number(bytes: &[u8], at: usize) -> u64 {
 
 /// The page, the offset and the bytes of a client's `n`th small commit.
 fn small_change(client: usize, n: u64) -> (usize, usize, &'static [u8]) {
-    let mut random = random(n);
+    let mut random = Random::new(n);
     let page = 1 + random.below(SMALL_PAGES as u64) as usize;
     (page, random.below((PAGE - PATCH) as u64) as usize, noise([client as u64, 0, n], PATCH))
 }
 
 /// The pages and the images of its `n`th large commit.
 fn large_change(client: usize, n: u64) -> impl Iterator<Item = (usize, &'static [u8])> {
-    let pages = (1 + SMALL_PAGES..PAGES).take(1 + random(n).below(LARGE_PAGES as u64) as usize);
+    let pages = (1 + SMALL_PAGES..PAGES).take(1 + Random::new(n).below(LARGE_PAGES as u64) as usize);
     pages.map(move |page| (page, noise([client as u64, page as u64, n], PAGE)))
 }
 
@@ -119,7 +120,7 @@ fn change_pages(volume: &Volume, client: usize, is_large: bool) -> Outcome<Commi
 
 /// The accounts that pay and get in a client's `n`th commit. All clients share them.
 fn parties(client: u64, n: u64) -> [(u64, i64); 2] {
-    let mut random = random(client << 48 | n);
+    let mut random = Random::new(client << 48 | n);
     [(random.below(200), -7), (random.below(200), 7)]
 }
 

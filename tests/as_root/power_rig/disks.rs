@@ -3,9 +3,9 @@
 //! Only child processes may use these file systems. A killed process that waits for its own FUSE server never ends.
 
 use super::image::Image;
-use super::random;
 use super::server::{Served, Server};
 use super::survival::Event;
+use crate::common::Random;
 use crate::common::{self, PATIENCE};
 use parking_lot::Mutex;
 use std::fs;
@@ -68,7 +68,7 @@ impl Disks {
             }
         }
         let mut served = self.served.lock();
-        served.delays = Some(random(seed));
+        served.delays = Some(Random::new(seed));
         served.events.len()
     }
 

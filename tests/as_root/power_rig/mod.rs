@@ -15,18 +15,12 @@ mod stand_in;
 mod survival;
 mod workload;
 
-use crate::common::{self, Random};
+use crate::common;
 use image::Image;
 use recording::Cut;
 use survival::{Event, Odds};
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-/// Seeds that lie close together give unrelated numbers.
-fn random(seed: u64) -> Random {
-    let mixed = (seed ^ 0x9E37_79B9_7F4A_7C15).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    Random((mixed ^ mixed >> 29).wrapping_mul(0x94D0_49BB_1331_11EB) | 1)
-}
 
 fn blank(kind: &str, disks: usize) -> Cut {
     Cut { images: (0..disks).map(|_| Image::formatted(kind)).collect(), ..Cut::default() }

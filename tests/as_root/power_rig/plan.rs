@@ -1,6 +1,6 @@
 //! The workload and the options that a seed stands for. Pure.
 
-use super::random;
+use crate::common::Random;
 use quorate::{Cold, Options};
 
 pub const CLIENTS_MAX: usize = 4;
@@ -78,7 +78,7 @@ impl Plan {
             clients,
             tables,
             disks: if seed % 3 == 2 { 1 } else { 3 },
-            in_flight: if clients > 1 && random(seed).below(2) == 0 { 4 } else { 1 },
+            in_flight: if clients > 1 && Random::new(seed).below(2) == 0 { 4 } else { 1 },
             stagger: seed % 4 == 1,
             pack: seed % 7 >= 4,
             key: cfg!(feature = "encrypt") && seed % 8 >= 6,

@@ -3,8 +3,8 @@
 use super::coverage::CommitFacts;
 use super::image::Image;
 use super::plan::CLIENTS_MAX;
-use super::random;
 use super::survival::{Event, Odds, at_risk, remains};
+use crate::common::Random;
 
 /// The commits of each client that must be there.
 pub type Promised = [u64; CLIENTS_MAX];
@@ -47,7 +47,7 @@ impl Recording {
     ///
     /// Of several such moments it takes the one with the most writes that are not durable.
     pub fn moment(&self, turn: u64, seed: u64) -> usize {
-        let mut random = random(seed);
+        let mut random = Random::new(seed);
         let acknowledgements = self.acknowledgements();
         // Nothing is promised of a volume that is still being created.
         let first = if self.before.promised.is_some() { self.mounted } else { acknowledgements[0] };
@@ -69,7 +69,7 @@ impl Recording {
 
     /// By turns: directly after the acknowledgement of one of these commits; at any moment before the next one.
     pub fn moment_after(&self, commits: &[&CommitFacts], turn: u64, seed: u64) -> usize {
-        let mut random = random(seed);
+        let mut random = Random::new(seed);
         let draw = |_| {
             let moments = &commits[random.below(commits.len() as u64) as usize].moments;
             moments.start + if turn.is_multiple_of(2) { 0 } else { random.below(moments.len() as u64) as usize }

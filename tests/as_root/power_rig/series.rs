@@ -4,7 +4,7 @@ use super::coverage::{self, CommitFacts};
 use super::plan::Plan;
 use super::recording::{Cut, Recording};
 use super::survival::Odds;
-use super::{blank, jobs, random};
+use super::{blank, jobs};
 use crate::common::{self, Random};
 use std::path::Path;
 use std::time::Instant;
@@ -15,7 +15,7 @@ const CUTS_A_RUN_MAX: u64 = 12;
 
 /// Dropping everything shows a missing flush best. The others try recovery on what is left.
 pub fn odds(seed: u64) -> Odds {
-    match random(seed).below(5) {
+    match Random::new(seed).below(5) {
         0 => Odds { missing: 4, torn: 4 },
         1 => Odds { missing: 3, torn: 2 },
         2 => Odds { missing: 1, torn: 2 },
@@ -56,7 +56,7 @@ impl Series {
         let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("power-cut-{kind}-{seed}"));
         std::fs::create_dir_all(&kept).unwrap();
         cut.images.iter().enumerate().for_each(|(disk, image)| image.save(&kept.join(format!("{disk}.img"))));
-        panic!("{kind}, QUORATE_POWER_SEED={seed} ({}): {error}\nThe disks are in {kept:?}", Plan::of(*seed));
+        panic!("{kind}, QUORATE_SEED={seed} ({}): {error}\nThe disks are in {kept:?}", Plan::of(*seed));
     }
 
     /// Returns the number of acknowledged commits, too.
@@ -111,7 +111,7 @@ impl Series {
     fn run(&mut self, job: &str, blank: &Cut, cuts: u64) {
         let began = Instant::now();
         let plan = Plan::of(self.seed);
-        let mut random = random(self.seed);
+        let mut random = Random::new(self.seed);
         let (recording, commits) =
             self.record(job, &Cut { images: blank.images[..plan.disks].to_vec(), ..Cut::default() });
         let first_cuts = (cuts / 3..cuts).map(|_| self.cut_and_check(&recording, &mut random));
@@ -143,14 +143,17 @@ pub fn run(kind: &'static str) {
     let cuts = setting("QUORATE_POWER_CUTS").unwrap_or(common::cases(2, 120)).max(1);
     // On one disk a slow write mostly keeps one of the six from the shared flush.
     let shares_often = |seed: &u64| Plan::of(*seed).shares_flushes() && Plan::of(*seed).disks == 3;
-    let sharing = || (Random::seeded().below(1 << 30)..).find(shares_often).unwrap();
-    let seed = setting("QUORATE_POWER_SEED").unwrap_or_else(sharing);
+    let given = common::seed();
+    let seeds = (0..).map(|n| given.wrapping_add(n));
+    // The first run shares flushes. So the given seed is that of the first run or of the second.
+    let seed = seeds.clone().find(shares_often).unwrap();
+    let mut others = seeds.filter(|other| *other != seed);
     let blank = blank(kind, 3);
     let mut series = Series { kind, seed, ..Series::default() };
     let job = if cuts < CUTS_A_RUN_MIN { "brief run" } else { "whole run" };
     while series.cuts < cuts {
         series.run(job, &blank, (cuts / 10).clamp(CUTS_A_RUN_MIN, CUTS_A_RUN_MAX).min(cuts - series.cuts));
-        series.seed += 1;
+        series.seed = others.next().unwrap();
     }
     let Series { second_cuts, commits, missing, torn, after_shared, after_pause, after_both, .. } = series;
     println!(
@@ -159,9 +162,6 @@ pub fn run(kind: &'static str) {
          space that a pause had zeroed, {after_both} after one with both"
     );
     if kind == "ext4" && cuts > 1 && Plan::of(seed).shares_flushes() && has_io_uring() {
-        assert!(
-            after_both > 0,
-            "QUORATE_POWER_SEED={seed}: no cut has met a shared flush in space that a pause had zeroed"
-        );
+        assert!(after_both > 0, "QUORATE_SEED={seed}: no cut has met a shared flush in space that a pause had zeroed");
     }
 }

@@ -1,7 +1,7 @@
 //! The model of a disk with a volatile write cache: which writes a power cut leaves. Pure.
 
 use super::image::{Piece, SECTOR};
-use super::random;
+use crate::common::Random;
 
 /// The disks and the workload tell these in one order. An end names its begin by the place in that order.
 #[derive(Clone, Debug)]
@@ -75,7 +75,7 @@ pub fn remains(events: &[Event], disk: usize, odds: Odds, seed: u64) -> Remains 
         Event::Write { pieces, .. } => pieces,
         other => panic!("{other:?} is no write"),
     };
-    let mut random = random(seed);
+    let mut random = Random::new(seed);
     let (durable, mut others) = sort_writes(events, disk);
     let mut left = Remains { pieces: durable.into_iter().flat_map(pieces).cloned().collect(), ..Remains::default() };
     while !others.is_empty() {

@@ -4,7 +4,7 @@ use super::Outcome;
 use super::contents::{Contents, whole_commits};
 use super::plan::{FIRST, Plan, SEGMENT, STRIPE, Step};
 use super::server::Witness;
-use crate::common::PATIENCE;
+use crate::common::{PATIENCE, let_time_pass};
 use quorate::Volume;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -52,7 +52,7 @@ impl Client<'_> {
                 contents.volume().set_cold(form)?;
                 contents.volume().wait_cold(PATIENCE)?.then_some(()).ok_or("coding has not ended")?;
             }
-            Step::Pause(millis) => std::thread::sleep(Duration::from_millis(millis)),
+            Step::Pause(millis) => let_time_pass(Duration::from_millis(millis)),
             Step::Compact if contents.volume().compact(PATIENCE) => (),
             Step::Compact => return Err("compact has not ended".into()),
             Step::Reopen => unreachable!("no step of a single client"),
