@@ -1,6 +1,6 @@
 //! Cold log in fragments, on real files: it is read, verified, repaired, freed and copied, and goes back to full copies.
 
-use crate::common::{self, PATIENCE, Random, let_time_pass};
+use crate::common::{self, PATIENCE, Random, let_time_pass, until};
 use quorate::{Cold, ColdError, ConditionKind, Options, Page, PageId, ReadError, Volume, WriteError};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -403,4 +403,20 @@ fn a_backup_reads_and_repairs_fragments_and_its_restores_and_standbys_code() {
             fs::remove_dir_all(slot(following.path(), 3)).unwrap();
         }
     }
+}
+
+#[test]
+fn later_commits_do_not_add_to_the_work_that_a_waiter_is_told_of() {
+    let dir = common::dir();
+    let volume = Volume::create(dir.path(), &options().checkpoint_bytes(1 << 20)).unwrap();
+    let write_to = |redo: u64| until(|| add_pages(&volume).map(|_| volume.health().redo.0 >= redo).unwrap());
+    write_to(STRIPE);
+    let reader = Volume::open_read_only(dir.path(), &options()).unwrap();
+    let mut health = reader.health();
+    write_to(health.tail.0.next_multiple_of(STRIPE));
+    let writer = reader.running_writer().unwrap();
+    writer.set_cold(Cold::TwoPlusFour).unwrap();
+    until(|| writer.wait_cold(PATIENCE, &mut health).unwrap());
+    assert_eq!(health.cold.bytes_left, 0);
+    volume.close().unwrap();
 }

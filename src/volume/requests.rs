@@ -286,7 +286,8 @@ pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String,
             let done = done.map_err(|e| e.to_string())?;
             let Health { cold, device_bytes, .. } = volume.health();
             let forms = [u8::from(done), cold.wanted.number(), cold.present.number()].map(u64::from);
-            let bytes = [cold.bytes_left, cold.copy_bytes, cold.fragment_bytes, cold.reserve_bytes, device_bytes];
+            let bytes_left = w.bytes_to_code(Lsn(to));
+            let bytes = [bytes_left, cold.copy_bytes, cold.fragment_bytes, cold.reserve_bytes, device_bytes];
             Ok(numbers(&[&forms[..], &bytes].concat()))
         }
         ["scrub"] => {
@@ -591,7 +592,7 @@ impl RunningWriter {
     }
 
     /// See [`Volume::wait_cold`]; it is for the log below `health.tail`. Waits for half a second at most, and enters the
-    /// progress into `health`.
+    /// progress into `health`. Its `bytes_left` leaves out later log.
     ///
     /// # Errors
     /// [`AskError`].

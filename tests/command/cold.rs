@@ -262,3 +262,23 @@ fn fragments_wait_for_a_member_of_the_second_release_to_leave() {
     ok(&["cold", v, "2+4"]);
     volume.close().unwrap();
 }
+
+#[test]
+fn cold_tells_of_the_repair_that_it_waits_for() {
+    let dir = common::dir();
+    let v = text(dir.path());
+    let volume = Volume::create(dir.path(), &crate::cold::options()).unwrap();
+    (0..18).for_each(|_| drop(crate::cold::add_pages(&volume).unwrap()));
+    volume.pause_repair(true);
+    common::remove_live(&crate::cold::slot(dir.path(), 3));
+    until(|| volume.health().repair.bytes_left > 0);
+    until(|| {
+        let ran = run(&["cold", v, "2+4", "--timeout", "3", "--json"]);
+        assert_eq!(ran.code, 1, "{}", ran.out);
+        let has_repair = |line: &str| number(&json(line), "/cold/repair_bytes_left") > 0;
+        ran.out.lines().any(has_repair) && ran.err.contains("left to repair")
+    });
+    volume.pause_repair(false);
+    ok(&["cold", v, "2+4"]);
+    volume.close().unwrap();
+}

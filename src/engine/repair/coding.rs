@@ -279,7 +279,9 @@ impl CodingPass {
 
     /// The bytes of log below `to` that may have the wrong form.
     pub fn bytes_left(&self, kept: &[EpochEntry], to: Lsn) -> u64 {
-        let stripes = self.queue.len() as u64 + self.skipped.as_ref().map_or(0, |skipped| skipped.count);
+        let queued = self.queue.iter().filter(|at| **at < to).count() as u64;
+        let skipped = self.skipped.as_ref().filter(|skipped| skipped.first < to);
+        let stripes = queued + skipped.map_or(0, |skipped| skipped.count);
         (stripes * STRIPE + bytes_in(kept, self.at, to)).min(bytes_in(kept, Lsn::NONE, to))
     }
 }

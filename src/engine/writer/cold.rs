@@ -96,6 +96,11 @@ impl Writer {
         }
     }
 
+    /// The work that [`wait_cold`](Self::wait_cold) has left. Commits beside it add none.
+    pub fn bytes_to_code(&self, to: Lsn) -> u64 {
+        self.replicator().bytes_to_code(to)
+    }
+
     /// Why coding has been stuck for a while.
     pub(super) fn coding_trouble(&self) -> Option<String> {
         let (why, since) = self.replicator().coding_trouble()?;
@@ -175,7 +180,7 @@ impl OpenVolume {
 
     pub fn cold_health(&self) -> ColdHealth {
         let setting = self.writer.replicator().cold();
-        let bytes_left = self.writer.replicator().bytes_to_code();
+        let bytes_left = self.writer.replicator().bytes_to_code(Lsn::MAX);
         let slots = self.azs().into_iter().flat_map(|azs| azs.slots());
         ColdHealth { bytes_left, trouble: self.writer.coding_trouble(), ..cold_health(slots, setting) }
     }

@@ -329,8 +329,9 @@ impl Replicator {
         self.coding.pass.coded_below
     }
 
-    pub fn bytes_to_code(&self) -> u64 {
-        let settled = if self.cold().is_on() { self.replicas.redo().floor(STRIPE) } else { Lsn::NONE };
+    /// The bytes of settled log below `to` that may have the wrong form.
+    pub fn bytes_to_code(&self, to: Lsn) -> u64 {
+        let settled = if self.cold().is_on() { self.replicas.redo().min(to).floor(STRIPE) } else { Lsn::NONE };
         self.coding.pass.bytes_left(&self.replicas.kept, settled)
     }
 

@@ -53,7 +53,14 @@ pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
         };
         writer.set_cold(form)?;
         let mut health = ctx.open_reader(path)?.health();
-        wait(ctx, left, |most| Ok((writer.wait_cold(most, &mut health)?, health.clone())))
+        wait(ctx, left, |most| {
+            let is_done = writer.wait_cold(most, &mut health)?;
+            if !is_done {
+                // Coding waits for missing copies, and would seem to stand still.
+                writer.wait_repaired(Duration::ZERO, &mut health)?;
+            }
+            Ok((is_done, health.clone()))
+        })
     });
     let health = health.inspect_err(|_| {
         if earlier != form && ctx.open_reader(path).is_ok_and(|reader| reader.health().cold.wanted == form) {
@@ -97,7 +104,11 @@ fn wait(
     loop {
         let (is_done, health) = turn(REPORT_INTERVAL.min(most.saturating_sub(begun.elapsed())))?;
         let stage = if health.cold.present == health.cold.wanted { "" } else { " to go back to full copies" };
-        let left = format!("{} of log left{stage}", render::bytes(health.cold.bytes_left));
+        let repair = match health.repair.bytes_left {
+            0 => String::new(),
+            bytes => format!(" ({} left to repair or scrub)", render::bytes(bytes)),
+        };
+        let left = format!("{} of log left{stage}{repair}", render::bytes(health.cold.bytes_left));
         if is_done {
             progress.finish();
             return Ok(health);
@@ -107,7 +118,9 @@ fn wait(
                 "stopped waiting with {left}: run this again, unless a running writer goes on"
             )));
         }
-        progress.show(&progress_facts(&health.cold), &left)?;
+        let mut facts = progress_facts(&health.cold);
+        facts["repair_bytes_left"] = health.repair.bytes_left.into();
+        progress.show(&facts, &left)?;
     }
 }
 
