@@ -11,6 +11,7 @@ mod cluster;
 mod crew;
 mod faults;
 mod grounds;
+mod headway;
 mod history;
 mod ledger;
 mod lists;

@@ -5,6 +5,7 @@ use super::cluster::TortureCluster;
 use super::crew::{Crew, Downtime, Duty, NodeLaunch, TiedChild};
 use super::faults::OngoingFault;
 use super::grounds::Grounds;
+use super::headway::Headway;
 use super::mount_client::{MOUNT_POINT, MountThread};
 use super::operations::PastMark;
 use super::plan::{BackupPlace, Episode, Jolt, RoundFeatures};
@@ -25,7 +26,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The time in which anything must succeed once no fault lasts.
+/// The time in which anything must succeed once no fault lasts. A command that reports its progress must advance in it.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(90);
 /// The faults end when something has failed or waited for this long.
 const FAULTS_MAX: Duration = Duration::from_secs(3);
@@ -317,10 +318,21 @@ impl<'t> TortureRound<'t> {
             }
         }
         let begun = Instant::now();
+        let mut deadline = begun + FAULTS_MAX + RECOVERY_MAX;
+        let mut headway = Headway::default();
+        let mut seen = 0;
         let status = loop {
             if let Some(status) = child.0.try_wait().map_err(CliError::new)? {
                 break status.code();
-            } else if begun.elapsed() > FAULTS_MAX + RECOVERY_MAX {
+            }
+            let len = stdout.metadata().map_err(at_path(&stdout))?.len();
+            if std::mem::replace(&mut seen, len) != len {
+                let printed = std::fs::read(&stdout).map_err(at_path(&stdout))?;
+                if headway.has_advanced(&String::from_utf8_lossy(&printed)) {
+                    deadline = deadline.max(Instant::now() + RECOVERY_MAX);
+                }
+            }
+            if Instant::now() > deadline {
                 return Err(Breach::Heals.of(format!("`quorate {text}` hangs")));
             } else if begun.elapsed() > FAULTS_MAX && arguments[0] != "info" {
                 self.end_faults()?;
