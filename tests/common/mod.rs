@@ -2,11 +2,11 @@
 //! disks.
 
 pub mod fixture;
-mod random;
+pub mod random;
 pub mod random_writes;
 mod waits;
 
-pub use random::{Random, seed};
+pub use random::Random;
 pub use waits::{PATIENCE, holds_within, let_time_pass, until, until_or};
 
 use quorate::{PageId, Placement, Volume};

@@ -143,7 +143,7 @@ pub fn run(kind: &'static str) {
     let cuts = setting("QUORATE_POWER_CUTS").unwrap_or(common::cases(2, 120)).max(1);
     // On one disk a slow write mostly keeps one of the six from the shared flush.
     let shares_often = |seed: &u64| Plan::of(*seed).shares_flushes() && Plan::of(*seed).disks == 3;
-    let given = common::seed();
+    let given = common::random::seed();
     let seeds = (0..).map(|n| given.wrapping_add(n));
     // The first run shares flushes. So the given seed is that of the first run or of the second.
     let seed = seeds.clone().find(shares_often).unwrap();
