@@ -567,6 +567,10 @@ bugs! {
     CutWithinStripe,
     /// A slot punches its copy before it writes its fragment.
     PunchBeforeFragment,
+    /// A checkpoint is listed behind a base with the same redo point.
+    BaseTwice,
+    /// The writer stores what its own decoder refuses.
+    StoredUndecoded,
 }
 
 #[cfg(quorate_bugs)]

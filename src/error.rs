@@ -1,5 +1,6 @@
 //! The errors of each public call. An error names the thing, the place, and what to do next.
 
+use crate::bugs::seeded_bug;
 use crate::keys::KeyError;
 use crate::lsn::{EpochNumber, Lsn, PageId, Slot, format};
 use crate::printable::{PrintablePath, readable};
@@ -272,6 +273,9 @@ pub enum OpenError {
     /// The keys do not fit the volume. Nothing was claimed or written.
     #[error(transparent)]
     Key(#[from] KeyError),
+    /// A file that no later open could read was not written.
+    #[error(transparent)]
+    Undecodable(Undecodable),
 }
 
 /// Names the limit if no file descriptor was free, which is no fault of a slot.
@@ -372,6 +376,21 @@ pub enum ReadError {
     Key(#[from] KeyError),
 }
 
+/// The writer has encoded something that its own decoder refuses, or reads differently. It was not stored. This is a bug.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "{0} was not stored, because it could not be decoded again; all earlier data is intact; please report this bug"
+)]
+pub struct Undecodable(&'static str);
+
+impl Undecodable {
+    /// Fails unless the new bytes of `what` were decoded.
+    pub(crate) fn unless(is_decoded: bool, what: &'static str) -> Result<(), Undecodable> {
+        seeded_bug!(StoredUndecoded: return Ok(()));
+        if is_decoded { Ok(()) } else { Err(Undecodable(what)) }
+    }
+}
+
 /// Identifies a commit, so that its outcome can be asked after a crash: store it, reopen the volume, and call
 /// [`Volume::outcome`](crate::Volume::outcome).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -395,6 +414,9 @@ pub enum WriteError {
     /// The commit is in the log, and not in the backup. [`Commit::wait`](crate::Commit::wait) tells whether it is durable.
     #[error("the commit is not in the backup: {0}")]
     NotShipped(RemoteError),
+    /// The commit would store something that no open could read. It is not in the log.
+    #[error(transparent)]
+    Undecodable(#[from] Undecodable),
     /// A page image does not have the length of the volume's pages.
     #[error("page {page}: the image has {len} bytes, and a page has {page_size}")]
     ImageLength {

@@ -5,7 +5,7 @@ use crate::backup::{BackupError, TokenError};
 use crate::cold::ColdError;
 use crate::error::{
     AskError, CloseError, ForkError, HistoryError, NO_WRITES, OpenError, ReadError, ReplaceError, SlotFault,
-    SlotFaults, SuperFault, TAKEN_OVER, WriteError,
+    SlotFaults, SuperFault, TAKEN_OVER, Undecodable, WriteError,
 };
 use crate::keys::KeyError;
 use crate::members::{FollowError, HandOverError, NotHere, Stuck, StuckKind};
@@ -131,7 +131,7 @@ fn wrapped_by<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e (dyn Error + '
 fn of_this_crate(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
     return_kind_of!(error: StoreError, OpenError, ReadError, WriteError, CloseError, HistoryError);
     return_kind_of!(error: ReplaceError, AskError, SlotFault, SuperFault, KeyError, RemoteError, ForkError);
-    return_kind_of!(error: DecodeError, EncodeError, NotHere, Stuck, FollowError, HandOverError, ColdError);
+    return_kind_of!(error: DecodeError, EncodeError, NotHere, Stuck, FollowError, HandOverError, ColdError, Undecodable);
     #[cfg(feature = "backup")]
     return_kind_of!(error: BackupError, TokenError);
     #[cfg(feature = "sqlite")]
@@ -252,6 +252,7 @@ impl OpenError {
     /// Tells a program what to do.
     pub fn kind(&self) -> ErrorKind {
         match self {
+            Self::Undecodable(e) => e.kind(),
             Self::Backup(e) => e.kind(),
             Self::Read(e) => e.kind(),
             Self::Key(e) => e.kind(),
@@ -342,6 +343,7 @@ impl WriteError {
         match self {
             Self::Read(e) => e.kind(),
             Self::ReadOnly(why) => of_read_only(why),
+            Self::Undecodable(e) => e.kind(),
             Self::Backup(_) => Retry,
             Self::Conflict(_) | Self::Rewound => Conflict,
             Self::Moved => NotWriter,
@@ -356,6 +358,13 @@ impl WriteError {
             | Self::RootPage
             | Self::MtrTooLarge { .. } => Invalid,
         }
+    }
+}
+
+impl Undecodable {
+    /// Tells a program what to do: always [`ErrorKind::Other`].
+    pub fn kind(&self) -> ErrorKind {
+        Other
     }
 }
 
@@ -521,6 +530,7 @@ impl RemoteError {
             Self::Unavailable { .. } if self.is_full() => Full,
             Self::Lost { .. } | Self::Damaged { .. } => Damaged,
             Self::NoBackup { .. } => NotFound,
+            Self::Undecodable(e) => e.kind(),
             Self::Unavailable { .. } | Self::Vanished { .. } | Self::Moved { .. } => Unavailable,
             Self::Url(_)
             | Self::Unfit { .. }

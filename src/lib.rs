@@ -103,7 +103,7 @@ pub use crate::{
     condition::{Condition, ConditionKind, Severity},
     error::{
         AskError, Branches, CloseError, CommitId, ForkError, HistoryError, OpenError, ReadError, ReplaceError,
-        SlotFault, SlotFaults, SuperFault, Unknown, WriteError,
+        SlotFault, SlotFaults, SuperFault, Undecodable, Unknown, WriteError,
     },
     error_kind::ErrorKind,
     event::Event,

@@ -1,6 +1,7 @@
 //! The plain data of backups: their options, their health, and what can be wrong with a bucket.
 
 use crate::bucket::Bucket;
+use crate::error::Undecodable;
 use crate::lsn::Lsn;
 use crate::options::NEVER;
 use std::time::{Duration, SystemTime};
@@ -234,6 +235,9 @@ pub enum RemoteError {
     /// The bucket lacks commits, and the time for the wait is over.
     #[error("{bucket} has the log only up to LSN {shipped}: {why}")]
     Late { bucket: String, shipped: Lsn, why: String },
+    /// An object that no restore could read was not uploaded.
+    #[error(transparent)]
+    Undecodable(#[from] Undecodable),
 }
 
 impl RemoteError {

@@ -348,7 +348,11 @@ fn a_tail_file_matches_its_vector() {
     let volume = superblock(1, Join::Full).geometry.volume;
     let (a, b) = (&groups["group"], &groups["group without filler"]);
     let want = [&header[..], a, b].concat();
-    assert_same("tail", &tail_file::encode(volume, &[(GROUP_AT, a.clone()), (GROUP_AT + 4096, b.clone())]), &want);
+    assert_same(
+        "tail",
+        &tail_file::encode(volume, &[(GROUP_AT, a.clone()), (GROUP_AT + 4096, b.clone())]).unwrap(),
+        &want,
+    );
     assert_eq!(tail_file::decode(&want, volume), Some(vec![(GROUP_AT, &a[..]), (GROUP_AT + 4096, &b[..])]));
 }
 

@@ -57,7 +57,7 @@ fn files(world: &SharedState, disk: &Disk, slot: Slot) -> BTreeMap<FileName, Fil
     }
     for t in &disk.tails {
         let groups: Vec<_> = t.groups.iter().map(|g| (world.group(*g).begin, block(GroupState::Whole(*g)))).collect();
-        files.insert(FileName::Tail(world.number(t.by)), file(tail_file::encode(GEOMETRY.volume, &groups)));
+        files.insert(FileName::Tail(world.number(t.by)), file(tail_file::encode(GEOMETRY.volume, &groups).unwrap()));
     }
     if disk.segment {
         files.insert(FileName::Segment(0), file(vec![0; BLOCK as usize]));

@@ -45,11 +45,11 @@ fn seal(object: &mut [u8]) {
 /// Gives an object to each decoder. Returns its name if one of them takes it. `claims` counts the claims.
 fn name_of(object: &[u8], claims: &mut u64) -> Option<String> {
     if let Ok(claim) = Claim::decode(object) {
-        assert_eq!(claim.encode(), object);
+        assert_eq!(claim.encode().as_deref(), Ok(object));
         *claims += 1;
         return Some(numbered(CLAIMS, *claims));
     } else if let Ok(line) = Line::decode(object) {
-        assert_eq!(line.encode(), object);
+        assert_eq!(line.encode().as_deref(), Ok(object));
         return Some(numbered(LINES, line.term));
     }
     let mut fields = object.get(24..40)?;

@@ -8,6 +8,7 @@ mod trees;
 pub(crate) use trees::TreeEntry;
 
 use crate::bugs::seeded_bug;
+use crate::error::{Undecodable, WriteError};
 use crate::lsn::PageId;
 use crate::store::blocks::{Blocks, Detached};
 use crate::store::draft;
@@ -225,7 +226,22 @@ impl Catalogue {
         if key.len() > most {
             return Err(StoreError::KeyTooLong { len: key.len(), most });
         }
+        Undecodable::unless(self.decodes(key, value), "an entry of the catalogue").map_err(WriteError::from)?;
         self.tree.insert(pages, key, CellValue::Near(value)).map(drop)
+    }
+
+    /// Whether an entry can be read. No entry of a new kind can be written until it is listed here.
+    fn decodes(&self, key: &[u8], value: &[u8]) -> bool {
+        match key.first().copied() {
+            Some(TABLE) => decode_key::<(u8, String)>(key).is_ok() && TableEntry::decode(value).is_ok(),
+            Some(LIMBO) => decode_key::<(u8, u64)>(key).is_ok() && Part::decode(value).is_ok(),
+            Some(DRAFT) => decode_key::<(u8, u64)>(key).is_ok(),
+            Some(COUNTER) => decode_value::<u64>(value).is_ok(),
+            Some(JOURNAL) => self.decode_journal(key, value).is_ok(),
+            Some(TREE) => TreeEntry::decode(value).is_ok(),
+            Some(PACKS) => true,
+            _ => false,
+        }
     }
 
     /// Counts one up, and returns the new number.
@@ -364,5 +380,27 @@ impl TableEntry {
     fn decode(bytes: &[u8]) -> Result<TableEntry, StoreError> {
         let (number, root, key, value) = decode_value::<(u32, u64, String, String)>(bytes)?;
         Ok(TableEntry { number, root: PageId(root), types: [key, value] })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_that_an_open_would_refuse_does_not_decode() {
+        let catalogue = Catalogue { tree: Tree { root: PageId(1) } };
+        let journal = |entries| own_value::<(u64, u64, u32, u32)>(&(8, 2, entries, 100));
+        let part = |kind| own_value::<(u8, u32, u64)>(&(kind, 0, 2));
+        for (kind, value, decodes) in [
+            (JOURNAL, journal(100), true),
+            (JOURNAL, journal(u32::MAX), false),
+            (LIMBO, part(0), true),
+            (LIMBO, part(200), false),
+            (TREE, vec![1], false),
+            (200, vec![], false),
+        ] {
+            assert_eq!(catalogue.decodes(&own_key::<(u8, u64)>(&(kind, 1)), &value), decodes, "{kind} {value:?}");
+        }
     }
 }

@@ -14,6 +14,8 @@ pub(crate) mod reader;
 pub(crate) mod requests;
 mod shipping;
 mod status;
+#[cfg(test)]
+mod undecodable_tests;
 pub(crate) mod view;
 
 use crate::audit::Action;

@@ -145,7 +145,7 @@ impl Manifest {
         let own =
             RestoreBase { lsn, redo, rewound, wall_us: self.wall_us, age_us: self.age_us, lowest_stamp, highest_stamp };
         let mut past = self.past.clone();
-        past.bases.push(own);
+        past.add_base(own);
         past.pins.iter_mut().filter(|p| p.redo == redo).for_each(|p| p.base = lsn);
         past
     }

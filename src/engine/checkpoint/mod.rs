@@ -8,5 +8,6 @@ pub(crate) mod page_entry;
 pub(crate) mod page_table;
 pub(crate) mod pending;
 pub(crate) mod preamble;
+pub(crate) mod records;
 pub(crate) mod retention;
 mod retention_bytes;

@@ -190,6 +190,8 @@ pub fn leaves_to_write(
 /// The leaves to write if not all are, in order: those in `relocating`, those with enough changes, and the fullest ones
 /// until the rest takes at most `most` bytes of memory. `counts` has the number of changes and the leaf.
 fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], most: u64) -> Vec<u64> {
+    // All pending changes must fit into the runs that one manifest can list.
+    let most = most.min(memory(0, (RUNS_MAX * PART_CHANGES) as u64));
     let (mut leaves_left, mut changes_left) = (counts.len() as u64, counts.iter().map(|(count, _)| count).sum::<u64>());
     counts.sort_unstable_by(|a, b| b.cmp(a));
     // Relocated leaves come first, because they are written anyway and make room.
@@ -229,10 +231,10 @@ fn unpack_change(packed: &PackedChanges, word: u64) -> (usize, PageEntry) {
     ((word >> DISTANCE_BITS) as usize, entry)
 }
 
-/// The payloads of a run's records.
-pub fn payloads(run: &[EntryChange]) -> Vec<Vec<u8>> {
+/// The changes of each of a run's records.
+pub fn parts(run: &[EntryChange]) -> std::slice::Chunks<'_, EntryChange> {
     // A change takes about 7 bytes, and 15 at most.
-    run.chunks(PART_CHANGES).map(encode).collect()
+    run.chunks(PART_CHANGES)
 }
 
 /// Encodes changes as the payload of a run's record: their number, their lowest entry, then for each change the
@@ -298,6 +300,14 @@ mod tests {
 
     fn entry(n: u64) -> PageEntry {
         if n == 0 { PageEntry::default() } else { PageEntry::new(Lsn(n * 8), (n % 5) as u8) }
+    }
+
+    #[test]
+    fn pending_changes_fit_into_a_manifests_runs_whatever_the_memory_allows() {
+        let (leaves, changes) = (100_000, LEAF_BYTES / LEAF_BYTES_PER_CHANGE - 1);
+        let written = fullest_leaves((0..leaves).map(|leaf| (changes, leaf)).collect(), &[], u64::MAX);
+        let parts = ((leaves - written.len() as u64) * changes).div_ceil(PART_CHANGES as u64);
+        assert!((RUNS_MAX / 2..=RUNS_MAX).contains(&(parts as usize)), "{parts}");
     }
 
     #[test]
@@ -376,7 +386,7 @@ mod tests {
                     let new = changes.iter().filter(|c| c.0.0 / FANOUT == *leaf);
                     entries.extend(new.map(|(page, e)| ((page.0 % FANOUT) as usize, *e)));
                 }
-                for part in payloads(&choice.run) {
+                for part in parts(&choice.run).map(encode) {
                     at += 8;
                     runs.push((Lsn(at), decode(&part).unwrap()));
                 }

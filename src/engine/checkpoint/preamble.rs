@@ -21,7 +21,7 @@ pub fn keyring<'a>(fields: &RecordFields, payload: &'a [u8]) -> Option<&'a [u8]>
 
 impl Manifest {
     /// The fields and the payload of its record.
-    pub fn to_record(&self, keyring: Option<&[u8]>) -> (RecordFields, Bytes) {
+    pub(super) fn to_record(&self, keyring: Option<&[u8]>) -> (RecordFields, Bytes) {
         let fields = RecordFields { kind: RecordKind::Manifest, prev: self.rewound, ..RecordFields::filler() };
         let Some(keyring) = keyring else {
             return (RecordFields { depth: self.cold.number(), ..fields }, self.encode());

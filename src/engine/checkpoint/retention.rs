@@ -148,9 +148,17 @@ impl Retention {
         }
         let (lowest_stamp, highest_stamp) = NO_STAMPS;
         self.retained.extend(cleaned.iter().map(|range| RetainedRange { range: *range, since: base.redo }));
-        self.bases.push(RestoreBase { lowest_stamp, highest_stamp, ..base });
+        self.add_base(RestoreBase { lowest_stamp, highest_stamp, ..base });
         self.thin_out();
         self.drop_expired(base.age_us);
+    }
+
+    /// Adds the newest base. It replaces one with the same redo point, which has no states of its own: the first
+    /// checkpoint of a fork may begin where the log does.
+    pub(super) fn add_base(&mut self, base: RestoreBase) {
+        seeded_bug!(BaseTwice: return self.bases.push(base));
+        self.bases.pop_if(|last| last.redo == base.redo);
+        self.bases.push(base);
     }
 
     /// The volume's own clock for a writer that opens when the wall clock shows `wall_us`. Only the wall clock tells how
@@ -328,8 +336,10 @@ fn needs(redo: Lsn, end: Lsn, r: &RetainedRange) -> bool {
 #[cfg(all(test, not(quorate_loom)))]
 mod tests {
     use super::*;
+    use crate::engine::checkpoint::fork_pin::ForkPin;
     use crate::engine::checkpoint::freed;
     use crate::engine::checkpoint::manifest::Manifest;
+    use crate::engine::checkpoint::records::CheckpointRecord;
     use crate::lsn::format;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
@@ -400,7 +410,7 @@ mod tests {
     }
 
     impl VolumeWithHistory {
-        fn new(window: Window) -> VolumeWithHistory {
+        fn new(window: Window, is_fork: bool) -> VolumeWithHistory {
             let begin = Lsn(RECORD);
             let mut volume = VolumeWithHistory {
                 past: Manifest::first(begin).past_at(Lsn::NONE),
@@ -409,8 +419,10 @@ mod tests {
             };
             volume.past.window = window;
             volume.written.insert(begin, WrittenCheckpoint::default());
-            // The root page.
-            volume.commit(LogRecord::Image(0, 0));
+            // The root page. That of a fork is its parent's, so its log is empty.
+            if !is_fork {
+                volume.commit(LogRecord::Image(0, 0));
+            }
             volume
         }
 
@@ -569,6 +581,7 @@ mod tests {
             nodes.push(lsn);
             let manifest =
                 Manifest { redo, age_us, rewound: base.rewound, past: self.past.clone(), ..Manifest::default() };
+            CheckpointRecord::manifest(&manifest, None).map_err(|e| e.to_string())?;
             self.past = Manifest::decode(&manifest.encode()).unwrap().past_at(lsn);
             self.written.insert(redo, WrittenCheckpoint { table: table.clone(), nodes });
             self.table = table;
@@ -609,6 +622,10 @@ mod tests {
         /// Rewinds to the state before an earlier rewind.
         Undo(usize),
         Age(u64),
+        /// Sets the time of the window.
+        Window(u64),
+        /// Pins a past state for a fork.
+        Fork(usize),
         /// The process dies during a checkpoint, which takes a snapshot if this is true.
         Die(bool),
     }
@@ -625,6 +642,8 @@ mod tests {
             1 => (0usize..64).prop_map(HistoryStep::Rewind),
             1 => (0usize..4).prop_map(HistoryStep::Undo),
             2 => (0u64..40).prop_map(HistoryStep::Age),
+            1 => (0u64..200).prop_map(HistoryStep::Window),
+            1 => (0usize..64).prop_map(HistoryStep::Fork),
             1 => any::<bool>().prop_map(HistoryStep::Die),
         ];
         prop::collection::vec(step, 0..200)
@@ -633,7 +652,10 @@ mod tests {
     /// Runs the steps, and reads every retained state after each. Returns the number of punched ranges and of states
     /// read.
     fn play(window: Window, steps: Vec<HistoryStep>) -> Result<(usize, usize), String> {
-        let mut volume = VolumeWithHistory::new(window);
+        play_on(VolumeWithHistory::new(window, false), steps)
+    }
+
+    fn play_on(mut volume: VolumeWithHistory, steps: Vec<HistoryStep>) -> Result<(usize, usize), String> {
         for (i, step) in steps.into_iter().enumerate() {
             match step {
                 HistoryStep::Put(page, n) => volume.commit(LogRecord::Image(page, n)),
@@ -670,6 +692,18 @@ mod tests {
                     }
                 }
                 HistoryStep::Age(by) => volume.age_us += by,
+                HistoryStep::Window(time_us) => {
+                    volume.past.window.time_us = time_us;
+                    volume.checkpoint(None, None)?;
+                }
+                HistoryStep::Fork(which) => {
+                    let kept = volume.states.keys().filter_map(|at| Some((*at, volume.past.base(*at)?)));
+                    let Some((lsn, base)) = kept.cycle().nth(which) else { continue };
+                    let name = ForkPin { id: uuid::Uuid::from_u128(i as u128), name: None }.encode();
+                    let pin = Pin { name, lsn, wall_us: 0, age_us: volume.age_us, base: base.lsn, redo: base.redo };
+                    volume.past.hold_fork(pin).map_err(|e| e.to_string())?;
+                    volume.checkpoint(None, None)?;
+                }
                 HistoryStep::Die(names) => volume.die(names.then(|| format!("s{i}")))?,
             }
             volume.check_all()?;
@@ -705,6 +739,43 @@ mod tests {
         fn every_retained_state_reads_as_it_was(time_us in 0u64..200, units in 0u64..40, steps in steps()) {
             let window = Window { time_us, bytes: units * UNIT };
             prop_assert_eq!(play(window, steps).map(|_| ()), Ok(()));
+        }
+
+        /// The same holds for a fork, whose first checkpoint may come before its first commit.
+        #[test]
+        fn every_retained_state_of_a_fork_reads_as_it_was(time_us in 0u64..200, mut steps in steps()) {
+            steps.truncate(30);
+            let fork = VolumeWithHistory::new(Window { time_us, bytes: 8 * UNIT }, true);
+            prop_assert_eq!(play_on(fork, steps).map(|_| ()), Ok(()));
+        }
+    }
+
+    #[test]
+    fn any_checkpoint_may_be_the_first_record_of_a_fork() {
+        use HistoryStep::{Checkpoint, Die, Put, Rewind, Snapshot};
+        for first in [HistoryStep::Window(100), Checkpoint, Snapshot, Die(false), Die(true)] {
+            let fork = VolumeWithHistory::new(Window { time_us: 100, bytes: u64::MAX }, true);
+            play_on(fork, vec![first, Put(1, 1), Checkpoint, Rewind(0), Checkpoint]).unwrap();
+        }
+    }
+
+    crate::bugs::noticed! {
+        BaseTwice by any_checkpoint_may_be_the_first_record_of_a_fork
+    }
+
+    #[test]
+    fn only_the_empty_volume_may_share_its_redo_point_with_the_next_base() {
+        let empty = RestoreBase { lsn: Lsn::NONE, ..base(8, 0) };
+        for (listed, read) in [
+            (vec![empty, base(8, 0), base(64, 0)], Some(vec![base(8, 0), base(64, 0)])),
+            (vec![empty, base(64, 0)], Some(vec![empty, base(64, 0)])),
+            (vec![base(8, 0), base(8, 0)], None),
+            (vec![empty, base(8, 0), base(8, 0)], None),
+            (vec![empty, base(64, 0), base(64, 0)], None),
+        ] {
+            let mut bytes = Vec::new();
+            Retention { bases: listed, ..Retention::default() }.encode(&mut bytes);
+            assert_eq!(Retention::decode(&bytes).map(|(past, _)| past.bases), read);
         }
     }
 

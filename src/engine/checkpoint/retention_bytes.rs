@@ -109,7 +109,11 @@ impl Retention {
                 highest_stamp: b.highest_stamp.get(),
             })
         };
-        let bases: Vec<RestoreBase> = bases.iter().map(base).collect::<Option<_>>()?;
+        let mut bases: Vec<RestoreBase> = bases.iter().map(base).collect::<Option<_>>()?;
+        // Release 0.3.0 lists the empty volume also before a checkpoint with the same redo point.
+        if matches!(&bases[..], [empty, first, ..] if empty.lsn.is_none() && empty.redo == first.redo) {
+            bases.remove(0);
+        }
         if bases.windows(2).any(|w| w[0].redo >= w[1].redo) {
             return None;
         }

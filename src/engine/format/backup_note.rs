@@ -1,5 +1,6 @@
 //! The note in which a backup tells how far it has come. It stands in a file of each AZ, and goes to a running writer.
 
+use crate::error::Undecodable;
 use crate::lsn::Lsn;
 use crate::remote::{Backup, Late, RemoteError};
 use std::time::Duration;
@@ -87,11 +88,11 @@ impl BackupNote {
     }
 
     /// A line with the checksum, the three lines, and spaces.
-    pub fn to_file(&self) -> Vec<u8> {
+    pub fn to_file(&self) -> Result<Vec<u8>, Undecodable> {
         let text = self.encode();
         let mut bytes = format!("{:08x}\n{text}\n", crc32fast::hash(text.as_bytes())).into_bytes();
         bytes.resize(FILE_BYTES, b' ');
-        bytes
+        Undecodable::unless(BackupNote::of_file(&bytes).is_some(), "the note of a backup").map(|()| bytes)
     }
 
     pub fn of_file(bytes: &[u8]) -> Option<BackupNote> {
@@ -109,9 +110,19 @@ mod tests {
     fn a_note_returns_from_its_file_unless_that_is_torn() {
         let (bucket, trouble) = ("ä".repeat(512), Some("𝄞".repeat(TROUBLE_MAX)));
         let note = BackupNote { bucket, trouble, hold: u64::MAX, late: Late::Hold, ..BackupNote::default() };
-        let mut file = note.to_file();
+        let mut file = note.to_file().unwrap();
         assert_eq!(BackupNote::of_file(&file), Some(note));
         file[9] = b'7';
         assert_eq!(BackupNote::of_file(&file), None);
+    }
+
+    #[test]
+    fn the_name_of_any_bucket_fits_into_a_note() {
+        for name in ["two\nlines".to_string(), "€".repeat(FILE_BYTES)] {
+            assert!(BackupNote { bucket: name.clone(), ..BackupNote::default() }.to_file().is_err());
+            let bucket = crate::bucket::Bucket::stream(&name, "", || std::fs::File::open("/dev/null"));
+            let note = BackupNote::of(&Backup::to(bucket), None);
+            assert_eq!(BackupNote::of_file(&note.to_file().unwrap()), Some(note));
+        }
     }
 }

@@ -10,11 +10,12 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::gaps::GAPS_MAX;
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 use crate::engine::quorum::vote::Join;
-use crate::error::SuperFault;
+use crate::error::{SuperFault, Undecodable};
 use crate::health::Gap;
 use crate::lsn::{Lsn, SLOTS, Slot, format};
 use crate::remote::Upstream;
 use bytes::{Buf, BufMut};
+use std::io;
 use uuid::Uuid;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -62,8 +63,14 @@ impl Superblock {
         self.upstream.as_ref().is_some_and(|upstream| upstream.follows)
     }
 
-    /// Encodes a copy, as long as a place.
-    pub fn encode(&self) -> Result<Vec<u8>, HistoryTooLong> {
+    /// Encodes a copy, as long as a place. The error holds [`HistoryTooLong`] or [`Undecodable`].
+    pub fn encode(&self) -> io::Result<Vec<u8>> {
+        let bytes = self.to_place().map_err(io::Error::other)?;
+        Undecodable::unless(Superblock::decode(&bytes).is_ok(), "a superblock").map_err(io::Error::other)?;
+        Ok(bytes)
+    }
+
+    fn to_place(&self) -> Result<Vec<u8>, HistoryTooLong> {
         let entries = self.history.since(self.redo);
         if entries.len() > ENTRIES_MAX {
             return Err(HistoryTooLong(entries.len()));
@@ -533,12 +540,12 @@ mod tests {
     fn a_superblock_is_read_as_written() {
         let s = sample();
         assert_eq!(size_of::<RawSuper>(), 256);
-        assert_eq!(Superblock::decode(&s.encode().unwrap()), Ok(s));
+        assert_eq!(Superblock::decode(&s.to_place().unwrap()), Ok(s));
     }
 
     #[test]
     fn the_checksum_covers_every_byte() {
-        let good = sample().encode().unwrap();
+        let good = sample().to_place().unwrap();
         for at in (0..300).chain([PLACE - 1]) {
             let mut bad = good.clone();
             bad[at] ^= 1;
@@ -556,7 +563,7 @@ mod tests {
 
     #[test]
     fn a_superblock_of_another_format_is_refused_by_name() {
-        let change = |at: usize, byte: u8| Superblock::decode(&with(sample().encode().unwrap(), at, &[byte]));
+        let change = |at: usize, byte: u8| Superblock::decode(&with(sample().to_place().unwrap(), at, &[byte]));
         assert_eq!(change(12, 1), Ok(Superblock { format: 1, ..sample() }));
         assert_eq!((change(12, 0), change(12, 3)), (Err(SuperFault::Version(0)), Err(SuperFault::Version(3))));
         assert_eq!(change(16, 4), Err(SuperFault::Features(4)));
@@ -602,7 +609,8 @@ mod tests {
         for (row, (change, is_valid)) in rows.into_iter().enumerate() {
             let mut s = sample();
             change(&mut s);
-            let read = Superblock::decode(&s.encode().unwrap());
+            let read = Superblock::decode(&s.to_place().unwrap());
+            assert_eq!(s.encode().is_ok(), is_valid, "row {row}");
             assert_eq!(s.geometry.block(), u64::from(s.geometry.block_size));
             assert_eq!(read, if is_valid { Ok(s) } else { Err(SuperFault::Damaged) }, "row {row}");
         }
@@ -612,7 +620,7 @@ mod tests {
     fn the_higher_version_counts_and_one_damaged_copy_brings_back_no_old_one() {
         let (mut old, new) = (sample(), Superblock { version: 3, ..sample() });
         old.clean = None;
-        let (a, b) = (old.encode().unwrap(), new.encode().unwrap());
+        let (a, b) = (old.to_place().unwrap(), new.to_place().unwrap());
         let file = |x: &[u8], y: &[u8]| [x, y].concat();
         let next_place = |file: &[u8]| Superblock::next_place(&Superblock::places(file)).0;
         assert_eq!(Superblock::newest(&file(&a, &b)), Ok(new.clone()));
@@ -648,7 +656,7 @@ mod tests {
             (last.epoch, Some(Lsn(last.begin.0 - 1)), false),
         ] {
             let s = Superblock { number, clean, ..s.clone() };
-            let read = Superblock::decode(&s.encode().unwrap());
+            let read = Superblock::decode(&s.to_place().unwrap());
             assert_eq!(read, if is_valid { Ok(s) } else { Err(SuperFault::Damaged) });
         }
     }
@@ -656,9 +664,9 @@ mod tests {
     #[test]
     fn a_history_that_is_too_long_is_refused() {
         let most = long(ENTRIES_MAX);
-        let bytes = most.encode().unwrap();
+        let bytes = most.to_place().unwrap();
         assert_eq!(Superblock::decode(&bytes), Ok(most.clone()));
-        assert_eq!(long(ENTRIES_MAX + 1).encode(), Err(HistoryTooLong(ENTRIES_MAX + 1)));
+        assert_eq!(long(ENTRIES_MAX + 1).to_place(), Err(HistoryTooLong(ENTRIES_MAX + 1)));
         // One more entry, added in the encoded bytes: the last one is closed, and another follows it.
         let last = most.history.last();
         let end = U64::new(last.begin.0);
@@ -673,13 +681,13 @@ mod tests {
     fn a_superblock_holds_96_gaps_and_drops_the_rest() {
         let gap = (Slot(5), Gap { from: Lsn(4096), to: Lsn(8192) });
         let kept = |gaps: usize| {
-            let bytes = Superblock { gaps: vec![gap; gaps], ..sample() }.encode().unwrap();
+            let bytes = Superblock { gaps: vec![gap; gaps], ..sample() }.to_place().unwrap();
             Superblock::decode(&bytes).map(|s| s.gaps.len())
         };
         // 16 for each slot.
         assert_eq!((kept(95), kept(96), kept(97)), (Ok(95), Ok(96), Ok(96)));
         // One more gap, added in the encoded bytes: of slot 0, and empty.
-        let bytes = Superblock { gaps: vec![gap; 96], ..sample() }.encode().unwrap();
+        let bytes = Superblock { gaps: vec![gap; 96], ..sample() }.to_place().unwrap();
         assert_eq!(Superblock::decode(&with(bytes, 120, &[97])), Err(SuperFault::Damaged));
     }
 }

@@ -4,6 +4,7 @@
 //! protocol page). A header names the groups, which follow back to back, each as it stands in the log.
 
 use crate::engine::format::group;
+use crate::error::Undecodable;
 use crate::lsn::{Lsn, format};
 use std::ops::Range;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub type Stretches = Arc<[(Lsn, Range<usize>)]>;
 pub const BYTES_MAX: usize = (2 * format::LAL + 2 * format::FRAME) as usize;
 
 /// Encodes a tail file.
-pub fn encode(volume: uuid::Uuid, groups: &[(Lsn, impl AsRef<[u8]>)]) -> Vec<u8> {
+pub fn encode(volume: uuid::Uuid, groups: &[(Lsn, impl AsRef<[u8]>)]) -> Result<Vec<u8>, Undecodable> {
     let head = size_of::<RawTail>() + groups.len() * size_of::<RawTailGroup>();
     let head = head.next_multiple_of(format::BLOCK_MAX as usize);
     let raw =
@@ -53,7 +54,9 @@ pub fn encode(volume: uuid::Uuid, groups: &[(Lsn, impl AsRef<[u8]>)]) -> Vec<u8>
     let crc = checksum(&out);
     out[8..12].copy_from_slice(U32::new(crc).as_bytes());
     groups.iter().for_each(|(_, bytes)| out.extend_from_slice(bytes.as_ref()));
-    out
+    let read = decode(&out[..out.len().min(BYTES_MAX)], volume);
+    let is_same = read.is_some_and(|read| read.into_iter().eq(groups.iter().map(|(at, bytes)| (*at, bytes.as_ref()))));
+    Undecodable::unless(is_same, "a tail file").map(|()| out)
 }
 
 /// The groups of a tail file, without verifying them. None if the header does not verify.
@@ -104,7 +107,7 @@ mod tests {
     fn groups_are_read_as_written_and_a_damaged_header_is_refused() {
         let id = uuid::Uuid::from_u128(5);
         let groups = vec![(Lsn(4096), vec![1; 4096]), (Lsn(8192), vec![2; 8192])];
-        let file = encode(id, &groups);
+        let file = encode(id, &groups).unwrap();
         let got = decode(&file, id).unwrap();
         assert_eq!(got, groups.iter().map(|(l, b)| (*l, &b[..])).collect::<Vec<_>>());
         assert_eq!(decode(&file, uuid::Uuid::from_u128(6)), None);
@@ -113,5 +116,11 @@ mod tests {
         let mut bad = file.clone();
         bad[40] ^= 1;
         assert_eq!(decode(&bad, id), None);
+    }
+
+    #[test]
+    fn groups_that_an_open_would_not_find_give_no_file() {
+        let file = |at, len| encode(uuid::Uuid::nil(), &[(Lsn(at), vec![0; len])]).is_ok();
+        assert_eq!([file(4096, 4096), file(format::NUMBER_LIMIT, 4096), file(4096, BYTES_MAX)], [true, false, false]);
     }
 }

@@ -42,7 +42,8 @@ pub fn complete_tail<F: Fleet>(
             groups.push((begin, bytes));
         }
         if !groups.is_empty() {
-            files[slot.index()] = Some(tail_file::encode(geometry.volume, &groups));
+            let file = tail_file::encode(geometry.volume, &groups);
+            files[slot.index()] = Some(file.map_err(OpenError::Undecodable)?);
         }
     }
     let segments = tail_segments(log_end, &geometry);

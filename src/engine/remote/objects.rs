@@ -4,6 +4,7 @@
 //! that holds an address is the first one from that address on.
 
 use crate::engine::format::superblock::{Geometry, geometry_is_sane};
+use crate::error::Undecodable;
 use crate::lsn::{Lsn, format};
 use bytes::{Buf, BufMut};
 use uuid::Uuid;
@@ -125,11 +126,12 @@ impl Claim {
         self.purpose == Purpose::Promote
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Result<Vec<u8>, Undecodable> {
         let mut out = [self.token, self.volume].map(Uuid::into_bytes).concat();
         put_numbers(&mut out, &[self.epoch, self.purpose as u64]);
         out.put_slice(self.by.as_bytes());
-        framed(Claim::MAGIC, &out)
+        let bytes = framed(Claim::MAGIC, &out);
+        Undecodable::unless(Claim::decode(&bytes).is_ok(), "the claim of a backup").map(|()| bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Claim, &'static str> {
@@ -193,7 +195,7 @@ impl Line {
         Some((*term, end_of_term(&self.spans, *term)))
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Result<Vec<u8>, Undecodable> {
         let g = &self.geometry;
         let mut out = [g.volume, g.log].map(Uuid::into_bytes).concat();
         put_numbers(&mut out, &[g.page_size.into(), g.block_size.into(), g.pg_size]);
@@ -202,7 +204,8 @@ impl Line {
         self.spans.iter().for_each(|span| put_numbers(&mut out, &[span.term, span.from.0, span.to.0]));
         self.branches.iter().for_each(|(term, age)| put_numbers(&mut out, &[*term, *age]));
         put_numbers(&mut out, self.keep.as_slice());
-        framed(Line::MAGIC, &out)
+        let bytes = framed(Line::MAGIC, &out);
+        Undecodable::unless(Line::decode(&bytes).is_ok(), "the lineage of a backup").map(|()| bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Line, &'static str> {
@@ -222,5 +225,49 @@ impl Line {
             && spans.iter().all(|span| span.from < span.to && span.term < term);
         let line = Line { term, geometry, promoted, horizon: Lsn(horizon), pruned, begun, spans, branches, keep };
         (is_ordered && rest.is_empty() && geometry_is_sane(&geometry)).then_some(line)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::quorum::epochs::EpochHistory;
+    use crate::engine::remote::piece::{PieceBody, PieceHeader, Position};
+
+    #[test]
+    fn an_object_that_a_restore_would_refuse_gives_no_bytes() {
+        let id = Uuid::nil();
+        let claim = |by: &str| Claim { token: id, volume: id, epoch: 1, purpose: Purpose::Ship, by: by.into() };
+        assert_eq!(["one line", "two\nlines"].map(|by| claim(by).encode().is_ok()), [true, false]);
+
+        let geometry =
+            Geometry { volume: id, log: id, page_size: 4096, block_size: 4096, pg_size: 1 << 30, is_fork: false };
+        let line = |term| {
+            let spans = vec![Span { term, from: Lsn(0), to: Lsn(4096) }];
+            Line {
+                term: 2,
+                geometry,
+                promoted: 0,
+                horizon: Lsn(0),
+                pruned: 0,
+                begun: 0,
+                spans,
+                branches: vec![],
+                keep: None,
+            }
+        };
+        assert_eq!([1, 2].map(|term| line(term).encode().is_ok()), [true, false]);
+
+        let mut body = PieceBody::default();
+        body.add(Lsn(4096), &[1; 4096]);
+        let header = |end| PieceHeader {
+            name: PieceName { term: 1, from: Lsn::NONE },
+            base_before: Lsn::NONE,
+            position: Position { end: Lsn(end), ..Position::default() },
+            audit: [0; 32],
+            history: EpochHistory::first(Lsn(4096)),
+            groups: body.groups.clone(),
+        };
+        assert_eq!([8192, 4096].map(|end| body.encode(&header(end)).is_ok()), [true, false]);
     }
 }

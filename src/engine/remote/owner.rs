@@ -93,7 +93,7 @@ impl Claimed {
         getrandom::fill(&mut token).map_err(|_| calls.unfit("this machine has no random numbers"))?;
         let host = rustix::system::uname().nodename().to_string_lossy().replace(char::is_control, "");
         let by = format!("process {} on {host}", std::process::id());
-        let claim = Claim { token: Uuid::from_bytes(token), volume, epoch, purpose, by }.encode();
+        let claim = Claim { token: Uuid::from_bytes(token), volume, epoch, purpose, by }.encode()?;
         let (term, name) = (last + 1, numbered(CLAIMS, last + 1));
         if !calls.create(&name, &claim)? {
             return Err(outbid(calls, term, read_claim(calls, term)?));
@@ -132,7 +132,7 @@ impl Claimed {
     /// Writes the line, and looks. Then it closes the term before, so that its standbys find this one.
     pub fn own(self, line: Line, before: Option<&RemoteLog>) -> Remote<Owner> {
         let owner = Owner { calls: self.calls, line };
-        owner.add(&numbered(LINES, self.term), &owner.line.encode())?;
+        owner.add(&numbered(LINES, self.term), &owner.line.encode()?)?;
         if let Some(before) = before {
             // A late piece may have the name. A standby's look after reading it finds this term as well.
             owner.calls.create(&PieceName { term: before.line.term, from: before.end() }.to_string(), MARK)?;

@@ -4,6 +4,7 @@
 use crate::engine::format::superblock::RawEpoch;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::remote::objects::{PieceName, framed, put_numbers, take_numbers, unframed};
+use crate::error::Undecodable;
 use crate::lsn::{Lsn, format};
 use bytes::{Buf, BufMut};
 use std::ops::Range;
@@ -84,7 +85,7 @@ impl PieceBody {
     }
 
     /// The object. `header` has this body's groups.
-    pub fn encode(&self, header: &PieceHeader) -> Vec<u8> {
+    pub fn encode(&self, header: &PieceHeader) -> Result<Vec<u8>, Undecodable> {
         let (p, entries) = (&header.position, header.history.entries());
         let mut out = Vec::new();
         put_numbers(&mut out, &[header.len(), header.name.term, header.name.from.0, header.base_before.0]);
@@ -97,7 +98,10 @@ impl PieceBody {
             out.put_u32_le(group.len);
             out.put_u32_le(group.kept);
         }
-        [&framed(MAGIC, &out)[..], &self.bytes].concat()
+        let bytes = [&framed(MAGIC, &out)[..], &self.bytes].concat();
+        let is_read =
+            PieceHeader::decode(header.name, &bytes).is_ok_and(|read| read.object_len() == bytes.len() as u64);
+        Undecodable::unless(is_read && bytes.len() as u64 <= BYTES_MAX, "a log object of a backup").map(|()| bytes)
     }
 }
 
@@ -143,6 +147,11 @@ impl PieceHeader {
         is_sane.then_some(PieceHeader { name, base_before: Lsn(base_before), position, audit, history, groups })
     }
 
+    /// The length of the whole object.
+    fn object_len(&self) -> u64 {
+        self.groups.last().map_or(self.len(), |last| self.place_of(last).end)
+    }
+
     /// The group that holds an address.
     pub fn group_at(&self, lsn: Lsn) -> Option<StoredGroup> {
         let behind = self.groups.partition_point(|group| group.at <= lsn);
@@ -165,7 +174,7 @@ impl StoredGroup {
 impl Piece {
     pub fn decode(name: PieceName, bytes: Vec<u8>) -> Result<Piece, &'static str> {
         let header = PieceHeader::decode(name, &bytes)?;
-        let is_whole = header.groups.last().is_some_and(|last| header.place_of(last).end == bytes.len() as u64);
+        let is_whole = header.object_len() == bytes.len() as u64;
         if is_whole { Ok(Piece { header: header.into(), bytes }) } else { Err("its length is wrong") }
     }
 

@@ -1,6 +1,7 @@
 //! The keyring: the data keys of a volume. Each user key wraps the newest one, and that one wraps all.
 
 use crate::engine::seal::cipher;
+use crate::error::Undecodable;
 use crate::keys::{KeyError, KeyFault, KeyUse, Keys};
 use crate::lsn::Lsn;
 use crate::secret::Secret;
@@ -191,13 +192,16 @@ impl Keyring {
     }
 
     /// The bytes of the keyring, without the keys that count only below `kept_from`.
-    pub fn encode(&self, kept_from: Lsn) -> Vec<u8> {
+    pub fn encode(&self, kept_from: Lsn) -> Result<Vec<u8>, Undecodable> {
         let (older, secrets): (_, Vec<_>) = self.needed(kept_from).unzip();
         let list = KeyList { older, ..self.list.clone() }.encode();
         let mut all = Secret::zeroed(32 * secrets.len());
         all.bytes_mut().chunks_mut(32).zip(secrets).for_each(|(out, secret)| out.copy_from_slice(secret.key()));
         let wrapped = cipher::wrap(&wrapping(&self.newest, self.list.newest.log), &list, all);
-        [list, wrapped].concat()
+        let bytes = [list, wrapped].concat();
+        let read = KeyList::decode(self.list.newest.log, &bytes);
+        let unlocks = read.is_some_and(|(list, wrapped)| Keyring::unlock(list, wrapped, self.newest.clone()).is_ok());
+        Undecodable::unless(unlocks, "a keyring").map(|()| bytes)
     }
 
     /// Checks the list, and unwraps the older data keys.

@@ -58,7 +58,7 @@ fn a_thief_who_mends_checksums_can_change_nothing() {
     let next = |before, from| Keyring::new(LOG, &keys()).unwrap().after(before, Lsn::NONE).unwrap().switched(Lsn(from));
     let old = next(None, 8000);
     let new = next(Some(&old), 16_000);
-    let (vault, keyring) = (Vault::new(&Options::default().keys(keys())), new.encode(Lsn::NONE));
+    let (vault, keyring) = (Vault::new(&Options::default().keys(keys())), new.encode(Lsn::NONE).unwrap());
     for at in 0..keyring.len() {
         let mut changed = keyring.clone();
         changed[at] ^= 1;
@@ -116,4 +116,12 @@ fn two_opens_of_one_epoch_seal_with_different_keys() {
 
 crate::bugs::noticed! {
     RunNotDrawn by two_opens_of_one_epoch_seal_with_different_keys
+}
+
+#[test]
+fn a_keyring_that_an_open_would_refuse_gives_no_bytes() {
+    let mut ring = Keyring::new(LOG, &keys()).unwrap();
+    assert!(ring.encode(Lsn::NONE).is_ok());
+    ring.list.wrapped = vec![ring.list.wrapped[0].clone(); 9];
+    assert!(ring.encode(Lsn::NONE).is_err());
 }

@@ -12,6 +12,7 @@ use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::error::{ReadError, SlotFaults};
 use crate::lsn::{Lsn, PageId, format};
+use crate::remote::RemoteError;
 
 /// A piece that is ready for its upload.
 pub struct CutPiece {
@@ -95,7 +96,8 @@ impl Cutter {
         let stamp = if position.stamp == 0 { label.uploaded } else { position.stamp };
         let position = Position { stamp, uploaded: label.uploaded, age: label.age, ..position };
         let header = PieceHeader { name, base_before: before.base, position, audit: label.audit, history, groups };
-        Ok(Some(CutPiece { bytes: body.encode(&header), header, has_plain_pages }))
+        let bytes = body.encode(&header).map_err(RemoteError::from)?;
+        Ok(Some(CutPiece { bytes, header, has_plain_pages }))
     }
 }
 

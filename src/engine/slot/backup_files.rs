@@ -46,7 +46,8 @@ impl BackupFiles {
 
 /// Writes a note, durably if it is a fence or the first one. An older note that a power cut brings back only holds more log.
 pub(crate) fn write(azs: &Azs, note: &BackupNote) -> Result<(), OpenError> {
-    let (is_fence, bytes, mode) = (note.is_fenced, note.to_file(), azs.file_mode);
+    let bytes = note.to_file().map_err(OpenError::Undecodable)?;
+    let (is_fence, mode) = (note.is_fenced, azs.file_mode);
     in_two_azs(azs, move |az| write_in(az, if is_fence { FENCE } else { NOTE }, &bytes, mode, is_fence)).map(drop)
 }
 
@@ -80,7 +81,11 @@ pub(crate) fn renew(az: &Path, all: &[PathBuf], mode: u32) -> io::Result<()> {
 
 /// A note that is there stays, because the backup may just have written it.
 fn add_note(az: &Path, note: &BackupNote, mode: u32) -> io::Result<()> {
-    if az.join(NOTE).exists() { Ok(()) } else { write_in(az, NOTE, &note.to_file(), mode, true) }
+    if az.join(NOTE).exists() {
+        Ok(())
+    } else {
+        write_in(az, NOTE, &note.to_file().map_err(io::Error::other)?, mode, true)
+    }
 }
 
 /// Copies the notes of a directory to the one that takes its place.
@@ -88,7 +93,13 @@ pub(crate) fn carry_over(old: &Path, new: &Path) -> io::Result<()> {
     let files = BackupFiles::read(old);
     for (name, note) in [(NOTE, files.note), (FENCE, files.fence)] {
         let Some(note) = note else { continue };
-        write_in(new, name, &note.to_file(), fs::metadata(old.join(name))?.mode() & 0o777, true)?;
+        write_in(
+            new,
+            name,
+            &note.to_file().map_err(io::Error::other)?,
+            fs::metadata(old.join(name))?.mode() & 0o777,
+            true,
+        )?;
     }
     Ok(())
 }

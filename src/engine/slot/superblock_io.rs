@@ -26,7 +26,7 @@ pub fn write_super(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()>
     let name = FileName::Epoch(superblock.number);
     let (first, newest) = Superblock::next_place(&read_super(dir, name)?);
     let version = newest.max(superblock.version) + 1;
-    let bytes = Superblock { version, ..superblock.clone() }.encode().map_err(io::Error::other)?;
+    let bytes = Superblock { version, ..superblock.clone() }.encode()?;
     dir.write_at(name, first as u64, &bytes)?;
     seeded_bug!(SuperblockOnce: return Ok(()));
     dir.write_at(name, (superblock::PLACE - first) as u64, &bytes)

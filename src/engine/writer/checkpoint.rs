@@ -9,10 +9,10 @@
 use crate::bugs::seeded_bug;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::checkpoint::manifest::Manifest;
-use crate::engine::checkpoint::page_table::{self, FANOUT, PageEntry, RUN_LEVEL, TableRoot};
+use crate::engine::checkpoint::page_table::{self, FANOUT, PageEntry, TableRoot};
 use crate::engine::checkpoint::pending::{self, EntryChange, LeafChoice, PendingChanges, RUNS_MAX};
+use crate::engine::checkpoint::records::CheckpointRecord;
 use crate::engine::checkpoint::retention::{RestoreBase, Retention};
-use crate::engine::format::record::{RecordFields, RecordKind};
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::overlay::{Layer, PageVersion};
 use crate::engine::seal::keyring::KeyList;
@@ -20,6 +20,7 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::checkpointer::FrozenLayer;
 use crate::engine::writer::prepare::AppendError;
 use crate::engine::writer::rewind::RetentionChange;
+use crate::engine::writer::tickets::EndReason;
 use crate::error::{HistoryError, ReadError, WriteError};
 use crate::lsn::{Lsn, PageId};
 use bytes::Bytes;
@@ -60,7 +61,7 @@ pub struct Checkpoint {
     /// The page table's root. Nodes and runs are entered as they are appended.
     root: TableRoot,
     /// The run's records.
-    parts: Vec<Vec<u8>>,
+    parts: Vec<CheckpointRecord>,
     /// The run replaces all older ones.
     anew: bool,
     /// Upper nodes with new leaves, which must be written.
@@ -209,8 +210,18 @@ impl Checkpoint {
         !self.rewound.is_none()
     }
 
-    /// Does a bounded part of the work.
+    /// Does a bounded part of the work. A record that cannot be decoded is not appended, and ends the volume: the last
+    /// manifest and the log behind it have every acknowledged commit.
     pub fn step(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
+        let step = self.next_step(w);
+        if let Err(WriteError::Undecodable(e)) = step {
+            w.tickets.end(EndReason::Stalled(e.to_string()));
+            w.notify();
+        }
+        step
+    }
+
+    fn next_step(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
         match self.phase {
             CheckpointPhase::Victims(asked) => self.nodes_in_victims(w, asked),
             CheckpointPhase::Leaves if self.done == self.choice.leaves.len() => {
@@ -268,7 +279,7 @@ impl Checkpoint {
         let done = self.victims.is_empty() || asked == to;
         seeded_bug!(NodesStay: done = true);
         if done {
-            self.choose(w);
+            self.choose(w)?;
             self.phase = CheckpointPhase::Leaves;
             return Ok(CheckpointStep::More);
         }
@@ -287,22 +298,23 @@ impl Checkpoint {
     }
 
     /// Decides which leaves are written, and which changes go into a run.
-    fn choose(&mut self, w: &Writer) {
+    fn choose(&mut self, w: &Writer) -> Result<(), WriteError> {
         let (options, root) = (&w.options, &self.root);
         let (cheap, most) = (options.checkpoint_bytes / options.leaves_share, options.overlay_bytes);
         let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, most);
-        let mut parts = pending::payloads(&choice.run);
         // If a record of a run lies in an emptied range all runs are replaced, because a single record does not tell
         // which leaves still need it.
         let within = |lsn: &Lsn| self.victims.iter().any(|r| r.from <= *lsn && *lsn < r.to);
         let in_victims = root.runs.iter().any(within);
         seeded_bug!(NodesStay: in_victims = false);
-        let anew = in_victims || root.runs.len() + parts.len() > RUNS_MAX / 2;
+        let anew = in_victims || root.runs.len() + pending::parts(&choice.run).len() > RUNS_MAX / 2;
         if anew {
             choice.run = choice.pending.all().collect();
-            parts = pending::payloads(&choice.run);
         }
-        (self.choice, self.parts, self.anew) = (choice, parts, anew);
+        let parts = (0..).zip(pending::parts(&choice.run)).map(|(number, part)| CheckpointRecord::run(number, part));
+        self.parts = parts.collect::<Result<_, _>>()?;
+        (self.choice, self.anew) = (choice, anew);
+        Ok(())
     }
 
     /// Puts changes into the next leaves, and appends them.
@@ -327,9 +339,9 @@ impl Checkpoint {
                 entries[i] = entry.raw();
             }
             done += 1;
-            let payload = page_table::payload(&entries);
-            records.push((node_fields(0, leaf), payload.clone()));
-            made.push((leaf, payload));
+            let record = CheckpointRecord::node(0, leaf, &entries)?;
+            made.push((leaf, record.payload()));
+            records.push(record);
         }
         let Some(lsns) = append(w, records)? else { return Ok(CheckpointStep::Wait) };
         for ((leaf, payload), lsn) in made.into_iter().zip(&lsns.0) {
@@ -360,13 +372,13 @@ impl Checkpoint {
     }
 
     fn upper_nodes(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
-        let batch: Vec<(u64, Bytes)> =
-            self.uppers.iter().take(LEAVES).map(|(i, n)| (*i, page_table::payload(n))).collect();
-        if batch.is_empty() {
+        let records = self.uppers.iter().take(LEAVES).map(|(i, entries)| CheckpointRecord::node(1, *i, entries));
+        let records = records.collect::<Result<Vec<_>, _>>()?;
+        if records.is_empty() {
             (self.phase, self.done) = (CheckpointPhase::Run, 0);
             return Ok(CheckpointStep::More);
         }
-        let records = batch.iter().map(|(i, payload)| (node_fields(1, *i), payload.clone())).collect();
+        let batch: Vec<(u64, Bytes)> = self.uppers.keys().zip(&records).map(|(i, node)| (*i, node.payload())).collect();
         let Some(lsns) = append(w, records)? else { return Ok(CheckpointStep::Wait) };
         for ((i, payload), lsn) in batch.into_iter().zip(&lsns.0) {
             w.reads.pages.keep_node(*lsn, payload);
@@ -393,8 +405,7 @@ impl Checkpoint {
             self.phase = CheckpointPhase::Manifest;
             return Ok(CheckpointStep::More);
         };
-        let records = vec![(node_fields(RUN_LEVEL, self.done as u64), Bytes::from(part.clone()))];
-        let Some((lsns, _)) = append(w, records)? else { return Ok(CheckpointStep::Wait) };
+        let Some((lsns, _)) = append(w, vec![part.clone()])? else { return Ok(CheckpointStep::Wait) };
         self.root.runs.extend(lsns);
         self.done += 1;
         Ok(CheckpointStep::More)
@@ -422,9 +433,10 @@ impl Checkpoint {
             cold: w.replicator().cold().wanted,
         };
         let ring = w.vault().ring();
-        let keyring = ring.as_ref().map(|ring| ring.encode(w.replication.kept_from()));
+        let keyring = ring.as_ref().map(|ring| ring.encode(w.replication.kept_from())).transpose()?;
         self.keys = ring.map(|ring| ring.list.clone());
-        let Some((lsns, end)) = append(w, vec![manifest.to_record(keyring.as_deref())])? else {
+        let record = CheckpointRecord::manifest(&manifest, keyring.as_deref())?;
+        let Some((lsns, end)) = append(w, vec![record])? else {
             return Ok(CheckpointStep::Wait);
         };
         self.past = manifest.past_at(lsns[0]);
@@ -508,14 +520,10 @@ fn sorted(layers: &[&Arc<Layer>], at: Lsn) -> Vec<EntryChange> {
     layers.iter().flat_map(of).collect::<BTreeMap<PageId, PageEntry>>().into_iter().collect()
 }
 
-fn node_fields(level: u8, number: u64) -> RecordFields {
-    RecordFields { kind: RecordKind::Table, depth: level, page: number, ..RecordFields::filler() }
-}
-
 /// Appends records as an MTR of their own. None if the ring or the space is not ready.
-fn append(w: &Writer, records: Vec<(RecordFields, Bytes)>) -> Result<Option<(Vec<Lsn>, Lsn)>, WriteError> {
+fn append(w: &Writer, records: Vec<CheckpointRecord>) -> Result<Option<(Vec<Lsn>, Lsn)>, WriteError> {
     let count = records.len();
-    match w.appender.prepare_table(w, records) {
+    match w.appender.prepare_table(w, records.into_iter().map(CheckpointRecord::into_parts).collect()) {
         Ok(prepared) => {
             let lsns = (0..count).map(|i| prepared.lsn(i)).collect();
             // The replicator is not run yet, so that the nodes and the manifest of a small table share a log group.

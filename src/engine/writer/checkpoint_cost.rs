@@ -124,7 +124,8 @@ impl TableModel {
         let uppers: BTreeSet<u64> = choice.leaves.iter().map(|leaf| leaf / FANOUT).collect();
         let leaves =
             self.append_nodes(choice.leaves.len(), self.node_len) + self.append_nodes(uppers.len(), self.node_len);
-        let runs: u64 = pending::payloads(&choice.run).iter().map(|part| self.append(&[part.len()], false).1).sum();
+        let runs: u64 =
+            pending::parts(&choice.run).map(|part| self.append(&[pending::encode(part).len()], false).1).sum();
         let top = self.workload.pages.div_ceil(FANOUT * FANOUT).min(TOP_MAX);
         let manifest = Manifest {
             root: TableRoot { top: vec![Lsn(8); top as usize], ..TableRoot::default() },

@@ -85,7 +85,7 @@ impl Checkpointer {
                     return false;
                 }
                 // The volume has ended, so the checkpoint cannot be finished.
-                Err(WriteError::ReadOnly(_) | WriteError::Closed) => return false,
+                Err(WriteError::ReadOnly(_) | WriteError::Closed | WriteError::Undecodable(_)) => return false,
                 // A node of the page table has no good copy. The frozen layer stays, and the next turn tries again.
                 Err(_) => {
                     self.errors.fetch_add(1, Ordering::Relaxed);

@@ -7,7 +7,7 @@
 //!
 //! All numbers are little-endian. List pages name the pages in order, as those of a [`draft`](crate::store::draft) do.
 
-use crate::error::WriteError;
+use crate::error::{Undecodable, WriteError};
 use crate::lsn::{Lsn, PageId};
 use crate::store::draft::IDS_AT;
 use crate::store::error::StoreError;
@@ -164,6 +164,13 @@ impl JournalBatch {
     pub fn iter(&self) -> impl Iterator<Item = (JournalEntry<'_>, &[u8])> {
         entries_in(&self.bytes)
     }
+
+    /// Its bytes, if a [`JournalPage`] would accept every entry.
+    fn decoded(&self, page_size: usize) -> Result<&[u8], Undecodable> {
+        let read = self.iter().take_while(|(entry, _)| entry.fits(page_size));
+        let found = read.fold((0, 0), |(count, len), (entry, _)| (count + 1, len + entry.len()));
+        Undecodable::unless(found == (self.count, self.bytes.len()), "an entry of a journal").map(|()| &self.bytes[..])
+    }
 }
 
 /// The place of a journal's next entry.
@@ -187,7 +194,7 @@ impl JournalEnd {
 
     /// Adds entries to an MTR, with one patch for each page. Returns the end that the journal has if the MTR is appended.
     pub fn write(mut self, mtr: &mut Mtr, page_size: usize, batch: &JournalBatch) -> Result<JournalEnd, WriteError> {
-        let mut left = &batch.bytes[..];
+        let mut left = batch.decoded(page_size)?;
         let mut new_ids = Vec::new();
         if self.deltas < DELTAS_MAX {
             let some = self.take(&mut left, page_size - self.used);
@@ -289,5 +296,21 @@ impl JournalPages {
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = PageId> {
         self.0.iter().flat_map(|ids| ids.as_chunks().0).map(|id| PageId(u64::from_le_bytes(*id)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_that_an_open_would_refuse_gives_no_bytes() {
+        let is_written = |key: usize| {
+            let mut batch = JournalBatch::default();
+            batch.push(JournalEntry::change(1, &vec![0; key], None));
+            batch.decoded(4096).is_ok()
+        };
+        let most = node::key_max(4096);
+        assert_eq!([most, most + 1, 1 << 16].map(is_written), [true, false, false]);
     }
 }

@@ -20,15 +20,19 @@ impl Catalogue {
         let mut found = self.entries(JOURNAL);
         let mut all = Vec::new();
         while let Some((key, value)) = found.next(pages)? {
-            let (_, number) = decode_key::<(u8, u64)>(&key)?;
-            let (made_at, list, entries, bytes) = decode_value::<JournalFields>(&self.near(value)?)?;
-            let limits = JournalSize { entries, bytes };
-            if !limits.fits(JournalSize::MAX) {
-                return Err(Damage("it names a journal that is longer than any can be").at(self.tree.root));
-            }
-            all.push(Journal { number, made_at: Lsn(made_at), list: PageId(list), limits });
+            all.push(self.decode_journal(&key, &self.near(value)?)?);
         }
         Ok(all)
+    }
+
+    pub(super) fn decode_journal(&self, key: &[u8], value: &[u8]) -> Result<Journal, StoreError> {
+        let (_, number) = decode_key::<(u8, u64)>(key)?;
+        let (made_at, list, entries, bytes) = decode_value::<JournalFields>(value)?;
+        let limits = JournalSize { entries, bytes };
+        if !limits.fits(JournalSize::MAX) {
+            return Err(Damage("it names a journal that is longer than any can be").at(self.tree.root));
+        }
+        Ok(Journal { number, made_at: Lsn(made_at), list: PageId(list), limits })
     }
 
     /// Makes a journal without pages, which is the newest one.

@@ -27,6 +27,11 @@ impl TreeEntry {
         TreeEntry { tree, count: UNCOUNTED, series: 0 }
     }
 
+    pub(super) fn decode(bytes: &[u8]) -> Result<TreeEntry, StoreError> {
+        let (root, series, count) = decode_value::<(u64, u32, u64)>(bytes)?;
+        Ok(TreeEntry { tree: Tree { root: PageId(root) }, count, series })
+    }
+
     /// The table has this tree, with exactly so many entries.
     pub fn recounted(self, tree: Tree, entries: u64) -> TreeEntry {
         TreeEntry { tree, count: entries, series: self.series.wrapping_add(1) }
@@ -54,9 +59,7 @@ fn key(table: u32) -> Vec<u8> {
 
 impl Catalogue {
     pub fn tree_entry(&self, pages: &impl ReadPages, table: u32) -> Result<Option<TreeEntry>, StoreError> {
-        let Some(bytes) = self.get(pages, &key(table))? else { return Ok(None) };
-        let (root, series, count) = decode_value::<(u64, u32, u64)>(&bytes)?;
-        Ok(Some(TreeEntry { tree: Tree { root: PageId(root) }, count, series }))
+        self.get(pages, &key(table))?.map(|bytes| TreeEntry::decode(&bytes)).transpose()
     }
 
     /// Whether a table has had such an entry.

@@ -5,7 +5,8 @@ use crate::engine::slot::blank::is_not_mounted;
 use crate::engine::slot::job::{JobKind, JobOutput};
 use crate::engine::slot::writer_disk::Completion;
 use crate::engine::writer::replicator::Replicator;
-use crate::error::SlotFault;
+use crate::engine::writer::tickets::EndReason;
+use crate::error::{SlotFault, Undecodable};
 use crate::event::Event;
 use crate::health::Away;
 use crate::lsn::{Lsn, Slot};
@@ -91,6 +92,10 @@ impl Replicator {
     }
 
     fn job_failed(&mut self, slot: Slot, kind: JobKind, e: &io::Error) {
+        // The slot is not at fault, and the others would get the same bytes.
+        if let Some(defect) = e.get_ref().and_then(|e| e.downcast_ref::<Undecodable>()) {
+            self.replicas.tickets.end(EndReason::Stalled(defect.to_string()));
+        }
         let (why, now) = (unavailable_by(e), self.replicas.now);
         let is_full = why == Away::Full;
         match kind {

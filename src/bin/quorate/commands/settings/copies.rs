@@ -70,8 +70,9 @@ pub fn change(
     let (done, left): (Vec<_>, Vec<_>) =
         slots.into_iter().partition(|slot| copies[slot.number].record() == Some(&record));
     let needed = WRITTEN_MIN.saturating_sub(done.len());
-    let text: Arc<str> = record.encode().into();
     let failed = |outcome: &str, why: String| failure(path, format!("the settings {outcome}: {why}"));
+    let undecodable = || failed("are not changed", "they could not be decoded again; please report this bug".into());
+    let text: Arc<str> = record.encode().ok_or_else(undecodable)?.into();
     let staged = enough(left, needed, move |slot| slot.stage(&text).map(|()| slot));
     let staged = staged.map_err(|why| failed("are not changed", why))?;
     enough(staged, needed, LockedSlot::publish).map_err(|why| failed("may or may not be changed", why))?;

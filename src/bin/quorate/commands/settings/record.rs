@@ -29,10 +29,13 @@ pub enum SettingsCopy {
 }
 
 impl SettingsRecord {
-    pub fn encode(&self) -> String {
+    /// None if the file would not be read as this record.
+    pub fn encode(&self) -> Option<String> {
         let mut text = format!("{} {}\n", self.volume, self.version);
         text.extend(self.settings.0.iter().map(|(name, value)| format!("{name}={value}\n")));
-        format!("{:08x}\n{text}", crc32fast::hash(text.as_bytes()))
+        let text = format!("{:08x}\n{text}", crc32fast::hash(text.as_bytes()));
+        let is_same = SettingsRecord::decode(text.as_bytes()).as_ref() == Some(self);
+        (is_same && text.len() <= RECORD_BYTES_MAX).then_some(text)
     }
 
     pub fn decode(bytes: &[u8]) -> Option<SettingsRecord> {
@@ -93,13 +96,21 @@ mod tests {
     #[test]
     fn a_record_has_this_text_and_no_damage_passes() {
         let text = "5c3186cd\n00000000-0000-0000-0000-000000000001 7\nof-a-later-release=a=b\nprotection=on\n";
-        assert_eq!(record(1, 7).encode(), text);
+        assert_eq!(record(1, 7).encode().unwrap(), text);
         assert_eq!(SettingsRecord::decode(text.as_bytes()), Some(record(1, 7)));
         for at in 0..text.len() {
             let mut bytes = text.as_bytes().to_vec();
             assert_eq!(SettingsRecord::decode(&bytes[..at]), None);
             bytes[at] ^= 0x20;
             assert_eq!(SettingsRecord::decode(&bytes), None);
+        }
+    }
+
+    #[test]
+    fn a_record_that_would_be_read_otherwise_has_no_text() {
+        for value in ["two\nlines".into(), "a\nb=c".into(), "x".repeat(RECORD_BYTES_MAX)] {
+            let settings = Settings([("engine".into(), value)].into());
+            assert_eq!(SettingsRecord { settings, ..record(1, 7) }.encode(), None);
         }
     }
 

@@ -181,9 +181,12 @@ impl TortureRound<'_> {
         if self.lists_of_copy(&fork)? != lists {
             return Err(Breach::Keeps.of("a fork has changed with its parent"));
         }
+        // The checkpoint of the window is the first record of the fork's log.
+        self.insist(&["window".into(), fork.clone(), "1h".into()])?;
         // The next audit would miss the ends of the parent's lists.
-        let drop_ends = ["drop".into(), fork, ENDS.name().into()];
+        let drop_ends = ["drop".into(), fork.clone(), ENDS.name().into()];
         self.insist_unless_done(&drop_ends, "no table")?;
+        self.insist(&["tables".into(), fork])?;
         self.insist_unless_done(&remove, "there is no fork")
     }
 
