@@ -9,7 +9,8 @@
 //!     cargo test --features cli --test integration old_volumes::generator::write -- --exact --ignored --nocapture
 //! ```
 //!
-//! `tests/vectors/coded/` has volumes of format 3 with fragments, from the generator's `write_coded`.
+//! `tests/vectors/coded/` has volumes of format 3 with fragments, from the generator's `write_coded`. Without the
+//! variable both generators write into a temporary directory. They always check what they wrote.
 
 use crate::common;
 use quorate::{Cold, Lsn, Options, PageId, ReadTxn, Store, Table, View, Volume};
@@ -46,19 +47,50 @@ fn extract(archive: &Path, to: &Path) -> Value {
     serde_json::from_slice(&fs::read(to.join("expected.json")).unwrap()).unwrap()
 }
 
+/// The directory into which a generator writes: the one that a variable names, or else a temporary one.
+pub struct Archives {
+    to: PathBuf,
+    _temporary: tempfile::TempDir,
+}
+
+impl Archives {
+    pub fn of(variable: &str) -> Archives {
+        let temporary = common::dir();
+        let to = std::env::var_os(variable).map_or_else(|| temporary.path().into(), PathBuf::from);
+        fs::create_dir_all(&to).unwrap();
+        Archives { to, _temporary: temporary }
+    }
+
+    /// Stores all that lies in `from`, and returns the archive's path.
+    pub fn store(&self, name: &str, from: &Path) -> PathBuf {
+        let archive = self.to.join(name);
+        let mut tar = Command::new("tar");
+        tar.args(["--sparse", "--owner=0", "--group=0", "-czf"]).arg(&archive).arg("-C").arg(from);
+        tar.args(fs::read_dir(from).unwrap().map(|entry| entry.unwrap().file_name()));
+        assert!(tar.status().unwrap().success());
+        println!("{}: {} bytes", archive.display(), fs::metadata(&archive).unwrap().len());
+        archive
+    }
+}
+
+/// Extracts an archive, and checks its volume.
+fn check_archive(archive: &Path, check: impl Fn(&Path, &Value)) {
+    let dir = common::dir();
+    check(dir.path(), &extract(archive, dir.path()));
+}
+
 /// Extracts one of the archives of every release, and checks all that can be done with the volume.
 fn each(name: &str, check: impl Fn(&Path, &Value)) {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/volumes");
     let mut count = 0;
     for release in fs::read_dir(releases).unwrap().map(|release| release.unwrap().path()) {
         println!("{}", release.display());
-        let dir = common::dir();
         let archive = release.join(format!("{name}.tar.gz"));
         // The first release had no tables.
         if name == "tables" && release.ends_with("0.1.0") {
             continue;
         }
-        check(dir.path(), &extract(&archive, dir.path()));
+        check_archive(&archive, &check);
         count += 1;
     }
     assert!(count > 0);
@@ -105,104 +137,114 @@ fn formats(at: &Path) -> Vec<u32> {
 
 #[test]
 fn a_closed_volume_opens_whole() {
-    each("closed", |at, facts| {
-        let reader = Volume::open_read_only(common::placement(at), &options()).unwrap();
-        assert!(reader.verify().is_clean());
-        assert_eq!((reader.health().whole(), reader.epochs().len() as u64), (6, facts["epochs"].as_u64().unwrap()));
-        is_whole(at, facts, |_| ());
-    });
+    each("closed", check_closed);
+}
+
+fn check_closed(at: &Path, facts: &Value) {
+    let reader = Volume::open_read_only(common::placement(at), &options()).unwrap();
+    assert!(reader.verify().is_clean());
+    assert_eq!((reader.health().whole(), reader.epochs().len() as u64), (6, facts["epochs"].as_u64().unwrap()));
+    is_whole(at, facts, |_| ());
 }
 
 #[test]
 fn a_coded_volume_opens_whole_gets_the_same_fragments_again_and_goes_back_to_copies() {
     for cold in crate::cold::CODES {
-        let dir = common::dir();
-        let at = dir.path();
-        let facts = extract(&crate::tidy::root().join(format!("tests/vectors/coded/{cold}.tar.gz")), at);
-        let reader = Volume::open_read_only(common::placement(at), &options()).unwrap();
-        assert!(reader.verify().is_clean());
-        assert_eq!((reader.health().whole(), reader.health().cold.present), (6, cold));
-        let lost = [0, 2, 5].map(|slot| common::slot(at, slot).join("cold-00000000"));
-        let stored = lost.each_ref().map(|path| fs::read(path).unwrap());
-        lost.iter().for_each(|path| fs::remove_file(path).unwrap());
-        let has_snapshot =
-            |volume: &Volume| assert_eq!(pages(&volume.view_at("first").unwrap()), expected(&facts["first"]));
-        is_whole(at, &facts, has_snapshot);
-        assert!(lost.map(|path| fs::read(path).unwrap()) == stored);
-        let volume = Volume::open(common::placement(at), &options().cold(Cold::Off)).unwrap();
-        assert!(volume.wait_cold(WAIT).unwrap());
-        has_snapshot(&volume);
-        volume.close().unwrap();
+        let archive = crate::tidy::root().join(format!("tests/vectors/coded/{cold}.tar.gz"));
+        check_archive(&archive, |at, facts| check_coded(at, facts, cold));
     }
+}
+
+fn check_coded(at: &Path, facts: &Value, cold: Cold) {
+    let reader = Volume::open_read_only(common::placement(at), &options()).unwrap();
+    assert!(reader.verify().is_clean());
+    assert_eq!((reader.health().whole(), reader.health().cold.present), (6, cold));
+    let lost = [0, 2, 5].map(|slot| common::slot(at, slot).join("cold-00000000"));
+    let stored = lost.each_ref().map(|path| fs::read(path).unwrap());
+    lost.iter().for_each(|path| fs::remove_file(path).unwrap());
+    let has_snapshot =
+        |volume: &Volume| assert_eq!(pages(&volume.view_at("first").unwrap()), expected(&facts["first"]));
+    is_whole(at, facts, has_snapshot);
+    assert!(lost.map(|path| fs::read(path).unwrap()) == stored);
+    let volume = Volume::open(common::placement(at), &options().cold(Cold::Off)).unwrap();
+    assert!(volume.wait_cold(WAIT).unwrap());
+    has_snapshot(&volume);
+    volume.close().unwrap();
 }
 
 #[test]
 fn a_killed_volume_opens_whole() {
-    each("killed", |at, facts| {
-        assert!(files(at, "tail-") > 0, "no slot has a tail file");
-        is_whole(at, facts, |_| ());
-    });
+    each("killed", check_killed);
+}
+
+fn check_killed(at: &Path, facts: &Value) {
+    assert!(files(at, "tail-") > 0, "no slot has a tail file");
+    is_whole(at, facts, |_| ());
 }
 
 #[test]
 fn snapshots_and_past_states_can_be_restored() {
-    each("history", |at, facts| {
-        is_whole(at, facts, |volume| {
-            let names: Vec<String> = volume.snapshots().into_iter().map(|snapshot| snapshot.name).collect();
-            assert_eq!(names, ["first", "second"]);
-            let now = volume.view();
-            let before = pages(&now);
-            for state in facts["past"].as_array().unwrap() {
-                let want = expected(&state["pages"]);
-                let view = match state["snapshot"].as_str() {
-                    Some(name) => volume.view_at(name).unwrap(),
-                    None => volume.view_at(Lsn(state["lsn"].as_u64().unwrap())).unwrap(),
-                };
-                assert_eq!(pages(&view), want, "{state}");
-                let undo = volume.backtrack(&view).unwrap().undo;
-                assert_eq!(pages(&volume.view()), want, "after a rewind to {state}");
-                volume.backtrack(undo).unwrap();
-                assert_eq!(pages(&volume.view()), before, "after its undo");
-            }
-        });
+    each("history", check_history);
+}
+
+fn check_history(at: &Path, facts: &Value) {
+    is_whole(at, facts, |volume| {
+        let names: Vec<String> = volume.snapshots().into_iter().map(|snapshot| snapshot.name).collect();
+        assert_eq!(names, ["first", "second"]);
+        let now = volume.view();
+        let before = pages(&now);
+        for state in facts["past"].as_array().unwrap() {
+            let want = expected(&state["pages"]);
+            let view = match state["snapshot"].as_str() {
+                Some(name) => volume.view_at(name).unwrap(),
+                None => volume.view_at(Lsn(state["lsn"].as_u64().unwrap())).unwrap(),
+            };
+            assert_eq!(pages(&view), want, "{state}");
+            let undo = volume.backtrack(&view).unwrap().undo;
+            assert_eq!(pages(&volume.view()), want, "after a rewind to {state}");
+            volume.backtrack(undo).unwrap();
+            assert_eq!(pages(&volume.view()), before, "after its undo");
+        }
     });
 }
 
 #[cfg(feature = "cli")]
 #[test]
 fn files_can_be_exported() {
-    each("files", |at, facts| {
-        // A copy, because this writes into a page that belongs to the files.
-        let copy = at.join("copy");
-        common::azs(at).iter().for_each(|az| common::copy(az, &copy.join(az.file_name().unwrap())));
-        is_whole(&copy, facts, |_| ());
-        let volume = common::azs(at).map(|az| az.to_str().unwrap().to_string()).join(",");
-        let ran = |args: &[&str]| {
-            let output = Command::new(env!("CARGO_BIN_EXE_quorate")).args(args).output().unwrap();
-            assert!(output.status.success(), "{args:?}: {output:?}");
-            output.stdout
-        };
-        // Files move into tables when something is written. Before that, and in older states, they are read where they lie.
-        let exported = |at: &[&str]| {
-            for name in ["numbers", "small"] {
-                let export = [&["export", &volume, name, "/dev/stdout"], at].concat();
-                assert!(ran(&export) == file(name), "{name} has changed");
-            }
-        };
-        exported(&[]);
-        ran(&["snapshot", &volume, "before"]);
-        ran(&["import", &volume, file!(), "--name", "new"]);
-        let listed = String::from_utf8(ran(&["ls", &volume, "--json"])).unwrap();
-        let names: Vec<Value> =
-            listed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["name"].clone()).collect();
-        assert_eq!(names, ["new", "numbers", "small"]);
-        exported(&[]);
-        exported(&["--at", "before"]);
-        assert_eq!(ran(&["ls", &volume, "--at", "before"]), b"         300000  numbers\n             13  small\n");
-        let txn =
-            quorate::ReadTxn::of(Volume::open_read_only(common::placement(at), &options()).unwrap().view()).unwrap();
-        txn.verify().unwrap();
-    });
+    each("files", check_files);
+}
+
+#[cfg(feature = "cli")]
+fn check_files(at: &Path, facts: &Value) {
+    // A copy, because this writes into a page that belongs to the files.
+    let copy = at.join("copy");
+    common::azs(at).iter().for_each(|az| common::copy(az, &copy.join(az.file_name().unwrap())));
+    is_whole(&copy, facts, |_| ());
+    let volume = common::azs(at).map(|az| az.to_str().unwrap().to_string()).join(",");
+    let ran = |args: &[&str]| {
+        let output = Command::new(env!("CARGO_BIN_EXE_quorate")).args(args).output().unwrap();
+        assert!(output.status.success(), "{args:?}: {output:?}");
+        output.stdout
+    };
+    // Files move into tables when something is written. Before that, and in older states, they are read where they lie.
+    let exported = |at: &[&str]| {
+        for name in ["numbers", "small"] {
+            let export = [&["export", &volume, name, "/dev/stdout"], at].concat();
+            assert!(ran(&export) == file(name), "{name} has changed");
+        }
+    };
+    exported(&[]);
+    ran(&["snapshot", &volume, "before"]);
+    ran(&["import", &volume, file!(), "--name", "new"]);
+    let listed = String::from_utf8(ran(&["ls", &volume, "--json"])).unwrap();
+    let names: Vec<Value> =
+        listed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["name"].clone()).collect();
+    assert_eq!(names, ["new", "numbers", "small"]);
+    exported(&[]);
+    exported(&["--at", "before"]);
+    assert_eq!(ran(&["ls", &volume, "--at", "before"]), b"         300000  numbers\n             13  small\n");
+    let txn = quorate::ReadTxn::of(Volume::open_read_only(common::placement(at), &options()).unwrap().view()).unwrap();
+    txn.verify().unwrap();
 }
 
 const NUMBERS: Table<'_, u64, &str> = Table::new("numbers");
@@ -243,18 +285,20 @@ fn has_tables(read: &ReadTxn, version: u64) {
 
 #[test]
 fn tables_can_be_read_and_changed() {
-    each("tables", |at, _| {
-        has_tables(&ReadTxn::of(Volume::open_read_only(common::placement(at), &options()).unwrap().view()).unwrap(), 2);
-        let store = Store::open(common::placement(at), &options()).unwrap();
-        has_tables(&store.read().unwrap(), 2);
-        has_tables(&store.read_at("one").unwrap(), 1);
-        store.insert(NUMBERS, 1500, "new").unwrap().wait().unwrap();
-        store.wait_freed().unwrap();
-        assert_eq!(store.read().unwrap().table(NUMBERS).unwrap().get(1500).unwrap().unwrap().value(), "new");
-        store.remove(NUMBERS, 1500).unwrap().wait().unwrap();
-        has_tables(&store.read().unwrap(), 2);
-        store.close().unwrap();
-    });
+    each("tables", check_tables);
+}
+
+fn check_tables(at: &Path, _: &Value) {
+    has_tables(&ReadTxn::of(Volume::open_read_only(common::placement(at), &options()).unwrap().view()).unwrap(), 2);
+    let store = Store::open(common::placement(at), &options()).unwrap();
+    has_tables(&store.read().unwrap(), 2);
+    has_tables(&store.read_at("one").unwrap(), 1);
+    store.insert(NUMBERS, 1500, "new").unwrap().wait().unwrap();
+    store.wait_freed().unwrap();
+    assert_eq!(store.read().unwrap().table(NUMBERS).unwrap().get(1500).unwrap().unwrap().value(), "new");
+    store.remove(NUMBERS, 1500).unwrap().wait().unwrap();
+    has_tables(&store.read().unwrap(), 2);
+    store.close().unwrap();
 }
 
 /// The files that the generator has imported.
@@ -276,12 +320,13 @@ fn files(at: &Path, begins: &str) -> usize {
 /// Writes the archives, with the release that runs it.
 #[cfg(feature = "cli")]
 mod generator {
-    use super::{KEYS, LONG, MIXED, NUMBERS, PAGE, WAIT, file, files, options, pages, text};
+    use super::{Archives, KEYS, LONG, MIXED, NUMBERS, PAGE, WAIT, file, files, options, pages, text};
+    use super::{check_archive, check_closed, check_coded, check_files, check_history, check_killed, check_tables};
     use crate::common::{self, Child, say};
     use quorate::{Options, Store, Volume};
     use serde_json::{Value, json};
     use std::fs;
-    use std::path::{Path, PathBuf};
+    use std::path::Path;
     use std::process::Command;
     use std::time::Duration;
 
@@ -325,21 +370,17 @@ mod generator {
         Volume::create(common::placement(at), options).unwrap()
     }
 
-    /// Stores a volume with its facts. Its pages are read from a copy, because an open changes files.
-    fn archive(at: &Path, mut facts: Value) {
+    /// Stores a volume with its facts, and checks the archive. Its pages are read from a copy, because an open changes files.
+    fn archive(at: &Path, mut facts: Value, check: impl Fn(&Path, &Value)) {
         let copy = at.with_extension("copy");
         common::copy(at, &copy);
         let volume = Volume::open(common::placement(&copy), &options()).unwrap();
         facts["pages"] = json!(pages(&volume.view()));
         volume.close().unwrap();
         fs::write(at.join("expected.json"), facts.to_string()).unwrap();
-        let to = PathBuf::from(std::env::var_os("QUORATE_VOLUMES_TO").unwrap());
-        fs::create_dir_all(&to).unwrap();
-        let archive = to.join(format!("{}.tar.gz", at.file_name().unwrap().to_str().unwrap()));
-        let mut tar = Command::new("tar");
-        tar.args(["--sparse", "--owner=0", "--group=0", "-czf"]).arg(&archive).arg("-C").arg(at);
-        assert!(tar.args(["a", "b", "c", "expected.json"]).status().unwrap().success());
-        println!("{}: {} bytes", archive.display(), fs::metadata(&archive).unwrap().len());
+        let to = Archives::of("QUORATE_VOLUMES_TO");
+        let name = format!("{}.tar.gz", at.file_name().unwrap().to_str().unwrap());
+        check_archive(&to.store(&name, at), check);
     }
 
     #[test]
@@ -362,7 +403,7 @@ mod generator {
             assert!(volume.wait_repaired(WAIT) && volume.wait_cold(WAIT).unwrap());
             assert!(volume.health().cold.fragment_bytes > 0);
             volume.close().unwrap();
-            archive(&at, json!({ "first": first }));
+            archive(&at, json!({ "first": first }), |at, facts| check_coded(at, facts, cold));
         }
     }
 
@@ -383,7 +424,7 @@ mod generator {
         }
         std::thread::sleep(Duration::from_millis(200));
         let epochs = Volume::open_read_only(common::placement(&at), &options()).unwrap().epochs().len();
-        archive(&at, json!({ "epochs": epochs }));
+        archive(&at, json!({ "epochs": epochs }), check_closed);
 
         // An AZ misses some log, comes back, and the writer is killed before anything is repaired or merged.
         let at = dir.path().join("killed");
@@ -403,7 +444,7 @@ mod generator {
                 break;
             }
         }
-        archive(&at, json!({}));
+        archive(&at, json!({}), check_killed);
 
         let at = dir.path().join("history");
         let years = Duration::from_secs(100 * 365 * 86_400);
@@ -429,7 +470,7 @@ mod generator {
         state(&volume, Some("second"));
         write_some(&volume, 5);
         volume.close().unwrap();
-        archive(&at, json!({ "past": past }));
+        archive(&at, json!({ "past": past }), check_history);
 
         let at = dir.path().join("files");
         create(&at, &options()).close().unwrap();
@@ -440,7 +481,7 @@ mod generator {
             let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
             assert!(command.args(["import", &volume, path.to_str().unwrap()]).status().unwrap().success());
         }
-        archive(&at, json!({}));
+        archive(&at, json!({}), check_files);
 
         // The pages of the removed range and of the replaced values are not all free when it is dropped.
         let at = dir.path().join("tables");
@@ -465,6 +506,6 @@ mod generator {
             }
         }
         drop(store);
-        archive(&at, json!({}));
+        archive(&at, json!({}), check_tables);
     }
 }

@@ -1,14 +1,22 @@
-//! The verbs, flags and metrics of release 0.2.0. `tests/command/interface.rs` has whole command lines, and JSON keys.
+//! The verbs, flags and metrics of each release. `tests/command/interface.rs` has whole command lines, and JSON keys.
 
 use crate::command::{ok, text};
 use crate::common;
 use quorate::backup::{Backup, Bucket};
 use quorate::{Options, Volume};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+/// The lines that this file has in any release.
+fn lines(name: &str) -> BTreeSet<String> {
+    let read = |release: PathBuf| std::fs::read_to_string(release.join(name)).unwrap();
+    super::data::releases().into_iter().map(read).collect::<String>().lines().map(String::from).collect()
+}
 
 /// Each line of the file is a verb as its help names it, and all flags that the help lists.
 #[test]
 fn every_verb_lists_its_flags() {
-    for line in include_str!("../vectors/commands/0.2.0/flags.txt").lines() {
+    for line in lines("flags.txt") {
         let (verb, flags) = line.split_once(':').unwrap();
         let help = ok(&verb.split(' ').skip(1).chain(["-h"]).collect::<Vec<_>>());
         let listed = |line: &&str| line.trim_start().starts_with('-');
@@ -28,7 +36,7 @@ fn every_metric_is_exported() {
     let bucket = Bucket::directory(dir.path().join("bucket")).unwrap();
     let volume = Volume::create(&at, &Options::default().backup(Backup::to(bucket).plain(true))).unwrap();
     for metrics in [volume.health().prometheus(), ok(&["metrics", text(&at)])] {
-        for line in include_str!("../vectors/commands/0.2.0/metrics.txt").lines() {
+        for line in lines("metrics.txt") {
             let is_it = |now: &str| now == line || now.rsplit_once(' ').is_some_and(|(series, _)| series == line);
             assert!(metrics.lines().any(is_it), "{line} is missing: {metrics}");
         }

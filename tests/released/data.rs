@@ -5,30 +5,40 @@ use crate::command::{command, text};
 use crate::common;
 use std::path::{Path, PathBuf};
 
-/// An extracted archive: the volumes `closed` and `killed`, the `bucket` of the first with three terms, and the `key`.
-struct Stored(tempfile::TempDir);
+pub fn vectors() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors")
+}
+
+/// The directory of each release.
+pub fn releases() -> Vec<PathBuf> {
+    let entries = vectors().join("commands").read_dir().unwrap();
+    let all: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect();
+    assert!(all.len() >= 2);
+    all
+}
+
+/// An extracted archive. The command uses its file `key`, if it has one.
+pub struct Stored(pub tempfile::TempDir);
 
 impl Stored {
-    fn all() -> Vec<Stored> {
-        let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/commands");
-        let releases = vectors.read_dir().unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir());
-        let archives = releases.flat_map(|release| ["plain.tar.gz", "encrypted.tar.gz"].map(|name| release.join(name)));
-        let extract = |archive: PathBuf| {
-            let dir = common::dir();
-            assert!(common::run("tar", &["--no-same-owner", "-xzf", text(&archive), "-C", text(dir.path())]));
-            Stored(dir)
-        };
-        let all: Vec<Stored> = archives.map(extract).collect();
-        assert!(!all.is_empty());
-        all
+    pub fn extract(archive: &Path) -> Stored {
+        let dir = common::dir();
+        assert!(common::run("tar", &["--no-same-owner", "-xzf", text(archive), "-C", text(dir.path())]));
+        Stored(dir)
     }
 
-    fn key(&self) -> Option<PathBuf> {
+    /// Each has the volumes `closed` and `killed`, and the `bucket` of the first with three terms.
+    fn all() -> impl Iterator<Item = Stored> {
+        let of_release = |release: PathBuf| ["plain.tar.gz", "encrypted.tar.gz"].map(|name| release.join(name));
+        releases().into_iter().flat_map(of_release).map(|archive| Stored::extract(&archive))
+    }
+
+    pub fn key(&self) -> Option<PathBuf> {
         Some(self.0.path().join("key")).filter(|key| key.exists())
     }
 
     /// Runs the command in the archive's directory, and returns its output.
-    fn ok(&self, args: &[&str]) -> String {
+    pub fn ok(&self, args: &[&str]) -> String {
         let mut command = command(args);
         command.current_dir(self.0.path()).envs(self.key().map(|key| ("QUORATE_KEY_FILE", key)));
         let output = command.output().unwrap();

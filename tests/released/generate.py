@@ -3,8 +3,9 @@
 In a checkout of the release:
 
     RUSTC_BOOTSTRAP=1 cargo rustdoc --lib --all-features -- -Z unstable-options --output-format json
-    python3 generate.py target/doc/quorate.json >api_0_2_0.rs
+    python3 generate.py target/doc/quorate.json api_0_2_0.rs >api_0_3_0.rs
 
+Further arguments are the files of earlier releases. Code that they have is left out.
 It reads version 57 of rustdoc's JSON, which Rust 1.95 writes.
 """
 
@@ -20,7 +21,9 @@ Node = dict[str, Any]
 # Traits that no program can name, or that say nothing to one.
 UNUSABLE = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "Drop"}
 # Traits with a hidden item that an implementation needs.
-SEALED = {"StreamValue", "KeyPrefix"}
+SEALED = {"StreamValue", "KeyPrefix", "AsValue", "Countable", "KeyRange", "Updatable"}
+# A bound that is not exported, so that no program can repeat it.
+UNNAMED = "quorate::FromRedb<"
 NO_GENERICS: Node = {"params": [], "where_predicates": []}
 
 
@@ -58,6 +61,8 @@ class Crate:
             crate, *rest = self.docs["paths"][str(path["id"])]["path"]
             modules = rest[: 2 if "atomic" in rest else 1]
             name = "::".join(["std", *modules, rest[-1]] if crate in ("std", "core", "alloc") else [crate, rest[-1]])
+            if crate == "serde_core":
+                name = "::".join(["serde", *rest])
         return name + self.arguments(path["args"], more)
 
     def arguments(self, args: Node | None, more: tuple[str, ...] = ()) -> str:
@@ -252,13 +257,17 @@ class Crate:
 def main() -> None:
     crate = Crate(json.loads(Path(sys.argv[1]).read_text()))
     release = crate.docs["crate_version"]
-    print(f"//! Each public item of release {release}. `generate.py` has written this: never change it.")
+    earlier = "".join(Path(name).read_text() for name in sys.argv[2:])
+    items = "new or changed public item" if earlier else "public item"
+    print(f"//! Each {items} of release {release}. `generate.py` has written this: never change it.")
     print('#![allow(warnings, unsafe_code, clippy::all, clippy::restriction, reason = "it only has to compile")]')
     print("\n/// A type of the program's own.\n#[derive(Debug)]\nstruct Own;")
     for path, item in crate.public:
-        print(f"\n// {path}")
-        for code in crate.uses(path, item):
-            print(f"const _: () = {{ {code} }};")
+        blocks = [f"const _: () = {{ {code} }};" for code in crate.uses(path, item) if UNNAMED not in code]
+        # Each file has its own `Own`, so it needs all implementations for that.
+        new = [block for block in blocks if block not in earlier or " for Own {" in block]
+        if new:
+            print(f"\n// {path}", *new, sep="\n")
 
 
 if __name__ == "__main__":

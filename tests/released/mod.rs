@@ -1,21 +1,28 @@
-//! Programs, scripts and data of release 0.2.0 go on to work. A later release adds its own files beside these, and takes
-//! nothing out.
+//! Programs, scripts and data of releases 0.2.0 and 0.3.0 go on to work. A later release adds its own files beside these,
+//! and takes nothing out.
 
-// This test passes if it compiles.
+// These two tests pass if they compile.
 #[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
 #[rustfmt::skip]
 mod api_0_2_0;
+#[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
+#[rustfmt::skip]
+mod api_0_3_0;
 #[cfg(all(feature = "full", feature = "sim"))]
 mod command;
 #[cfg(feature = "full")]
 mod data;
+#[cfg(feature = "full")]
+mod fork_window;
+#[cfg(feature = "full")]
+mod killed;
 
 #[test]
 fn features_are_still_there() {
     let manifest = include_str!("../../Cargo.toml");
     let features = manifest.split("\n[").find(|section| section.starts_with("features]")).unwrap();
     let released = "default io-uring cli sim tracing metrics redb sqlite mount encrypt encrypt-aws-lc backup backup-s3 \
-                    backup-gcs backup-azure full";
+                    backup-gcs backup-azure full serde serve";
     for feature in released.split(' ') {
         assert!(features.contains(&format!("\n{feature} = [")), "{feature}");
     }

@@ -1,8 +1,10 @@
 //! The step from format 2, and a stored volume of format 3 with a journal. This writes `tests/vectors/journal.tar.gz`:
 //!
 //! ```text
-//! cargo test --all-features --test integration unmerged::formats::generator -- --ignored
+//! QUORATE_JOURNAL_TO=tests/vectors cargo test --all-features --test integration unmerged::formats::generator -- --ignored
 //! ```
+//!
+//! Without the variable it writes into a temporary directory. It always checks what it wrote.
 
 use super::{BLOBS, NOTES, Notes, notes, on_disk, open, options, read, write};
 use crate::common::{self, until};
@@ -13,11 +15,12 @@ use std::time::Duration;
 /// A table of the stored volumes of format 2. It has the keys below 3,000, without those from 1,000 to 1,999.
 const NUMBERS: Table<u64, &str> = Table::new("numbers");
 
-fn vector(name: &str) -> PathBuf {
+/// An absolute path stays as it is.
+fn vector(name: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors").join(name)
 }
 
-fn extract(name: &str) -> tempfile::TempDir {
+fn extract(name: impl AsRef<Path>) -> tempfile::TempDir {
     let dir = common::dir();
     assert!(common::run("tar", &["-xzf", vector(name).to_str().unwrap(), "-C", dir.path().to_str().unwrap()]));
     dir
@@ -85,7 +88,11 @@ fn stored() -> Notes {
 
 #[test]
 fn a_stored_journal_is_read_and_merged() {
-    let dir = extract("journal.tar.gz");
+    check_journal(&vector("journal.tar.gz"));
+}
+
+fn check_journal(archive: &Path) {
+    let dir = extract(archive);
     let check = |txn: ReadTxn| {
         txn.verify().unwrap();
         assert!(read(&txn) == stored());
@@ -100,10 +107,17 @@ fn a_stored_journal_is_read_and_merged() {
     assert!(!check(on_disk(dir.path())));
 }
 
-/// The journal has all four kinds of entries. A removed range is not freed yet, so the table's count includes it.
 #[test]
 #[ignore = "writes a stored volume: see the module's first lines"]
 fn generator() {
+    let dir = (0..20).find_map(|_| with_journal()).expect("this machine is too slow to keep a journal unmerged");
+    let to = crate::old_volumes::Archives::of("QUORATE_JOURNAL_TO");
+    check_journal(&std::path::absolute(to.store("journal.tar.gz", dir.path())).unwrap());
+}
+
+/// The journal has all four kinds of entries. A removed range is not freed yet, so the table's count includes it. None if
+/// the writes took so long that the journal may be merged.
+fn with_journal() -> Option<tempfile::TempDir> {
     let dir = common::dir();
     common::make_azs(dir.path());
     let options = options().window(Duration::from_secs(3600), 1 << 30);
@@ -117,13 +131,11 @@ fn generator() {
     drop((store.remove(NOTES, 7).unwrap(), store.remove(BLOBS, 1).unwrap()));
     write(&store, &notes(900..901, "long", 5000));
     let last = store.update(|txn| txn.table(NOTES)?.remove_range(1000..1800)).unwrap().1;
-    assert!(begun.elapsed() < Duration::from_secs(1), "the journal may be merged: run this again");
+    let is_in_time = begun.elapsed() < Duration::from_secs(1);
     let lsn = last.lsn();
     last.wait().unwrap();
     drop(store);
     volume.backtrack(lsn).unwrap();
     volume.close().unwrap();
-    let archive = vector("journal.tar.gz");
-    let paths = [archive.to_str().unwrap(), "-C", dir.path().to_str().unwrap(), "a", "b", "c"];
-    assert!(common::run("tar", &[&["--sparse", "--owner=0", "--group=0", "-czf"], &paths[..]].concat()));
+    is_in_time.then_some(dir)
 }

@@ -50,7 +50,7 @@ flags() {
     local help
     help=$("$quorate" "$@" -h)
     echo "quorate${*:+ $*}: $(grep -oE '^ +(-., )?--[a-z-]+' <<<"$help" | tr -d , | xargs)"
-    sed -n '/^Commands:/,/^$/{/^  help /d; s/^  \([a-z-]\+\) .*/\1/p}' <<<"$help" | while read -r verb; do
+    sed -n '/^  help /d; s/^  \([a-z][a-z-]*\)   *[A-Z].*/\1/p' <<<"$help" | while read -r verb; do
         flags "$@" "$verb"
     done
 }
