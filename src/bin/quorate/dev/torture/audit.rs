@@ -8,22 +8,14 @@ use super::{Breach, Halt};
 use crate::cli_error::CliError;
 use std::ffi::OsStr;
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The node that opens a copy.
 pub const AUDITOR: &str = "auditor";
-/// The longest wait for one answer of a node.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-
-/// The answer of a node, or an unknown outcome if it takes too long.
-pub fn wait_for(answer: &Receiver<NodeAnswer>) -> NodeAnswer {
-    answer.recv_timeout(ANSWER_MAX).unwrap_or_else(|_| NodeAnswer::Unknown("the node does not answer".into()))
-}
 
 /// Returns the address of the commit.
 fn commit_ballast(line: &NodeLine) -> Result<u64, String> {
-    match wait_for(&line.probe(CallKind::Ballast)) {
+    match line.wait_for(&line.probe(CallKind::Ballast)) {
         NodeAnswer::Done { lsn, .. } => Ok(lsn),
         other => Err(other.failure().into()),
     }

@@ -17,6 +17,9 @@ use std::time::Duration;
 const CLIENTS: u64 = 3;
 /// A client goes on after this time. A later answer still enters the ledger.
 const PATIENCE: Duration = Duration::from_millis(300);
+/// The bounds of the wait for an answer that the test itself needs.
+const ANSWER_LIMIT_MIN: Duration = Duration::from_secs(5);
+const ANSWER_LIMIT_MAX: Duration = Duration::from_secs(40);
 /// The most calls that a node has not answered. They fit into a pipe, so a stopped node blocks no sender.
 const OPEN_CALLS_MAX: usize = 64;
 /// Clients leave the rest to the test itself. Its calls wait behind theirs, and must be answered in time on a busy machine.
@@ -31,6 +34,13 @@ pub struct Switchboard {
     pub writer: Mutex<&'static str>,
 }
 
+/// The limit doubles while a node's answers come too late. On a busy machine each of them may miss a fixed limit, and the node
+/// would seem to hang.
+fn next_limit(limit: Duration, was_answered: bool) -> Duration {
+    let next = if was_answered { limit / 2 } else { limit * 2 };
+    next.clamp(ANSWER_LIMIT_MIN, ANSWER_LIMIT_MAX)
+}
+
 /// The pipes to one node.
 pub struct NodeLine {
     pub name: &'static str,
@@ -38,6 +48,8 @@ pub struct NodeLine {
     /// None once the node is to end, or has ended.
     input: Mutex<Option<ChildStdin>>,
     open: Mutex<HashMap<u64, (CallKind, Sender<NodeAnswer>)>>,
+    /// How long [`wait_for`](NodeLine::wait_for) waits next.
+    answer_limit: Mutex<Duration>,
 }
 
 impl NodeLine {
@@ -47,7 +59,13 @@ impl NodeLine {
         input: Option<ChildStdin>,
         output: Option<ChildStdout>,
     ) -> io::Result<Arc<NodeLine>> {
-        let line = Arc::new(NodeLine { name, board: board.clone(), input: Mutex::new(input), open: Mutex::default() });
+        let line = Arc::new(NodeLine {
+            name,
+            board: board.clone(),
+            input: Mutex::new(input),
+            open: Mutex::default(),
+            answer_limit: Mutex::new(ANSWER_LIMIT_MIN),
+        });
         let own = line.clone();
         std::thread::Builder::new().spawn(move || own.listen(output))?;
         Ok(line)
@@ -103,6 +121,14 @@ impl NodeLine {
         let mut ledger = self.board.ledger.lock();
         let id = ledger.take_id();
         self.transmit(&mut ledger, id, NodeCall::of(kind))
+    }
+
+    /// The answer to a call, or an unknown outcome if it takes too long.
+    pub fn wait_for(&self, answer: &Receiver<NodeAnswer>) -> NodeAnswer {
+        let limit = *self.answer_limit.lock();
+        let answer = answer.recv_timeout(limit).ok();
+        *self.answer_limit.lock() = next_limit(limit, answer.is_some());
+        answer.unwrap_or_else(|| NodeAnswer::Unknown("the node does not answer".into()))
     }
 
     fn send_for_client(&self, call: NodeCall) -> Option<Receiver<NodeAnswer>> {
@@ -194,5 +220,18 @@ fn call_once(board: &Switchboard, random: &mut Xorshift, with_sql: bool) {
     if let Some(answer) = node.and_then(|node| node.send_for_client(call)) {
         // The ledger gets the answer, also a late one.
         let _ = answer.recv_timeout(PATIENCE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_for_an_answer_follows_the_speed_of_the_node() {
+        let table = [(5, true, 5), (5, false, 10), (20, false, 40), (40, false, 40), (40, true, 20)];
+        for (limit, was_answered, next) in table {
+            assert_eq!(next_limit(Duration::from_secs(limit), was_answered), Duration::from_secs(next));
+        }
     }
 }

@@ -1,6 +1,5 @@
 //! The second and third law: `info --check` tells the truth, and everything becomes well after the faults.
 
-use super::audit::wait_for;
 use super::crew::{Downtime, Duty};
 use super::lists::ListEnd;
 use super::operations::PastMark;
@@ -153,7 +152,7 @@ impl TortureRound<'_> {
         let mut reasons = Vec::new();
         for line in self.writers() {
             let (id, answer) = line.send(NodeCall::appending(kind));
-            match wait_for(&answer) {
+            match line.wait_for(&answer) {
                 NodeAnswer::Done { seen, lsn } => return Ok((ListEnd { len: seen[0].1.len + 1, id }, lsn)),
                 other => reasons.push(format!("{}: {}", line.name, other.failure())),
             }
@@ -168,7 +167,7 @@ impl TortureRound<'_> {
         if line.is_sql_writer() {
             return self.lack_of_sql_writer(duty, &line).map(|lack| (Breach::Heals, lack));
         }
-        match wait_for(&line.probe(CallKind::Read)) {
+        match line.wait_for(&line.probe(CallKind::Read)) {
             NodeAnswer::Done { seen, .. } if seen[0].1.len >= end.len && seen[0].1.id >= self.first_id => None,
             NodeAnswer::Done { .. } => Some((Breach::Tells, format!("{name} shows an old state as its newest"))),
             failure => {

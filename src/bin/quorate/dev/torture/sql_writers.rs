@@ -2,7 +2,6 @@
 //! there is none, one of them becomes the writer until its connection closes.
 
 use super::Halt;
-use super::audit::wait_for;
 use super::clients::NodeLine;
 use super::crew::Duty;
 use super::lists::ListSet;
@@ -32,7 +31,7 @@ impl TortureRound<'_> {
     /// The reason why one of them cannot commit.
     pub fn lack_of_sql_writer(&mut self, duty: Duty, line: &NodeLine) -> Option<String> {
         let (_, answer) = line.send(NodeCall { kind: CallKind::Commit, reads: ListSet::SQL, appends: ListSet::SQL });
-        let answer = wait_for(&answer);
+        let answer = line.wait_for(&answer);
         if matches!(answer, NodeAnswer::Done { .. }) {
             return None;
         }
