@@ -41,18 +41,24 @@ impl SlotDir for MemoryDir {
         let file = files.get(&name).ok_or(io::ErrorKind::NotFound)?;
         let n = file.len.saturating_sub(offset).min(most as u64) as usize;
         let there = file.bytes.get(offset as usize..).unwrap_or_default();
-        let mut bytes = there[..there.len().min(n)].to_vec();
-        bytes.resize(n, 0);
+        if let Some(bytes) = there.get(..n) {
+            return Ok(bytes.to_vec());
+        }
+        let mut bytes = vec![0; n];
+        bytes[..there.len()].copy_from_slice(there);
         Ok(bytes)
     }
 
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut files = self.0.lock();
         let file = files.entry(name).or_default();
-        let end = offset as usize + bytes.len();
-        file.bytes.resize(file.bytes.len().max(end), 0);
-        file.bytes[offset as usize..end].copy_from_slice(bytes);
-        file.len = file.len.max(end as u64);
+        let at = offset as usize;
+        // In the test build `resize` fills byte by byte, which would hide the engine's share of the instruction counts.
+        file.bytes.extend_from_slice(&vec![0; at.saturating_sub(file.bytes.len())]);
+        let (within, beyond) = bytes.split_at(bytes.len().min(file.bytes.len() - at));
+        file.bytes[at..][..within.len()].copy_from_slice(within);
+        file.bytes.extend_from_slice(beyond);
+        file.len = file.len.max(offset + bytes.len() as u64);
         Ok(())
     }
 
