@@ -131,7 +131,8 @@ fn a_new_disk_is_filled_without_a_command() {
 #[test]
 #[ignore = "needs root: mounts file systems"]
 fn a_disk_that_is_mounted_over_a_plain_directory_is_filled_with_an_event() {
-    let dir = common::dir();
+    // A plain directory lies on the root file system, and the tests' directory may be a mount of its own.
+    let dir = tempfile::tempdir_in("/").unwrap();
     let azs = common::make_azs(dir.path());
     let disk = Mount::new(dir.path(), "disk", 32);
     let volume = Volume::create(azs.clone(), &options()).unwrap();
