@@ -438,7 +438,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn the_map_survives_every_crash() {
     for seed in 0..30 {
         run(seed).unwrap_or_else(|failure| panic!("{failure}"));

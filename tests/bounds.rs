@@ -198,7 +198,7 @@ fn repairing_and_scrubbing_take_less_than_40_mib() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn hundreds_of_opens_need_no_commit() {
     let dir = common::in_memory();
     let options = options().allow_volatile(true).page_size(4096);

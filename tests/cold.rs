@@ -92,6 +92,7 @@ fn check_whole(at: &Path, options: &Options, pages: &[PageId], cold: Cold, strip
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn any_two_or_three_slots_give_everything() {
     for cold in CODES {
         let dir = common::dir();
@@ -123,6 +124,7 @@ fn too_few_good_fragments_are_not_called_damaged() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn lost_slots_and_files_are_found_and_rebuilt_with_the_same_bytes() {
     for cold in CODES {
         let dir = common::dir();
@@ -178,6 +180,7 @@ fn bad_cells_count_by_column_and_the_scrub_repairs_them() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_lost_column_is_told_and_costs_only_its_pages() {
     let dir = common::dir();
     let at = dir.path();
@@ -195,6 +198,7 @@ fn a_lost_column_is_told_and_costs_only_its_pages() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn the_form_changes_back_and_forth_beside_readers() {
     let dir = common::dir();
     let at = dir.path();
@@ -239,6 +243,7 @@ fn all_superblocks_have_the_feature_until_the_volume_has_gone_back() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn an_old_directory_with_another_code_is_filled_again() {
     let [dir, old] = [common::dir(), common::dir()];
     let at = dir.path();
@@ -258,6 +263,7 @@ fn an_old_directory_with_another_code_is_filled_again() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn nothing_is_coded_while_a_disk_is_away() {
     let dir = common::dir();
     let at = dir.path();
@@ -278,6 +284,7 @@ fn nothing_is_coded_while_a_disk_is_away() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn coded_log_is_rewound_to_cloned_and_freed() {
     let [dir, other] = [common::dir(), common::dir()];
     let pages = coded(dir.path(), Cold::TwoPlusFour, &options());
@@ -301,6 +308,7 @@ fn coded_log_is_rewound_to_cloned_and_freed() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_member_reads_across_swaps_and_goes_on_coding_as_the_heir() {
     let dir = common::dir();
     let at = dir.path();
@@ -323,6 +331,7 @@ fn a_member_reads_across_swaps_and_goes_on_coding_as_the_heir() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn files_that_were_copied_without_holes_get_them_again() {
     let dir = common::dir();
     let at = dir.path();
@@ -347,6 +356,7 @@ fn child_that_changes_the_form() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn any_three_slots_give_everything_after_a_kill_in_a_swap() {
     let dir = common::dir();
     let at = dir.path();

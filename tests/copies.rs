@@ -42,6 +42,7 @@ const LOSSES: &[(&str, Damage)] = &[
 ];
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn what_vanished_while_the_volume_was_closed_is_told_and_filled() {
     let f = Fixture::new();
     // Side by side, because each repair waits until no earlier write can land.

@@ -76,6 +76,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow: .ci/tests runs it"]
     fn many_patches_of_a_page_are_folded_and_nothing_is_lost(
         // The changes of each MTR with their pages, and whether the volume is closed and opened after it, which empties
         // the cache.

@@ -112,6 +112,7 @@ fn all_fail_after_a_takeover(calls: &[(&str, Call)]) {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_writer_that_was_taken_over_acknowledges_no_commit() {
     all_fail_after_a_takeover(&[&COMMITS[..], &BLIND].concat());
 }

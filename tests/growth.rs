@@ -19,6 +19,7 @@ fn has_segment(volume: &Volume, slot: u8, pg: u64) -> bool {
 /// All slots get the file of the next protection group before the log reaches the last megabytes of this one, and
 /// before any commit needs it.
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn no_commit_waits_for_the_next_protection_group() {
     const PAGE: usize = 64 << 10;
     const BORDERS: u64 = 4;
@@ -92,7 +93,7 @@ fn fill(volume: &Volume, pages: &mut Vec<PageId>) -> WriteError {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_full_volume_keeps_working_and_its_limit_can_be_raised() {
     let dir = common::dir();
     let options = Options::default().page_size(64 << 10).checkpoint_bytes(16 * MIB);
@@ -173,7 +174,7 @@ fn a_full_volume_keeps_working_and_its_limit_can_be_raised() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn sparse_changes_cost_little_log_and_are_all_found() {
     const PAGES: u64 = 60_000;
     let dir = common::dir();
@@ -335,7 +336,7 @@ fn child_main() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn memory_stays_below_the_documented_maximum() {
     let dir = common::dir();
     let child = Child::start(child_main, &[(AT, dir.path().to_str().unwrap().into())]);

@@ -31,6 +31,7 @@ fn switches(kind: &str) -> Vec<(String, u64)> {
 /// Work that follows the last commit ends at some time, on a busy machine later. After that no thread wakes: a thread
 /// that wakes every few seconds never leaves ten of them in peace.
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn an_idle_volume_sleeps() {
     if !common::in_own_process(an_idle_volume_sleeps) {
         return;

@@ -304,16 +304,19 @@ fn kill_at_random(io_uring: bool, azs: Azs, rounds: u64) {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn nothing_acknowledged_is_missing_after_kills() {
     kill_at_random(true, Azs::Stay, rounds());
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn nothing_acknowledged_is_missing_while_azs_disappear_and_return() {
     kill_at_random(true, Azs::Move, rounds());
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn nothing_acknowledged_is_missing_without_io_uring() {
     kill_at_random(false, Azs::Move, rounds() / 2);
 }
@@ -432,6 +435,7 @@ fn damage(at: &Path, slot: u8, old: Option<&Path>, random: &mut Random) -> &'sta
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn nothing_acknowledged_is_missing_with_any_three_slots_bad_after_a_kill() {
     let begun = Instant::now();
     let dir = common::dir();

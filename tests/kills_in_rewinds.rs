@@ -76,6 +76,7 @@ fn child_main() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_rewind_happens_as_a_whole_or_not_at_all() {
     let kills: u64 = std::env::var("QUORATE_KILLS").ok().and_then(|k| k.parse().ok()).unwrap_or(common::cases(20, 50));
     let dir = common::dir();

@@ -26,6 +26,7 @@ fn all_of(slots: &SlotFaults) -> bool {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_page_is_read_from_any_good_copy_and_without_one_the_error_names_six() {
     let fixture = Fixture::new();
     for of in ["closed", "killed"] {
@@ -154,6 +155,7 @@ fn misdirected(file: &fs::File, _: u64, group: u64) {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn each_slots_fault_is_reported() {
     // One letter a slot: D for damaged, N for no copy, U for unreachable, M for missing.
     let cases: &[(&str, [Option<Ruin>; 6], &str, bool)] = &[

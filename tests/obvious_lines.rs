@@ -251,6 +251,7 @@ fn conflicts_run_a_closure_with_its_own_error_type_again() -> Result<(), ShopErr
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn entries_are_extracted_and_retained_within_a_range_as_in_a_map() {
     let store = Store::temporary_with(&Options::default().page_size(4096)).unwrap();
     store.load(NUMBERS, (0..900).step_by(2).map(|n| (n, n))).unwrap().wait().unwrap();

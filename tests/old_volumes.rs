@@ -148,6 +148,7 @@ fn check_closed(at: &Path, facts: &Value) {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_coded_volume_opens_whole_gets_the_same_fragments_again_and_goes_back_to_copies() {
     for cold in crate::cold::CODES {
         let archive = crate::tidy::root().join(format!("tests/vectors/coded/{cold}.tar.gz"));
@@ -173,6 +174,7 @@ fn check_coded(at: &Path, facts: &Value, cold: Cold) {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_killed_volume_opens_whole() {
     each("killed", check_killed);
 }
@@ -183,6 +185,7 @@ fn check_killed(at: &Path, facts: &Value) {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn snapshots_and_past_states_can_be_restored() {
     each("history", check_history);
 }

@@ -13,7 +13,7 @@ fn churn_at(at: &Path, pages: usize) -> Churn {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn random_writes_do_not_grow_the_volume_and_lose_no_page() {
     let temp = common::dir();
     let mut churn = churn_at(temp.path(), 4096);
@@ -45,7 +45,7 @@ fn random_writes_do_not_grow_the_volume_and_lose_no_page() {
 
 /// Small patches of cached pages. Only dead images are counted as they die, although most of the log is dead patches.
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn patches_alone_do_not_grow_the_volume() {
     let temp = common::dir();
     common::make_azs(temp.path());
@@ -68,6 +68,7 @@ fn patches_alone_do_not_grow_the_volume() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn the_space_of_freed_pages_is_reclaimed_and_protection_groups_are_removed() {
     let temp = common::dir();
     let mut churn = churn_at(temp.path(), 16 << 10);
@@ -125,7 +126,7 @@ fn a_relocated_page_is_no_conflict() {
 
 /// The volume is full before a checkpoint is due, and nearly all of its log is dead.
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn log_above_the_redo_point_is_reclaimed_for_a_writer_without_space() {
     let temp = common::dir();
     common::make_azs(temp.path());
@@ -148,7 +149,7 @@ fn many_short_calls_finish_a_compaction() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn dead_log_that_gathers_beside_commits_is_reclaimed_after_the_last_one() {
     let dir = common::in_memory();
     let volume = Volume::create(dir.path(), &quorate::Options::default().allow_volatile(true)).unwrap();

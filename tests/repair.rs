@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PAGE: usize = 16 << 10;
 const THREADS: u64 = 4;
 const AT: &str = "QUORATE_REPAIR_AT";
-/// MiB of data; `.ci/run` takes 1,024.
+/// MiB of data; `.ci/long` takes 1,024.
 const MIB: &str = "QUORATE_REPAIR_MIB";
 
 fn options() -> Options {
@@ -90,6 +90,7 @@ fn child_main() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn an_az_is_wiped_a_segment_cut_and_bytes_flipped_under_load() {
     let dir = common::dir();
     let at = dir.path();

@@ -141,6 +141,7 @@ fn a_snapshot_can_be_restored_again_and_again() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn any_state_of_the_window_can_be_restored() {
     let dir = common::dir();
     let options = options().window(HOUR, 1 << 30);

@@ -271,7 +271,7 @@ const CASES: &[Case] = &[
 ];
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn slots_in_each_state_lose_no_data() {
     let fixture = Fixture::new();
     let failed = Mutex::new(Vec::new());
@@ -358,6 +358,7 @@ fn quorum(e: OpenError, what: &str) -> SlotFaults {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn four_reachable_slots_can_be_written_and_three_can_be_read() {
     let fixture = Fixture::new();
     for missing in 0u8..64 {

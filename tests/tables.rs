@@ -88,6 +88,7 @@ fn child_that_transfers() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn transactions_are_whole_after_kills() {
     let dir = common::dir();
     let at = dir.path();
@@ -220,7 +221,7 @@ fn another_process_reads_what_is_durable() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn removing_makes_room_on_a_full_volume() {
     let dir = common::dir();
     let options =
@@ -261,6 +262,7 @@ fn removing_makes_room_on_a_full_volume() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_feed_of_changes_goes_on_after_restarts() {
     let dir = common::dir();
     let mut store = Store::create(dir.path(), &options().window(Duration::from_secs(3600), 1 << 30)).unwrap();
@@ -301,7 +303,7 @@ fn a_feed_of_changes_goes_on_after_restarts() {
 }
 
 #[test]
-#[ignore = "long: the value has 4 GiB only with QUORATE_LONG, as in .ci/long"]
+#[ignore = "slow: the value has 4 GiB only with QUORATE_LONG, as in .ci/long"]
 fn a_value_beyond_4_gib_is_written_and_read_as_a_stream() {
     if !common::in_own_process(a_value_beyond_4_gib_is_written_and_read_as_a_stream) {
         return;

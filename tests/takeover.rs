@@ -265,6 +265,7 @@ fn many_openers_at_once_leave_one_writer() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_reader_beside_a_running_writer_sees_whole_states() {
     let dir = common::dir();
     create(dir.path()).close().unwrap();
@@ -289,6 +290,7 @@ fn a_reader_beside_a_running_writer_sees_whole_states() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_reader_beside_openings_sees_whole_states() {
     let dir = common::dir();
     create(dir.path()).close().unwrap();

@@ -117,7 +117,7 @@ fn it_can_be_backed_up() {
 }
 
 #[test]
-#[ignore = "takes long"]
+#[ignore = "slow: .ci/tests runs it"]
 fn it_is_full_at_its_limit_and_gives_memory_back() {
     const BLOBS: Table<u64, &[u8]> = Table::new("blobs");
     let store = Store::temporary_with(&Options::default().pack(false).max_bytes(128 << 20)).unwrap();

@@ -171,7 +171,11 @@ fn comments_and_pages_cite_only_files_of_the_repository() {
     let all = files(&root());
     let known: BTreeSet<String> =
         all.iter().map(|path| format!("/{}", path.strip_prefix(root()).unwrap().display())).collect();
-    let exists = |name: &str| known.iter().any(|path| path.ends_with(&format!("/{}", name.trim_start_matches("../"))));
+    // A word has lost the dots at its ends, also that of a hidden directory.
+    let exists = |name: &str| {
+        let endings = [format!("/{name}"), format!("/.{name}")];
+        known.iter().any(|path| endings.iter().any(|ending| path.ends_with(ending)))
+    };
     let mut wrong: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut seen = 0;
     for file in &all {

@@ -16,7 +16,7 @@ fn differ(a: &State, b: &State) -> Vec<PageId> {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn two_views_differ_in_what_was_written_between_them() {
     const PAGES: u64 = 30_000;
     let dir = common::dir();

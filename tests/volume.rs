@@ -89,6 +89,7 @@ fn is_marked(slot: &std::path::Path) -> bool {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_closed_volume_has_the_clean_mark_on_six_slots() {
     let dir = common::dir();
     let options = Options::default();
@@ -132,6 +133,7 @@ fn a_ticket_without_new_commits_is_durable() {
 /// There are more readers than processors, so a reader is sometimes suspended in the middle of a read, while several
 /// commits pass.
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn reads_of_a_hot_page_never_go_back() {
     let dir = common::dir();
     let volume = Volume::create(dir.path(), &Options::default()).unwrap();

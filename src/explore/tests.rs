@@ -120,6 +120,7 @@ fn run(setting: &Setting, prefix: &[Move], states: usize) -> SearchResult {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_broken_rule_is_found() {
     let mut missed = Vec::new();
     for (rule, what, bounds, prefix) in broken_rules() {
@@ -167,6 +168,7 @@ fn seeded_bugs_of_zeroing_are_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn no_promise_breaks_when_all_rules_hold() {
     for (rule, _, bounds, prefix) in broken_rules() {
         if matches!(rule, Rule::CleanWithNothingOutstanding) {
@@ -199,6 +201,7 @@ fn a_blank_disk_that_an_opener_has_claimed_is_formatted_again() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn no_scenario_breaks_a_promise_within_3000_states() {
     for size in [Size::Small, Size::Full] {
         for scenario in super::scenarios::all(size) {

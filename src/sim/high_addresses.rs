@@ -10,7 +10,7 @@ use crate::volume::mtr::Mtr;
 const BLOCK: u64 = 4096;
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn no_check_fails_around_any_high_address() {
     for (i, border) in HIGH_ADDRESSES.into_iter().enumerate() {
         // The log crosses the border, begins just below, at or above it, or its first epoch ends below it.

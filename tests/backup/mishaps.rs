@@ -15,7 +15,7 @@
 //! | a rule of the bucket expires old objects | `a_rule_that_expires`, below |
 //! | the store ignores conditions | `lies::a_store_that_ignores_conditions` |
 //! | the store throttles, or says "exists" of an upload that is under way | `owners::all_that_was_told` |
-//! | the store refuses a create with status 304 | `test_status_304` in `tests/sql/test_backup.py` |
+//! | the store refuses a create with status 304 | `test_status_304` in `tests/stores/test_s3.py` |
 
 use super::tap::{Answer, Request, tap};
 use super::*;

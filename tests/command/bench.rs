@@ -92,7 +92,7 @@ fn bench_heal_prints_each_figure_and_leaves_nothing() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn bench_prints_each_figure_and_its_floor() {
     let dir = common::dir();
     let at = super::files::volume(dir.path());

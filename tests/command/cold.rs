@@ -211,7 +211,7 @@ fn a_named_fork_takes_the_form_of_its_parent_and_codes_only_its_own_log() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases: .ci/first_release runs it"]
+#[ignore = "needs the earlier releases: .ci/tests --long runs it"]
 fn earlier_releases_refuse_a_coded_volume_and_the_second_opens_it_after_off() {
     for (release, refusal) in [("QUORATE_FIRST_RELEASE", "version 2"), ("QUORATE_SECOND_RELEASE", "features 0x20")] {
         let program = std::env::var(release).unwrap();
@@ -243,7 +243,7 @@ fn earlier_releases_refuse_a_coded_volume_and_the_second_opens_it_after_off() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases: .ci/first_release runs it"]
+#[ignore = "needs the earlier releases: .ci/tests --long runs it"]
 fn fragments_wait_for_a_member_of_the_second_release_to_leave() {
     let dir = common::dir();
     let v = text(dir.path());

@@ -149,7 +149,7 @@ fn one_directory_causes_a_warning_and_a_second_writer_is_refused() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_killed_import_leaves_a_file_whole_or_not_at_all() {
     let dir = common::dir();
     let at = volume(dir.path());
@@ -319,7 +319,7 @@ fn info_reports_damage_and_works_beside_a_writer() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn protection_groups_are_created_as_the_log_grows() {
     let dir = common::dir();
     let (at, usual) = (volume(dir.path()), dir.path().join("usual"));
@@ -371,7 +371,7 @@ fn log_prints_one_line_a_record() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn the_demo_shows_each_step() {
     let dir = common::dir();
     let file = dir.path().join("file");
@@ -442,7 +442,7 @@ fn a_closed_pipe_ends_the_command_quietly() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn compact_reclaims_the_space_of_removed_files() {
     let dir = common::dir();
     let at = volume(dir.path());

@@ -66,7 +66,7 @@ fn key_set_names_the_members_and_the_backup_that_it_locks_out() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn reseal_names_the_backup_that_holds_the_old_log() {
     let dir = common::dir();
     let paths = ["volume", "key"].map(|name| dir.path().join(name));

@@ -20,7 +20,7 @@ fn moved(trial: &Path, azs: &[PathBuf; 3]) {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_trial_volume_moves_to_three_directories_while_it_is_open() {
     let dir = common::dir();
     let (trial, azs) = (dir.path().join("trial"), common::make_azs(dir.path()));

@@ -120,7 +120,7 @@ fn verify_tells_the_unfinished_writes_of_a_killed_writer_from_damage() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn repair_and_scrub_make_verify_clean_again() {
     let dir = common::dir();
     let at = dir.path();

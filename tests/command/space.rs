@@ -78,7 +78,7 @@ fn compact_frees_what_a_program_has_left_or_says_who_keeps_it() {
 }
 
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_load_gives_the_space_of_its_sorted_runs_back() {
     let dir = common::dir();
     let [at, file] = ["volume", "file"].map(|name| dir.path().join(name));

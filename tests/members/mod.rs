@@ -216,7 +216,7 @@ fn a_drill_leaves_four_slots_and_ends_by_itself() {
 }
 
 #[test]
-#[ignore = "needs the first release: .ci/first_release runs it"]
+#[ignore = "needs the first release: .ci/tests --long runs it"]
 fn a_writer_of_the_first_release_is_followed_and_replaced() {
     let (dir, program) = (common::dir(), std::env::var("QUORATE_FIRST_RELEASE").unwrap());
     let (at, log, names) = (dir.path().join("volume"), dir.path().join("log"), (0..3000).map(|n| format!("f{n}")));

@@ -190,6 +190,7 @@ impl Group {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn nothing_acknowledged_or_seen_is_lost_in_fail_overs() {
     let (dir, mut random) = (common::dir(), Random::seeded());
     let mut group = Group::new(common::make_azs(dir.path()));

@@ -34,6 +34,7 @@ fn is_conflict(txn: WriteTxn) -> bool {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_transaction_conflicts_with_writes_of_the_keys_that_it_has_read_and_no_others() {
     // A read, keys whose write is a conflict, and keys whose write is none.
     let reads: [(Call, &[u64], &[u64]); 10] = [
@@ -237,6 +238,7 @@ fn a_commit_beside_a_forgotten_exclusive_transaction_fails_and_reads_go_on() {
 
 /// Eight times the entries would take 64 times as long. The kernel counts the time in steps of a few milliseconds.
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn no_loop_in_a_transaction_is_quadratic() {
     type Step = fn(&mut WriteTable<'_, u64, u64>, u64) -> Result<(), StoreError>;
     let steps: [Step; 9] = [
@@ -284,6 +286,7 @@ fn drain(table: &mut WriteTable<'_, u64, u64>) -> Result<(), StoreError> {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn no_loop_over_removed_keys_of_the_write_buffer_is_quadratic() {
     type Work = fn(&Store, u64) -> Result<(), StoreError>;
     fn change(
@@ -427,6 +430,7 @@ fn a_large_commit_does_not_get_past_a_rewind() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_large_commit_beside_the_end_of_its_volume_is_whole_or_missing() {
     for share in [0.0, 0.3, 0.7] {
         let dir = crate::common::dir();

@@ -46,7 +46,7 @@ fn recovers(store: &Store, mut left: Notes) {
 }
 
 #[test]
-#[ignore = "takes long"]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_removal_in_the_journal_makes_room_in_a_volume_at_its_limit() {
     let volume = Volume::temporary_with(&options().max_bytes(128 << 20).stall_max(PATIENCE)).unwrap();
     fill(&Store::over(volume.clone()).unwrap(), 50 << 20, true);
@@ -67,7 +67,7 @@ fn a_removal_in_the_journal_makes_room_in_a_volume_at_its_limit() {
 }
 
 #[test]
-#[ignore = "takes long"]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_long_value_takes_the_room_of_one_whose_removal_is_in_the_journal() {
     let store = Store::temporary_with(&options().max_bytes(192 << 20).stall_max(PATIENCE)).unwrap();
     let blob = vec![1; 100 << 20];

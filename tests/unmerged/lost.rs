@@ -71,6 +71,7 @@ fn a_lost_leaf_of_a_removed_range_spoils_no_len() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn entries_of_a_lost_leaf_are_merged_when_it_is_back() {
     let dir = common::dir();
     drop(with_lost_leaf(dir.path()));

@@ -76,6 +76,7 @@ fn child_with_a_scratch_fork() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_killed_process_leaves_no_file_and_no_hold_with_or_without_a_writer() {
     for has_writer in [true, false] {
         let (dir, at, parent) = new_volume(&options());

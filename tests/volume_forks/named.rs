@@ -79,6 +79,7 @@ fn a_fork_without_its_parent_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_fork_survives_the_loss_of_each_disk_in_turn() {
     let (dir, at, trial) = with_trial();
     for az in common::azs(dir.path()) {
@@ -192,6 +193,7 @@ fn child_that_makes_writes_and_removes_forks() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn kills_lose_no_commit_of_a_fork_and_leave_a_fork_whole_or_not_at_all() {
     let (dir, at, trial) = with_trial();
     let (mut random, passing) = (Random::seeded(), at.fork("passing").unwrap());

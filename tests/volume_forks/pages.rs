@@ -143,6 +143,7 @@ fn a_commit_that_fits_the_parent_fits_its_fork() {
 
 /// A fork's state is read from the disks at once, where two slots may still wait for the newest commits.
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_fork_takes_no_deferred_copy_for_a_bad_one() {
     let (_dir, _, volume) = new_volume(&options().stagger(true));
     for round in 0..100 {

@@ -736,6 +736,7 @@ mod tests {
 
         /// After every step each state of the window, of a snapshot and before a rewind has its old contents.
         #[test]
+        #[ignore = "slow: .ci/tests runs it"]
         fn every_retained_state_reads_as_it_was(time_us in 0u64..200, units in 0u64..40, steps in steps()) {
             let window = Window { time_us, bytes: units * UNIT };
             prop_assert_eq!(play(window, steps).map(|_| ()), Ok(()));
@@ -752,10 +753,11 @@ mod tests {
 
     #[test]
     fn any_checkpoint_may_be_the_first_record_of_a_fork() {
-        use HistoryStep::{Checkpoint, Die, Put, Rewind, Snapshot};
+        use HistoryStep::{Age, Checkpoint, Die, Put, Rewind, Snapshot};
         for first in [HistoryStep::Window(100), Checkpoint, Snapshot, Die(false), Die(true)] {
             let fork = VolumeWithHistory::new(Window { time_us: 100, bytes: u64::MAX }, true);
-            play_on(fork, vec![first, Put(1, 1), Checkpoint, Rewind(0), Checkpoint]).unwrap();
+            // At the age of 0 the base of the empty volume would count as expired.
+            play_on(fork, vec![Age(1), first, Put(1, 1), Checkpoint, Rewind(0), Checkpoint]).unwrap();
         }
     }
 
@@ -791,6 +793,7 @@ mod tests {
 
     /// Shows that the property above is not vacuous: states are retained, and ranges that no state needs are punched.
     #[test]
+    #[ignore = "slow: .ci/tests runs it"]
     fn a_longer_window_retains_more_states_and_punches_less() {
         let none = play(Window::default(), churn(400)).unwrap();
         let short = play(Window { time_us: 100, bytes: u64::MAX }, churn(400)).unwrap();

@@ -177,6 +177,7 @@ fn steady_cost(workload: Workload, before: u64, count: u64) -> Cost {
 
 /// 1 TiB of pages of 16 KiB on a scale of 1:128, which leaves the updates of a leaf between two checkpoints the same.
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn at_1_tib_a_checkpoint_costs_less_than_15_per_cent_of_the_log() {
     let (tib, every, most) = (1 << 26, 64 << 20, 64 << 20);
     let workload = Workload { pages: tib / 128, every: every / 128, pending_max: Some(most / 128) };

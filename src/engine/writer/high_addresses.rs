@@ -66,7 +66,7 @@ fn put(volume: &Volume, page: PageId, byte: u8, times: usize) -> Result<(), Writ
 
 /// Runs in a process of its own, because it counts descriptors and memory.
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_volume_of_6554_groups_opens_with_a_few_blocks_and_is_full_at_64_tib() {
     const ALONE: &str = "QUORATE_FAR_ALONE";
     if std::env::var_os(ALONE).is_some() {

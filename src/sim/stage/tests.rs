@@ -204,7 +204,7 @@ fn readers_report_only_final_outcomes() {
 
 /// Two writers take over at once, then a third one does. Only the youngest acknowledges commits.
 #[test]
-#[ignore = "long: .ci/tests runs it"]
+#[ignore = "slow: .ci/tests runs it"]
 fn racing_openers_leave_one_writer() {
     let (mut both, mut one, mut none) = (0, 0, 0);
     for seed in 0..runs(60) {

@@ -127,6 +127,7 @@ fn check_changes((old, before): &(ReadTxn, Entries), (new, after): &(ReadTxn, En
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(8))]
     #[test]
+    #[ignore = "slow: .ci/tests runs it"]
     fn every_state_has_the_entries_of_a_map(
         transactions in prop::collection::vec((prop::collection::vec(call(), 1..5), 0..12_u8), 20..70),
     ) {

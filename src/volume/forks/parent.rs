@@ -253,6 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow: .ci/tests runs it"]
     fn a_pin_is_refused_to_a_creation_that_has_ended_or_has_former_keys() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let options = Options::default();
