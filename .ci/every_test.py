@@ -35,7 +35,7 @@ def tests_in(path: str, text: str) -> list[str]:
 
 def missing(written: list[tuple[str, str]], listed: set[str]) -> list[str]:
     """The tests, each a file and a function, whose function is written more often than it is listed."""
-    have = Counter(name.rpartition("::")[2] for name in listed)
+    have = Counter(re.split("::| ", name)[-1] for name in listed)
     need = Counter(function for _, function in written)
     return [f"{path}: {function}" for path, function in written if have[function] < need[function]]
 
