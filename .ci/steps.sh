@@ -68,7 +68,7 @@ side_by_side() {
 slowest_tests() {
     sed -nE -e 's/^test (.*) \.\.\. [a-zA-Z]+ <([0-9.]+)s>$/\2 \1/p' \
         -e 's/^ *PASS \[ *([0-9.]+)s\] +(\([ 0-9/]+\) +)?[^ ]+ (.*)$/\1 \3/p' \
-        -e 's/^([0-9.]+)s call +(.*)$/\1 \2/p' "$LOGS"/*.log |
+        -e 's/^ *([0-9.]+) +[0-9.]+  (tests\/.*)$/\1 \2/p' "$LOGS"/*.log |
         sort -rn | awk 'NR <= 20 { printf "%7.1f s  %s\n", $1, $2 }'
 }
 
