@@ -1,7 +1,7 @@
 //! Programs that fork while a volume is open. The child gets a copy of the handles, and none of the volume's threads.
 #![allow(unsafe_code, reason = "the standard library cannot fork")]
 
-use crate::common::{Child, dir, holds_within, in_own_process, let_time_pass, patch, say};
+use crate::common::{Child, PATIENCE, cases, dir, holds_within, in_own_process, let_time_pass, patch, say, until};
 use quorate::{Commit, OpenError, Options, PageId, Point, Reader, Slot, Store, Table, Volume};
 use std::io::{PipeWriter, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -242,4 +242,32 @@ fn a_lock_that_a_child_inherited_is_told_as_such() {
         opened => opened.map(|_| true).unwrap(),
     };
     assert!(holds_within(MOST, is_free), "the lock stays");
+}
+
+#[test]
+fn a_writer_without_children_that_is_killed() {
+    let Some(at) = std::env::var_os(AT) else { return };
+    let _volume = Volume::open(std::path::PathBuf::from(at), &Options::default()).unwrap();
+    // The last thread frees the memory before it closes the files, so this makes the exit long.
+    let _memory = std::hint::black_box(vec![1_u8; 256 << 20]);
+    say("");
+    say("opened");
+    let_time_pass(3 * MOST);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn the_lock_of_a_process_that_is_still_exiting_is_not_reported_as_inherited() {
+    let temp = dir();
+    Volume::create(temp.path(), &Options::default()).unwrap().close().unwrap();
+    for _ in 0..cases(3, 20) {
+        let mut writer =
+            Child::start(a_writer_without_children_that_is_killed, &[(AT, temp.path().display().to_string())]);
+        writer.until("opened", PATIENCE).unwrap();
+        writer.process.kill().unwrap();
+        until(|| match Volume::open(temp.path(), &Options::default()) {
+            Err(OpenError::Locked { pid, .. }) if pid == writer.process.id() => false,
+            opened => opened.map(|_| true).unwrap(),
+        });
+    }
 }

@@ -6,9 +6,10 @@
 //! a child that was forked while the volume was open.
 
 use crate::health::Holder;
+use std::ffi::OsString;
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The process that took a lock, according to the text in its file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,8 +114,10 @@ pub(crate) fn parse_holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
         Some(false) if origin == HolderOrigin::Here => {
             let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
             let mut pids = processes.filter_map(|p| p.file_name().to_str()?.parse().ok());
-            let child = pids.find(|pid| has_open(*pid, &name, lock) == Some(true));
-            Holder { pid: child.unwrap_or(0), epoch, inherited: true }
+            match pids.find(|pid| holds(*pid, &name, lock)) {
+                None if is_exiting(&stat_of(text.pid)) => Holder { pid: text.pid, ..unnamed },
+                child => Holder { pid: child.unwrap_or(0), epoch, inherited: true },
+            }
         }
         _ => unnamed,
     }
@@ -123,27 +126,77 @@ pub(crate) fn parse_holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
 /// Whether the process lives and has the lock file open, beside the caller's own descriptor, by which it asks. None if it
 /// lives and does not show its files.
 pub(super) fn has_open(pid: u32, name: &str, lock: &Metadata) -> Option<bool> {
-    let process = Path::new("/proc").join(pid.to_string());
-    let Ok(files) = fs::read_dir(process.join("fd")) else { return (!process.exists()).then_some(false) };
-    let is_lock = |path: &Path| {
+    let own = usize::from(pid == std::process::id());
+    match descriptors(pid, name, lock) {
+        Some(mut descriptors) => Some(descriptors.nth(own).is_some()),
+        None => (!directory_of(pid).exists()).then_some(false),
+    }
+}
+
+/// Whether the process holds the lock. One that only asks for the holder has the file open, too.
+fn holds(pid: u32, name: &str, lock: &Metadata) -> bool {
+    let is_exclusive = |line: &str| line.starts_with("lock:") && line.contains("FLOCK") && line.contains("WRITE");
+    descriptors(pid, name, lock).into_iter().flatten().any(|number| {
+        let info = fs::read_to_string(directory_of(pid).join("fdinfo").join(number));
+        info.is_ok_and(|info| info.lines().any(is_exclusive))
+    })
+}
+
+/// The numbers of a process's descriptors of the lock file. None if it does not show its files.
+fn descriptors(pid: u32, name: &str, lock: &Metadata) -> Option<impl Iterator<Item = OsString>> {
+    let files = fs::read_dir(directory_of(pid).join("fd")).ok()?;
+    let is_lock = move |path: &Path| {
         // The name is compared first, because asking for a file on a disk that hangs would hang.
         fs::read_link(path).is_ok_and(|to| to.ends_with(name))
             && fs::metadata(path).is_ok_and(|file| (file.dev(), file.ino()) == (lock.dev(), lock.ino()))
     };
-    let own = usize::from(pid == std::process::id());
-    Some(files.flatten().filter(|file| is_lock(&file.path())).nth(own).is_some())
+    Some(files.flatten().filter(move |file| is_lock(&file.path())).map(|file| file.file_name()))
+}
+
+fn directory_of(pid: u32) -> PathBuf {
+    Path::new("/proc").join(pid.to_string())
+}
+
+/// The fields of `/proc/PID/stat` from the state on. Empty if there is no such process.
+fn stat_of(pid: u32) -> String {
+    // The state follows the program's name, which is in parentheses and may contain some.
+    let stat = fs::read_to_string(directory_of(pid).join("stat")).unwrap_or_default();
+    stat.rsplit_once(") ").map(|(_, rest)| rest.into()).unwrap_or_default()
+}
+
+/// Whether a process has begun to exit, and has not finished. It shows no files then, but holds its locks until its last
+/// thread has ended.
+fn is_exiting(stat: &str) -> bool {
+    const FLAGS: usize = 6;
+    const THREADS: usize = 17;
+    const PF_EXITING: u64 = 4;
+    let number = |field| stat.split(' ').nth(field).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+    number(FLAGS) & PF_EXITING != 0 && (!stat.starts_with('Z') || number(THREADS) > 1)
 }
 
 /// Whether a signal or a debugger has stopped the process.
 pub(crate) fn is_stopped(pid: u32) -> bool {
-    // The state follows the program's name, which is in parentheses and may contain some.
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['T', 't']))
+    stat_of(pid).starts_with(['T', 't'])
 }
 
 #[cfg(all(test, not(quorate_loom)))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_process_is_exiting_until_its_last_thread_has_ended() {
+        let table = [
+            ('S', 0x40_0100, 9, false),
+            ('R', 0x40_050C, 1, true),
+            ('Z', 0x40_850C, 2, true),
+            ('Z', 0x40_850C, 1, false),
+        ];
+        for (state, flags, threads, expected) in table {
+            let stat = format!("{state} 1 70 70 0 -1 {flags} 85 0 0 0 3 1 0 0 20 0 {threads} 0 4711");
+            assert_eq!(is_exiting(&stat), expected, "{stat}");
+        }
+        assert!(!is_exiting(""));
+    }
 
     #[test]
     fn a_lock_names_its_process_only_if_that_lives_here() {
@@ -164,9 +217,11 @@ mod tests {
         // The same number in another container, and after a restart of the machine.
         assert_eq!(holder(&LockText { namespace: "1".into(), ..own.clone() }), named(0, false));
         assert_eq!(holder(&LockText { boot: "another".into(), ..own.clone() }), named(0, false));
-        // A process that has ended: this one holds its lock, as a forked child would.
+        // A process that has ended. This one is named only once it holds the lock, as a forked child would.
         let mut ended = std::process::Command::new("true").spawn().unwrap();
         ended.wait().unwrap();
+        assert_eq!(holder(&LockText { pid: ended.id(), ..own.clone() }), named(0, true));
+        file.lock().unwrap();
         assert_eq!(holder(&LockText { pid: ended.id(), ..own.clone() }), named(own.pid, true));
         // An older release does not tell the namespace. A process that shows the open lock is the holder all the same.
         assert_eq!(holder(&LockText { namespace: String::new(), ..own.clone() }), named(own.pid, false));

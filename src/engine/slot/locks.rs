@@ -270,6 +270,8 @@ fn holder_in(az: &Path, counts: impl Fn(u64) -> bool) -> Option<Holder> {
                 .ok()
                 .filter(|_| is_higher)
                 .map(|lock| lock_holder::parse_holder(epoch, &text, &lock))
+                // The process may have ended or closed the volume while it was looked up.
+                .filter(|holder| !holder.inherited || file.try_lock_shared().is_err())
                 .or(highest);
         }
     }
