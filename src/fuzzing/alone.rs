@@ -1,7 +1,7 @@
 //! A volume in memory and in one thread, for `benches/instructions.rs` and the targets of journals: the same calls
 //! always take the same instructions.
 
-use super::memory::Slots;
+use super::memory::{MemoryDir, Slots};
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Durability, Geometry};
@@ -42,13 +42,6 @@ impl EarlierWriters for Closed {
 impl Alone {
     /// Creates a volume, and closes it.
     pub fn new(options: Options) -> Alone {
-        let (alone, volume) = Alone::create(options);
-        volume.close().unwrap();
-        alone
-    }
-
-    /// Creates a volume, and leaves it open.
-    pub(super) fn create(options: Options) -> (Alone, Volume) {
         let alone = Alone { slots: Arc::default(), options };
         let id = uuid::Uuid::from_u128(7);
         let Options { page_size, pg_size, .. } = alone.options;
@@ -56,7 +49,14 @@ impl Alone {
         let opened = open::create(&*alone.slots, geometry, Durability::Dsync).unwrap();
         let (handle, _) = alone.stand_up(opened);
         handle.make_root().unwrap();
-        (alone, Volume::from(handle))
+        Volume::from(handle).close().unwrap();
+        alone
+    }
+
+    /// A second volume with the same files.
+    pub(super) fn copy(&self) -> Alone {
+        let dirs = self.slots.0.each_ref().map(|dir| Arc::new(MemoryDir(Mutex::new(dir.0.lock().clone()))));
+        Alone { slots: Arc::new(Slots(dirs)), options: self.options.clone() }
     }
 
     /// Opens the volume.

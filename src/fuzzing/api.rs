@@ -6,7 +6,7 @@ mod beside;
 
 use super::PAGE;
 use crate::engine::log::ring;
-use crate::sim::{Failure, Others, Report, Stage};
+use crate::sim::{EmptyVolume, Failure, Others, Report, Stage};
 use crate::{Lsn, Mtr, Page, PageId, ReadError, Unknown, View, Volume, WriteError};
 use arbitrary::Unstructured;
 use std::collections::BTreeMap;
@@ -21,6 +21,11 @@ const VIEWS_MAX: usize = 4;
 
 type PageModel = BTreeMap<PageId, Vec<u8>>;
 type Fallible<T> = Result<T, Box<dyn Error>>;
+
+thread_local! {
+    /// Each input gets a copy.
+    static EMPTY: EmptyVolume = EmptyVolume::create().unwrap();
+}
 
 /// Runs a script of calls, and compares each answer with the model's.
 pub fn api(data: &[u8]) {
@@ -38,8 +43,9 @@ fn play(data: &[u8]) -> Result<Report, Box<Failure>> {
     let mut model =
         ApiModel { states: vec![first], acknowledged: 1, views: Vec::new(), seen: Vec::new(), reported: Vec::new() };
     let steps = (STEPS_PER_BYTE * data.len() as u64).min(STEPS_MAX);
-    let stage = Stage::new(data.first().copied().unwrap_or(0).into()).given(data).steps(steps);
-    stage.play_beside(|volume, others| match process(&mut script, volume, others, &mut model) {
+    let stage = Stage::new(data.first().copied().unwrap_or(0).into()).steps(steps);
+    let empty = EMPTY.with(EmptyVolume::clone);
+    stage.play_input(empty, data, |volume, others| match process(&mut script, volume, others, &mut model) {
         // The input may end in the middle of a call.
         Err(e) if e.is::<arbitrary::Error>() => Ok(()),
         result => result,

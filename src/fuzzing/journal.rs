@@ -16,6 +16,7 @@ use crate::store::tree::Tree;
 use crate::{Store, StoreError, Table};
 use arbitrary::Unstructured;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 const TABLE: Table<&[u8], &[u8]> = Table::new("table");
 const LIMITS: JournalSize = JournalSize { entries: 256, bytes: 256 << 10 };
@@ -24,6 +25,20 @@ const DAMAGES_MAX: usize = 8;
 const ENTRIES_MAX: usize = 100_000;
 
 type JournalModel = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// A closed store with the table, and without journals. Each input gets a copy.
+static LOADED: LazyLock<Alone> = LazyLock::new(|| {
+    let alone = Alone::new(options().zero_ahead(false).pack(false));
+    let store = Store::over(alone.open().0).unwrap();
+    drop(store.load(TABLE, tree_entries().iter().map(|(key, value)| (&key[..], &value[..]))).unwrap());
+    store.close().unwrap();
+    alone
+});
+
+/// Entries for three leaves below a branch.
+fn tree_entries() -> JournalModel {
+    (0..=u8::MAX).step_by(27).map(|key| (vec![key], vec![key; 900])).collect()
+}
 
 /// Writes journals, and compares the store with the map before and after their merge.
 pub fn journal(data: &[u8]) {
@@ -65,12 +80,9 @@ impl JournalStore {
     fn new(u: &mut Unstructured<'_>) -> JournalStore {
         // New memory would cost a page fault for each page of the log.
         ring::kept::begin();
-        let (_, volume) = Alone::create(options().zero_ahead(false).pack(false));
+        let (volume, _) = LOADED.copy().open();
         let store = Store::over(volume).unwrap();
-        // Three leaves below a branch.
-        let mut model: JournalModel = (0..=u8::MAX).step_by(27).map(|key| (vec![key], vec![key; 900])).collect();
-        let entries_of_tree = model.iter().map(|(key, value)| (&key[..], &value[..]));
-        drop(store.load(TABLE, entries_of_tree).unwrap());
+        let mut model = tree_entries();
         let catalogue = store.inner.catalogue().unwrap();
         let table = catalogue.table(&edit(&store), TABLE.name()).unwrap().unwrap().number;
         let mut buffered = BTreeMap::new();

@@ -67,6 +67,8 @@ mod world;
 pub use atlas::Mode;
 pub use bucket::{SimulatedStore, StoreCalls, StoreFaults};
 pub use faults::Fault;
+#[cfg(feature = "fuzzing")]
+pub(crate) use stage::EmptyVolume;
 pub use stage::{Others, Stage};
 
 /// One simulated run: its seed, its length, and the faults that may strike.

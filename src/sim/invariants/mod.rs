@@ -27,6 +27,7 @@ use std::time::Duration;
 const BLOCK: usize = 4096;
 
 /// Everything that processes did, against which the invariants are checked.
+#[derive(Clone)]
 pub struct Invariants {
     violation: Option<String>,
     /// Two processes opened one epoch, which only more faults than promised can cause. Epochs then identify nothing,
@@ -65,6 +66,7 @@ enum Vote {
 }
 
 /// Everything that one process did.
+#[derive(Clone)]
 struct ProcessRecord {
     /// The epoch that it claimed, and the slots on which it did.
     claim: u64,

@@ -37,9 +37,9 @@ impl Stagehand {
     pub fn play(
         self: &Arc<Self>,
         stage: &Stage,
+        mut volume: Volume,
         process: &mut dyn FnMut(Volume, &Others) -> Done,
     ) -> Result<(), String> {
-        let mut volume = self.create(stage)?;
         let others = Others(self.clone());
         loop {
             let result = process(volume.clone(), &others);
@@ -84,7 +84,7 @@ impl Stagehand {
     }
 
     /// Creates the volume, without faults.
-    fn create(self: &Arc<Self>, stage: &Stage) -> Result<Volume, String> {
+    pub fn create(self: &Arc<Self>) -> Result<Volume, String> {
         let handle = {
             let mut scene = self.0.lock();
             scene.options.check().map_err(|e| e.to_string())?;
@@ -97,15 +97,12 @@ impl Stagehand {
             self.stand_up(&mut scene, opened, process)
         };
         handle.make_root().map_err(|e| format!("create: {e}"))?;
-        let scene = self.0.lock();
-        let mut w = scene.sim.world.lock();
-        w.faults.begin();
-        w.random.give(stage.given.as_deref().unwrap_or_default());
+        self.0.lock().sim.world.lock().faults.begin();
         Ok(Volume::from(handle))
     }
 
     /// Opens the volume for the next process. Faults may make attempts fail, so it tries again.
-    fn open(self: &Arc<Self>) -> Result<Volume, String> {
+    pub fn open(self: &Arc<Self>) -> Result<Volume, String> {
         for _ in 0..OPENS {
             let mut scene = self.0.lock();
             if let Ok((opened, process)) = scene.open()? {

@@ -2,8 +2,11 @@
 //! chooses.
 //!
 //! `hand` starts the processes and advances the simulation while they wait; `scene` is the simulation itself, and
-//! judges how a process ended; `others` are further readers and writers of the same volume.
+//! judges how a process ended; `others` are further readers and writers of the same volume; `fuzzed` lets a
+//! fuzzer choose the faults.
 
+#[cfg(feature = "fuzzing")]
+mod fuzzed;
 mod hand;
 mod others;
 mod scene;
@@ -21,6 +24,8 @@ use std::error::Error;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
+#[cfg(feature = "fuzzing")]
+pub(crate) use fuzzed::EmptyVolume;
 pub use others::Others;
 
 /// The result of a process.
@@ -71,14 +76,13 @@ type Done = Result<(), Box<dyn Error>>;
 pub struct Stage {
     life: Life,
     options: Options,
-    given: Option<Vec<u8>>,
 }
 
 impl Stage {
     /// The run of a seed, with about 2000 steps before the faults end. A step is one event of the simulation: a write
     /// becomes durable, time passes, a fault strikes.
     pub fn new(seed: u64) -> Stage {
-        Stage { life: Life::new(seed).steps(2000), options: Sim::options(true, true), given: None }
+        Stage { life: Life::new(seed).steps(2000), options: Sim::options(true, true) }
     }
 
     /// Ends the faults after about `steps` steps. A commit that is waited for takes about 20.
@@ -108,14 +112,6 @@ impl Stage {
     #[must_use]
     pub fn without(mut self, faults: Vec<u64>) -> Stage {
         self.life = self.life.without(faults);
-        self
-    }
-
-    /// Takes the simulation's random choices from `bytes`, from the last byte to the first, and then from the seed.
-    /// Once the faults are over the seed alone decides. The report has no hash then.
-    #[cfg(feature = "fuzzing")]
-    pub(crate) fn given(mut self, bytes: &[u8]) -> Stage {
-        self.given = Some(bytes.to_vec());
         self
     }
 
@@ -183,8 +179,18 @@ impl Stage {
         &self,
         mut process: impl FnMut(Volume, &Others) -> Result<(), Box<dyn Error>>,
     ) -> Result<Report, Box<Failure>> {
-        let hand = Arc::new(Stagehand(Mutex::new(Scene::new(self))));
-        let played = catch_unwind(AssertUnwindSafe(|| hand.play(self, &mut process)));
+        self.run(Scene::new(self), Stagehand::create, &mut process)
+    }
+
+    /// Runs all processes. The first one gets its volume from `first`.
+    fn run(
+        &self,
+        scene: Scene,
+        first: fn(&Arc<Stagehand>) -> Result<Volume, String>,
+        process: &mut dyn FnMut(Volume, &Others) -> Done,
+    ) -> Result<Report, Box<Failure>> {
+        let hand = Arc::new(Stagehand(Mutex::new(scene)));
+        let played = catch_unwind(AssertUnwindSafe(|| hand.play(self, first(&hand)?, process)));
         let mut scene = hand.0.lock();
         scene.clear();
         let seed = self.life.seed;

@@ -38,7 +38,6 @@ impl Scene {
     pub fn new(stage: &Stage) -> Scene {
         let mut sim = Sim::new(&stage.life);
         sim.profile.seals = false;
-        sim.world.lock().is_hashed = stage.given.is_none();
         let mut options = stage.options.clone();
         options.checkpoint_bytes = options.checkpoint_bytes.min(256 << 10);
         options.merge_after = Duration::from_millis(300);
