@@ -314,7 +314,7 @@ fn writers_beside_rewinds_start_again() {
     volume.close().unwrap();
 }
 
-/// Measures a rewind over the same distance on a small volume and on one a hundred times as large, and asserts no time:
+/// A rewind over 8 MiB of changes writes little log, on a small volume and on a large one. The times are only printed:
 /// `QUORATE_LARGE_MIB=8192 cargo test --release --test integration a_rewind_takes -- --ignored --nocapture`.
 #[test]
 #[ignore = "measures, and takes 48 GiB of disk with QUORATE_LARGE_MIB=8192"]
@@ -343,12 +343,17 @@ fn a_rewind_takes_no_longer_on_a_large_volume() {
                 drop(mtr.commit().unwrap());
             }
             volume.sync().wait().unwrap();
+            let before = volume.health().tail;
             let begun = std::time::Instant::now();
             volume.backtrack("filled").unwrap();
-            begun.elapsed()
+            let took = begun.elapsed();
+            let written = volume.health().tail.0 - before.0;
+            assert!(written < 4 << 20, "a rewind of a volume of {mib} MiB wrote {written} bytes");
+            took
         };
         let mut all: Vec<Duration> = (0..9).map(one).collect();
         all.sort();
+        assert!(pages.iter().step_by(16).all(|page| volume.read(*page).unwrap()[..] == image(page.0)));
         volume.close().unwrap();
         println!("{mib} MiB: {:?}, of {all:?}", all[4]);
         all[4]
