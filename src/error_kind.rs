@@ -210,7 +210,7 @@ impl StoreError {
             Self::Other(e) => ErrorKind::of(&**e),
             Self::Conflict => Conflict,
             Self::TooManyTables => Full,
-            Self::Damaged { .. } | Self::Unreached(_) | Self::JournalLost(_) => Damaged,
+            Self::Damaged { .. } | Self::Unreached(_) | Self::SameFile(_) | Self::JournalLost(_) => Damaged,
             Self::NoSuchTable(_) | Self::NoSuchFile(_) | Self::FileIsGone | Self::ChangesGone { .. } => NotFound,
             Self::NoThread(_) => Unavailable,
             Self::Busy { .. } => Retry,

@@ -82,7 +82,7 @@ impl FileSystem {
         self.commit_queue()?;
         self.quota.admit(&self.store, 1)?;
         self.update(|txn| {
-            let number = txn.new_number();
+            let number = txn.new_number()?;
             let above = self.add_name(txn, name, number)?;
             let mut attributes = Attributes::of(([mode, uid, gid, 1, device], [above.ctime; 3]));
             if above.mode & libc::S_ISGID != 0 {

@@ -40,6 +40,13 @@ pub enum StoreError {
         "page {0} is in use, and no table or file leads to it: another program has written it, or it was lost; go back to a state before that, or load the tables anew from a dump"
     )]
     Unreached(PageId),
+    /// Two names, given without their directories, lead to one file or directory, and are not hard links. Releases up to
+    /// 0.3.0 could cause this when they made a file in a fork or a clone.
+    #[error(
+        "{:?} and {:?} are the same file or directory, so one has overwritten the other; go back to a state before the second was made, or export the files, check them, and import them into a new volume",
+        .0[0], .0[1]
+    )]
+    SameFile(Box<[String; 2]>),
     /// A key or value is not of the table's type.
     #[error(transparent)]
     Decode(#[from] DecodeError),

@@ -21,7 +21,7 @@ use crate::store::tree::Stored;
 use crate::store::types::{Table, decode_key, decode_value, own_key};
 use crate::store::write::{WriteTable, WriteTxn};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, SeekFrom};
 use std::time::Duration;
 
@@ -77,8 +77,14 @@ fn list(
     len: impl Fn(u64) -> Result<Option<u64>, StoreError>,
 ) -> Result<Vec<FileInfo>, StoreError> {
     let (mut all, mut directories) = (Vec::new(), vec![(TOP, String::new())]);
+    let mut listed = BTreeSet::new();
     while let Some((directory, above)) = directories.pop() {
-        for (name, number) in names(directory)? {
+        let entries = names(directory)?;
+        // In a damaged store a directory may contain itself: see `StoreError::SameFile`.
+        if entries.is_empty() || !listed.insert(directory) {
+            continue;
+        }
+        for (name, number) in entries {
             let path = above.clone() + &name;
             if let Some(len) = len(number)? {
                 all.push(FileInfo { path: path.clone(), len });
@@ -310,7 +316,7 @@ impl WriteTxn {
             number = match next {
                 Some(next) => next,
                 None => {
-                    let new = self.new_number();
+                    let new = self.new_number()?;
                     names.insert((number, name), new)?;
                     new
                 }

@@ -16,6 +16,7 @@ pub(crate) mod error;
 pub(crate) mod file;
 pub(crate) mod file_changes;
 pub(crate) mod file_handle;
+mod file_numbers;
 pub(crate) mod free;
 pub(crate) mod load;
 pub(crate) mod member;
@@ -77,7 +78,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::borrow::Borrow;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -145,8 +145,7 @@ pub(crate) struct Inner {
     /// The first list pages of pages that are being written ahead of a commit. An id can be here twice, because a draft
     /// may outlive its commit, and a later one may get its first page.
     pub drafts: Mutex<Vec<PageId>>,
-    /// Numbers that were given to files and directories.
-    pub numbers: AtomicU64,
+    pub numbers: file_numbers::FileNumbers,
     pub freeing: Freeing,
     recounting: Recounting,
     watches: Arc<WatchHub>,
@@ -159,11 +158,11 @@ impl Inner {
         Inner {
             watches: WatchHub::new(volume.feed()),
             pool: run::pool(),
+            numbers: file_numbers::FileNumbers::new(volume.id()),
             volume,
             committer: Committer::default(),
             merger: Merger::new(),
             drafts: Mutex::default(),
-            numbers: AtomicU64::new(0),
             freeing: Freeing::default(),
             recounting: Recounting::default(),
         }

@@ -115,7 +115,16 @@ impl ReadTxn {
     /// # Errors
     /// [`StoreError::OtherTypes`] if its keys or values have other types.
     pub fn table_or_empty<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<ReadTable<K, V>, StoreError> {
-        match self.table(table) {
+        check_name(table.name())?;
+        self.open_or_empty(table)
+    }
+
+    /// The same, for the store's own tables, too.
+    pub(super) fn open_or_empty<K: Key, V: Value>(
+        &self,
+        table: Table<'_, K, V>,
+    ) -> Result<ReadTable<K, V>, StoreError> {
+        match self.open(table) {
             Err(StoreError::NoSuchTable(_)) => Ok(ReadTable::new(self.snapshot.clone(), None, None)),
             opened => opened,
         }

@@ -6,6 +6,7 @@ use crate::store::buffer::registry::check_journal;
 use crate::store::catalogue::{Catalogue, Part};
 use crate::store::count::check_count;
 use crate::store::error::StoreError;
+use crate::store::file_numbers;
 use crate::store::node::Node;
 use crate::store::old_files;
 use crate::store::pages::ReadPages;
@@ -71,8 +72,8 @@ impl ReadTxn {
     /// and none is lost. Damaged copies are no concern here: see [`Reader::verify`](crate::Reader::verify).
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] for the first page that breaks a rule, [`StoreError::Unreached`], or the volume cannot
-    /// be read.
+    /// [`StoreError::Damaged`] for the first page that breaks a rule, [`StoreError::Unreached`],
+    /// [`StoreError::SameFile`], or the volume cannot be read.
     pub fn verify(&self) -> Result<(), StoreError> {
         let pages = self.snapshot();
         let mut reached = Reached::default();
@@ -88,6 +89,7 @@ impl ReadTxn {
                 reached.mark_part(pages, Part::Draft(journal.list))?;
             }
             catalogue.unused(pages)?.into_iter().try_for_each(|part| reached.mark_part(pages, part))?;
+            file_numbers::check(self)?;
         } else {
             let (directories, parts) = old_files::all_pages(pages)?;
             directories.into_iter().try_for_each(|page| reached.mark(page))?;

@@ -23,7 +23,7 @@ use crate::store::draft::{Ahead, Draft};
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
 use crate::store::file_changes::FileChanges;
-use crate::store::read::{ReadTable, TableInfo, check_name, is_users};
+use crate::store::read::{ReadTable, ReadTxn, TableInfo, check_name, is_users};
 use crate::store::snapshot::{SeenPages, TxnSnapshot};
 use crate::store::stored::StoredTable;
 use crate::store::tree::Stored;
@@ -371,11 +371,9 @@ impl WriteTxn {
         self.snapshot.noting(&self.seen)
     }
 
-    /// A number for a new file or directory. It follows from the state, so that a simulated run can be repeated.
-    pub(crate) fn new_number(&self) -> u64 {
-        let counted = self.store.inner.numbers.fetch_add(1, Ordering::Relaxed);
-        let mixed = (self.snapshot.view.lsn().0 ^ counted.rotate_left(40)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        (mixed ^ mixed >> 32).wrapping_mul(0xD6E8_FEB8_6659_FD93).max(1)
+    /// A number for a new file or directory.
+    pub(crate) fn new_number(&self) -> Result<u64, StoreError> {
+        self.store.inner.numbers.unused_in(&ReadTxn { snapshot: self.snapshot.clone() })
     }
 
     pub(super) fn page_size(&self) -> usize {

@@ -213,6 +213,11 @@ impl Volume {
         Ok(state)
     }
 
+    /// The volume's identity.
+    pub(crate) fn id(&self) -> uuid::Uuid {
+        self.handle.writer.geometry.volume
+    }
+
     /// The end of the last MTR that was appended.
     pub(crate) fn appended(&self) -> Lsn {
         self.handle.writer.appended()

@@ -130,3 +130,31 @@ fn tables_and_files_of_a_parent_and_its_forks_follow_a_model() {
         }
     }
 }
+
+/// Each generation makes its files at the same LSNs as the one before.
+#[test]
+fn new_files_of_forks_and_clones_do_not_replace_inherited_ones() {
+    for is_clone in [false, true] {
+        let (dir, mut at, mut volume) = new_volume(&options());
+        let mut expected = Vec::new();
+        for generation in 1..=4 {
+            let name = format!("generation-{generation}");
+            let store = Store::over(volume.clone()).unwrap();
+            store.update(|txn| txn.file(&name)?.write_at(0, &vec![7; generation])).unwrap().1.wait().unwrap();
+            expected.push((name.clone(), generation as u64));
+            let txn = store.read().unwrap();
+            let found: Vec<_> = txn.files().unwrap().into_iter().map(|file| (file.path, file.len)).collect();
+            assert_eq!(found, expected, "is_clone: {is_clone}");
+            txn.verify().unwrap();
+            volume = if is_clone {
+                let to = dir.path().join(name);
+                std::fs::create_dir(&to).unwrap();
+                volume.view().clone_to(to, &options()).unwrap()
+            } else {
+                volume.create_fork(&name, None).unwrap();
+                at = at.fork(&name).unwrap();
+                Volume::open(at.clone(), &options()).unwrap()
+            };
+        }
+    }
+}
