@@ -20,6 +20,7 @@ fn commands_work_on_a_fork_and_leave_its_parent_alone() {
     let dir = common::dir();
     let db = &volume(&dir);
     check_keys("fork", &ok(&["fork", db, "trial", "--at", "before", "--json"]));
+    assert!(ok(&["history", db, "--fork", "trial"]).contains("the state at creation"));
     ok(&["put", db, "t", "own", "3", "--fork", "trial"]);
     assert_eq!(ok(&["--fork", "trial", "scan", db, "t"]), "old\t1\nown\t3\n");
     assert_eq!(ok(&["scan", db, "t"]), "new\t2\nold\t1\n");
@@ -40,6 +41,8 @@ fn commands_work_on_a_fork_and_leave_its_parent_alone() {
     fails(&["backup", "run", db, &bucket, "--once", "--plain", "--fork", "trial"], 1, &["cannot be backed up"]);
     let three = common::make_azs(dir.path()).map(|az| text(&az).to_string()).join(",");
     fails(&["move", db, &three], 1, &["has named forks"]);
+    fails(&["move", db, &three, "--fork", "trial"], 2, &["cannot be moved", "quorate clone"]);
+    fails(&["window", db, "19000y", "--fork", "trial"], 2, &["too long", "8000y"]);
     assert!(run(&["clone", db, &other]).err.contains("forks (trial), and they are not cloned"));
     assert_eq!(ok(&["forks", &other]), "");
 

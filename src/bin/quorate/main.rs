@@ -89,7 +89,12 @@ fn usage_error(e: &clap::Error) -> CliError {
 /// With `--fork`, reads the command line again, so that VOLUME stands for the directories of the fork.
 fn with_fork(matches: ArgMatches) -> Result<ArgMatches, CliError> {
     let Some(name) = matches.get_one::<String>("fork") else { return Ok(matches) };
-    if named_volume(&matches).is_none() || matches!(matches.subcommand_name(), Some("create" | "follow" | "move")) {
+    if matches.subcommand_name() == Some("move") {
+        return Err(CliError::usage(
+            "a fork lies in its parent's directories, and cannot be moved; `quorate clone` copies it elsewhere",
+        ));
+    }
+    if named_volume(&matches).is_none() || matches!(matches.subcommand_name(), Some("create" | "follow")) {
         return Err(CliError::usage("--fork is for commands that open a volume; `quorate fork` makes a fork"));
     }
     let parsed = commands::forks::naming_fork(help::parser(), name).try_get_matches();

@@ -124,6 +124,9 @@ pub fn set_window(ctx: &Context, arguments: &WindowArguments) -> Result<(), CliE
     ctx.print(facts, format_args!("history window: {time}, as long as it holds at most {bytes} of log"))
 }
 
+/// The state before all commits. In a fork it is not empty.
+const FIRST_STATE: &str = "the state at creation";
+
 /// The state that `backtrack` went back to, or would go back to.
 struct RestoreOutcome {
     lsn: u64,
@@ -147,7 +150,9 @@ impl RestoreOutcome {
 
     /// Prints the state; `description` says how the command line was understood.
     fn print(&self, ctx: &Context, description: &str) -> Result<(), CliError> {
-        let state = format!("{description}: LSN {}, {}", self.lsn, render::local(self.time));
+        // The time of the first state is not known.
+        let time = if self.time == SystemTime::UNIX_EPOCH { FIRST_STATE.into() } else { render::local(self.time) };
+        let state = format!("{description}: LSN {}, {time}", self.lsn);
         match self.undo {
             None => ctx.print(self.facts(), format_args!("would go back to {state}")),
             Some(undo) => ctx.print(self.facts(), format_args!("went back to {state}; undo this with --to {undo}")),
@@ -279,12 +284,12 @@ fn history_lines(
     for c in checkpoints {
         let (event, text, mark) = match c.rewound {
             Some(to) => ("rewind", format!("went back to LSN {to}"), '↶'),
-            None if c.lsn.0 == 0 => ("begin", "the empty volume".into(), '○'),
+            None if c.lsn.0 == 0 => ("begin", FIRST_STATE.into(), '○'),
             None => ("checkpoint", "checkpoint".into(), '│'),
         };
         let facts = json!({ "event": event, "lsn": c.from.0, "time": render::rfc3339(c.time),
             "to": c.rewound.map(|l| l.0) });
-        // The time of the empty volume is not known.
+        // The time of the first state is not known.
         let time = if event == "begin" { render::no_time() } else { render::time_column(c.time) };
         lines.push(HistoryLine { lsn: c.from.0, facts, text: format!("{time}  {text}"), mark });
     }

@@ -81,7 +81,8 @@ pub fn window(text: &str) -> Result<Duration, String> {
     let span: Span = text.parse().map_err(|_| refuse())?;
     // In UTC every day has 24 hours.
     let epoch = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
-    let length = epoch.checked_add(span).map_err(|_| refuse())?.timestamp().as_duration();
+    let end = epoch.checked_add(span).map_err(|_| format!("{text} is too long: write at most 8000y"))?;
+    let length = end.timestamp().as_duration();
     Duration::try_from(length).ok().filter(|length| !length.is_zero()).ok_or_else(refuse)
 }
 
