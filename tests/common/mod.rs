@@ -468,9 +468,14 @@ impl Drop for Mount {
     }
 }
 
-/// Runs a program, and tells whether it succeeded.
+/// Runs a program, and tells whether it succeeded. Its errors go to the test's output.
 pub fn run(program: &str, args: &[&str]) -> bool {
-    Command::new(program).args(args).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|s| s.success())
+    let out = Command::new(program).args(args).stdout(Stdio::null()).output();
+    let has_succeeded = out.as_ref().is_ok_and(|out| out.status.success());
+    if !has_succeeded {
+        eprintln!("{program} {args:?}: {out:?}");
+    }
+    has_succeeded
 }
 
 /// Whether the file shares blocks with another file.
