@@ -123,3 +123,11 @@ fn bench_prints_each_figure_and_its_floor() {
         "{left:?}"
     );
 }
+
+#[test]
+fn torture_tries_an_episode_even_if_its_start_takes_longer_than_its_minutes() {
+    let dir = common::dir();
+    let choices = ["--seed", "7", "--faults", "stop-writer", "--operations", "compact"];
+    let out = ok(&[&["torture", text(dir.path()), "--minutes", "0.01", "--json"], &choices[..]].concat());
+    assert!(out.contains("\"episode\""), "{out}");
+}

@@ -66,7 +66,7 @@ pub struct TortureArguments {
     /// Where to make the test's directories: one directory, or three separated by commas, on the disks to be tested
     #[arg(value_name = "DIRECTORY")]
     under: VolumePath,
-    /// Begin no episode after this many minutes
+    /// Begin episodes for this many minutes
     #[arg(long, default_value = "10", value_parser = parse::minutes)]
     minutes: Duration,
     /// The seed of the first round. Each further round takes the next number [default: a random one]
@@ -124,6 +124,8 @@ struct TortureRun<'c> {
     repertoire: Repertoire,
     begun: Instant,
     length: Duration,
+    /// `length` counts from here, because on a busy machine the start of a cluster could take all of it.
+    first_episode: Option<Instant>,
     time_line: TimeLine,
     counts: CallCounts,
 }
@@ -148,7 +150,16 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
     let time_line = TimeLine::new(arguments.minutes);
     let begun = Instant::now();
     let length = arguments.minutes;
-    let mut run = TortureRun { ctx, homes, repertoire, begun, length, time_line, counts: CallCounts::default() };
+    let mut run = TortureRun {
+        ctx,
+        homes,
+        repertoire,
+        begun,
+        length,
+        first_episode: None,
+        time_line,
+        counts: CallCounts::default(),
+    };
     let mut seed = first_seed;
     let mut played = run.round(seed, &is_stopped);
     while played.is_ok() && run.has_time() && !is_stopped() {
@@ -223,7 +234,7 @@ fn choose<T: ValueEnum>(
 
 impl TortureRun<'_> {
     fn has_time(&self) -> bool {
-        self.begun.elapsed() < self.length
+        self.first_episode.unwrap_or(self.begun).elapsed() < self.length
     }
 
     fn round(&mut self, seed: u64, is_stopped: &impl Fn() -> bool) -> Result<(), Halt> {
@@ -237,9 +248,10 @@ impl TortureRun<'_> {
         let board = Arc::new(Switchboard { ledger, nodes: Mutex::default(), writer: Mutex::default() });
         let round_begun = begun.elapsed();
         let goes_on = |episode: &plan::Episode| {
-            if begun.elapsed() >= length || is_stopped() {
+            if self.first_episode.is_some_and(|first| first.elapsed() >= length) || is_stopped() {
                 return Ok(false);
             }
+            self.first_episode.get_or_insert_with(Instant::now);
             let second = begun.elapsed().as_secs();
             let what = episode.describe();
             ctx.print(json!({ "second": second, "episode": what }), format_args!("{second:6} s  {what}")).map(|()| true)
