@@ -50,6 +50,8 @@ mod packing;
 mod panics;
 mod public_api;
 mod reclaim;
+#[cfg(feature = "sim")]
+mod regression_seeds;
 mod released;
 mod repair;
 mod rescue;

@@ -38,6 +38,8 @@ mod fragments;
 #[cfg(test)]
 mod high_addresses;
 mod invariants;
+#[cfg(test)]
+mod known_seeds;
 mod late_mounts;
 mod liveness;
 mod lost_files;
@@ -49,8 +51,6 @@ mod past_states;
 mod process_limits;
 mod profile;
 mod random;
-#[cfg(test)]
-mod regression_seeds;
 mod repair;
 mod restores;
 mod run;
