@@ -43,7 +43,7 @@ pub enum StoreError {
     /// Two names, given without their directories, lead to one file or directory, and are not hard links. Releases up to
     /// 0.3.0 could cause this when they made a file in a fork or a clone.
     #[error(
-        "{:?} and {:?} are the same file or directory, so one has overwritten the other; go back to a state before the second was made, or export the files, check them, and import them into a new volume",
+        "{:?} and {:?} are the same file or directory, so one has overwritten the other; go back to a state before the newer one was made, or export the files, check them, and import them into a new volume",
         .0[0], .0[1]
     )]
     SameFile(Box<[String; 2]>),
