@@ -165,18 +165,26 @@ class Twins:
     def __init__(self, number, stored, plain, log):
         self.number, self.stored, self.plain, self.log = number, stored, plain, log
         self.attached, self.in_transaction, self.is_reading, self.only_reads = set(), False, False, False
+        self.read_across_refusal = False
 
     def do(self, verb, *arguments, instead=None):
         """`instead` is the SQL for the ordinary files. Returns whether the step has succeeded."""
         self.log.append(f"connection {self.number}: {verb} {' '.join(map(str, arguments))}")
         got, self.in_transaction = self.stored.do(verb, *arguments)
         if ORDINARY in self.attached and arguments in [("COMMIT",), ("RELEASE s0",), ("RELEASE s1",)] and "IOERR" in str(got):
+            self.log[-1] += f"  -- {got}"
+            self.read_across_refusal = self.is_reading
             # After a RELEASE that fails SQLite has rolled back, and stays in an empty transaction.
             assert not self.in_transaction or arguments != ("COMMIT",)
             for side in [self.stored, self.plain]:
                 self.in_transaction = side.do("sql", "ROLLBACK")[1]
             return False
         expected = self.plain.do(verb, *([instead] if instead else arguments))
+        if verb == "start_reading":
+            self.read_across_refusal = False
+        # After a change of the schema, the files' ROLLBACK aborts an open query. A commit that fails does not.
+        if verb == "end_reading" and self.read_across_refusal and "SQLITE_ABORT_ROLLBACK" in str(expected) and "SQLITE_" not in str(got):
+            expected = got, expected[1]
         assert (got, self.in_transaction) == expected, f"the volume: {got, self.in_transaction}\nthe files:  {expected}"
         if isinstance(got, str) and ": " in got:
             self.log[-1] += f"  -- {got}"
