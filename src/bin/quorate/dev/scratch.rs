@@ -1,9 +1,24 @@
-//! Temporary directories for `demo` and `bench`, removed when the command ends, even if it fails.
+//! Temporary directories for `demo`, `bench` and `torture`, and their removal.
 
 use crate::cli_error::{CliError, at_path};
 use crate::input::volume_path::VolumePath;
 use quorate::Placement;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+
+const REMOVAL_ATTEMPTS_MAX: u32 = 100;
+
+/// Removes a directory, if it is there. A running volume may create files in it meanwhile.
+pub fn remove_tree(path: &Path) -> Result<(), CliError> {
+    let mut attempts = 1;
+    loop {
+        match std::fs::remove_dir_all(path) {
+            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
+            Err(e) if e.kind() == ErrorKind::DirectoryNotEmpty && attempts < REMOVAL_ATTEMPTS_MAX => attempts += 1,
+            removed => return removed.map_err(at_path(path)),
+        }
+    }
+}
 
 /// A directory that is removed when this is dropped.
 pub struct ScratchDir(PathBuf);

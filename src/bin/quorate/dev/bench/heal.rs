@@ -21,7 +21,7 @@ use crate::dev::bench::pages::PatchTarget;
 use crate::dev::bench::timings::{Timings, median, run_threads};
 use crate::dev::bench::{child, volume::commit_patches};
 use crate::dev::random::Xorshift;
-use crate::dev::scratch::ScratchVolume;
+use crate::dev::scratch::{ScratchVolume, remove_tree};
 use crate::help::examples;
 use crate::input::shared::PARENT;
 use crate::input::volume_path::VolumePath;
@@ -323,7 +323,7 @@ impl RepairBench<'_> {
     fn wipe_az(&self) -> Result<(), CliError> {
         self.volume().pause_repair(true);
         for slot in &self.scratch.path.slots()[..2] {
-            std::fs::remove_dir_all(slot).map_err(at_path(slot))?;
+            remove_tree(slot)?;
         }
         let has_rejoined = || {
             let slots = self.volume().health().slots;

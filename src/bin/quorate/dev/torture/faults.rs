@@ -9,6 +9,7 @@ use super::timeline::LaneKind;
 use super::wire::{CallKind, NodeCall};
 use super::{Breach, Halt};
 use crate::cli_error::at_path;
+use crate::dev::scratch::remove_tree;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -107,7 +108,7 @@ impl TortureRound<'_> {
                     return Err(Breach::Tells.of("a new backup has begun in the place of a bucket that was away"));
                 }
                 Undoing::PutBucketBack(bucket) => {
-                    grounds::remove_tree(&bucket.place)?;
+                    remove_tree(&bucket.place)?;
                     bucket.put_back()?;
                 }
                 Undoing::MakeRoom(disks) => disks.iter().try_for_each(|disk| grounds::make_room(disk))?,

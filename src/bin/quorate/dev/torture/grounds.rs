@@ -2,6 +2,7 @@
 
 use crate::cli_error::{CliError, at_path};
 use crate::dev::random::Xorshift;
+use crate::dev::scratch::remove_tree;
 use crate::input::volume_path::VolumePath;
 use quorate::Placement;
 use rustix::io::Errno;
@@ -95,14 +96,6 @@ impl Grounds {
     }
 }
 
-/// Removes a directory, if it is there.
-pub fn remove_tree(path: &Path) -> Result<(), CliError> {
-    match fs::remove_dir_all(path) {
-        Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(at_path(path)),
-    }
-}
-
 fn size_option(bytes: u64) -> CString {
     // Digits are no zero bytes.
     CString::new(format!("size={bytes}")).unwrap_or_default()
@@ -164,8 +157,7 @@ impl AwayDirectory {
     /// Puts an empty directory in its place, as a new disk would be.
     pub fn replace(self) -> Result<(), CliError> {
         fs::create_dir(&self.place).map_err(at_path(&self.place))?;
-        // A writer that has the directory open may still make a file in it.
-        (0..10).fold(remove_tree(&self.hidden), |removed, _| removed.or_else(|_| remove_tree(&self.hidden)))
+        remove_tree(&self.hidden)
     }
 }
 

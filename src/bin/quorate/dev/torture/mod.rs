@@ -30,6 +30,7 @@ mod wire;
 use crate::cli_error::{CliError, at_path};
 use crate::commands::server::Engine;
 use crate::context::Context;
+use crate::dev::scratch::remove_tree;
 use crate::help::examples;
 use crate::input::parse;
 use crate::input::volume_path::VolumePath;
@@ -184,7 +185,7 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
     run.report(&verdict, &played, first_seed..=seed, &untried, &svg)?;
     let kept = format!("the logs and volumes are kept in {}", run.homes[0].display());
     match played {
-        Ok(()) => run.homes.iter().try_for_each(|home| grounds::remove_tree(home)),
+        Ok(()) => run.homes.iter().try_for_each(|home| remove_tree(home)),
         Err(Halt::Error(e)) => Err(CliError::new(format!("{}; {kept}", e.message))),
         Err(Halt::Broken(law, what)) => Err(CliError::new(format!(
             "law {} is broken: {what}; {kept}, and {cluster}--seed {seed} plays this round's plan again",

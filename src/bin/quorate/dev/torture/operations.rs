@@ -1,13 +1,14 @@
 //! The operations of an operator. Each runs the real commands, and holds what they claim against the ledger.
 
 use super::crew::{Downtime, Duty};
-use super::grounds::{self, AwayDirectory};
+use super::grounds::AwayDirectory;
 use super::lists::{ENDS, ListEnd};
 use super::plan::{BackupPlace, InjectedFault, Operation, name_of};
 use super::round::{CommandOutput, TortureRound};
 use super::timeline::LaneKind;
 use super::{Breach, Halt};
 use crate::cli_error::CliError;
+use crate::dev::scratch::remove_tree;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::Cold;
@@ -148,13 +149,13 @@ impl TortureRound<'_> {
         let mut arguments = vec![command.into(), source, target.clone()];
         arguments.extend((command == "restore").then(|| "--wait".into()));
         let output = self.persist(&format!("`quorate {command}`"), |round| {
-            grounds::remove_tree(&place)?;
+            remove_tree(&place)?;
             Ok(round.command(&arguments)?.succeeded())
         })?;
         let lists = self.lists_of_copy(&target)?;
         let is_excused = command == "clone" && output.has_warned();
         self.board.ledger.lock().enter_copy(command, if is_excused { Duration::ZERO } else { complete_to }, &lists);
-        Ok(grounds::remove_tree(&place)?)
+        Ok(remove_tree(&place)?)
     }
 
     /// Makes a named fork, which must have all that was acknowledged before. It must stay as it is while its parent is written
