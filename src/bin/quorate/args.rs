@@ -4,12 +4,12 @@ use crate::cli_error::CliError;
 use crate::commands::files::import;
 use crate::commands::history::clone;
 use crate::commands::info::log;
-use crate::commands::logins::token;
 use crate::commands::repair::{branches, cold, compact, moving, replace, verify};
 use crate::commands::settings;
 use crate::commands::tables::load;
 use crate::commands::{
-    backup, create, demo, files, forks, history, info, keys, mount, processes, repair, serve, server, sqlite, tables,
+    backup, cluster, create, demo, files, forks, history, info, keys, mount, processes, repair, serve, server, sqlite,
+    tables, token,
 };
 use crate::context::Context;
 use crate::dev::{bench, torture};
@@ -147,7 +147,7 @@ pub enum CliCommand {
     Serve(Box<serve::ServeArguments>),
     Cluster {
         #[command(subcommand)]
-        what: serve::cluster::ClusterCommand,
+        what: cluster::ClusterCommand,
     },
     Token(token::TokenArguments),
     #[command(flatten)]
@@ -250,7 +250,7 @@ impl CliCommand {
             CliCommand::Load(arguments) => load::run(&ctx, &arguments),
             CliCommand::Sqlite(arguments) => sqlite::run(&ctx, &arguments),
             CliCommand::Serve(arguments) => serve::run(ctx, &arguments),
-            CliCommand::Cluster { what } => serve::cluster::run(&ctx, what),
+            CliCommand::Cluster { what } => cluster::run(&ctx, what),
             CliCommand::Token(arguments) => token::run(&ctx, &arguments),
             CliCommand::Server(command) => server::run(ctx, &command),
             CliCommand::Mount(arguments) => mount::run(ctx, &arguments),

@@ -4,7 +4,6 @@ use quorate::backup::BackupError;
 use quorate::{
     AskError, ErrorKind, HistoryError, KeyError, OpenError, ReadError, ReplaceError, StoreError, WriteError,
 };
-use rustix::io::Errno;
 use std::error::Error;
 use std::fmt::Display;
 use std::io;
@@ -90,6 +89,13 @@ from_library_errors!(quorate::ColdError, quorate::FollowError, quorate::ForkErro
 #[cfg(feature = "mount")]
 from_library_errors!(quorate::mount::MountError);
 
+#[cfg(feature = "mount")]
+impl From<crate::cluster::error::ClusterError> for CliError {
+    fn from(e: crate::cluster::error::ClusterError) -> CliError {
+        if e.is_usage { CliError::usage(e.message) } else { CliError { kind: e.kind, ..CliError::new(e.message) } }
+    }
+}
+
 impl From<AskError> for CliError {
     fn from(e: AskError) -> CliError {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, InvalidData};
@@ -132,17 +138,7 @@ impl From<BackupError> for CliError {
 
 /// Turns an error of the operating system into one that names the path, for `map_err`.
 pub fn at_path(path: &Path) -> impl Fn(io::Error) -> CliError + '_ {
-    move |e| {
-        let no_descriptor = e.raw_os_error().is_some_and(|code| code == Errno::MFILE.raw_os_error());
-        let hint = match e.kind() {
-            _ if no_descriptor => "; raise `ulimit -n`",
-            io::ErrorKind::NotFound => "; check the path",
-            io::ErrorKind::StorageFull => "; free some space",
-            io::ErrorKind::PermissionDenied => "; check its permissions",
-            _ => "",
-        };
-        CliError::new(format!("{}: {e}{hint}", path.display()))
-    }
+    move |e| CliError::new(crate::output::render::path_error(path, &e))
 }
 
 /// The error of a command that only prints, and cannot.

@@ -1,6 +1,7 @@
 //! The commands for users, by topic. Each has its help, its arguments and its code in one file.
 
 pub mod backup;
+pub mod cluster;
 pub mod create;
 pub mod demo;
 pub mod files;
@@ -8,7 +9,6 @@ pub mod forks;
 pub mod history;
 pub mod info;
 pub mod keys;
-pub mod logins;
 pub mod mount;
 pub mod processes;
 pub mod protection;
@@ -18,3 +18,4 @@ pub mod server;
 pub mod settings;
 pub mod sqlite;
 pub mod tables;
+pub mod token;

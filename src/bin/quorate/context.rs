@@ -146,7 +146,7 @@ impl Context {
 
     /// Opens a scratch fork of the state that `at` names, or of the newest one, beside a writer or without one.
     #[cfg(feature = "mount")]
-    pub fn scratch_fork(&self, path: &VolumePath, at: Option<&str>, cache: u64) -> Result<quorate::Store, CliError> {
+    pub fn scratch_fork(&self, path: &VolumePath, at: Option<&str>, cache: u64) -> Result<Volume, CliError> {
         let reader = self.open_state(path)?;
         let point = at.map(|text| crate::input::past_state::find(&reader, text)).transpose()?.map(|found| found.point);
         // The fork and its parent have a cache each.
@@ -154,7 +154,7 @@ impl Context {
         if let Some(why) = fork.why_unheld() {
             warn(format!("the volume does not hold this state, so reads fail once a writer has freed it: {why}"));
         }
-        Ok(quorate::Store::over(fork)?)
+        Ok(fork)
     }
 
     /// Opens a volume for writing, runs `work` on it, and closes it even if `work` failed.

@@ -5,11 +5,16 @@
 
 mod args;
 mod cli_error;
+#[cfg(feature = "mount")]
+#[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` has endpoints, replicas and fail-over"))]
+mod cluster;
 mod commands;
 mod context;
 mod dev;
 mod help;
 mod input;
+#[cfg(feature = "mount")]
+mod memory;
 mod output;
 mod signals;
 mod store;

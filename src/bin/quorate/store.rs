@@ -22,7 +22,7 @@ pub fn with_tables<R>(
 }
 
 /// Runs `work`, and then frees all that is unused. Work that has failed may have written pages, too.
-pub fn freeing_after<R>(store: &Store, work: impl FnOnce(&Store) -> Result<R, CliError>) -> Result<R, CliError> {
+pub fn freeing_after<R, E>(store: &Store, work: impl FnOnce(&Store) -> Result<R, E>) -> Result<R, E> {
     let result = work(store);
     // After a failure the first error is the one to tell.
     if let (Err(e), Ok(_)) = (free_unused(store), &result) {

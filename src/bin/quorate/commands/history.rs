@@ -204,7 +204,7 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
     let there = |writer: &RunningWriter| {
         let found = past_state::find(&ctx.open_state(path)?, to)?;
         #[cfg(feature = "serve")]
-        if let undo @ Some(_) = super::serve::requests::rewind(ctx, path, &found.point, found.moment.lsn)? {
+        if let undo @ Some(_) = super::cluster::rewind(ctx, path, &found.point, found.moment.lsn)? {
             let quorate::Moment { lsn, time, clock, .. } = found.moment;
             return Ok((RestoreOutcome { lsn: lsn.0, time, clock, undo }, found.description));
         }

@@ -1,8 +1,5 @@
 //! The command `mount`: serves the stored files as a file system, in the foreground.
 
-#[cfg(feature = "mount")]
-pub mod memory;
-
 use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::help::examples;
@@ -13,6 +10,7 @@ use std::path::PathBuf;
 #[cfg(feature = "mount")]
 use {
     crate::context::{note, warn},
+    crate::memory,
     crate::signals::stop_signals,
     crate::store::freeing_after,
     quorate::Store,
@@ -22,7 +20,7 @@ use {
 
 /// Opens a store for a long time, runs `work` on it, and closes it.
 #[cfg(feature = "mount")]
-pub fn with_store(
+fn with_store(
     mut ctx: Context,
     path: &VolumePath,
     cache: u64,
@@ -84,7 +82,7 @@ pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
     let cache = memory::cache(cache, 4);
     if scratch || at.is_some() {
         // Dropping the fork closes it, and leaves out the freeing of pages that nobody will read.
-        serve(&ctx, &ctx.scratch_fork(path, at.as_deref(), cache)?)
+        serve(&ctx, &Store::over(ctx.scratch_fork(path, at.as_deref(), cache)?)?)
     } else {
         with_store(ctx, path, cache, serve)
     }

@@ -1,50 +1,21 @@
 //! The command `serve`: a database server behind endpoints, with replicas and fail-over. A build without the feature `serve`
 //! has only its help and arguments.
 
-pub mod cluster;
 mod endpoint_arguments;
-
 #[cfg(feature = "serve")]
-pub mod control;
-#[cfg(feature = "serve")]
-mod decisions;
-#[cfg(feature = "serve")]
-mod driver;
-#[cfg(feature = "serve")]
-mod keeper;
-#[cfg(feature = "serve")]
-mod listeners;
-#[cfg(feature = "serve")]
-mod local_socket;
+mod owner;
 #[cfg(feature = "serve")]
 mod plan;
-#[cfg(feature = "serve")]
-mod report;
-#[cfg(feature = "serve")]
-pub mod requests;
-#[cfg(feature = "serve")]
-mod role;
-#[cfg(feature = "serve")]
-mod server_log;
 #[cfg(feature = "serve")]
 mod services;
 #[cfg(feature = "serve")]
 mod start;
 #[cfg(feature = "serve")]
-mod systemd;
-
-#[cfg(feature = "serve")]
-mod endpoint;
-
-#[cfg(feature = "serve")]
-mod replica;
-
-#[cfg(feature = "serve")]
 mod status;
 
-use crate::commands::logins::LoginArguments;
-use crate::commands::server::Engine;
+use crate::commands::server::LoginArguments;
 use crate::help::examples;
+use crate::input::engine::Engine;
 use crate::input::parse;
 use crate::input::shared::{CACHE, VOLUME};
 use crate::input::volume_path::VolumePath;

@@ -1,52 +1,13 @@
-//! The life of one database server, and the commands `postgres` and `mariadb`. A build without the feature `mount` has
-//! only their help and arguments.
+//! The commands `postgres` and `mariadb`: one server without endpoints. A build without the feature `mount` has only their help
+//! and arguments.
 
 #[cfg(feature = "mount")]
-pub mod account;
-#[cfg(feature = "mount")]
-mod buffers;
-#[cfg(feature = "mount")]
-pub mod child;
-#[cfg(feature = "mount")]
-mod copies;
-#[cfg(feature = "mount")]
-pub mod kinds;
-#[cfg(feature = "mount")]
-pub mod launch;
-#[cfg(feature = "mount")]
-pub mod leftovers;
-#[cfg(feature = "mount")]
-pub mod options;
-#[cfg(feature = "mount")]
-pub mod outside;
-#[cfg(feature = "mount")]
-pub mod process;
-#[cfg(feature = "mount")]
-pub mod programs;
-#[cfg(feature = "mount")]
-pub mod records;
-#[cfg(feature = "mount")]
-pub mod recovery_log;
-#[cfg(feature = "mount")]
-mod settings;
-#[cfg(feature = "mount")]
-pub mod site;
-#[cfg(feature = "mount")]
-mod supervisor;
+mod start;
 
-use crate::commands::logins::LoginArguments;
 use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{CACHE, VOLUME};
 use crate::input::volume_path::VolumePath;
-
-/// A kind of database server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub enum Engine {
-    Postgres,
-    Mariadb,
-    Mysql,
-}
 
 #[derive(clap::Subcommand)]
 pub enum ServerCommand {
@@ -64,6 +25,13 @@ pub enum ServerCommand {
     /// The first run creates the server's files.
     #[command(after_help = examples(&["quorate mariadb db --port 3307"]))]
     Mariadb(ServerArguments),
+}
+
+#[derive(clap::Args)]
+pub struct LoginArguments {
+    /// A file with the superuser's password. The first run with it sets the password, and closes all open logins
+    #[arg(long, value_name = "FILE")]
+    pub password_file: Option<std::path::PathBuf>,
 }
 
 #[derive(clap::Args)]
@@ -96,7 +64,7 @@ pub struct ServerArguments {
 }
 
 #[cfg(feature = "mount")]
-pub use supervisor::run;
+pub use start::run;
 
 #[cfg(not(feature = "mount"))]
 pub fn run(_: crate::context::Context, _: &ServerCommand) -> Result<(), crate::cli_error::CliError> {

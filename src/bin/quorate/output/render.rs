@@ -84,6 +84,18 @@ pub fn shared_device(pairs: &[(usize, usize)]) -> Option<String> {
     Some(format!("{azs} are on one device, which is one failure domain"))
 }
 
+/// An error of the operating system with its path, and what to do about it.
+pub fn path_error(path: &std::path::Path, e: &std::io::Error) -> String {
+    let hint = match e.kind() {
+        _ if e.raw_os_error() == Some(libc::EMFILE) => "; raise `ulimit -n`",
+        std::io::ErrorKind::NotFound => "; check the path",
+        std::io::ErrorKind::StorageFull => "; free some space",
+        std::io::ErrorKind::PermissionDenied => "; check its permissions",
+        _ => "",
+    };
+    format!("{}: {e}{hint}", path.display())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -120,7 +120,7 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
 /// Mounts the files, after it has ended the mounts of earlier writers and the database servers on them.
 #[cfg(feature = "mount")]
 fn mount(volume: &Volume, at: &Path) -> Result<quorate::mount::Mount, CliError> {
-    use crate::commands::server::{child, leftovers};
+    use crate::cluster::server::{child, leftovers};
     let store = quorate::Store::over(volume.clone())?;
     let mut locks = leftovers::end_mounts_of(&store)?;
     let state = store.read()?;

@@ -1,35 +1,22 @@
 //! What `serve` is to do: its flags over the volume's settings, and the defaults of both.
 
 use super::ServeArguments;
-use super::decisions::ClusterPolicy;
 use super::endpoint_arguments::EndpointArguments;
-use super::report::ReaderRange;
 use crate::cli_error::CliError;
-use crate::commands::server::Engine;
+use crate::cluster::decisions::ClusterPolicy;
+use crate::cluster::endpoint::EndpointOptions;
+use crate::cluster::report::ReaderRange;
 use crate::commands::settings::{Setting, Settings};
+use crate::input::engine::Engine;
 use crate::input::parse;
 use clap::ValueEnum;
 use quorate::View;
-use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::time::Duration;
-
-const READER_CONNECTIONS: usize = 20;
-const COOL_DOWN: Duration = Duration::from_secs(300);
-const READER_LAG: Duration = Duration::from_secs(5);
-const READER_BYTES: u64 = 2 << 30;
 
 /// A stored file that each engine has.
 const FILES: [(Engine, &str); 3] =
     [(Engine::Postgres, "postgres/PG_VERSION"), (Engine::Mariadb, "mariadb/ibdata1"), (Engine::Mysql, "mysql/ibdata1")];
-
-/// What a restart of the server can change.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ServerChoice {
-    pub bindir: Option<PathBuf>,
-    pub options: Vec<OsString>,
-}
 
 fn name_of(engine: Engine) -> String {
     engine.to_possible_value().map(|value| value.get_name().into()).unwrap_or_default()
@@ -112,7 +99,7 @@ pub fn check_standby(stored: &Settings, chosen: &Settings, engine: Engine, their
     )))
 }
 
-pub fn endpoint_arguments(settings: &Settings, given: &EndpointArguments) -> Result<EndpointArguments, CliError> {
+pub fn endpoint_options(settings: &Settings, given: &EndpointArguments) -> Result<EndpointOptions, CliError> {
     let tls_cert: Option<PathBuf> = settings.parsed(Setting::TlsCert);
     let tls_key: Option<PathBuf> = settings.parsed(Setting::TlsKey);
     if tls_cert.is_some() != tls_key.is_some() {
@@ -120,7 +107,14 @@ pub fn endpoint_arguments(settings: &Settings, given: &EndpointArguments) -> Res
             "only one of tls-cert and tls-key is set: set both with `quorate settings`, or none",
         ));
     }
-    Ok(EndpointArguments { max_connections: settings.parsed(Setting::Connections), tls_cert, tls_key, ..given.clone() })
+    Ok(EndpointOptions {
+        max_connections: settings.parsed(Setting::Connections),
+        tls_cert,
+        tls_key,
+        tls_name: given.tls_name.clone(),
+        login_timeout: given.login_timeout,
+        hold_timeout: given.hold_timeout,
+    })
 }
 
 pub fn size(settings: &Settings, setting: Setting) -> Option<u64> {
@@ -130,12 +124,13 @@ pub fn size(settings: &Settings, setting: Setting) -> Option<u64> {
 /// Without a reader endpoint there are no replicas.
 pub fn policy(settings: &Settings, has_reader_endpoint: bool) -> ClusterPolicy {
     let (min, max) = if has_reader_endpoint { settings.readers().unwrap_or(1..=1).into_inner() } else { (0, 0) };
+    let usual = ClusterPolicy::default();
     ClusterPolicy {
         readers: ReaderRange { min, max },
         sleep_after: settings.time(Setting::SleepAfter),
-        reader_connections: settings.parsed(Setting::ReaderConnections).unwrap_or(READER_CONNECTIONS).max(1),
-        cool_down: settings.time(Setting::CoolDown).unwrap_or(COOL_DOWN),
-        reader_lag: settings.time(Setting::ReaderLag).unwrap_or(READER_LAG),
-        reader_bytes: size(settings, Setting::ReaderBytes).unwrap_or(READER_BYTES),
+        reader_connections: settings.parsed(Setting::ReaderConnections).unwrap_or(usual.reader_connections).max(1),
+        cool_down: settings.time(Setting::CoolDown).unwrap_or(usual.cool_down),
+        reader_lag: settings.time(Setting::ReaderLag).unwrap_or(usual.reader_lag),
+        reader_bytes: size(settings, Setting::ReaderBytes).unwrap_or(usual.reader_bytes),
     }
 }

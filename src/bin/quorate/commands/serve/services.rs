@@ -1,8 +1,8 @@
 //! The backup and the metrics that the volume's settings name. They run in the process that is the writer.
 
-use super::report::StatusSource;
 use super::status;
 use crate::cli_error::CliError;
+use crate::cluster::report::StatusSource;
 use crate::commands::backup;
 use crate::commands::processes::metrics::{self, Meter, Resource, http, page};
 use crate::commands::settings::{self, Setting, Settings, SettingsWatch};

@@ -1,6 +1,6 @@
 //! The cluster's part of the metrics and of the status page.
 
-use super::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState};
+use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState};
 use crate::commands::processes::metrics::html::{
     Html, Tone, badge, element, message, pairs, remark, section, table, text,
 };

@@ -11,7 +11,7 @@ use super::plan::{BackupPlace, name_of};
 use super::round::TortureRound;
 use super::{Halt, RPO};
 use crate::cli_error::{CliError, at_path};
-use crate::commands::server::Engine;
+use crate::input::engine::Engine;
 use crate::output::render;
 use parking_lot::Mutex;
 use sessions::ClusterTraffic;
@@ -56,7 +56,7 @@ fn find_client(engine: Engine) -> Result<PathBuf, CliError> {
     let kind = engine.kind();
     let client = if engine == Engine::Postgres { "psql".into() } else { name_of(&engine) };
     // Their errors name a flag that this command does not have.
-    let installed = crate::commands::server::programs::Programs::installed(kind, None).unwrap_or_default();
+    let installed = crate::cluster::server::programs::Programs::installed(kind, None).unwrap_or_default();
     installed.first().and_then(|programs| programs.path(&client).ok()).ok_or_else(|| {
         let server = kind.server;
         CliError::new(format!(

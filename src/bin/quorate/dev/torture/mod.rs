@@ -28,10 +28,10 @@ mod timeline;
 mod wire;
 
 use crate::cli_error::{CliError, at_path};
-use crate::commands::server::Engine;
 use crate::context::Context;
 use crate::dev::scratch::remove_tree;
 use crate::help::examples;
+use crate::input::engine::Engine;
 use crate::input::parse;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;

@@ -1,7 +1,7 @@
 //! The plan of a round, as a pure function of its seed: the features that are on, and what happens to them.
 
-use crate::commands::server::Engine;
 use crate::dev::random::Xorshift;
+use crate::input::engine::Engine;
 use clap::ValueEnum;
 use quorate::Cold;
 

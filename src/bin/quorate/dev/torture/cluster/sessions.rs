@@ -1,12 +1,12 @@
 //! The clients of a cluster: threads that each keep one session of the server's client program, and fill the ledger.
 
 use super::TortureCluster;
-use crate::commands::server::Engine;
 use crate::dev::random::Xorshift;
 use crate::dev::torture::clients::Switchboard;
 use crate::dev::torture::crew::TiedChild;
 use crate::dev::torture::lists::ListEnd;
 use crate::dev::torture::wire::{CallKind, NodeAnswer, NodeCall};
+use crate::input::engine::Engine;
 use crate::signals;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, PipeReader, Write};

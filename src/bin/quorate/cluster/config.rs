@@ -1,0 +1,75 @@
+//! What a command tells the cluster, and what the cluster asks of the command.
+
+use super::endpoint_control::EndpointStarter;
+use super::login::password::Password;
+use super::login::served::Logins;
+use super::report::{ClusterStatus, StatusSource};
+use super::server::account::Account;
+use super::server::kinds::ServerKind;
+use super::server::launch::ServerRole;
+use std::ffi::OsString;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// What stays the same while the process runs.
+pub struct ClusterConfig {
+    pub kind: &'static ServerKind,
+    pub account: Account,
+    pub role: ServerRole,
+    /// The server's options on the command line.
+    pub options: Vec<OsString>,
+    pub access: ClientAccess,
+    pub owner: Box<dyn ClusterOwner>,
+}
+
+/// How clients reach the server.
+pub enum ClientAccess {
+    /// At its own port. Nothing can hold clients, so the server is not restarted: its end ends the loop.
+    Direct {
+        port: u16,
+        password: Option<Password>,
+    },
+    Endpoints(Box<EndpointAccess>),
+}
+
+pub struct EndpointAccess {
+    pub writer: SocketAddr,
+    pub reader: Option<SocketAddr>,
+    pub starter: Box<dyn EndpointStarter>,
+    pub logins: Logins,
+    /// For the forks of replicas.
+    pub fork_options: quorate::Options,
+}
+
+/// The command that runs the cluster.
+pub trait ClusterOwner: Send + Sync {
+    /// The server is ready, for the first time since this process became the writer.
+    fn on_ready(&self, status: &ClusterStatus);
+
+    /// Another process writes the volume, and has this address.
+    fn on_standby(&self, _address: &str) {}
+
+    /// The directory of the server's programs, if the user has named one. It may read the disks.
+    fn bindir(&self) -> Option<PathBuf>;
+
+    /// Starts what runs beside the server while this process is the writer. Dropping the result stops it.
+    fn start_services(&self, _status: StatusSource) -> Option<Box<dyn Send>> {
+        None
+    }
+}
+
+/// What a restart of the server can change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerChoice {
+    pub bindir: Option<PathBuf>,
+    pub options: Vec<OsString>,
+}
+
+impl ClusterConfig {
+    pub fn endpoints(&self) -> Option<&EndpointAccess> {
+        match &self.access {
+            ClientAccess::Direct { .. } => None,
+            ClientAccess::Endpoints(access) => Some(access),
+        }
+    }
+}

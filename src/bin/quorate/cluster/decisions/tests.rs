@@ -1,0 +1,326 @@
+//! Tables of events and their actions, and seeded random lives against invariants.
+
+mod random;
+
+use super::ClusterAction::*;
+use super::ClusterEvent::{self as E, *};
+use super::{ClusterAction, ClusterLoad, ClusterPolicy, ClusterRoutes, Decisions, ReplicaLoad};
+use crate::cluster::report::ReaderRange;
+use std::time::Duration;
+
+const FAILED: ClusterAction = ReportFailure { is_final: false };
+
+fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+fn policy(min: usize, max: usize, sleep_after: Option<u64>) -> ClusterPolicy {
+    ClusterPolicy {
+        readers: ReaderRange { min, max },
+        sleep_after: sleep_after.map(ms),
+        reader_connections: 10,
+        cool_down: ms(30_000),
+        reader_lag: ms(1000),
+        reader_bytes: 100,
+    }
+}
+
+fn route(accepts: bool, has_writer: bool, replicas: &[u32]) -> ClusterAction {
+    Route(ClusterRoutes { accepts, has_writer, replicas: replicas.into() })
+}
+
+fn open(replicas: &[u32]) -> ClusterAction {
+    route(true, true, replicas)
+}
+
+fn hold() -> ClusterAction {
+    route(true, false, &[])
+}
+
+fn closed() -> ClusterAction {
+    route(false, false, &[])
+}
+
+fn ended(number: u32) -> E {
+    ReplicaEnded { number, is_refusal: false }
+}
+
+/// The machine, and the load that its next steps see.
+struct Table {
+    decisions: Decisions,
+    load: ClusterLoad,
+}
+
+impl Table {
+    fn new(policy: ClusterPolicy) -> Table {
+        Table { decisions: Decisions::new(policy), load: ClusterLoad::default() }
+    }
+
+    /// The server has become ready at time 0, and so have the least replicas.
+    fn running(policy: ClusterPolicy) -> Table {
+        let mut table = Table::new(policy);
+        table.rows(&[(0, Promoted, &[hold(), Take, StartServer])]);
+        table.decisions.step(ms(0), ServerReady, &table.load);
+        for number in 1..=policy.readers.min as u32 {
+            table.replica(number, 0, 0, 0);
+            table.decisions.step(ms(0), ReplicaReady(number), &table.load);
+        }
+        table
+    }
+
+    /// Each row has the time in ms, the event, and the actions.
+    #[track_caller]
+    fn rows(&mut self, rows: &[(u64, E, &[ClusterAction])]) -> &mut Table {
+        for (time, event, actions) in rows {
+            assert_eq!(self.decisions.step(ms(*time), *event, &self.load), *actions, "{event:?} at {time} ms");
+        }
+        self
+    }
+
+    #[track_caller]
+    fn waits_until(&mut self, time: Option<u64>) -> &mut Table {
+        assert_eq!(self.decisions.deadline(), time.map(ms));
+        self
+    }
+
+    fn connections(&mut self, of_writer: usize, of_reader: usize) -> &mut Table {
+        self.load.connections = of_writer + of_reader;
+        self.load.on_reader_endpoint = of_reader;
+        self
+    }
+
+    fn replica(&mut self, number: u32, connections: usize, lag: u64, own_bytes: u64) -> &mut Table {
+        self.load.replicas.insert(number, ReplicaLoad { connections, lag: Some(ms(lag)), own_bytes });
+        self
+    }
+}
+
+#[test]
+fn a_stop_works_in_every_phase() {
+    let plain = policy(0, 0, None);
+    Table::new(plain).rows(&[(0, Demoted, &[]), (1, Stop, &[Exit])]);
+    Table::new(plain).rows(&[
+        (0, Promoted, &[hold(), Take, StartServer]),
+        (1, Stop, &[closed(), StopServer]),
+        (2, ServerReady, &[]),
+        (3, ServerEnded, &[Release]),
+        (4, Released, &[Exit]),
+    ]);
+    Table::running(policy(1, 1, None)).rows(&[
+        (1000, Stop, &[route(false, true, &[])]),
+        (1200, Look, &[closed(), StopServer, StopReplica(1)]),
+        (61_200, Look, &[KillServer]),
+        (61_300, ServerEnded, &[]),
+        (61_400, ended(1), &[Release]),
+        (61_500, Released, &[Exit]),
+    ]);
+    Table::running(plain).rows(&[
+        (0, E::Rewind, &[hold()]),
+        (200, Look, &[StopServer]),
+        (300, ServerEnded, &[ClusterAction::Rewind]),
+        (400, Stop, &[closed()]),
+        (500, Rewound, &[Release]),
+    ]);
+}
+
+#[test]
+fn a_crashed_server_starts_at_once_and_then_with_pauses_and_a_standby_gets_its_turns() {
+    let mut table = Table::running(policy(0, 0, None));
+    table.waits_until(None).rows(&[
+        (9000, ServerEnded, &[hold(), FAILED, StartServer]),
+        (9000, ServerEnded, &[FAILED]),
+        (9099, Look, &[]),
+        (9100, Look, &[StartServer]),
+        (9100, ServerEnded, &[FAILED]),
+        (9300, Look, &[StartServer]),
+        (9300, ServerEnded, &[FAILED]),
+        (9700, Look, &[StartServer]),
+        (9700, ServerEnded, &[FAILED, HandOver]),
+    ]);
+    let mut now = 10_500;
+    for pause in [1600, 3200, 6400, 10_000] {
+        table.waits_until(Some(now)).rows(&[(now, Look, &[StartServer]), (now, ServerEnded, &[FAILED])]);
+        now += pause;
+    }
+    table.rows(&[
+        (now, Look, &[StartServer]),
+        (now, ServerEnded, &[FAILED, HandOver]),
+        (now, Restart, &[StartServer]),
+        (now, ServerReady, &[open(&[])]),
+        (now + 5000, ServerEnded, &[hold(), FAILED, StartServer]),
+    ]);
+}
+
+#[test]
+fn only_a_process_that_has_neither_served_nor_stood_by_ends_at_a_failure() {
+    let start = (1, Promoted, &[hold(), Take, StartServer][..]);
+    Table::new(policy(0, 0, None)).rows(&[
+        start,
+        (2, ServerEnded, &[closed(), ReportFailure { is_final: true }, Release]),
+        (3, Released, &[Exit]),
+    ]);
+    Table::new(policy(0, 0, None)).rows(&[(0, Demoted, &[]), start, (2, ServerEnded, &[FAILED, StartServer])]);
+}
+
+#[test]
+fn a_fenced_process_kills_its_servers_and_stands_by_again() {
+    Table::running(policy(1, 1, None))
+        .rows(&[
+            (10, Demoted, &[closed(), KillServer, StopReplica(1)]),
+            (11, ServerEnded, &[]),
+            (12, ended(1), &[Release]),
+            (13, Released, &[]),
+        ])
+        .waits_until(None)
+        .rows(&[
+            (20, Promoted, &[hold(), Take, StartServer]),
+            (21, Demoted, &[closed(), KillServer]),
+            (22, Promoted, &[]),
+            (23, ServerEnded, &[Release]),
+            (24, Released, &[hold(), Take, StartServer]),
+        ]);
+}
+
+#[test]
+fn the_servers_sleep_without_connections_and_wake_for_one() {
+    let mut table = Table::running(policy(1, 1, Some(500)));
+    table.connections(1, 0).rows(&[(400, Look, &[]), (5000, Look, &[])]);
+    table.connections(0, 0).rows(&[(6000, Look, &[])]).waits_until(Some(6500));
+    table.load.admitted += 1;
+    table.rows(&[(6400, Look, &[]), (6500, Look, &[]), (6900, Look, &[hold()])]);
+    // This one has slipped in before the routes changed.
+    table.connections(1, 0).rows(&[(6901, Look, &[open(&[1])])]);
+    table.connections(0, 0).rows(&[
+        (7000, Look, &[]),
+        (7500, Look, &[hold()]),
+        (7700, Look, &[StopServer, StopReplica(1)]),
+        (7800, ended(1), &[]),
+        (7900, ServerEnded, &[FreeMemory]),
+    ]);
+    table.waits_until(None).connections(0, 1);
+    table.rows(&[(99_000, Look, &[StartServer]), (99_100, ServerReady, &[open(&[]), StartReplica(2)])]);
+}
+
+#[test]
+fn a_restart_renews_the_replicas_and_a_rewind_ends_them() {
+    let mut table = Table::running(policy(1, 1, None));
+    table.replica(1, 1, 0, 0).replica(2, 1, 0, 0).rows(&[
+        (0, Restart, &[route(true, false, &[1])]),
+        (200, Look, &[StopServer]),
+        (300, ServerEnded, &[StartServer]),
+        (400, ServerReady, &[open(&[1]), StartReplica(2)]),
+        (500, ReplicaReady(2), &[open(&[2])]),
+        (600, E::Rewind, &[hold()]),
+        (800, Look, &[StopServer, StopReplica(1), StopReplica(2)]),
+        (801, ServerEnded, &[]),
+        (802, ended(1), &[]),
+        (803, ended(2), &[ClusterAction::Rewind]),
+        (900, Rewound, &[StartServer]),
+        (950, ServerReady, &[open(&[]), StartReplica(3)]),
+    ]);
+}
+
+#[test]
+fn replicas_follow_the_connections_up_at_once_and_down_after_the_cool_down() {
+    let mut table = Table::running(policy(1, 3, None));
+    table.replica(1, 9, 0, 0).replica(2, 1, 0, 0).replica(3, 5, 0, 0);
+    table.connections(50, 10).rows(&[(1, Look, &[])]);
+    table.connections(0, 99).rows(&[
+        (2, Look, &[StartReplica(2)]),
+        (3, ReplicaReady(2), &[open(&[1, 2]), StartReplica(3)]),
+        (4, ReplicaReady(3), &[open(&[1, 2, 3])]),
+    ]);
+    table.connections(0, 0).rows(&[(1000, Look, &[])]);
+    table.connections(0, 15).rows(&[(2000, Look, &[])]);
+    table.connections(0, 0).rows(&[(30_999, Look, &[]), (31_000, Look, &[open(&[1, 3])]), (32_000, Look, &[])]);
+    table.replica(2, 0, 0, 0).rows(&[
+        (33_000, Look, &[StopReplica(2)]),
+        (33_001, ended(2), &[]),
+        (62_000, Look, &[open(&[1])]),
+        (62_001, Policy(policy(0, 0, None)), &[open(&[])]),
+    ]);
+}
+
+#[test]
+fn a_replica_that_lags_is_left_out_and_at_last_renewed() {
+    let mut table = Table::running(policy(1, 1, None));
+    table.replica(1, 0, 1001, 0).rows(&[(1000, Look, &[open(&[])])]);
+    table.replica(1, 0, 501, 0).rows(&[(2000, Look, &[])]);
+    table.replica(1, 0, 500, 0).rows(&[(3000, Look, &[open(&[1])])]);
+    table.replica(1, 0, 5000, 0).replica(2, 0, 0, 0).rows(&[(4000, Look, &[open(&[])]), (63_999, Look, &[])]);
+    assert_eq!(table.decisions.overdue_replica(), None);
+    assert_eq!(table.rows(&[(64_000, Look, &[StartReplica(2)])]).decisions.overdue_replica(), Some(1));
+    table.rows(&[(65_000, ReplicaReady(2), &[open(&[2])]), (66_000, Look, &[StopReplica(1)])]);
+    assert_eq!(table.decisions.overdue_replica(), None);
+}
+
+#[test]
+fn a_replica_is_renewed_at_half_of_its_bound_and_its_sessions_go_on_until_the_bound() {
+    let mut table = Table::running(policy(1, 1, None));
+    table.replica(1, 1, 0, 49).replica(2, 0, 0, 0).rows(&[(1, Look, &[])]);
+    table.replica(1, 1, 0, 50).rows(&[(2, Look, &[StartReplica(2)]), (3, ReplicaReady(2), &[open(&[2])])]);
+    table.replica(1, 1, 0, 99).rows(&[(999_000, Look, &[])]);
+    table.replica(1, 1, 0, 100).rows(&[(999_001, Look, &[StopReplica(1)])]);
+}
+
+#[test]
+fn a_replica_that_fails_is_replaced_after_a_pause() {
+    let mut table = Table::running(policy(1, 1, None));
+    table.rows(&[(0, ended(1), &[open(&[])])]).waits_until(Some(1000));
+    table.rows(&[(1000, Look, &[StartReplica(2)]), (1000, ended(2), &[])]).waits_until(Some(3000));
+    table.rows(&[(3000, Look, &[StartReplica(3)]), (3000, ReplicaEnded { number: 3, is_refusal: true }, &[])]);
+    assert!(table.waits_until(Some(63_000)).decisions.lacks_replicas());
+    table.rows(&[(4000, Policy(policy(0, 0, None)), &[])]);
+    assert!(!table.waits_until(None).decisions.lacks_replicas());
+}
+
+#[test]
+fn a_replica_that_drains_and_is_cut_off_does_not_keep_its_sessions() {
+    let mut table = Table::running(policy(1, 1, None));
+    table.replica(1, 1, 60_000, 0).rows(&[(1, Policy(policy(0, 0, None)), &[open(&[])]), (2, Look, &[])]);
+    table.replica(1, 1, 60_001, 0).rows(&[(3, Look, &[StopReplica(1)])]);
+}
+
+#[test]
+fn a_slow_start_is_reported_once_and_goes_on() {
+    let mut table = Table::new(policy(0, 0, None));
+    table.rows(&[(0, Promoted, &[hold(), Take, StartServer])]).waits_until(Some(60_000));
+    table.rows(&[(60_000, Look, &[ReportSlowStart])]).waits_until(None).rows(&[(99_000, ServerReady, &[open(&[])])]);
+}
+
+#[test]
+fn a_silent_server_is_reported_until_it_answers_or_has_ended() {
+    let mut table = Table::running(policy(0, 0, None));
+    table.load.silent_since = Some(ms(1000));
+    table.rows(&[(1000, Look, &[])]).waits_until(Some(11_000));
+    table.rows(&[(11_000, Look, &[ReportSilence(true)]), (12_000, Look, &[])]).waits_until(None);
+    table.load.silent_since = None;
+    table.rows(&[(13_000, Look, &[ReportSilence(false)])]);
+    table.load.silent_since = Some(ms(20_000));
+    table.rows(&[(30_000, Look, &[ReportSilence(true)]), (31_000, Restart, &[hold()])]);
+    table.load.silent_since = None;
+    table.rows(&[
+        (31_200, Look, &[StopServer]),
+        (91_200, Look, &[KillServer]),
+        (91_300, ServerEnded, &[ReportSilence(false), StartServer]),
+    ]);
+}
+
+#[test]
+fn without_restarts_a_crash_ends_the_loop_and_a_slow_stop_goes_on() {
+    let running = || {
+        let table = Table::running(policy(0, 0, None));
+        Table { decisions: table.decisions.with_restarts(false), ..table }
+    };
+    running().rows(&[
+        (9000, ServerEnded, &[closed(), ReportFailure { is_final: true }, Release]),
+        (9001, Released, &[Exit]),
+    ]);
+    running()
+        .rows(&[
+            (0, Stop, &[route(false, true, &[])]),
+            (200, Look, &[closed(), StopServer]),
+            (10_200, Look, &[ReportSlowStop]),
+        ])
+        .waits_until(None);
+}

@@ -1,0 +1,307 @@
+//! The loop around the decisions. It waits for one channel, turns each message into an event, and hands the actions
+//! to those who carry them out. Nothing here takes long, so a stop is always heard.
+
+mod acting;
+mod changes;
+mod replicas;
+mod reporting;
+
+pub use changes::ClusterChange;
+pub use reporting::DriverState;
+
+use super::config::ClusterConfig;
+use super::control::ControlSocket;
+use super::decisions::{ClusterAction, ClusterEvent, ClusterLoad, ClusterPolicy, ClusterRoutes, Decisions};
+use super::endpoint_control::{ConnectionCounts, EndpointControl, EndpointEvent};
+use super::replica::{ReplicaEvent, ReplicaSource};
+use super::report::{ClusterStatus, ServerState};
+use super::role::RoleNews;
+use super::runner::{RunnerEvent, RunnerOrder, RunningServer, ServerRunner};
+use super::systemd;
+use crate::cluster::error::ClusterError;
+use crate::context::{note, warn};
+use changes::{ChangeReply, ChangeStage, PendingChange};
+use crossbeam_channel::{Receiver, Sender};
+use quorate::{Condition, ConditionKind, Volume};
+use replicas::KeptReplica;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+pub enum DriverMessage {
+    /// The time or the load may call for a step.
+    Look,
+    Stop,
+    /// Kills a server that is stopping.
+    Kill,
+    /// SIGCHLD has come.
+    ChildEnded,
+    Reload,
+    Role(RoleNews),
+    Policy(ClusterPolicy),
+    /// The new size of the volume's cache.
+    CacheBytes(u64),
+    Endpoint(EndpointEvent),
+    Runner(RunnerEvent),
+    Replica(u32, ReplicaEvent),
+    Change(ClusterChange, ChangeReply),
+}
+
+/// What the driver has while this process writes the volume in one epoch.
+struct WriterTerm {
+    volume: Volume,
+    _control: Option<ControlSocket>,
+    endpoints: Option<Arc<dyn EndpointControl>>,
+    /// The last server that has become ready, until its mount may go.
+    server: Option<Arc<RunningServer>>,
+    replica_source: Option<Arc<ReplicaSource>>,
+    /// The server has been ready in this epoch.
+    has_served: bool,
+}
+
+pub struct ClusterDriver {
+    config: Arc<ClusterConfig>,
+    runner: ServerRunner,
+    messages: Sender<DriverMessage>,
+    begun: Instant,
+    decisions: Decisions,
+    /// Set once it differs from the size with which the volume is opened.
+    cache_bytes: Option<u64>,
+    /// The volume and its epoch, from a promotion until the last term is over.
+    offered: Option<(Volume, u64)>,
+    term: Option<WriterTerm>,
+    replicas: BTreeMap<u32, KeptReplica>,
+    routes: ClusterRoutes,
+    change: Option<PendingChange>,
+    /// Why the server has last ended, unless that was a clean stop.
+    failure: Option<ClusterError>,
+    /// The error with which the process ends.
+    error: Option<ClusterError>,
+    is_stopping: bool,
+    status: ClusterStatus,
+    shared: Arc<DriverState>,
+}
+
+impl ClusterDriver {
+    /// No queue grows: each sender of `messages` waits for an answer, sends a few messages for an order, or merges its messages.
+    pub fn new(
+        config: Arc<ClusterConfig>,
+        policy: ClusterPolicy,
+        messages: Sender<DriverMessage>,
+    ) -> Result<ClusterDriver, ClusterError> {
+        let status = reporting::first_status(&config, &policy);
+        Ok(ClusterDriver {
+            runner: ServerRunner::spawn(config.clone(), messages.clone())?,
+            decisions: Decisions::new(policy).with_restarts(config.endpoints().is_some()),
+            config,
+            messages,
+            begun: Instant::now(),
+            cache_bytes: None,
+            offered: None,
+            term: None,
+            replicas: BTreeMap::new(),
+            routes: ClusterRoutes::default(),
+            change: None,
+            failure: None,
+            error: None,
+            is_stopping: false,
+            shared: Arc::new(DriverState::new(status.clone())),
+            status,
+        })
+    }
+
+    /// Returns whether it was asked to stop. Otherwise the server has shut down by itself.
+    pub fn run(mut self, first: DriverMessage, inbox: &Receiver<DriverMessage>) -> Result<bool, ClusterError> {
+        let mut message = first;
+        loop {
+            let event = self.hear(message)?;
+            let counts = self.endpoints().map(EndpointControl::counts).unwrap_or_default();
+            let load = self.load(&counts);
+            for action in self.decisions.step(self.begun.elapsed(), event, &load) {
+                if action == ClusterAction::Exit {
+                    return self.error.map_or(Ok(self.is_stopping), Err);
+                }
+                self.act(action);
+            }
+            self.publish(&counts, &load);
+            // The answer has the new status.
+            if event == ClusterEvent::ServerReady && self.status.server == ServerState::Running {
+                self.server_runs();
+            }
+            let deadline = self.decisions.deadline().and_then(|deadline| self.begun.checked_add(deadline));
+            // The channel stays open, because the driver has a sender.
+            let next = deadline.map_or_else(|| inbox.recv().ok(), |deadline| inbox.recv_deadline(deadline).ok());
+            message = next.unwrap_or(DriverMessage::Look);
+        }
+    }
+
+    fn endpoints(&self) -> Option<&dyn EndpointControl> {
+        self.term.as_ref()?.endpoints.as_deref()
+    }
+
+    /// A client that has sent nothing yet does not count, so a check of the port wakes no PostgreSQL.
+    fn load(&self, counts: &ConnectionCounts) -> ClusterLoad {
+        let requests = self.shared.requests.load(Ordering::SeqCst);
+        ClusterLoad {
+            connections: counts.on_writer_endpoint + counts.on_reader_endpoint + requests,
+            on_reader_endpoint: counts.on_reader_endpoint,
+            admitted: counts.admitted,
+            silent_since: counts.writer_silent_since.map(|since| since.saturating_duration_since(self.begun)),
+            replicas: self.replica_loads(counts),
+        }
+    }
+
+    fn hear(&mut self, message: DriverMessage) -> Result<ClusterEvent, ClusterError> {
+        match message {
+            DriverMessage::Look | DriverMessage::Endpoint(EndpointEvent::Waiting | EndpointEvent::Changed) => (),
+            DriverMessage::Endpoint(EndpointEvent::Warning(text)) => warn(text),
+            DriverMessage::Stop => return Ok(self.stop()),
+            DriverMessage::Reload => self.runner.order(RunnerOrder::Reload),
+            DriverMessage::Role(news) => return Ok(self.hear_role(news)),
+            DriverMessage::Kill => self.runner.order(RunnerOrder::Kill),
+            DriverMessage::ChildEnded => self.runner.order(RunnerOrder::Check),
+            DriverMessage::Policy(policy) => return Ok(ClusterEvent::Policy(policy)),
+            DriverMessage::CacheBytes(bytes) => {
+                self.cache_bytes = Some(bytes);
+                self.size_cache();
+            }
+            DriverMessage::Runner(news) => return self.hear_runner(news),
+            DriverMessage::Replica(number, event) => return Ok(self.hear_replica(number, event)),
+            DriverMessage::Change(change, reply) => return Ok(self.begin_change(change, reply)),
+        }
+        Ok(ClusterEvent::Look)
+    }
+
+    fn stop(&mut self) -> ClusterEvent {
+        self.is_stopping = true;
+        systemd::notify("STOPPING=1");
+        ClusterEvent::Stop
+    }
+
+    fn hear_role(&mut self, news: RoleNews) -> ClusterEvent {
+        match news {
+            RoleNews::Writer(volume, epoch) => {
+                self.offered = Some((volume, epoch));
+                ClusterEvent::Promoted
+            }
+            RoleNews::Lost => {
+                self.offered = None;
+                let health = self.term.as_ref().map(|term| term.volume.health());
+                let no_quorum = health.as_ref().and_then(|health| health.condition(ConditionKind::NoWriteQuorum));
+                if let Some(Condition { cause, action, .. }) = no_quorum.filter(|_| self.is_stopping) {
+                    self.error = Some(ClusterError::new(format!("the stop was not clean: {cause}; {action}")));
+                }
+                let why = health.and_then(|health| health.ended);
+                note(format!(
+                    "this process no longer writes the volume: {}",
+                    why.as_deref().unwrap_or("it was replaced")
+                ));
+                ClusterEvent::Demoted
+            }
+            RoleNews::Standby(address) => {
+                systemd::notify("STATUS=standing by");
+                systemd::notify("READY=1");
+                self.config.owner.on_standby(&address);
+                ClusterEvent::Demoted
+            }
+            RoleNews::Trouble(why) => {
+                systemd::notify(&format!("STATUS={}", why.replace('\n', " ")));
+                warn(why);
+                ClusterEvent::Look
+            }
+            RoleNews::Hopeless(why) => {
+                self.error = Some(ClusterError::new(why));
+                self.stop()
+            }
+        }
+    }
+
+    fn size_cache(&self) {
+        if let Some((term, bytes)) = self.term.as_ref().zip(self.cache_bytes) {
+            term.volume.resize_cache(bytes);
+        }
+    }
+
+    fn hear_runner(&mut self, news: RunnerEvent) -> Result<ClusterEvent, ClusterError> {
+        Ok(match news {
+            RunnerEvent::Listening(endpoints) => {
+                if let Some(term) = &mut self.term {
+                    term.endpoints = Some(endpoints);
+                }
+                self.route();
+                ClusterEvent::Look
+            }
+            RunnerEvent::Ready(server) => {
+                self.status.server_pid = Some(server.pid);
+                self.status.data = Some(server.lasting_path.clone());
+                self.status.trouble = None;
+                if let Some(term) = &mut self.term {
+                    let RunningServer { store, launch, data, .. } = &*server;
+                    term.replica_source = self.config.endpoints().map(|access| {
+                        ReplicaSource::new(store, &access.fork_options, launch, &access.logins, data.clone())
+                    });
+                    term.server = Some(server);
+                }
+                ClusterEvent::ServerReady
+            }
+            RunnerEvent::Ended(result) => {
+                self.status.server_pid = None;
+                // It may have a session on that server.
+                self.term.iter_mut().for_each(|term| term.replica_source = None);
+                self.failure = result.err();
+                let was_asked = self.status.server == ServerState::Stopping && !self.decisions.is_fenced();
+                match self.failure.take_if(|_| was_asked) {
+                    Some(e) if self.is_stopping => self.error = Some(e),
+                    Some(e) => warn(e.message),
+                    None => (),
+                }
+                ClusterEvent::ServerEnded
+            }
+            RunnerEvent::Reloaded => {
+                self.replicas.values().for_each(|replica| replica.live.reload());
+                ClusterEvent::Reloaded
+            }
+            RunnerEvent::Rewound(result) => {
+                match (result, &mut self.change) {
+                    (Ok(done), change) => {
+                        note(format!("the volume has gone back to LSN {}; LSN {} undoes that", done.lsn, done.undo));
+                        change.iter_mut().for_each(|change| change.stage = ChangeStage::Rewound(done.undo));
+                    }
+                    (Err(e), change) => {
+                        warn(&e.message);
+                        change.take().into_iter().for_each(|change| change.finish(Some(&e.message)));
+                    }
+                }
+                ClusterEvent::Rewound
+            }
+            RunnerEvent::Released(result) => {
+                // After a fence the next writer has all that was acknowledged.
+                if let Some(e) = result.err().filter(|_| !self.decisions.is_fenced()) {
+                    self.error.get_or_insert(e);
+                }
+                self.term = None;
+                let ended = "`quorate serve` has stopped or lost the volume meanwhile: see its log, and try again";
+                self.change.take().into_iter().for_each(|change| change.finish(Some(ended)));
+                ClusterEvent::Released
+            }
+            RunnerEvent::Panicked => {
+                return Err(ClusterError::new("a thread has panicked: report what it has printed"));
+            }
+        })
+    }
+
+    fn begin_change(&mut self, change: ClusterChange, reply: ChangeReply) -> ClusterEvent {
+        let event = match change {
+            ClusterChange::Restart(_) => ClusterEvent::Restart,
+            ClusterChange::Rewind(_) => ClusterEvent::Rewind,
+        };
+        let pending = PendingChange { stage: ChangeStage::Asked(change), reply };
+        if self.change.is_some() || !self.decisions.stays_writer() {
+            pending.finish(Some("`quorate serve` is restarting, rewinding or stopping already: try again afterwards"));
+            return ClusterEvent::Look;
+        }
+        self.change = Some(pending);
+        event
+    }
+}

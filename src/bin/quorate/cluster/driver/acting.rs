@@ -1,0 +1,146 @@
+//! Carries out the actions, or orders them of the runner.
+
+use super::changes::{ChangeStage, ClusterChange};
+use super::replicas::KeptReplica;
+use super::{ClusterDriver, WriterTerm};
+use crate::cluster::control::ControlSocket;
+use crate::cluster::decisions::{ClusterAction, SILENCE_MAX, SLOW_START};
+use crate::cluster::endpoint_control::RoutedPorts;
+use crate::cluster::error::ClusterError;
+use crate::cluster::report::ServerState;
+use crate::cluster::requests::{self, ClusterAccess};
+use crate::cluster::runner::RunnerOrder;
+use crate::context::{note, warn};
+use quorate::Volume;
+
+impl ClusterDriver {
+    pub(super) fn act(&mut self, action: ClusterAction) {
+        match action {
+            ClusterAction::Take => self.take(),
+            ClusterAction::Release => {
+                self.forget_server();
+                self.term.iter_mut().for_each(|term| term.endpoints = None);
+                self.runner.order(RunnerOrder::Release);
+            }
+            ClusterAction::HandOver => self.runner.order(RunnerOrder::HandOver),
+            ClusterAction::Route(routes) => {
+                self.routes = routes;
+                self.route();
+            }
+            ClusterAction::StartServer => self.start_server(),
+            ClusterAction::StopServer => self.runner.order(RunnerOrder::Stop),
+            ClusterAction::KillServer => self.runner.order(RunnerOrder::Kill),
+            ClusterAction::ReportFailure { is_final } => self.report_failure(is_final),
+            ClusterAction::ReportSlowStart => {
+                let name = self.config.kind.name;
+                let why = format!("{name} has been starting for over {} s: see its log", SLOW_START.as_secs());
+                warn(&why);
+                self.status.trouble = Some(why);
+            }
+            ClusterAction::ReportSlowStop => {
+                note(format!("{} is still stopping: a second Ctrl-C or SIGTERM kills it", self.config.kind.name));
+            }
+            ClusterAction::ReportSilence(true) => {
+                let why = format!(
+                    "{} has answered no new connection for over {} s: if it hangs, run `quorate cluster restart`",
+                    self.config.kind.name,
+                    SILENCE_MAX.as_secs()
+                );
+                warn(&why);
+                self.status.trouble = Some(why);
+            }
+            ClusterAction::ReportSilence(false) => self.status.trouble = None,
+            ClusterAction::Rewind => self.rewind(),
+            ClusterAction::FreeMemory => {
+                note("the servers sleep until the next connection");
+                self.runner.order(RunnerOrder::FreeMemory);
+            }
+            ClusterAction::StartReplica(number) => self.start_replica(number),
+            ClusterAction::StopReplica(number) => self.stop_replica(number),
+            // The loop ends.
+            ClusterAction::Exit => (),
+        }
+    }
+
+    fn take(&mut self) {
+        let Some((volume, epoch)) = self.offered.take() else { return };
+        let control = self.open_control(&volume, epoch);
+        let shared = self.shared.clone();
+        self.runner.order(RunnerOrder::Take(volume.clone(), std::sync::Arc::new(move || shared.status.lock().clone())));
+        self.term = Some(WriterTerm {
+            volume,
+            _control: control,
+            endpoints: None,
+            server: None,
+            replica_source: None,
+            has_served: false,
+        });
+        self.size_cache();
+        self.report_conditions(&self.status);
+    }
+
+    fn open_control(&self, volume: &Volume, epoch: u64) -> Option<ControlSocket> {
+        let access = ClusterAccess {
+            logins: self.config.endpoints()?.logins.clone(),
+            volume: volume.clone(),
+            shared: self.shared.clone(),
+            driver: self.messages.clone(),
+        };
+        let answer = move |request: &_| requests::answer(&access, request);
+        let control = ControlSocket::open(&volume.health().volume.to_string(), epoch, answer);
+        control.inspect_err(|e| warn(format!("commands cannot reach this process: {e}"))).ok()
+    }
+
+    pub(super) fn route(&self) {
+        let server = self.term.as_ref().and_then(|term| term.server.clone()).filter(|_| self.routes.has_writer);
+        if let Some(endpoints) = self.endpoints() {
+            let replicas = self.routes.replicas.iter().filter_map(|number| self.replicas.get(number));
+            endpoints.route(&RoutedPorts {
+                accepts: self.routes.accepts,
+                writer: server.as_ref().map(|server| server.launch.port),
+                replicas: replicas.map(KeptReplica::port).collect(),
+            });
+        }
+        *self.shared.server.lock() = server;
+        self.shared.server_changed.notify_all();
+    }
+
+    fn start_server(&mut self) {
+        self.status.wakes += u64::from(self.status.server == ServerState::Asleep);
+        if let Some(change) = &mut self.change
+            && let ChangeStage::Asked(ClusterChange::Restart(options)) = &mut change.stage
+        {
+            self.runner.order(RunnerOrder::Choose(std::mem::take(options)));
+            change.stage = ChangeStage::Restarting;
+        }
+        self.runner.order(RunnerOrder::Start);
+    }
+
+    fn report_failure(&mut self, is_final: bool) {
+        self.status.crashes += 1;
+        let Some(failure) = self.failure.take() else { return };
+        let why = failure.message.clone();
+        if is_final {
+            self.error = Some(failure);
+        } else {
+            warn(&why);
+            self.status.trouble = Some(why.clone());
+        }
+        let Some(change) = self.change.take_if(|change| change.awaits_start()) else { return };
+        change.finish(Some(&why));
+    }
+
+    fn rewind(&mut self) {
+        self.forget_server();
+        let stage = self.change.as_mut().map(|change| std::mem::replace(&mut change.stage, ChangeStage::Rewinding));
+        match stage {
+            Some(ChangeStage::Asked(ClusterChange::Rewind(view))) => self.runner.order(RunnerOrder::Rewind(view)),
+            _ => self.error = Some(ClusterError::new("a rewind has no state: report this")),
+        }
+    }
+
+    /// Its store must not outlast the mount.
+    fn forget_server(&mut self) {
+        self.term.iter_mut().for_each(|term| term.server = None);
+    }
+}

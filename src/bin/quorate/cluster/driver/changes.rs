@@ -1,0 +1,47 @@
+//! A restart or a rewind that a command has asked for, from the request to its answer. There is one at a time.
+
+use crate::cluster::error::ClusterError;
+use crossbeam_channel::Sender;
+use quorate::{Lsn, View};
+use serde_json::{Value, json};
+use std::ffi::OsString;
+
+pub enum ClusterChange {
+    /// Without options the server keeps its present ones.
+    Restart(Vec<OsString>),
+    Rewind(View),
+}
+
+pub type ChangeReply = Sender<Result<Value, ClusterError>>;
+
+pub enum ChangeStage {
+    /// The server is being stopped.
+    Asked(ClusterChange),
+    Restarting,
+    Rewinding,
+    /// It starts on the past state. A rewind to this LSN undoes that.
+    Rewound(Lsn),
+}
+
+pub struct PendingChange {
+    pub stage: ChangeStage,
+    pub reply: ChangeReply,
+}
+
+impl PendingChange {
+    /// Whether the next start of the server, or its failure, ends the change.
+    pub fn awaits_start(&self) -> bool {
+        matches!(self.stage, ChangeStage::Restarting | ChangeStage::Rewound(_))
+    }
+
+    /// Answers the command. `trouble` tells why the server does not run. A rewind that has happened is no failure.
+    pub fn finish(self, trouble: Option<&str>) {
+        let answer = match (self.stage, trouble) {
+            (ChangeStage::Rewound(undo), _) => Ok(json!({ "undo": undo.0, "trouble": trouble })),
+            (_, Some(why)) => Err(ClusterError::new(why)),
+            (_, None) => Ok(Value::Null),
+        };
+        // The command may have given up.
+        let _ = self.reply.send(answer);
+    }
+}

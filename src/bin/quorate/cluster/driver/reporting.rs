@@ -1,0 +1,102 @@
+//! Reports the state of the cluster: to its owner, to systemd, to requests and the status page, and as conditions of the volume.
+
+use super::ClusterDriver;
+use crate::cluster::config::{ClientAccess, ClusterConfig};
+use crate::cluster::decisions::{ClusterLoad, ClusterPolicy, ReplicaLoad};
+use crate::cluster::endpoint_control::ConnectionCounts;
+use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaStatus, ServerState};
+use crate::cluster::runner::RunningServer;
+use crate::cluster::systemd;
+use parking_lot::{Condvar, Mutex};
+use quorate::ConditionKind;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+/// What other threads can see of the driver.
+pub struct DriverState {
+    pub status: Mutex<ClusterStatus>,
+    /// The writer's server, while it gets connections.
+    pub server: Mutex<Option<Arc<RunningServer>>>,
+    pub server_changed: Condvar,
+    /// The requests that need it.
+    pub requests: AtomicUsize,
+}
+
+impl DriverState {
+    pub fn new(status: ClusterStatus) -> DriverState {
+        DriverState { status: status.into(), server: None.into(), server_changed: Condvar::new(), requests: 0.into() }
+    }
+}
+
+pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterStatus {
+    let unused = |address| EndpointStatus { address, connections: 0 };
+    let (writer, reader) = match &config.access {
+        ClientAccess::Direct { port, .. } => ((Ipv4Addr::LOCALHOST, *port).into(), None),
+        ClientAccess::Endpoints(access) => (access.writer, access.reader),
+    };
+    ClusterStatus {
+        pid: std::process::id(),
+        engine: config.kind.name,
+        is_writer: false,
+        server: ServerState::Off,
+        server_pid: None,
+        data: None,
+        trouble: None,
+        replica_trouble: None,
+        crashes: 0,
+        wakes: 0,
+        writer: unused(writer),
+        reader: reader.map(unused),
+        readers: policy.readers,
+        replicas: Vec::new(),
+    }
+}
+
+impl ClusterDriver {
+    pub(super) fn publish(&mut self, counts: &ConnectionCounts, load: &ClusterLoad) {
+        let status = &mut self.status;
+        status.is_writer = self.term.is_some();
+        status.server = self.decisions.server_state();
+        status.writer.connections = counts.on_writer_endpoint;
+        status.reader.iter_mut().for_each(|reader| reader.connections = counts.on_reader_endpoint);
+        status.readers = self.decisions.policy().readers;
+        let replica = |(number, state)| {
+            let ReplicaLoad { connections, lag, own_bytes } = load.replicas.get(&number).copied().unwrap_or_default();
+            let pid = self.replicas.get(&number).and_then(|replica| replica.live.pid());
+            ReplicaStatus { number, state, pid, lag, connections, own_bytes }
+        };
+        status.replicas = self.decisions.replica_states().map(replica).collect();
+        status.replica_trouble.take_if(|_| !self.decisions.lacks_replicas());
+        if let Some(number) = self.decisions.overdue_replica() {
+            let why = || format!("replica {number} has been left out for over a minute, because it lags");
+            status.replica_trouble.get_or_insert_with(why);
+        }
+        let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());
+        let status = &self.status;
+        let has_new_trouble = (&before.trouble, &before.replica_trouble) != (&status.trouble, &status.replica_trouble);
+        if has_new_trouble {
+            self.report_conditions(status);
+        }
+        if status.is_writer && (has_new_trouble || before.server != status.server) {
+            let why = status.trouble.as_ref().map(|why| format!(": {}", why.replace('\n', " "))).unwrap_or_default();
+            systemd::notify(&format!("STATUS={} is {}{why}", status.engine, status.server.name()));
+        }
+    }
+
+    pub(super) fn report_conditions(&self, status: &ClusterStatus) {
+        if let Some(term) = &self.term {
+            term.volume.report(ConditionKind::ServerDown, status.trouble.clone());
+            term.volume.report(ConditionKind::ReplicaFailing, status.replica_trouble.clone());
+        }
+    }
+
+    /// The owner hears of each new role, and not of a restart or a wake.
+    pub(super) fn server_runs(&mut self) {
+        self.change.take_if(|change| change.awaits_start()).into_iter().for_each(|change| change.finish(None));
+        let Some(term) = self.term.as_mut().filter(|term| !term.has_served) else { return };
+        term.has_served = true;
+        systemd::notify("READY=1");
+        self.config.owner.on_ready(&self.status);
+    }
+}

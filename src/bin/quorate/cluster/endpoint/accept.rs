@@ -1,0 +1,113 @@
+//! Accepts connections, within a bound, and gives each a task.
+
+use super::config::SPARE_CONNECTIONS;
+use super::routes::EndpointKind;
+use super::visit::ClientVisit;
+use super::{Proxy, mysql, postgres, sockets};
+use crate::cluster::server::kinds::Engine;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::task::JoinSet;
+
+/// The pause after `accept` has failed. The kernel has no event for a descriptor that becomes free.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The time that clients get at the end to read their errors.
+const CLOSE_TIME: Duration = Duration::from_secs(1);
+
+/// Serves the listeners until the sender of `stopped` is dropped.
+pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TcpListener)>, stopped: oneshot::Receiver<()>) {
+    let seats = Arc::new(Semaphore::new((proxy.config.max_connections + SPARE_CONNECTIONS) as usize));
+    // Each connection has a receiver until it has a session or is over.
+    let logins = watch::Sender::new(());
+    let mut acceptors = JoinSet::new();
+    for (endpoint, listener) in listeners {
+        acceptors.spawn(listen(proxy.clone(), endpoint, listener, seats.clone(), logins.clone()));
+    }
+    // Nothing is ever sent.
+    let _ = stopped.await;
+    acceptors.shutdown().await;
+    proxy.steer(|state| {
+        state.routes.close();
+        true
+    });
+    // The sessions close with the runtime, and so do the logins that are left.
+    let _ = tokio::time::timeout(CLOSE_TIME, logins.closed()).await;
+}
+
+/// While all seats are taken, new connections wait in the kernel.
+async fn listen(
+    proxy: Arc<Proxy>,
+    endpoint: EndpointKind,
+    listener: TcpListener,
+    seats: Arc<Semaphore>,
+    logins: watch::Sender<()>,
+) {
+    while let Ok(seat) = seats.clone().acquire_owned().await {
+        match accept(&proxy, endpoint, &listener).await {
+            Ok((client, visit)) => {
+                let login = logins.subscribe();
+                tokio::spawn(async move {
+                    serve(visit, client, login).await;
+                    drop(seat);
+                });
+            }
+            Err(e) if e.kind() == ErrorKind::ConnectionAborted => (),
+            Err(e) => {
+                let hint = if e.raw_os_error() == Some(libc::EMFILE) { "; raise `ulimit -n`" } else { "" };
+                proxy.warn(format!("new connections wait, because they cannot be accepted: {e}{hint}"));
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Accepts and counts under the lock, so that no connection slips in after a pause has begun.
+async fn accept(
+    proxy: &Arc<Proxy>,
+    endpoint: EndpointKind,
+    listener: &TcpListener,
+) -> io::Result<(TcpStream, ClientVisit)> {
+    let mut changes = proxy.changes.subscribe();
+    loop {
+        let next = std::future::poll_fn(|context| {
+            if proxy.may_accept.get().is_some_and(|may_accept| !may_accept()) {
+                return Poll::Ready(None);
+            }
+            let accepted = proxy.count(|state| {
+                let accepted = if state.is_paused { Poll::Pending } else { listener.poll_accept(context) };
+                accepted.map_ok(|(client, mut peer)| {
+                    peer.set_ip(peer.ip().to_canonical());
+                    let number = state.routes.arrive(endpoint, peer.ip());
+                    (client, ClientVisit::new(proxy.clone(), number, endpoint, peer))
+                })
+            });
+            accepted.map(Some)
+        });
+        tokio::select! {
+            accepted = next => match accepted {
+                Some(accepted) => return accepted,
+                None => tokio::time::sleep(RETRY_PAUSE).await,
+            },
+            _ = changes.changed() => (),
+        }
+    }
+}
+
+async fn serve(visit: ClientVisit, client: TcpStream, login: watch::Receiver<()>) {
+    if let Err(e) = sockets::tune(&client) {
+        return visit.proxy.warn(format!("the connection of {} cannot be set up: {e}", visit.peer));
+    }
+    // The boxes keep the state of a login out of the memory of a session.
+    let session = match visit.proxy.config.engine {
+        Engine::Postgres => Box::pin(postgres::open(&visit, client)).await,
+        Engine::Mariadb | Engine::Mysql => Box::pin(mysql::open(&visit, client)).await,
+    };
+    drop(login);
+    if let Some(session) = session {
+        visit.relay(session).await;
+    }
+}

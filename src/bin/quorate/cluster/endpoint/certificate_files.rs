@@ -1,0 +1,94 @@
+//! The certificate as files for the servers. They lie outside of the volume, so no backup gets the user's key.
+
+use super::certificate::ServerCertificate;
+use crate::cluster::error::{ClusterError, at_path};
+use crate::cluster::server::account::Account;
+use crate::context::warn;
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+/// Every account can reach it, which is not so for `TMPDIR`.
+const PARENT: &str = "/tmp";
+const PREFIX: &str = "quorate-tls-";
+const CHAIN: &str = "server.crt";
+const KEY: &str = "server.key";
+
+/// A directory whose files only the server's account can read. It is removed when this is dropped.
+pub struct CertificateFiles {
+    directory: PathBuf,
+    /// It shows other processes that the directory is in use. systemd's cleaning of /tmp respects it, too.
+    _lock: File,
+}
+
+impl ServerCertificate {
+    /// Writes the files, and removes those that killed processes have left.
+    pub fn install(&self, account: &Account) -> Result<CertificateFiles, ClusterError> {
+        remove_abandoned();
+        let number =
+            getrandom::u64().map_err(|e| ClusterError::new(format!("the system gives no random number: {e}")))?;
+        let directory = Path::new(PARENT).join(format!("{PREFIX}{number:016x}"));
+        let lock = create_locked(&directory).map_err(at_path(&directory))?;
+        let files = CertificateFiles { directory, _lock: lock };
+        for (path, bytes) in [(files.chain(), &self.chain_pem), (files.key(), &self.key_pem)] {
+            write_private(&path, bytes, account).map_err(at_path(&path))?;
+        }
+        Ok(files)
+    }
+}
+
+impl CertificateFiles {
+    pub(super) fn chain(&self) -> PathBuf {
+        self.directory.join(CHAIN)
+    }
+
+    pub(super) fn key(&self) -> PathBuf {
+        self.directory.join(KEY)
+    }
+}
+
+impl Drop for CertificateFiles {
+    fn drop(&mut self) {
+        remove(&self.directory);
+    }
+}
+
+fn create_locked(directory: &Path) -> io::Result<File> {
+    DirBuilder::new().mode(0o700).create(directory)?;
+    let lock = File::open(directory)?;
+    lock.lock()?;
+    lock.set_permissions(Permissions::from_mode(0o711))?;
+    Ok(lock)
+}
+
+fn write_private(path: &Path, bytes: &[u8], account: &Account) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    std::os::unix::fs::fchown(&file, Some(account.uid), None)?;
+    file.write_all(bytes)
+}
+
+fn remove_abandoned() {
+    let me = rustix::process::geteuid().as_raw();
+    for entry in fs::read_dir(PARENT).into_iter().flatten().flatten() {
+        let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX)
+            && entry.metadata().is_ok_and(|facts| facts.is_dir() && facts.uid() == me);
+        // A directory without files may be a new one that is not locked yet.
+        if is_ours
+            && entry.path().join(CHAIN).exists()
+            && let Ok(directory) = File::open(entry.path())
+            && directory.try_lock().is_ok()
+        {
+            remove(&entry.path());
+        }
+    }
+}
+
+fn remove(directory: &Path) {
+    match fs::remove_dir_all(directory) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => {
+            warn(format!("{} holds a private key, and was not removed: {e}", directory.display()));
+        }
+        _ => (),
+    }
+}

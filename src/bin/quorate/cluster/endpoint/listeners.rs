@@ -1,0 +1,123 @@
+//! The sockets on which the endpoints listen. All `serve` processes of a volume have the same ones, and only the writer
+//! accepts. So while one of them lives, the kernel holds new clients in its backlog, and refuses none.
+//!
+//! Each address has a Unix socket beside it. The process that binds that one binds the address, too. Later ones connect,
+//! and get both sockets. So any process can pass them on, also after the first has died.
+
+use crate::cluster::error::ClusterError;
+use crate::cluster::local_socket::{self, ACCEPT_PAUSE};
+use crate::context::warn;
+use rustix::event::{PollFd, PollFlags};
+use rustix::io::retry_on_intr;
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
+use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::time::{Duration, Instant};
+
+/// The clients that the kernel holds, unless `net.core.somaxconn` is lower.
+const BACKLOG: i32 = 4096;
+/// The longest wait for the answer of another process.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// Other processes may start or end at the same moment, so a failure is tried again for this time.
+const TRYING_MAX: Duration = Duration::from_millis(500);
+const TRY_AGAIN: Duration = Duration::from_millis(20);
+
+/// Returns the socket of an address, and passes it on from now on. `passed` is the one that systemd has bound. `flag` is the
+/// option that chooses the port.
+pub fn listen(
+    volume: &str,
+    address: SocketAddr,
+    passed: Option<&TcpListener>,
+    flag: &str,
+) -> Result<TcpListener, ClusterError> {
+    let name = format!("quorate-{volume}-{address}");
+    let begun = Instant::now();
+    let found = loop {
+        match bind_or_fetch(&name, address, passed) {
+            Err(_) if begun.elapsed() < TRYING_MAX => std::thread::sleep(TRY_AGAIN),
+            found => break found,
+        }
+    };
+    let shared = found.and_then(|(source, listener)| {
+        let own = listener.try_clone()?;
+        std::thread::Builder::new().name("listeners".into()).spawn(move || pass_on(&source, &own))?;
+        Ok(listener)
+    });
+    shared.map_err(|e| {
+        ClusterError::new(match e.kind() {
+            ErrorKind::WouldBlock => format!(
+                "{address}: another `quorate serve` has this address, and does not answer; continue or end that process"
+            ),
+            ErrorKind::AddrNotAvailable => format!("{address}: {e}; name an address of this machine with --listen"),
+            _ => format!("{address}: {e}; choose another port with {flag}"),
+        })
+    })
+}
+
+fn bind_or_fetch(
+    name: &str,
+    address: SocketAddr,
+    passed: Option<&TcpListener>,
+) -> io::Result<(UnixListener, TcpListener)> {
+    let source = match local_socket::bind(name) {
+        Err(e) if e.kind() == ErrorKind::AddrInUse => return fetch(name),
+        source => source?,
+    };
+    // All processes wait for it, and only one gets each connection.
+    source.set_nonblocking(true)?;
+    if let Some(passed) = passed {
+        return Ok((source, passed.try_clone()?));
+    }
+    let listener = TcpListener::bind(address)?;
+    rustix::net::listen(&listener, BACKLOG)?;
+    Ok((source, listener))
+}
+
+fn fetch(name: &str) -> io::Result<(UnixListener, TcpListener)> {
+    let other_user = || io::Error::other("a process of another user has this address");
+    let stream = local_socket::connect(name, ANSWER_MAX)?;
+    if !local_socket::is_trusted(&stream) {
+        return Err(other_user());
+    }
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut received = RecvAncillaryBuffer::new(&mut space);
+    retry_on_intr(|| {
+        rustix::net::recvmsg(&stream, &mut [IoSliceMut::new(&mut [0])], &mut received, RecvFlags::CMSG_CLOEXEC)
+    })?;
+    let sockets = received.drain().find_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(sockets) => <[OwnedFd; 2]>::try_from(sockets.collect::<Vec<_>>()).ok(),
+        _ => None,
+    });
+    let [source, listener] = sockets.ok_or_else(other_user)?;
+    Ok((source.into(), listener.into()))
+}
+
+/// Runs until the process ends.
+fn pass_on(source: &UnixListener, listener: &TcpListener) {
+    loop {
+        let waited = rustix::event::poll(&mut [PollFd::new(source, PollFlags::IN)], None).map_err(io::Error::from);
+        match waited.and_then(|_| source.accept()) {
+            Ok((stream, _)) if local_socket::is_trusted(&stream) => {
+                let sent = send(&stream, source, listener);
+                sent.unwrap_or_else(|e| warn(format!("a standby has not got the listening socket: {e}")));
+            }
+            Ok(_) => (),
+            Err(e) if local_socket::is_passing(&e) => (),
+            Err(_) => std::thread::sleep(ACCEPT_PAUSE),
+        }
+    }
+}
+
+fn send(stream: &UnixStream, source: &UnixListener, listener: &TcpListener) -> io::Result<()> {
+    let sockets = [source.as_fd(), listener.as_fd()];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut sent = SendAncillaryBuffer::new(&mut space);
+    sent.push(SendAncillaryMessage::ScmRights(&sockets));
+    let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
+    retry_on_intr(|| rustix::net::sendmsg(stream, &[IoSlice::new(&[0])], &mut sent, flags))?;
+    Ok(())
+}

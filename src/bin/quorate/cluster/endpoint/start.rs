@@ -1,0 +1,68 @@
+//! Starts the endpoints with their certificate, for one term of the writer.
+
+use super::certificate_files::CertificateFiles;
+use super::{EndpointConfig, EndpointListeners, Endpoints};
+use crate::cluster::endpoint_control::{
+    ConnectionCounts, EndpointControl, EndpointObserver, EndpointStarter, RoutedPorts,
+};
+use crate::cluster::error::ClusterError;
+use crate::cluster::login::served::Logins;
+use crate::cluster::server::account::Account;
+use quorate::Store;
+use std::io;
+use std::net::{IpAddr, TcpListener};
+use std::sync::Arc;
+
+/// Endpoints that have their sockets, and accept nothing yet.
+pub struct BoundEndpoints {
+    pub config: EndpointConfig,
+    pub listeners: EndpointListeners,
+    pub account: Account,
+    pub logins: Logins,
+}
+
+struct StartedEndpoints {
+    endpoints: Endpoints,
+    files: CertificateFiles,
+}
+
+impl EndpointListeners {
+    fn try_clone(&self) -> io::Result<EndpointListeners> {
+        let copy = |all: &[TcpListener]| all.iter().map(TcpListener::try_clone).collect::<io::Result<_>>();
+        Ok(EndpointListeners { writer: copy(&self.writer)?, reader: copy(&self.reader)? })
+    }
+
+    fn addresses(&self) -> io::Result<Vec<IpAddr>> {
+        self.writer.iter().chain(&self.reader).map(|listener| Ok(listener.local_addr()?.ip())).collect()
+    }
+}
+
+impl EndpointStarter for BoundEndpoints {
+    fn start(&self, store: &Store, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError> {
+        let failed = |e| ClusterError::new(format!("the endpoints cannot start: {e}; raise `ulimit -n`"));
+        let certificate = self.config.certificate(store, &self.listeners.addresses().map_err(failed)?)?;
+        let files = certificate.install(&self.account)?;
+        let listeners = self.listeners.try_clone().map_err(failed)?;
+        let logins = self.logins.clone();
+        let endpoints = Endpoints::start(&self.config, &certificate, listeners, move |ip| logins.source(ip), on_event)?;
+        let volume = store.volume().clone();
+        endpoints.accept_only_if(move || !volume.may_be_replaced());
+        Ok(Arc::new(StartedEndpoints { endpoints, files }))
+    }
+}
+
+impl EndpointControl for StartedEndpoints {
+    fn server_options(&self) -> Vec<String> {
+        self.endpoints.proxy.config.server_options(&self.files)
+    }
+
+    fn route(&self, ports: &RoutedPorts) {
+        self.endpoints.set_accepting(ports.accepts);
+        self.endpoints.set_readers(&ports.replicas);
+        self.endpoints.set_writer(ports.writer);
+    }
+
+    fn counts(&self) -> ConnectionCounts {
+        self.endpoints.counts()
+    }
+}

@@ -1,0 +1,142 @@
+//! One client's connection, in either protocol: its way to a server, and its session.
+
+use super::Proxy;
+use super::refusal::LoginRefusal;
+use super::routes::{Destination, EndpointKind, REPLICA_PAUSE, Route};
+use super::sockets::{self, ClosedBy, Wire};
+use crate::cluster::server::kinds::Engine;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
+use tokio::time::{sleep_until, timeout, timeout_at};
+
+/// The time that a client gets to read its error.
+const FAREWELL_TIME: Duration = Duration::from_secs(1);
+
+/// A connection. It is counted until this is dropped.
+pub struct ClientVisit {
+    pub proxy: Arc<Proxy>,
+    pub endpoint: EndpointKind,
+    pub peer: SocketAddr,
+    number: u64,
+}
+
+/// A server that has taken a connection.
+pub struct ReachedServer {
+    pub wire: Box<dyn Wire>,
+    /// What it has sent so far, and the client must get.
+    pub answer: Vec<u8>,
+    port: u16,
+}
+
+/// A client and its server, with nothing left to do but to copy bytes.
+pub struct JoinedSession {
+    pub client: Box<dyn Wire>,
+    pub server: ReachedServer,
+}
+
+/// The connection to a server that is ready, and its first answer.
+pub type ServerAnswer = (Box<dyn Wire>, Vec<u8>);
+
+impl ClientVisit {
+    pub fn new(proxy: Arc<Proxy>, number: u64, endpoint: EndpointKind, peer: SocketAddr) -> ClientVisit {
+        ClientVisit { proxy, endpoint, peer, number }
+    }
+
+    pub fn is_local(&self) -> bool {
+        self.peer.ip().is_loopback()
+    }
+
+    /// Connects from the address that the server's host rules expect for this client.
+    pub async fn connect(&self, port: u16) -> io::Result<TcpStream> {
+        sockets::connect((self.proxy.source)(self.peer.ip()), port).await
+    }
+
+    /// Waits for a step of the client's login.
+    pub async fn in_time<T>(&self, step: impl Future<Output = Result<T, LoginRefusal>>) -> Result<T, LoginRefusal> {
+        let limit = self.proxy.config.login_timeout;
+        timeout(limit, step).await.unwrap_or(Err(LoginRefusal::TooSlow(limit)))
+    }
+
+    /// Holds the client until `attempt` succeeds with a server.
+    pub async fn reach<F: Future<Output = io::Result<ServerAnswer>>>(
+        &self,
+        client: &TcpStream,
+        attempt: impl Fn(Destination) -> F,
+    ) -> Result<ReachedServer, LoginRefusal> {
+        let config = &self.proxy.config;
+        let limit = config.max_connections as usize;
+        if !self.proxy.state.lock().routes.admit(limit) {
+            return Err(LoginRefusal::TooMany(limit));
+        }
+        // These clients cancel a query with `KILL` on a second connection, which must reach the same server.
+        let keeps_hosts = config.engine != Engine::Postgres;
+        let deadline = Instant::now() + config.hold_timeout;
+        let mut changes = self.proxy.changes.subscribe();
+        let mut cause = String::from("none is ready");
+        while Instant::now() < deadline {
+            changes.mark_unchanged();
+            match self.proxy.count(|state| state.routes.choose(self.number, keeps_hosts, Instant::now())) {
+                Route::Closed => return Err(LoginRefusal::Closing),
+                Route::Hold(until) => tokio::select! {
+                    _ = changes.changed() => (),
+                    () = sleep_until(until.unwrap_or(deadline).min(deadline).into()) => (),
+                    () = sockets::hang_up(client) => return Err(LoginRefusal::Gone),
+                },
+                Route::Try(destination) => {
+                    let until = if destination.is_replica { Instant::now() + REPLICA_PAUSE } else { deadline };
+                    let answered = timeout_at(until.into(), attempt(destination)).await;
+                    if answered.is_ok() {
+                        self.proxy.state.lock().routes.hear(destination.port);
+                    }
+                    match answered.unwrap_or_else(|_| Err(io::Error::other("it does not answer"))) {
+                        Ok((wire, answer)) => {
+                            if self.proxy.count(|state| state.routes.join(self.number, destination)) {
+                                self.proxy.changes.send_replace(());
+                            }
+                            return Ok(ReachedServer { wire, answer, port: destination.port });
+                        }
+                        Err(e) => {
+                            cause = e.to_string();
+                            self.proxy.state.lock().routes.fail(destination.port, Instant::now());
+                        }
+                    }
+                }
+            }
+        }
+        Err(LoginRefusal::NoServer { held: config.hold_timeout, cause })
+    }
+
+    /// Whether the session may have this number on its server.
+    pub fn claim_thread_id(&self, thread_id: u32) -> bool {
+        self.proxy.state.lock().routes.claim_thread_id(self.number, thread_id)
+    }
+
+    /// Sends the client `error`, the packet that tells of `refusal`.
+    pub async fn refuse(&self, client: &mut dyn Wire, refusal: &LoginRefusal, error: &[u8]) {
+        if *refusal == LoginRefusal::Gone {
+            return;
+        }
+        self.proxy.count(|state| state.routes.refuse(self.number));
+        if matches!(refusal, LoginRefusal::TooMany(_) | LoginRefusal::NoServer { .. }) {
+            self.proxy.warn(format!("a client from {} was refused: {refusal}", self.peer.ip()));
+        }
+        // A client that does not listen cannot be told.
+        let _ = timeout(FAREWELL_TIME, sockets::send_last(client, error)).await;
+    }
+
+    pub async fn relay(&self, session: JoinedSession) {
+        let JoinedSession { client, server } = session;
+        if sockets::relay(client, server.wire, &server.answer).await == ClosedBy::Server {
+            self.proxy.state.lock().routes.doubt(server.port);
+        }
+    }
+}
+
+impl Drop for ClientVisit {
+    fn drop(&mut self) {
+        self.proxy.count(|state| state.routes.leave(self.number));
+    }
+}

@@ -1,0 +1,73 @@
+//! The endpoints as the loop sees them. They need TLS and a runtime, which a build without the feature `serve` lacks.
+
+use super::error::ClusterError;
+use quorate::Store;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// It is called on the endpoints' thread, and must not block.
+pub type EndpointObserver = Box<dyn Fn(EndpointEvent) + Send + Sync>;
+
+pub trait EndpointStarter: Send + Sync {
+    /// Starts the endpoints for one term of the writer. It may commit, so the store must not be mounted.
+    fn start(&self, store: &Store, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError>;
+}
+
+/// Running endpoints. Dropping them ends all sessions.
+pub trait EndpointControl: Send + Sync {
+    /// The options that each server behind them needs.
+    fn server_options(&self) -> Vec<String>;
+
+    fn route(&self, ports: &RoutedPorts);
+
+    /// The connections of this moment. The next change after this call causes an event.
+    fn counts(&self) -> ConnectionCounts;
+}
+
+/// The servers that get new connections, by their ports on 127.0.0.1.
+pub struct RoutedPorts {
+    /// Otherwise new connections wait in the kernel.
+    pub accepts: bool,
+    pub writer: Option<u16>,
+    pub replicas: Vec<u16>,
+}
+
+/// What the proxy tells its owner, on the proxy's thread.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EndpointEvent {
+    /// A connection is held. This comes once, and again only after a call of [`EndpointControl::counts`].
+    Waiting,
+    /// The counts have changed. This comes once, and again only after a call of [`EndpointControl::counts`].
+    Changed,
+    /// Clients are turned away, or cannot be accepted. This comes at most once a minute.
+    Warning(String),
+}
+
+/// The connections of the endpoints.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConnectionCounts {
+    /// Those whose first packet, or whose server's first answer, has not come yet.
+    pub arriving: usize,
+    /// Those that wait for a server.
+    pub held: usize,
+    /// Those that have a server or try one, by its port.
+    pub by_port: BTreeMap<u16, usize>,
+    /// Those of the writer endpoint that have asked for a session, with those that are held.
+    pub on_writer_endpoint: usize,
+    /// The same for the reader endpoint.
+    pub on_reader_endpoint: usize,
+    /// All that have asked for a session within the limit, since the start.
+    pub admitted: u64,
+    /// All that got an error from the endpoints, since the start.
+    pub refused: u64,
+    /// Since this time the writer has been tried, and has not answered.
+    pub writer_silent_since: Option<Instant>,
+}
+
+impl ConnectionCounts {
+    /// The connections of one server.
+    pub fn on(&self, port: u16) -> usize {
+        self.by_port.get(&port).copied().unwrap_or_default()
+    }
+}

@@ -1,0 +1,13 @@
+//! Passwords, host rules and tokens of the database servers.
+
+mod files;
+mod hba;
+mod host_rules;
+mod issuing;
+mod ldap;
+mod mysql;
+pub mod password;
+mod postgres;
+pub mod served;
+pub mod setup;
+mod signed;

@@ -1,0 +1,80 @@
+//! Sets up the logins of PostgreSQL, in its single-user mode.
+
+use super::files::{read_as, with_input, write_as};
+use super::hba;
+use super::password::hex;
+use super::setup::LoginSetup;
+use crate::cluster::error::ClusterError;
+use crate::cluster::server::child::{output, output_unless};
+use crate::cluster::server::launch::Launch;
+use crate::cluster::server::site::Site;
+use crate::context::note;
+use std::path::{Path, PathBuf};
+
+/// The first error ends the run, no user's function is found, and no log or statistic gets the text of a statement.
+const SINGLE_USER: &str = "--exit_on_error=on --default_transaction_read_only=off --synchronous_commit=local \
+    --password_encryption=scram-sha-256 --log_destination=stderr --log_statement=none --log_error_verbosity=terse \
+    --log_min_error_statement=panic --log_min_duration_statement=-1 --log_min_duration_sample=-1 \
+    --log_transaction_sample_rate=0 --log_checkpoints=off --pg_stat_statements.track=none --search_path=pg_catalog";
+/// It prints one line that holds `superuser=`, whether there is a password, and the name.
+const ASK: &str =
+    "SELECT 'superuser=' || (rolpassword IS NOT NULL) || ' ' || rolname || '\t' FROM pg_authid WHERE oid = 10";
+const ROLES: &str = "DO $$ BEGIN \
+    IF to_regrole('quorate_admin') IS NULL THEN CREATE ROLE quorate_admin; END IF; \
+    ALTER ROLE quorate_admin SUPERUSER LOGIN REPLICATION PASSWORD NULL; \
+    IF to_regrole('quorate_token') IS NULL THEN CREATE ROLE quorate_token; END IF; END $$";
+
+pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterError> {
+    let prepared = launch.prepare(setup.store, setup.site)?;
+    let run = |line: &str| {
+        prepared.clear()?;
+        let mut single = launch.account.command(launch.programs.server());
+        single.arg("--single").args(prepared.command().get_args()).args(SINGLE_USER.split(' ')).arg("postgres");
+        output_unless(with_input(&mut single, format!("{line}\n").as_bytes())?, setup.is_stopped)
+    };
+    let answer = run(&format!("{ROLES}; {ASK}"))?;
+    let row = answer.split_once("superuser=").and_then(|(_, rest)| rest.split('\t').next()?.split_once(' '));
+    let (has_one, superuser) =
+        row.ok_or_else(|| ClusterError::new(format!("PostgreSQL names no superuser: {answer}")))?;
+    if let Some(password) = setup.password_of(superuser, has_one == "true")? {
+        let text = literal(&password.text);
+        run(&format!("DO $$ BEGIN EXECUTE format('ALTER ROLE %I PASSWORD %L', session_user, {text}); END $$"))?;
+    }
+
+    // A file elsewhere may serve other servers, too.
+    let file = rules_file(launch, setup.site, "hba_file")?;
+    if file.starts_with(setup.site.files())
+        && let Some(closed) = hba::closed(&hba::from_bytes(&read_as(&launch.account, &file)?))
+    {
+        write_as(&launch.account, &file, "077", &hba::to_bytes(&closed))?;
+        note(format!("{} now asks for passwords", shown(&file, setup.site)));
+    }
+    Ok(())
+}
+
+/// A file's name for the user. The path of a mount goes with the command, so it would not help.
+pub fn shown(file: &Path, site: &Site) -> String {
+    match file.strip_prefix(site.files()) {
+        Ok(stored) => format!("the volume's {}", stored.display()),
+        Err(_) => file.display().to_string(),
+    }
+}
+
+/// An expression for a text, whatever its characters and the server's settings are.
+pub fn literal(text: &str) -> String {
+    format!("convert_from(decode('{}', 'hex'), 'UTF8')", hex(text.as_bytes()))
+}
+
+/// The file that the user's options and settings name as `hba_file` or `ident_file`.
+pub fn rules_file(launch: &Launch, site: &Site, setting: &str) -> Result<PathBuf, ClusterError> {
+    let data = site.data(launch.kind);
+    let mut ask = launch.account.command(launch.programs.server());
+    ask.arg("-D").arg(&data).arg(format!("--data_directory={}", data.display()));
+    output(ask.args(&launch.options).args(["-C", setting])).map(PathBuf::from)
+}
+
+/// Whether a rule lets clients of the port in without a password.
+pub fn trusts(launch: &Launch, site: &Site) -> Result<bool, ClusterError> {
+    let file = read_as(&launch.account, &rules_file(launch, site, "hba_file")?)?;
+    Ok(hba::lines(&hba::from_bytes(&file)).iter().any(|line| line.is_trust() && line.word(0) != "local"))
+}

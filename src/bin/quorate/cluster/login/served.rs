@@ -1,0 +1,249 @@
+//! The logins of the servers that `serve` runs: their options, their rules, and the login of `serve` itself.
+//!
+//! `serve` logs in as `quorate_admin`, on a Unix socket. PostgreSQL knows it by the account of its process. MariaDB and
+//! MySQL know it by a secret that lasts as long as this process.
+
+use super::files::{private_directory, read_as, with_input, write_as};
+use super::host_rules::{ADMIN, OTHER_SOURCE, Sources};
+use super::issuing::TokenOrder;
+use super::password::{Password, random_secret};
+use super::setup::LoginSetup;
+use super::{hba, ldap, mysql, postgres, signed};
+use crate::cluster::error::ClusterError;
+use crate::cluster::server::child::{output, output_unless};
+use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::launch::Launch;
+use crate::cluster::server::options;
+use crate::cluster::server::site::Site;
+use crate::context::warn;
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use quorate::Store;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+const SQL_TIME_MAX: Duration = Duration::from_secs(30);
+/// The user's options that would open a login, or that `serve` would have to overrule.
+const REFUSED_OPTIONS: [&str; 3] = ["skip-grant-tables", "init-file", "unix-socket-directories"];
+const SCHEDULER: &str = "--event-scheduler=ON";
+
+/// One for a process.
+#[derive(Clone)]
+pub struct Logins(Arc<SharedLogins>);
+
+struct SharedLogins {
+    engine: Engine,
+    given: Option<Password>,
+    directories: Vec<PathBuf>,
+    secret: String,
+    /// The directory of the present mount for rules, secrets and sockets.
+    private: Mutex<Option<PathBuf>>,
+    sources: Mutex<Sources>,
+    /// The rules that the server was last given.
+    rules: Mutex<Vec<u8>>,
+    /// Where PostgreSQL has tokens checked. It is not set for a server that was built without LDAP.
+    token_port: OnceLock<u16>,
+    /// Tokens are counted and made one at a time.
+    issuing: Mutex<()>,
+}
+
+impl Logins {
+    /// `given` is the superuser's first password, and `directories` are the volume's.
+    pub fn new(given: Option<Password>, directories: Vec<PathBuf>, engine: Engine) -> Result<Logins, ClusterError> {
+        Ok(Logins(Arc::new(SharedLogins {
+            engine,
+            given,
+            directories,
+            secret: random_secret()?,
+            private: Mutex::default(),
+            sources: Mutex::default(),
+            rules: Mutex::default(),
+            token_port: OnceLock::new(),
+            issuing: Mutex::default(),
+        })))
+    }
+
+    /// Adds the options with which the writer has no open login from its first moment. Call it once for each mount, before
+    /// [`Launch::prepare`].
+    pub fn prepare(
+        &self,
+        launch: &mut Launch,
+        store: &Store,
+        site: &Site,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<(), ClusterError> {
+        let SharedLogins { engine, given, directories, secret, .. } = &*self.0;
+        let mut names = options::parse(&launch.options).into_iter().map(|option| option.name);
+        // The servers take the beginning of a name for it.
+        let is_refused = |name: &String| REFUSED_OPTIONS.contains(&name.as_str()) || name.starts_with("skip-gr");
+        if let Some(name) = names.find(is_refused) {
+            return Err(ClusterError::usage(format!(
+                "`serve` keeps the logins closed, and cannot with {name}: leave it out"
+            )));
+        }
+        launch.own_files(site)?;
+        LoginSetup { store, site, given: given.as_ref(), directories, is_stopped }.run(launch)?;
+        let private = private_directory(site, &launch.account)?;
+        *self.0.private.lock() = Some(private.clone());
+        if *engine == Engine::Postgres {
+            self.listen_for_tokens(launch)?;
+            self.write_rules(launch, site)?;
+            self.equip(launch);
+            return Ok(());
+        }
+        let options = format!("[client]\nuser={ADMIN}\npassword={secret}\n");
+        write_as(&launch.account, &private.join("client.cnf"), "277", options.as_bytes())?;
+        let admin = format!("{ADMIN}@localhost IDENTIFIED BY '{secret}' PASSWORD EXPIRE NEVER");
+        let create = match engine {
+            Engine::Mysql => format!(
+                "CREATE USER IF NOT EXISTS {admin};\n\
+                 ALTER USER {admin} PASSWORD HISTORY 0 PASSWORD REUSE INTERVAL 0 DAY ACCOUNT UNLOCK"
+            ),
+            _ => format!("CREATE OR REPLACE USER {admin}"),
+        };
+        let create = format!("{create};\nGRANT ALL ON *.* TO {ADMIN}@localhost WITH GRANT OPTION;\n");
+        let init_file = mysql::init_file(launch, site, &create)?;
+        launch.required.push(init_file);
+        launch.defaults.push(SCHEDULER.into());
+        mysql::use_own_tmpdir(launch, site)
+    }
+
+    /// Gives a replica its options, after [`Logins::prepare`]. It may have those of the writer already.
+    pub fn equip(&self, launch: &mut Launch) {
+        if self.0.engine != Engine::Postgres {
+            // Accounts and the end of tokens come to a replica by replication.
+            launch.required.retain(|option| !option.starts_with("--init-file="));
+            launch.defaults.retain(|option| option != SCHEDULER);
+        } else if let Ok(private) = self.private() {
+            let private = private.display();
+            launch.required.extend([
+                format!("--hba_file={private}/pg_hba.conf"),
+                format!("--ident_file={private}/pg_ident.conf"),
+                format!("--unix_socket_directories={private}"),
+            ]);
+        }
+    }
+
+    /// Reads the user's rules again. The servers take them at their next reload or start. After an error the old ones stay.
+    pub fn reload(&self, launch: &Launch, site: &Site) -> Result<(), ClusterError> {
+        if self.0.engine != Engine::Postgres {
+            return Ok(());
+        }
+        let file = self.private()?.join("pg_hba.conf");
+        if read_as(&launch.account, &file).is_ok_and(|now| now != *self.0.rules.lock()) {
+            warn(format!(
+                "{}: was edited, and is written anew; edit the file that its first line names",
+                file.display()
+            ));
+        }
+        self.write_rules(launch, site)
+    }
+
+    /// The address from which an endpoint connects for this client.
+    pub fn source(&self, client: IpAddr) -> Ipv4Addr {
+        match self.0.engine {
+            Engine::Postgres => self.0.sources.lock().of_client(client),
+            _ if client.to_canonical().is_loopback() => Ipv4Addr::LOCALHOST,
+            _ => OTHER_SOURCE,
+        }
+    }
+
+    /// The client of a server of the cluster, with the options that log it in as a superuser.
+    pub fn client(&self, launch: &Launch, data: &Path) -> Result<Command, ClusterError> {
+        if self.0.engine != Engine::Postgres {
+            let named = options::value_of(&launch.required, "socket").or(options::value_of(&launch.options, "socket"));
+            let socket = data.join(named.unwrap_or_else(|| format!("{}.sock", launch.kind.directory)));
+            let mut client = mysql::client(launch, &self.private()?.join("client.cnf"))?;
+            client.arg("--protocol=socket").arg(format!("--socket={}", socket.display()));
+            return Ok(client);
+        }
+        let mut psql = launch.account.command(&launch.programs.path("psql")?);
+        // Variables such as PGHOSTADDR and PGOPTIONS are meant for the user's own sessions.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+            psql.env_remove(name);
+        }
+        // Otherwise a user's function could stand in for one of the server's, and run as a superuser.
+        psql.env("PGOPTIONS", "--search_path=pg_catalog");
+        psql.args(["-X", "-w", "-d"]).arg(self.conninfo(launch.port)? + " dbname=postgres");
+        Ok(psql)
+    }
+
+    /// Runs statements on a server of the cluster. Each row is a line, with tabs between its columns.
+    pub fn sql(&self, launch: &Launch, data: &Path, sql: &str) -> Result<String, ClusterError> {
+        let mut client = self.client(launch, data)?;
+        match self.0.engine {
+            Engine::Postgres => client.args(["-Aqt", "-F\t", "-v", "ON_ERROR_STOP=1"]),
+            Engine::Mariadb | Engine::Mysql => client.args(["--batch", "--skip-column-names"]),
+        };
+        let end = Instant::now() + SQL_TIME_MAX;
+        let is_late = || Instant::now() >= end;
+        output_unless(with_input(&mut client, sql.as_bytes())?, &is_late).map_err(|e| {
+            if is_late() { ClusterError::new(format!("{} has not answered within 30 s", launch.kind.name)) } else { e }
+        })
+    }
+
+    /// How the server's account reaches the PostgreSQL with this port, also for replication. It holds no secret.
+    pub fn conninfo(&self, port: u16) -> Result<String, ClusterError> {
+        Ok(format!("host={} port={port} user={ADMIN}", self.private()?.display()))
+    }
+
+    /// Makes a token on the running writer.
+    pub fn token(&self, launch: &Launch, data: &Path, user: &str, expires: Timestamp) -> Result<String, ClusterError> {
+        let _turn = self.0.issuing.lock();
+        let order = TokenOrder { user, expires: expires.as_second(), sql: &|sql| self.sql(launch, data, sql) };
+        match self.0.engine {
+            Engine::Postgres if self.0.token_port.get().is_none() => Err(ClusterError::new(
+                "tokens need a PostgreSQL that was built with LDAP, as those of distributions are",
+            )),
+            Engine::Postgres => order.for_postgres(&self.0.directories),
+            engine => order.for_mysql(engine),
+        }
+    }
+
+    fn private(&self) -> Result<PathBuf, ClusterError> {
+        self.0.private.lock().clone().ok_or_else(|| ClusterError::new("the server has not started yet: try again"))
+    }
+
+    fn listen_for_tokens(&self, launch: &Launch) -> Result<(), ClusterError> {
+        // A server without LDAP would not start with a rule that names it.
+        let has_ldap = || output(Command::new("grep").args(["-qF", "ldap_simple_bind"]).arg(launch.programs.server()));
+        if self.0.token_port.get().is_none() && has_ldap().is_ok() {
+            let directories = self.0.directories.clone();
+            let port = ldap::listen(move |user, token| {
+                signed::is_valid(&directories, user, token, Timestamp::now().as_second())
+            })?;
+            self.0.token_port.get_or_init(|| port);
+        }
+        Ok(())
+    }
+
+    fn write_rules(&self, launch: &Launch, site: &Site) -> Result<(), ClusterError> {
+        let account = &launch.account;
+        let private = self.private()?;
+        let file = postgres::rules_file(launch, site, "hba_file")?;
+        let text = hba::from_bytes(&read_as(account, &file)?);
+        let mut sources = self.0.sources.lock().clone();
+        let shown = postgres::shown(&file, site);
+        let rules = sources.translate(&text, self.0.token_port.get().copied());
+        let rules = rules.map_err(|why| ClusterError::new(format!("{shown}, {why}")))?;
+        for warning in &rules.warnings {
+            warn(format!("{shown}, {warning}"));
+        }
+
+        // The server starts without this file, too.
+        let mut maps = read_as(account, &postgres::rules_file(launch, site, "ident_file")?).unwrap_or_default();
+        let name = output(account.command(Path::new("id")).arg("-un"))?;
+        maps.extend(format!("\n\nquorate \"{name}\" {ADMIN}\n").bytes());
+        write_as(account, &private.join("pg_ident.conf"), "277", &maps)?;
+        let head =
+            format!("# quorate writes this file from {file:?}. Edit that one, and send SIGHUP to `quorate serve`.\n");
+        let bytes = [head.into_bytes(), hba::to_bytes(&rules.text)].concat();
+        write_as(account, &private.join("pg_hba.conf"), "277", &bytes)?;
+        *self.0.rules.lock() = bytes;
+        *self.0.sources.lock() = sources;
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! Closes the open logins of a server's files, once. The server that does it has no port.
+//!
+//! A file in the server's directory records that it was done. It is written last, so a kill, a rewind or a restore that
+//! takes any step away takes it away, too.
+
+use super::password::Password;
+use super::{mysql, postgres};
+use crate::cluster::error::ClusterError;
+use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::launch::Launch;
+use crate::cluster::server::records;
+use crate::cluster::server::site::Site;
+use crate::context::{note, warn};
+use quorate::Store;
+use std::path::PathBuf;
+
+const DONE: &str = "quorate.logins";
+
+/// The set-up of the logins on one mount.
+pub struct LoginSetup<'a> {
+    pub store: &'a Store,
+    pub site: &'a Site,
+    /// That of `--password-file`.
+    pub given: Option<&'a Password>,
+    /// The volume's directories. A password is made in one of them.
+    pub directories: &'a [PathBuf],
+    /// The set-up fails soon after it holds.
+    pub is_stopped: &'a dyn Fn() -> bool,
+}
+
+impl LoginSetup<'_> {
+    /// Sets the logins up unless that was done.
+    pub fn run(&self, launch: &Launch) -> Result<(), ClusterError> {
+        if self.is_done(launch)? {
+            if let Some(given) = self.given {
+                note(format!("the logins are set up already, so {} changes no password", given.file.display()));
+            }
+            return Ok(());
+        }
+        let failed = |e: ClusterError| ClusterError::new(format!("cannot set up the logins: {}", e.message));
+        match launch.kind.engine {
+            Engine::Postgres => postgres::set_up(self, launch),
+            Engine::Mariadb | Engine::Mysql => mysql::set_up(self, launch),
+        }
+        .map_err(failed)?;
+        records::replace(&launch.account, &self.site.data(launch.kind).join(DONE), "1\n")
+    }
+
+    fn is_done(&self, launch: &Launch) -> Result<bool, ClusterError> {
+        Ok(records::stored(self.store, launch.kind, DONE)?.is_some())
+    }
+
+    /// The password that the superuser gets, if any. It tells the user where that is.
+    pub(super) fn password_of(&self, superuser: &str, has_one: bool) -> Result<Option<Password>, ClusterError> {
+        let password = match self.given {
+            Some(given) => {
+                if let Some(file) = Password::made_earlier(self.directories).filter(|file| *file != given.file) {
+                    note(format!("{} has an earlier password, which may no longer work", file.display()));
+                }
+                given.clone()
+            }
+            None if has_one => {
+                let earlier = Password::made_earlier(self.directories);
+                let place = earlier.map(|file| format!("; its first one is in {}", file.display()));
+                note(format!("{superuser} keeps its password{}", place.unwrap_or_default()));
+                return Ok(None);
+            }
+            None => Password::made(self.directories)?,
+        };
+        note(format!("the password of {superuser} is in {}", password.file.display()));
+        Ok(Some(password))
+    }
+
+    /// For the commands `postgres` and `mariadb`, which close the logins only if they get a password.
+    pub fn run_if_asked(&self, launch: &mut Launch) -> Result<(), ClusterError> {
+        if self.given.is_some() {
+            self.run(launch)?;
+        }
+        // The tokens that `serve` has left must end here, too.
+        if launch.kind.engine != Engine::Postgres && self.is_done(launch)? {
+            launch.defaults.push(mysql::init_file(launch, self.site, "")?);
+            mysql::use_own_tmpdir(launch, self.site)?;
+        }
+        Ok(())
+    }
+
+    /// Warns if a server that is ready lets a client in without a password.
+    pub fn warn_if_open(&self, launch: &Launch) {
+        let kind = launch.kind;
+        let found = self.is_done(launch).and_then(|is_done| {
+            let remedy = if is_done { "change `trust` in pg_hba.conf" } else { "set one with --password-file" };
+            let is_open = match kind.engine {
+                Engine::Postgres => postgres::trusts(launch, self.site)?,
+                Engine::Mariadb | Engine::Mysql => !is_done && mysql::root_is_open(launch)?,
+            };
+            Ok(is_open.then_some(remedy))
+        });
+        match found {
+            Ok(None) => (),
+            Ok(Some(remedy)) => warn(format!("every user of this machine can log in without a password: {remedy}")),
+            Err(e) => warn(format!("cannot tell whether {} asks for passwords: {}", kind.name, e.message)),
+        }
+    }
+}

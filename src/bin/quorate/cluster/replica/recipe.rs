@@ -1,0 +1,93 @@
+//! What differs between the replicas of the engines.
+
+use super::ReplicaOrder;
+use super::lag::LogPosition;
+use super::session::{ClientSession, WaitLimit};
+use crate::cluster::error::ClusterError;
+use quorate::Store;
+use std::fmt::Display;
+
+/// All replicas together get at most one of so many parts of the memory limit for their buffers.
+const BUFFER_PARTS: u64 = 4;
+/// No buffer of pages is smaller.
+const BUFFER_MIN: u64 = 16 << 20;
+
+/// Why a replica has ended, or could not start.
+#[derive(PartialEq, Eq, Debug)]
+pub struct ReplicaFailure {
+    pub message: String,
+    /// Another one would fail too, until the user changes something.
+    pub is_refusal: bool,
+}
+
+impl ReplicaFailure {
+    pub(super) fn refusal(message: impl Display) -> ReplicaFailure {
+        ReplicaFailure { message: message.to_string(), is_refusal: true }
+    }
+}
+
+impl From<ClusterError> for ReplicaFailure {
+    fn from(e: ClusterError) -> ReplicaFailure {
+        ReplicaFailure { message: e.message, is_refusal: false }
+    }
+}
+
+/// What a replica says of its replication.
+#[derive(PartialEq, Eq, Debug)]
+pub enum ReplicaProgress {
+    /// It is connected to the writer, and its queries see all up to here.
+    Applied(LogPosition),
+    /// It is not connected, and tries again by itself.
+    CutOff,
+    /// It will never again show the writer's rows.
+    Broken(ReplicaFailure),
+}
+
+/// The steps of one replica, in their order.
+pub trait ReplicaRecipe {
+    /// The options of the client for a [`ClientSession`], and the statements that begin it.
+    fn client(&self) -> (&'static [&'static str], &'static str);
+
+    /// Checks that the writer can have replicas, and calls `fork` at a moment that suits.
+    fn fork(
+        &mut self,
+        writer: &mut ClientSession,
+        limit: WaitLimit<'_>,
+        fork: &dyn Fn() -> Result<Store, ClusterError>,
+    ) -> Result<Store, ReplicaFailure>;
+
+    /// The commands of the shell that make a replica's files of the writer's, in their directory.
+    fn script(&self) -> &'static str;
+
+    /// The server's options that the user's outrank.
+    fn defaults(&self) -> Vec<String>;
+
+    /// Those that outrank all others.
+    fn required(&self) -> Vec<String>;
+
+    /// The commands of the shell that run in that directory once the server answers, and before it gets clients.
+    fn script_when_ready(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Makes the server follow the writer, once it answers.
+    fn follow(&mut self, replica: &mut ClientSession, limit: WaitLimit<'_>) -> Result<(), ClusterError>;
+
+    /// The end of the writer's log. A refusal ends the replica.
+    fn position(&self, writer: &mut ClientSession, limit: WaitLimit<'_>) -> Result<LogPosition, ReplicaFailure>;
+
+    fn progress(&self, replica: &mut ClientSession, limit: WaitLimit<'_>) -> Result<ReplicaProgress, ClusterError>;
+}
+
+impl ReplicaOrder {
+    /// `usual` bytes, or less if all replicas together would take more than one of `parts` parts of the memory limit.
+    pub(super) fn share(&self, usual: u64, parts: u64) -> u64 {
+        // One more runs while another is renewed.
+        quorate::memory::share(usual, parts.saturating_mul(self.readers_max as u64 + 1))
+    }
+
+    /// The bytes for the server's pages, if the writer has `of_writer`.
+    pub(super) fn buffer(&self, of_writer: u64) -> u64 {
+        self.share(of_writer, BUFFER_PARTS).max(BUFFER_MIN)
+    }
+}

@@ -1,0 +1,127 @@
+//! The writer, as its replicas see it.
+
+use super::ReplicaOrder;
+use super::binary_log::BinaryLogReader;
+use super::lag::LogPosition;
+use super::recipe::{ReplicaFailure, ReplicaRecipe};
+use super::session::{ClientSession, WaitLimit};
+use super::standby::HotStandby;
+use crate::cluster::error::ClusterError;
+use crate::cluster::login::served::Logins;
+use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::launch::{Launch, ServerRole};
+use crate::cluster::server::outside::{PathRecord, named_paths};
+use crate::context::warn;
+use parking_lot::Mutex;
+use quorate::{Options, Store};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The cache of a fork's own pages, and the parts of the memory limit of which all forks get one. It shares the writer's
+/// cache for the others.
+const CACHE: (u64, u64) = (16 << 20, 32);
+/// The time between two looks whether to give up the wait for the shared session.
+const TURN: Duration = Duration::from_millis(50);
+
+pub struct ReplicaSource {
+    store: Store,
+    options: Options,
+    launch: Launch,
+    logins: Logins,
+    data: PathBuf,
+    /// All replicas take their samples through it, so they cost the writer one connection.
+    session: Mutex<Option<ClientSession>>,
+}
+
+impl ReplicaSource {
+    /// `launch` is that of the writer's server, and `data` its directory. It serves as long as they stay the same, also if
+    /// the server is started again.
+    pub fn new(
+        store: &Store,
+        options: &Options,
+        launch: &Launch,
+        logins: &Logins,
+        data: PathBuf,
+    ) -> Arc<ReplicaSource> {
+        Arc::new(ReplicaSource {
+            store: store.clone(),
+            options: options.clone(),
+            launch: launch.clone(),
+            logins: logins.clone(),
+            data,
+            session: Mutex::new(None),
+        })
+    }
+
+    pub(super) fn recipe(&self, order: ReplicaOrder) -> Result<Box<dyn ReplicaRecipe>, ClusterError> {
+        let port = self.launch.port;
+        Ok(match self.launch.kind.engine {
+            Engine::Postgres => Box::new(HotStandby::new(order, self.logins.conninfo(port)?)),
+            engine => Box::new(BinaryLogReader::new(engine, order, port)),
+        })
+    }
+
+    /// A scratch fork of the newest state.
+    pub(super) fn fork(
+        &self,
+        recipe: &mut dyn ReplicaRecipe,
+        order: ReplicaOrder,
+        limit: WaitLimit<'_>,
+    ) -> Result<Store, ReplicaFailure> {
+        let outside = PathRecord(String::new()).check_options("", &named_paths(&self.launch.options), true);
+        outside.map_err(|e| ReplicaFailure::refusal(e.message))?;
+        let options = self.options.clone().cache_bytes(order.share(CACHE.0, CACHE.1));
+        let options = options.on_event(move |event| warn(format!("replica {}: {event}", order.number)));
+        let mut writer = self.open(recipe, &self.launch, &self.data, limit)?;
+        recipe.fork(&mut writer, limit, &|| Ok(self.store.scratch_fork(&options)?))
+    }
+
+    /// How the replica's server runs. It takes those of the user's options that two servers can share from its files.
+    pub(super) fn launch(&self, recipe: &dyn ReplicaRecipe, order: ReplicaOrder) -> Launch {
+        let mut launch =
+            Launch { port: order.port, role: ServerRole::Temporary, options: Vec::new(), ..self.launch.clone() };
+        self.logins.equip(&mut launch);
+        launch.defaults.extend(recipe.defaults());
+        launch.required.extend(recipe.required());
+        launch
+    }
+
+    /// A superuser's session on the writer or on a replica.
+    pub(super) fn open(
+        &self,
+        recipe: &dyn ReplicaRecipe,
+        launch: &Launch,
+        data: &Path,
+        limit: WaitLimit<'_>,
+    ) -> Result<ClientSession, ClusterError> {
+        let (options, first) = recipe.client();
+        let mut session = ClientSession::open(self.logins.client(launch, data)?.args(options))?;
+        session.ask(first, limit)?;
+        Ok(session)
+    }
+
+    /// The end of the writer's log.
+    pub(super) fn position(
+        &self,
+        recipe: &dyn ReplicaRecipe,
+        limit: WaitLimit<'_>,
+    ) -> Result<LogPosition, ReplicaFailure> {
+        let mut shared = loop {
+            match self.session.try_lock_for(TURN) {
+                Some(shared) => break shared,
+                None if limit.is_reached() => return Err(ClusterError::new("the writer does not answer").into()),
+                None => (),
+            }
+        };
+        // The session has ended if the writer was restarted, or if the replica that opened it has.
+        if let Some(position) = shared.as_mut().and_then(|session| recipe.position(session, limit).ok()) {
+            return Ok(position);
+        }
+        *shared = None;
+        let mut session = self.open(recipe, &self.launch, &self.data, limit)?;
+        let position = recipe.position(&mut session, limit)?;
+        *shared = Some(session);
+        Ok(position)
+    }
+}

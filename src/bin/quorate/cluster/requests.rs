@@ -1,0 +1,104 @@
+//! The requests to a running `serve`. Each is answered on a thread of its own, and may wait for the driver.
+
+use super::control::ANSWER_MAX;
+use super::driver::{ClusterChange, DriverMessage, DriverState};
+use super::error::ClusterError;
+use super::login::served::Logins;
+use super::runner::RunningServer;
+use crossbeam_channel::Sender;
+use jiff::Timestamp;
+use quorate::{Lsn, Point, Volume};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The longest wait of a request for a server that sleeps or starts.
+const WAKE_MAX: Duration = Duration::from_secs(60);
+const TOKEN_SECONDS_MAX: u64 = 15 * 60;
+
+/// What requests can reach.
+pub struct ClusterAccess {
+    pub logins: Logins,
+    pub volume: Volume,
+    pub shared: Arc<DriverState>,
+    pub driver: Sender<DriverMessage>,
+}
+
+/// The server does not go to sleep until this is dropped.
+pub struct KeptAwake<'a>(&'a ClusterAccess);
+
+impl Drop for KeptAwake<'_> {
+    fn drop(&mut self) {
+        self.0.shared.requests.fetch_sub(1, Ordering::SeqCst);
+        self.0.tell(DriverMessage::Look);
+    }
+}
+
+pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, ClusterError> {
+    match request["request"].as_str().unwrap_or_default() {
+        "status" => Ok(cluster.status()),
+        "restart" => {
+            let options = request["options"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            cluster.change(ClusterChange::Restart(options.map(Into::into).collect()))?;
+            Ok(cluster.status())
+        }
+        "rewind" => {
+            let point = match (request["snapshot"].as_str(), request["lsn"].as_u64()) {
+                (Some(name), _) => Point::from(name),
+                (_, Some(lsn)) => Point::Lsn(Lsn(lsn)),
+                _ => return Err(ClusterError::new("the request names no state")),
+            };
+            // The view keeps the state while the servers stop.
+            cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
+        }
+        "token" => cluster.token(request),
+        other => Err(ClusterError::new(format!("`quorate serve` knows no request {other:?}: it runs another release"))),
+    }
+}
+
+impl ClusterAccess {
+    fn tell(&self, message: DriverMessage) {
+        // The driver is gone only while the process ends. The request fails then.
+        let _ = self.driver.send(message);
+    }
+
+    fn status(&self) -> Value {
+        let mut facts = self.shared.status.lock().facts();
+        let members = self.volume.health().members;
+        facts["standbys"] = members.iter().filter(|member| member.can_take_over()).map(|member| member.pid).collect();
+        facts
+    }
+
+    fn token(&self, request: &Value) -> Result<Value, ClusterError> {
+        let seconds = request["seconds"].as_u64().filter(|seconds| *seconds <= TOKEN_SECONDS_MAX);
+        let (user, seconds) = request["user"]
+            .as_str()
+            .zip(seconds)
+            .ok_or_else(|| ClusterError::new("the request lacks a user or a time"))?;
+        let (server, _awake) = self.awake()?;
+        let expires = Timestamp::from_second(Timestamp::now().as_second() + seconds.cast_signed());
+        let expires = expires.map_err(|e| ClusterError::new(format!("the clock is wrong: {e}")))?;
+        let token = self.logins.token(&server.launch, &server.data, user, expires)?;
+        Ok(json!({ "token": token, "user": user, "expires": expires.to_string() }))
+    }
+
+    fn change(&self, change: ClusterChange) -> Result<Value, ClusterError> {
+        let (reply, answer) = crossbeam_channel::bounded(1);
+        self.tell(DriverMessage::Change(change, reply));
+        let late = || ClusterError::new("the change is not finished, and may go on: see `quorate cluster status`");
+        answer.recv_timeout(ANSWER_MAX - WAKE_MAX).map_err(|_| late())?
+    }
+
+    /// Wakes the server if it sleeps, and waits until it runs.
+    pub fn awake(&self) -> Result<(Arc<RunningServer>, KeptAwake<'_>), ClusterError> {
+        self.shared.requests.fetch_add(1, Ordering::SeqCst);
+        let kept = KeptAwake(self);
+        self.tell(DriverMessage::Look);
+        let mut server = self.shared.server.lock();
+        self.shared.server_changed.wait_while_for(&mut server, |server| server.is_none(), WAKE_MAX);
+        let server =
+            server.clone().ok_or_else(|| ClusterError::new("the server does not run: see `quorate cluster status`"))?;
+        Ok((server, kept))
+    }
+}

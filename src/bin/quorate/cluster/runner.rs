@@ -1,0 +1,306 @@
+//! The thread that does the slow work, one order after the other: it mounts, starts and stops the server, and
+//! rewinds. It is the server's parent, and lasts as long as the driver.
+
+mod term;
+
+pub use term::{RunningServer, reserve_port};
+
+use super::config::{ClusterConfig, ServerChoice};
+use super::driver::DriverMessage;
+use super::endpoint_control::EndpointControl;
+use super::report::StatusSource;
+use super::server::log::ServerLog;
+use super::spawn;
+use crate::cluster::error::ClusterError;
+use crate::cluster::server::process::ServerProcess;
+use crate::context::{note, warn};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use quorate::{Backtrack, HandOverError, View, Volume};
+use std::ffi::OsString;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use term::RunnerTerm;
+
+/// The pause between two questions whether the server is ready is a twentieth of its start so far, within these bounds.
+const READY_PAUSE_MIN: Duration = Duration::from_millis(5);
+const READY_PAUSE_MAX: Duration = Duration::from_millis(200);
+const HAND_OVER_MAX: Duration = Duration::from_secs(5);
+/// The time for which the backup may hold up a standby.
+const SERVICES_PATIENCE: Duration = Duration::from_secs(1);
+
+pub enum RunnerOrder {
+    Take(Volume, StatusSource),
+    /// The next start chooses the programs again, and has these options if there are any.
+    Choose(Vec<OsString>),
+    Start,
+    /// A child has ended.
+    Check,
+    Stop,
+    Kill,
+    Reload,
+    Rewind(View),
+    HandOver,
+    FreeMemory,
+    Release,
+}
+
+pub enum RunnerEvent {
+    Listening(Arc<dyn EndpointControl>),
+    Ready(Arc<RunningServer>),
+    /// An error tells of a start or a shutdown that has failed, or of an end that nobody has asked for.
+    Ended(Result<(), ClusterError>),
+    Reloaded,
+    Rewound(Result<Backtrack, ClusterError>),
+    Released(Result<(), ClusterError>),
+    Panicked,
+}
+
+/// The driver's side.
+pub struct ServerRunner {
+    orders: Sender<RunnerOrder>,
+    /// It reaches the slow steps of a start, which take no orders.
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl ServerRunner {
+    pub fn spawn(config: Arc<ClusterConfig>, driver: Sender<DriverMessage>) -> Result<ServerRunner, ClusterError> {
+        let (orders, inbox) = crossbeam_channel::unbounded();
+        let is_stopped = Arc::<AtomicBool>::default();
+        let runner = ServerRunner { orders, is_stopped: is_stopped.clone() };
+        spawn("runner", move || {
+            let choice = ServerChoice { bindir: None, options: config.options.clone() };
+            let mut thread = RunnerThread {
+                config,
+                choice,
+                former: None,
+                driver,
+                is_stopped,
+                term: None,
+                run: None,
+                services: None,
+            };
+            if catch_unwind(AssertUnwindSafe(|| thread.work(&inbox))).is_err() {
+                thread.tell(RunnerEvent::Panicked);
+            }
+        })?;
+        Ok(runner)
+    }
+
+    pub fn order(&self, order: RunnerOrder) {
+        match order {
+            RunnerOrder::Start => self.is_stopped.store(false, Ordering::SeqCst),
+            RunnerOrder::Stop | RunnerOrder::Kill => self.is_stopped.store(true, Ordering::SeqCst),
+            _ => (),
+        }
+        // The thread ends only by a panic, of which the driver hears.
+        let _ = self.orders.send(order);
+    }
+}
+
+/// One life of the server.
+struct ServerRun {
+    process: ServerProcess,
+    log: ServerLog,
+    begun: Instant,
+    /// What the driver gets once the server is ready.
+    starting: Option<RunningServer>,
+    is_stopping: bool,
+    /// A reload was asked for while it could not be passed on.
+    owes_reload: bool,
+}
+
+struct RunnerThread {
+    config: Arc<ClusterConfig>,
+    driver: Sender<DriverMessage>,
+    is_stopped: Arc<AtomicBool>,
+    /// It is dropped before the mount.
+    run: Option<ServerRun>,
+    term: Option<RunnerTerm>,
+    services: Option<Box<dyn Send>>,
+    choice: ServerChoice,
+    /// What the server had before a restart, until it is ready again.
+    former: Option<ServerChoice>,
+}
+
+impl RunnerThread {
+    fn tell(&self, news: RunnerEvent) {
+        // The driver is gone only while the process ends.
+        let _ = self.driver.send(DriverMessage::Runner(news));
+    }
+
+    fn work(&mut self, inbox: &Receiver<RunnerOrder>) {
+        loop {
+            let starting = self.run.as_ref().filter(|run| run.starting.is_some() && !run.is_stopping);
+            let order = match starting.map(|run| (run.begun.elapsed() / 20).clamp(READY_PAUSE_MIN, READY_PAUSE_MAX)) {
+                Some(pause) => {
+                    // A ping is a child, whose end would cause the next ping at once.
+                    std::thread::sleep(pause);
+                    inbox.recv_timeout(Duration::ZERO)
+                }
+                None => inbox.recv().map_err(RecvTimeoutError::from),
+            };
+            if order.as_ref().is_err_and(RecvTimeoutError::is_disconnected) {
+                return;
+            }
+            order.into_iter().chain(inbox.try_iter()).for_each(|order| self.obey(order));
+            self.check();
+        }
+    }
+
+    fn obey(&mut self, order: RunnerOrder) {
+        match order {
+            RunnerOrder::Take(volume, status) => {
+                self.term = Some(RunnerTerm::new(self.config.clone(), volume));
+                self.choice.bindir = self.config.owner.bindir();
+                self.services = self.config.owner.start_services(status);
+            }
+            RunnerOrder::Choose(options) => {
+                self.term.iter_mut().for_each(RunnerTerm::forget_preparation);
+                self.former = Some(self.choice.clone());
+                self.choice.bindir = self.config.owner.bindir();
+                if !options.is_empty() {
+                    self.choice.options = options;
+                }
+            }
+            RunnerOrder::Start => match self.start() {
+                Ok(run) => self.run = Some(run),
+                Err(_) if self.is_stopped.load(Ordering::SeqCst) => self.tell(RunnerEvent::Ended(Ok(()))),
+                Err(e) => self.failed_to_start(e),
+            },
+            RunnerOrder::Check => (),
+            RunnerOrder::Stop => self.stop(),
+            RunnerOrder::Kill => self.kill("was killed"),
+            RunnerOrder::Reload => self.reload(),
+            RunnerOrder::Rewind(view) => {
+                let rewound = self.term().and_then(|term| term.rewind(view));
+                self.tell(RunnerEvent::Rewound(rewound));
+            }
+            RunnerOrder::HandOver => self.term.iter().for_each(|t| hand_over(&t.volume, "the server fails here")),
+            RunnerOrder::FreeMemory => self.term.iter().for_each(RunnerTerm::free_memory),
+            RunnerOrder::Release => {
+                let volume = self.term.as_ref().map(|term| term.volume.clone());
+                let released = self.term.take().map_or(Ok(()), RunnerTerm::release);
+                // Now the backup has all commits to ship.
+                self.end_services(volume.filter(|volume| released.is_ok() && !volume.may_be_replaced()));
+                self.tell(RunnerEvent::Released(released));
+            }
+        }
+    }
+
+    fn stop(&mut self) {
+        let Some(run) = &mut self.run else { return };
+        // Without endpoints PostgreSQL recovers by itself. If it is asked to stop then, it can wait for its checkpointer for ever.
+        if self.config.endpoints().is_none() && run.process.is_recovering() {
+            run.process.abort().unwrap_or_else(warn);
+            return self.kill("was stopped while it recovered from a crash");
+        }
+        run.is_stopping = true;
+        run.process.stop().unwrap_or_else(warn);
+    }
+
+    fn kill(&mut self, what: &str) {
+        let Some(run) = self.run.take() else { return };
+        drop(run);
+        let name = self.config.kind.name;
+        self.tell(RunnerEvent::Ended(Err(ClusterError::new(format!("{name} {what}: it recovers at its next start")))));
+    }
+
+    /// Clients wait meanwhile. So if it takes long, a standby gets `volume`, and ships the rest.
+    fn end_services(&mut self, volume: Option<Volume>) {
+        let services = self.services.take();
+        let (ending, ended) = crossbeam_channel::bounded::<()>(0);
+        // Without a thread they end here.
+        spawn("services", move || drop((services, ending))).map(drop).unwrap_or_else(warn);
+        if ended.recv_timeout(SERVICES_PATIENCE).is_err_and(|e| e.is_timeout()) {
+            volume.inspect(|volume| hand_over(volume, "the backup is slow to end"));
+            // It fails when they have ended.
+            let _ = ended.recv();
+        }
+    }
+
+    fn term(&mut self) -> Result<&mut RunnerTerm, ClusterError> {
+        self.term.as_mut().ok_or_else(|| ClusterError::new("this process does not write the volume"))
+    }
+
+    fn start(&mut self) -> Result<ServerRun, ClusterError> {
+        let choice = self.choice.clone();
+        let driver = self.driver.clone();
+        let flag = self.is_stopped.clone();
+        let term = self.term()?;
+        term.listen(&driver)?;
+        let (prepared, mut server) = term.prepare(&choice, &|| flag.load(Ordering::SeqCst))?;
+        let (log, stderr) = ServerLog::new()?;
+        let process = prepared.start_with(stderr.into())?;
+        server.pid = process.pid();
+        Ok(ServerRun {
+            process,
+            log,
+            begun: Instant::now(),
+            starting: Some(server),
+            is_stopping: false,
+            owes_reload: false,
+        })
+    }
+
+    /// The cause may lie in what was prepared, and the user may mend it meanwhile.
+    fn failed_to_start(&mut self, mut e: ClusterError) {
+        if let Some(former) = self.former.take().filter(|former| *former != self.choice) {
+            self.choice = former;
+            e.message += "; it is started again with its former programs and options";
+        }
+        self.term.iter_mut().for_each(RunnerTerm::forget_preparation);
+        self.tell(RunnerEvent::Ended(Err(e)));
+    }
+
+    fn reload(&mut self) {
+        self.term.iter().for_each(RunnerTerm::reload_logins);
+        match &mut self.run {
+            Some(run) if run.starting.is_some() => run.owes_reload = true,
+            Some(run) => run.process.reload().unwrap_or_else(warn),
+            None => (),
+        }
+        self.tell(RunnerEvent::Reloaded);
+    }
+
+    /// Tells the driver if the server has ended, or has become ready.
+    fn check(&mut self) {
+        let Some(run) = &mut self.run else { return };
+        let Some(ended) = run.process.ended().transpose() else {
+            let Some(server) = run.starting.take_if(|_| !run.is_stopping && run.process.is_ready()) else { return };
+            run.log.server_is_ready();
+            if run.owes_reload {
+                run.process.reload().unwrap_or_else(warn);
+            }
+            self.former = None;
+            self.term.iter().for_each(RunnerTerm::warn_if_open);
+            return self.tell(RunnerEvent::Ready(Arc::new(server)));
+        };
+        let Some(ServerRun { process, log, starting, is_stopping, .. }) = self.run.take() else { return };
+        drop(process);
+        let name = self.config.kind.name;
+        let may_end = is_stopping || self.config.endpoints().is_none();
+        // This also waits for the last lines of the log.
+        let cause = log.cause();
+        let result = ended.and_then(|status| {
+            if may_end && status.success() || is_stopping && starting.is_some() {
+                return Ok(());
+            }
+            let what = if starting.is_some() { "has not started" } else { "has ended" };
+            Err(ClusterError::new(format!("{name} {what} ({status}): {}", cause.as_deref().unwrap_or("see its log"))))
+        });
+        match result {
+            Err(e) if starting.is_some() => self.failed_to_start(e),
+            result => self.tell(RunnerEvent::Ended(result)),
+        }
+    }
+}
+
+fn hand_over(volume: &Volume, reason: &str) {
+    match volume.hand_over(HAND_OVER_MAX) {
+        Ok(_) => note(format!("a standby has got the volume, because {reason}")),
+        Err(HandOverError::NoHeir) => (),
+        Err(e) => warn(e),
+    }
+}

@@ -1,0 +1,238 @@
+//! What the runner has while this process writes the volume in one epoch. Each part is made when a start first needs it, so
+//! a start after a crash or a sleep finds all of them.
+
+use super::RunnerEvent;
+use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, ServerChoice};
+use crate::cluster::driver::DriverMessage;
+use crate::cluster::endpoint_control::EndpointControl;
+use crate::cluster::error::ClusterError;
+use crate::cluster::login::setup::LoginSetup;
+use crate::cluster::replica;
+use crate::cluster::server::child::output;
+use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::launch::{Launch, ServerRole};
+use crate::cluster::server::leftovers::fuse_mounts;
+use crate::cluster::server::process::Prepared;
+use crate::cluster::server::programs::Programs;
+use crate::cluster::server::records;
+use crate::cluster::server::site::Site;
+use crate::context::warn;
+use crossbeam_channel::Sender;
+use quorate::{Backtrack, MemberInfo, Store, View, Volume};
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+/// After a crash the server replays the log since its last checkpoint, while clients wait. These keep that log short.
+const POSTGRES_DEFAULTS: [&str; 4] = [
+    "--checkpoint_timeout=30s",
+    "--checkpoint_completion_target=0.5",
+    "--checkpoint_warning=0",
+    "--log_checkpoints=off",
+];
+/// Since PostgreSQL 14. The mount has all files in one order, so no file needs a flush of its own.
+const NO_FILE_SYNCS: &str = "--recovery_init_sync_method=syncfs";
+/// Otherwise the server would refuse clients while it recovers, and nobody would hear of the crash.
+const NO_OWN_RESTART: &str = "--restart_after_crash=off";
+/// The variables by which systemd talks to this process. The servers would take them for their own.
+const OF_SYSTEMD: [&str; 5] = ["NOTIFY_SOCKET", "LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES", "WATCHDOG_USEC"];
+
+/// The writer's server, for those who talk to it.
+#[derive(Clone)]
+pub struct RunningServer {
+    pub launch: Launch,
+    pub store: Store,
+    pub data: PathBuf,
+    /// The same directory, by the path that users are told.
+    pub lasting_path: PathBuf,
+    pub pid: u32,
+}
+
+/// The fields are dropped in this order.
+pub struct RunnerTerm {
+    prepared: Option<(Prepared, RunningServer)>,
+    site: Option<Site>,
+    endpoints: Option<Arc<dyn EndpointControl>>,
+    port: Option<(u16, OwnedFd)>,
+    store: Option<Store>,
+    pub volume: Volume,
+    config: Arc<ClusterConfig>,
+}
+
+impl RunnerTerm {
+    pub fn new(config: Arc<ClusterConfig>, volume: Volume) -> RunnerTerm {
+        if config.role == ServerRole::Own {
+            crate::output::copies::warn_of_missing(&volume.health());
+        }
+        RunnerTerm { prepared: None, site: None, endpoints: None, port: None, store: None, volume, config }
+    }
+
+    fn store(&mut self) -> Result<Store, ClusterError> {
+        let store = self.store.take().map_or_else(|| Store::over(self.volume.clone()), Ok)?;
+        Ok(self.store.insert(store).clone())
+    }
+
+    /// Starts the endpoints unless they run, and gives them to the driver.
+    pub fn listen(&mut self, driver: &Sender<DriverMessage>) -> Result<(), ClusterError> {
+        let config = self.config.clone();
+        let Some(access) = config.endpoints().filter(|_| self.endpoints.is_none()) else { return Ok(()) };
+        let events = driver.clone();
+        // The driver is gone only while the process ends.
+        let on_event = move |event| _ = events.send(DriverMessage::Endpoint(event));
+        let endpoints = access.starter.start(&self.store()?, Box::new(on_event))?;
+        let _ = driver.send(DriverMessage::Runner(RunnerEvent::Listening(endpoints.clone())));
+        self.endpoints = Some(endpoints);
+        Ok(())
+    }
+
+    pub fn forget_preparation(&mut self) {
+        self.prepared = None;
+    }
+
+    pub fn prepare(
+        &mut self,
+        choice: &ServerChoice,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<(Prepared, RunningServer), ClusterError> {
+        if let Some(prepared) = &self.prepared {
+            return Ok(prepared.clone());
+        }
+        let config = self.config.clone();
+        let store = self.store()?;
+        let programs = Programs::choose(config.kind, choice.bindir.as_deref(), &store)?;
+        let mut launch = Launch::new(config.kind, config.account.clone(), programs, self.port()?, config.role);
+        launch.options = choice.options.clone();
+        launch.environment.extend(OF_SYSTEMD.map(|name| (name, None)));
+        launch.required.extend(self.endpoints.iter().flat_map(|endpoints| endpoints.server_options()));
+        let site = self.mount(&store)?;
+        launch.create_files(site, is_stopped)?;
+        match &config.access {
+            ClientAccess::Direct { password, .. } => {
+                LoginSetup { store: &store, site, given: password.as_ref(), directories: &[], is_stopped }
+                    .run_if_asked(&mut launch)?;
+            }
+            ClientAccess::Endpoints(access) => {
+                add_cluster_options(&mut launch, access, &store)?;
+                access.logins.prepare(&mut launch, &store, site, is_stopped)?;
+            }
+        }
+        let prepared = launch.prepare(&store, site)?;
+        let data = site.data(config.kind);
+        let server = RunningServer { launch, store, data, lasting_path: site.lasting_path(config.kind), pid: 0 };
+        Ok(self.prepared.insert((prepared, server)).clone())
+    }
+
+    fn port(&mut self) -> Result<u16, ClusterError> {
+        if let ClientAccess::Direct { port, .. } = self.config.access {
+            return Ok(port);
+        }
+        let reserved = self.port.take().map_or_else(reserve_port, Ok)?;
+        Ok(self.port.insert(reserved).0)
+    }
+
+    /// Mounts the store, unless it is mounted. Somebody may have ended the last mount by force.
+    fn mount(&mut self, store: &Store) -> Result<&Site, ClusterError> {
+        let mounts = fuse_mounts()?;
+        // The kernel never answers this from its cache.
+        let answers = |site: &Site| output(Command::new("stat").arg("-f").arg(site.files())).is_ok();
+        if !self.site.as_ref().is_none_or(|site| mounts.iter().any(|mount| mount.at == site.files()) && answers(site)) {
+            self.unmount().unwrap_or_else(warn);
+        }
+        let site = match self.site.take() {
+            Some(site) => site,
+            None => {
+                // A new mount ends all others. So this process must not have been replaced while it was paused.
+                self.volume.sync().wait()?;
+                Site::mount(store)?
+            }
+        };
+        Ok(self.site.insert(site))
+    }
+
+    /// Only call it while no server runs.
+    fn unmount(&mut self) -> Result<(), ClusterError> {
+        self.prepared = None;
+        let Some(site) = self.site.take() else { return Ok(()) };
+        // A shell in the server's directory must not hold up a rewind or a standby. Answered writes stay queued.
+        for mount in fuse_mounts()?.iter().filter(|mount| mount.at == site.files()) {
+            mount.end(false)?;
+        }
+        site.unmount()
+    }
+
+    pub fn reload_logins(&self) {
+        if let (Some((_, server)), Some(site), Some(access)) = (&self.prepared, &self.site, self.config.endpoints()) {
+            access.logins.reload(&server.launch, site).unwrap_or_else(warn);
+        }
+    }
+
+    /// Only a server without endpoints can have an open login.
+    pub fn warn_if_open(&self) {
+        if let (Some((_, server)), Some(site), None) = (&self.prepared, &self.site, self.config.endpoints()) {
+            LoginSetup { store: &server.store, site, given: None, directories: &[], is_stopped: &|| false }
+                .warn_if_open(&server.launch);
+        }
+    }
+
+    pub fn rewind(&mut self, to: View) -> Result<Backtrack, ClusterError> {
+        self.unmount()?;
+        self.store = None;
+        Ok(self.volume.backtrack(&to)?)
+    }
+
+    pub fn free_memory(&self) {
+        self.volume.empty_cache();
+        #[cfg(target_env = "gnu")]
+        #[allow(unsafe_code, reason = "the allocator keeps freed memory unless it is asked")]
+        // SAFETY: the call takes no pointer, and only gives back memory that is not in use.
+        unsafe {
+            libc::malloc_trim(0);
+        }
+    }
+
+    /// Fails if writes that the mount has answered are not durable.
+    pub fn release(mut self) -> Result<(), ClusterError> {
+        self.endpoints = None;
+        let unmounted = self.unmount();
+        let health = self.volume.health();
+        // The next writer frees unused pages in the background, and clients wait for it.
+        let is_last = health.ended.is_none() && !health.members.iter().any(MemberInfo::can_take_over);
+        match &self.store {
+            Some(store) if is_last && self.config.role == ServerRole::Own => {
+                crate::store::freeing_after(store, |_| unmounted)
+            }
+            _ => unmounted,
+        }
+    }
+}
+
+/// Adds what a server needs for replicas and for short recoveries.
+fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Store) -> Result<(), ClusterError> {
+    // The number of replicas can rise at any time, and the server needs these options from its start.
+    let readers_max = usize::from(access.reader.is_some());
+    launch.defaults.extend(replica::writer_options(launch.kind.engine, &launch.options, readers_max));
+    if launch.kind.engine == Engine::Postgres {
+        let version = records::stored(store, launch.kind, "PG_VERSION")?.unwrap_or_default();
+        let is_recent = String::from_utf8_lossy(&version).trim().parse().is_ok_and(|major: u32| major >= 14);
+        launch.defaults.extend(POSTGRES_DEFAULTS.into_iter().chain(is_recent.then_some(NO_FILE_SYNCS)).map(Into::into));
+        launch.required.push(NO_OWN_RESTART.into());
+    }
+    Ok(())
+}
+
+/// A free port on loopback. While the socket is open the kernel gives the port to nobody who does not ask for it by its
+/// number, so a server finds it free at each start.
+pub fn reserve_port() -> Result<(u16, OwnedFd), ClusterError> {
+    let reserve = || -> io::Result<(u16, OwnedFd)> {
+        let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+        rustix::net::bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
+        rustix::net::sockopt::set_socket_reuseaddr(&socket, true)?;
+        let socket = TcpListener::from(socket);
+        Ok((socket.local_addr()?.port(), socket.into()))
+    };
+    reserve().map_err(|e| ClusterError::new(format!("no port on 127.0.0.1 can be had for a server: {e}")))
+}

@@ -1,0 +1,81 @@
+//! The account as which a server runs. The servers refuse to run as root.
+
+use super::child::output;
+use crate::cluster::error::ClusterError;
+use crate::signals::tie_with;
+use rustix::process::{Signal, getegid, geteuid};
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// A user and its groups.
+#[derive(Clone)]
+pub struct Account {
+    pub uid: u32,
+    pub gid: u32,
+    /// All groups that a child takes. None if it keeps the user and the groups of this process.
+    groups: Option<Vec<u32>>,
+}
+
+impl Account {
+    /// Root takes the account that is named, or else the server's usual one. Other users have only their own.
+    pub fn choose(named: Option<&str>, usual: &str) -> Result<Account, ClusterError> {
+        let me = geteuid();
+        let own = Account { uid: me.as_raw(), gid: getegid().as_raw(), groups: None };
+        if named.is_none() && !me.is_root() {
+            return Ok(own);
+        }
+        let name = named.unwrap_or(usual);
+        let ids = |which| -> Option<Vec<u32>> {
+            output(Command::new("id").args([which, "--", name])).ok()?.split(' ').map(|id| id.parse().ok()).collect()
+        };
+        match (ids("-u").as_deref(), ids("-g").as_deref(), ids("-G")) {
+            (Some([0]), ..) => {
+                Err(ClusterError::usage("the server does not run as root: name another account with --user"))
+            }
+            (Some(&[uid]), Some(&[gid]), groups @ Some(_)) if me.is_root() => Ok(Account { uid, gid, groups }),
+            (Some(&[uid]), ..) if uid == own.uid => Ok(own),
+            (Some(_), ..) => {
+                Err(ClusterError::usage(format!("only root can run the server as {name}: leave --user out")))
+            }
+            (None, ..) => {
+                Err(ClusterError::new(format!("there is no account {name:?}: name one for the server with --user")))
+            }
+        }
+    }
+
+    /// As `chown` takes it.
+    pub fn owner(&self) -> String {
+        format!("{}:{}", self.uid, self.gid)
+    }
+
+    /// A program that runs as this account. It gets no Ctrl-C, and is killed if the thread that starts it ends: the files
+    /// of a mount are gone with this process.
+    pub fn command(&self, program: &Path) -> Command {
+        self.command_ended_by(program, Signal::KILL)
+    }
+
+    /// The same with another signal.
+    pub fn command_ended_by(&self, program: &Path, signal: Signal) -> Command {
+        let mut command = Command::new(program);
+        // First, because a change of the user clears the signal.
+        self.take_in(&mut command);
+        tie_with(&mut command, signal).current_dir("/").stdin(Stdio::null());
+        command
+    }
+
+    #[allow(unsafe_code, reason = "`Command::uid` drops all groups but one")]
+    fn take_in(&self, command: &mut Command) {
+        let Account { uid, gid, groups: Some(groups) } = self.clone() else { return };
+        let change = move || {
+            // SAFETY: the pointer and the length are those of one vector, which the call only reads.
+            let failed = unsafe {
+                libc::setgroups(groups.len(), groups.as_ptr()) != 0 || libc::setgid(gid) != 0 || libc::setuid(uid) != 0
+            };
+            if failed { Err(io::Error::last_os_error()) } else { Ok(()) }
+        };
+        // SAFETY: the closure makes three system calls, and does not allocate. `Command::uid` makes the same ones there.
+        unsafe { command.pre_exec(change) };
+    }
+}

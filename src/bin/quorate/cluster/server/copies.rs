@@ -1,0 +1,110 @@
+//! Keeps the server of a copy apart from that of its origin.
+
+use super::kinds::ServerKind;
+use super::launch::{Launch, ServerRole};
+use super::outside::{PathRecord, check_files, named_paths, stored_paths};
+use super::records::{self, COPY, stored};
+use super::site::Site;
+use crate::cluster::error::ClusterError;
+use crate::context::{note, warn};
+use quorate::Store;
+use std::ffi::OsString;
+
+/// Where a server's files come from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FileOrigin {
+    /// This volume, or a base backup, which is meant to follow its source.
+    Itself,
+    /// Another volume, and no server has run on this one yet.
+    NewCopy,
+    /// Another volume.
+    Copy,
+    /// Another volume, and they go when the server stops.
+    Temporary,
+}
+
+impl FileOrigin {
+    pub fn of(store: &Store, kind: &ServerKind, role: ServerRole) -> Result<FileOrigin, ClusterError> {
+        let volume = store.volume().health().volume.to_string();
+        let record = path_record(store, kind)?;
+        let is_new_fork = store.volume().is_fork() && !record.names(&volume);
+        Ok(if role != ServerRole::Own {
+            FileOrigin::Temporary
+        } else if stored(store, kind, COPY)?.is_some_and(|named| named == volume.as_bytes()) {
+            FileOrigin::Copy
+        } else if is_new_fork || record.is_new_copy(&volume) && stored(store, kind, "backup_label")?.is_none() {
+            FileOrigin::NewCopy
+        } else {
+            FileOrigin::Itself
+        })
+    }
+
+    /// The options that the user's outrank.
+    pub fn options_before(self, kind: &ServerKind) -> impl Iterator<Item = &'static str> {
+        let options = match self {
+            FileOrigin::Itself => &[],
+            FileOrigin::NewCopy | FileOrigin::Copy => kind.in_copy,
+            FileOrigin::Temporary => kind.temporary_defaults,
+        };
+        options.iter().copied()
+    }
+
+    /// The options that outrank the user's.
+    pub fn options_after(self, kind: &ServerKind) -> impl Iterator<Item = &'static str> {
+        kind.in_copy.iter().chain(kind.in_temporary).copied().filter(move |_| self == FileOrigin::Temporary)
+    }
+}
+
+fn path_record(store: &Store, kind: &ServerKind) -> Result<PathRecord, ClusterError> {
+    Ok(PathRecord(String::from_utf8_lossy(&stored(store, kind, PathRecord::FILE)?.unwrap_or_default()).into()))
+}
+
+/// Fails if the files are a copy, and the server would write where that of the origin does. Otherwise records where it
+/// writes. `setting` tells the value of a setting.
+pub fn keep_apart(
+    launch: &Launch,
+    store: &Store,
+    site: &Site,
+    origin: FileOrigin,
+    options: &[OsString],
+    setting: impl Fn(&str) -> Option<String>,
+) -> Result<(), ClusterError> {
+    let Launch { kind, account, .. } = launch;
+    let data = site.data(kind);
+    let record = path_record(store, kind)?;
+    let volume = store.volume().health().volume.to_string();
+    let is_temporary = origin == FileOrigin::Temporary;
+    // A temporary copy overrules its stored settings.
+    let mut named = if is_temporary { Vec::new() } else { stored_paths(kind.writing_settings, setting) };
+    named.extend(named_paths(options));
+    let keeps_logs = options.iter().any(|word| ["bin", "relay"].iter().any(|log| word.to_string_lossy().contains(log)));
+    let mut checked = record.check_options(&volume, &named, is_temporary);
+    if is_temporary || origin == FileOrigin::NewCopy || record.is_new_copy(&volume) {
+        checked = checked.and_then(|()| check_files(site.files(), &data, keeps_logs));
+    }
+    if is_temporary {
+        return checked;
+    }
+    let fork = if store.volume().is_fork() { " --fork NAME" } else { "" };
+    let remedy = |file| {
+        format!(
+            "If this volume has replaced its origin, run `quorate rm VOLUME {}/{file}{fork}` while no server runs",
+            kind.directory
+        )
+    };
+    checked.map_err(|e| ClusterError::new(format!("{}. {}", e.message, remedy(PathRecord::FILE))))?;
+    let apart = format!(
+        "the server's files come from another volume, so replication and subscriptions are off. {}",
+        remedy(COPY)
+    );
+    match origin {
+        FileOrigin::NewCopy => {
+            records::replace(account, &data.join(COPY), &volume)?;
+            warn(apart);
+        }
+        FileOrigin::Copy => note(apart),
+        FileOrigin::Itself | FileOrigin::Temporary => (),
+    }
+    let new = record.with(&volume, &named);
+    if new == record.0 { Ok(()) } else { records::replace(account, &data.join(PathRecord::FILE), &new) }
+}

@@ -1,0 +1,218 @@
+//! Creates the files of a server, checks them, and puts its command line together.
+
+use super::account::Account;
+use super::child::{output, output_unless};
+use super::copies::{self, FileOrigin};
+use super::kinds::{self, Engine, ServerKind};
+use super::process::Prepared;
+use super::programs::Programs;
+use super::settings::{DefaultsFile, warn_of_overruled};
+use super::site::Site;
+use super::{buffers, leftovers, options, records, recovery_log};
+use crate::cluster::error::ClusterError;
+use crate::context::{note, warn};
+use quorate::Store;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// What a server's files are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ServerRole {
+    /// Those of a volume that lasts.
+    Own,
+    /// A temporary copy. Its server takes the origin's options, and stays away from the origin's files and peers.
+    Temporary,
+    /// The same, with transactions that are read-only.
+    ReadOnly,
+}
+
+/// All that decides how a server runs.
+#[derive(Clone)]
+pub struct Launch {
+    pub kind: &'static ServerKind,
+    pub account: Account,
+    pub programs: Programs,
+    /// On 127.0.0.1.
+    pub port: u16,
+    pub role: ServerRole,
+    /// The user's options.
+    pub options: Vec<OsString>,
+    /// Options of the form `--name=value`. The user's options and the server's stored settings outrank them.
+    pub defaults: Vec<String>,
+    /// Options that outrank all others.
+    pub required: Vec<String>,
+    /// Variables that the server gets, or with `None` does not get.
+    pub environment: Vec<(&'static str, Option<OsString>)>,
+}
+
+impl Launch {
+    /// Without any options.
+    pub fn new(kind: &'static ServerKind, account: Account, programs: Programs, port: u16, role: ServerRole) -> Launch {
+        let [defaults, required] = Default::default();
+        Launch { kind, account, programs, port, role, options: Vec::new(), defaults, required, environment: Vec::new() }
+    }
+
+    /// The owner of the server's directory, as `chown` takes it. None if there is no such directory.
+    pub fn owner_of_files(&self, site: &Site) -> Option<String> {
+        output(Command::new("stat").args(["-c", "%u:%g"]).arg(site.data(self.kind))).ok()
+    }
+
+    /// Gives the server's files to its account, if another one has them.
+    pub fn own_files(&self, site: &Site) -> Result<(), ClusterError> {
+        if self.owner_of_files(site) != Some(self.account.owner()) {
+            output(Command::new("chown").arg("-hR").arg(self.account.owner()).arg(site.data(self.kind)))?;
+        }
+        Ok(())
+    }
+
+    /// Creates the server's files unless they are there, and returns whether it did. They get their name last, so a kill
+    /// leaves nothing half. It fails soon after `is_stopped` holds.
+    pub fn create_files(&self, site: &Site, is_stopped: &dyn Fn() -> bool) -> Result<bool, ClusterError> {
+        if self.owner_of_files(site).is_some() {
+            return Ok(false);
+        }
+        let kind = self.kind;
+        if self.role != ServerRole::Own {
+            return Err(ClusterError::new(format!(
+                "this state has no files of {}: name a later one, or run the command without --at and --replica first",
+                kind.name
+            )));
+        }
+        let data = site.data(kind);
+        let new = data.with_extension("unfinished");
+        note(format!("creating the files of {}", kind.name));
+        output(Command::new("rm").arg("-rf").arg(&new))?;
+        output(Command::new("mkdir").args(["-m", "700"]).arg(&new))?;
+        output(Command::new("chown").arg(self.account.owner()).arg(&new))?;
+        let mut create = self.account.command(&self.programs.path(kind.create.0)?);
+        // MariaDB's script would look for a server by itself.
+        create.env("MYSQLD_BOOTSTRAP", self.programs.server()).env_remove("NOTIFY_SOCKET");
+        create.args(kinds::arguments(kind.create.1, &new, self.port)).args(options::of_creation(&self.options));
+        let created = output_unless(&mut create, is_stopped);
+        leftovers::end_servers(&new)?;
+        created?;
+        if let Some((file, line)) = kind.setting {
+            output(Command::new("sh").args(["-c", r#"echo "$1" >>"$2""#, "sh", line]).arg(new.join(file)))?;
+        }
+        output(Command::new("mv").arg("-T").arg(&new).arg(data))?;
+        Ok(true)
+    }
+
+    /// Does all that must be done once before the server starts on this mount. Fails if the files are a copy, and the
+    /// server would write where that of the origin does.
+    pub fn prepare(&self, store: &Store, site: &Site) -> Result<Prepared, ClusterError> {
+        let kind = self.kind;
+        let data = site.data(kind);
+        self.own_files(site)?;
+        let origin = FileOrigin::of(store, kind, self.role)?;
+        let remembered = records::remembered_options(store, kind)?;
+        let of_user = match origin {
+            FileOrigin::Itself => self.options.clone(),
+            _ => options::inherited(&remembered, &self.options),
+        };
+        let place: Vec<String> = kinds::arguments(kind.options, &data, self.port).collect();
+        let mut defaults: Vec<String> = kinds::arguments(kind.defaults, &data, self.port).collect();
+        defaults.extend(recovery_log::needed(store, kind, &of_user)?);
+        defaults.extend(self.defaults.iter().cloned());
+        let file = self.defaults_file(site, &place, &of_user, &mut defaults)?;
+        let last: Vec<String> = self.required.iter().cloned().chain(file.as_ref().map(DefaultsFile::option)).collect();
+
+        // If the settings cannot be read, the server says why when it starts.
+        let ask = |place: &[String], name: &str| {
+            let mut asked = self.account.command(self.programs.server());
+            output(asked.args(place).args(&of_user).args(&last).args(["-C", name])).ok()
+        };
+        let setting = |name: &str| (kind.engine == Engine::Postgres).then(|| ask(&place, name)).flatten();
+        if let Some(block_size) = setting("block_size").and_then(|size| size.parse().ok())
+            && !site.cache_postgres(block_size)
+            && self.role == ServerRole::Own
+        {
+            note("the kernel caches no tables: that needs Linux 6.18.3 or later, or a recent 6.6 or 6.12");
+        }
+        copies::keep_apart(self, store, site, origin, &of_user, setting)?;
+        if self.role == ServerRole::Own && kind.engine == Engine::Postgres {
+            let place_words: Vec<OsString> = place[2..].iter().map(OsString::from).collect();
+            let given: Vec<OsString> = of_user.iter().cloned().chain(last.iter().map(OsString::from)).collect();
+            warn_of_overruled(&options::left_out(&place_words, &given), |name| ask(&place[..2], name));
+        }
+        if self.role == ServerRole::Own
+            && kind.engine != Engine::Postgres
+            && records::stored(store, kind, "my.cnf")?.is_some()
+        {
+            warn(format!("{}/my.cnf is not read: give its options after `--`", kind.directory));
+        }
+
+        let chosen: Vec<OsString> =
+            self.defaults.iter().chain(&last).map(OsString::from).chain(of_user.clone()).collect();
+        let mut arguments: Vec<OsString> = place.iter().chain(&defaults).map(OsString::from).collect();
+        arguments.extend(buffers::options(kind, &chosen, setting).into_iter().map(OsString::from));
+        arguments.extend(origin.options_before(kind).map(OsString::from));
+        arguments.extend((self.role == ServerRole::ReadOnly).then(|| kind.read_only.into()));
+        arguments.extend(of_user.iter().cloned());
+        arguments.extend(origin.options_after(kind).map(OsString::from));
+        let tmpdir = (self.role != ServerRole::Own && kind.sweeps_tmpdir)
+            .then(|| self.own_tmpdir(store, site, &of_user))
+            .transpose()?;
+        arguments.extend(tmpdir.iter().map(|own| format!("--tmpdir={}", own.0.display()).into()));
+        arguments.extend(last.iter().map(OsString::from));
+
+        let to_remember = (self.role == ServerRole::Own).then(|| self.to_remember(&of_user, &remembered));
+        let to_remember = to_remember.filter(|new| *new != remembered);
+        Prepared::new(self.clone(), store, data, arguments, to_remember, (file, tmpdir))
+    }
+
+    /// Moves the defaults of PostgreSQL into a file. `place` stands there, too, so that a stored value shows.
+    fn defaults_file(
+        &self,
+        site: &Site,
+        place: &[String],
+        of_user: &[OsString],
+        defaults: &mut Vec<String>,
+    ) -> Result<Option<DefaultsFile>, ClusterError> {
+        if self.kind.engine != Engine::Postgres {
+            return Ok(None);
+        }
+        // The server starts in the root directory.
+        let named = options::value_of(of_user, "config-file").map(|file| Path::new("/").join(file));
+        let own = named.unwrap_or_else(|| site.data(self.kind).join("postgresql.conf"));
+        let lines = [&place[2..], &std::mem::take(defaults)].concat();
+        DefaultsFile::write(site.beside("defaults.conf"), &lines, &own).map(Some)
+    }
+
+    /// The options that a server on a copy may need. It tells which of the earlier ones are missing.
+    fn to_remember(&self, of_user: &[OsString], remembered: &[OsString]) -> Vec<OsString> {
+        let of_log = |words| options::parse(words).into_iter().filter(|o| o.is_of_binary_log()).flat_map(|o| o.words);
+        let new: Vec<OsString> = of_log(&self.defaults).chain(of_user.to_vec()).chain(of_log(&self.required)).collect();
+        let missing: Vec<String> = options::left_out(remembered, &new).into_iter().map(|old| old.name).collect();
+        if !missing.is_empty() {
+            note(format!("the server last ran with the options {}, and now runs without them", missing.join(", ")));
+        }
+        new
+    }
+
+    /// A new directory in the one that the user has named for temporary files. Otherwise it lies beside the mount, where
+    /// it is removed after a kill, too.
+    fn own_tmpdir(&self, store: &Store, site: &Site, of_user: &[OsString]) -> Result<TemporaryFiles, ClusterError> {
+        let named = options::value_of(of_user, "tmpdir").and_then(|list| list.split(':').next().map(PathBuf::from));
+        let Some(parent) = named.filter(|named| named.is_absolute()) else {
+            let own = site.beside("tmp");
+            output(Command::new("mkdir").args(["-m", "700"]).arg(&own))?;
+            output(Command::new("chown").arg(self.account.owner()).arg(&own))?;
+            return Ok(TemporaryFiles(own));
+        };
+        let own = parent.join(format!("quorate-tmp-{}", store.volume().health().volume));
+        output(self.account.command(Path::new("mkdir")).args(["-m", "700"]).arg(&own))?;
+        Ok(TemporaryFiles(own))
+    }
+}
+
+/// The directory for a server's temporary files. Dropping it deletes it.
+pub struct TemporaryFiles(PathBuf);
+
+impl Drop for TemporaryFiles {
+    fn drop(&mut self) {
+        std::fs::remove_dir_all(&self.0)
+            .unwrap_or_else(|e| warn(format!("{}: {e}; delete it yourself", self.0.display())));
+    }
+}

@@ -1,0 +1,51 @@
+//! The files in which the commands remember things about a server, in its own directory.
+
+use super::account::Account;
+use super::child::output;
+use super::kinds::ServerKind;
+use crate::cluster::error::{ClusterError, at_path};
+use quorate::{Store, StoreError};
+use std::ffi::{OsStr, OsString};
+use std::io::Read;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+/// The options with which the server last became ready. A zero byte ends each.
+pub const OPTIONS: &str = "quorate.options";
+/// The identity of a volume that is a copy, and whose server stays away from the origin's replication.
+pub const COPY: &str = "quorate.copy";
+/// The most bytes of such a file that are read.
+const BYTES_MAX: u64 = 1 << 20;
+
+/// A small file in the server's directory, or none if there is none.
+pub fn stored(store: &Store, kind: &ServerKind, file: &str) -> Result<Option<Vec<u8>>, ClusterError> {
+    let name = format!("{}/{file}", kind.directory);
+    let file = match store.read()?.file(&name) {
+        Err(StoreError::NoSuchFile(_)) => return Ok(None),
+        file => file?,
+    };
+    let mut bytes = Vec::new();
+    file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(at_path(Path::new(&name)))?;
+    Ok(Some(bytes))
+}
+
+pub fn remembered_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
+    let bytes = stored(store, kind, OPTIONS)?.unwrap_or_default();
+    let words = bytes.split_inclusive(|byte| *byte == 0).filter_map(|word| word.strip_suffix(&[0]));
+    Ok(words.map(|word| OsStr::from_bytes(word).into()).collect())
+}
+
+pub fn remember_options(account: &Account, data: &Path, options: &[OsString]) -> Result<(), ClusterError> {
+    write(account, &data.join(OPTIONS), r"%s\0", options)
+}
+
+/// Replaces a file of a mount, all at once and durably.
+pub fn replace(account: &Account, file: &Path, text: &str) -> Result<(), ClusterError> {
+    write(account, file, "%s", &[text.into()])
+}
+
+fn write(account: &Account, file: &Path, format: &str, words: &[OsString]) -> Result<(), ClusterError> {
+    let script =
+        r#"file=$0; umask 077; { [ $# = 1 ] || printf "$@"; } >"$file.new" && mv "$file.new" "$file" && sync "$file""#;
+    output(account.command(Path::new("sh")).args(["-c", script]).arg(file).arg(format).args(words)).map(drop)
+}

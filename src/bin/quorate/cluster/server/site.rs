@@ -1,0 +1,175 @@
+//! The mount on which a server runs, in a directory below /tmp.
+
+use super::kinds::ServerKind;
+use super::leftovers::{end_mounts_of, fuse_mounts};
+use crate::cluster::error::{ClusterError, at_path};
+use crate::context::warn;
+use quorate::Store;
+use quorate::mount::{Mount, Notice};
+use rustix::process::geteuid;
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+/// The link to the newest mount point of a volume.
+const LINK: &str = "files";
+/// How often a directory is made that another process removes meanwhile.
+const TRIES_MAX: usize = 10;
+
+/// A mounted store. Dropping it unmounts, and removes its directories.
+pub struct Site {
+    mount: Mount,
+    place: MountPlace,
+}
+
+/// A mount point, in the directory of its volume. Each process has its own: one that was paused and fenced must not reach
+/// the files or the server of the next writer by their path.
+struct MountPlace {
+    home: PathBuf,
+    at: PathBuf,
+    /// A shared lock on `home`. It tells [`sweep`] that a process uses it, and the cleaners of /tmp, too.
+    lock: File,
+}
+
+impl Site {
+    /// Ends what earlier writers have left, and mounts the store.
+    pub fn mount(store: &Store) -> Result<Site, ClusterError> {
+        sweep();
+        end_mounts_of(store)?;
+        let place = MountPlace::take(&store.volume().health().volume.to_string())?;
+        let mount = Mount::new(store, &place.at, |notice| {
+            if let Notice::Failed(_) | Notice::NotCommitted(_) | Notice::PartOfPage = notice {
+                warn(notice);
+            }
+        });
+        Ok(Site { mount: mount?.queue_writes()?, place })
+    }
+
+    /// The mount point.
+    pub fn files(&self) -> &Path {
+        &self.place.at
+    }
+
+    /// The directory of a server.
+    pub fn data(&self, kind: &ServerKind) -> PathBuf {
+        self.place.at.join(kind.directory)
+    }
+
+    /// The same directory by a path that is the same in each run.
+    pub fn lasting_path(&self, kind: &ServerKind) -> PathBuf {
+        self.place.home.join(LINK).join(kind.directory)
+    }
+
+    /// A name beside the mount point for a file or directory that lasts as long as the mount. All users can reach it.
+    pub fn beside(&self, name: &str) -> PathBuf {
+        self.place.home.join(format!("{}.{name}", std::process::id()))
+    }
+
+    /// See [`Mount::cache_postgres`].
+    pub fn cache_postgres(&self, block_size: u64) -> bool {
+        self.mount.cache_postgres(block_size)
+    }
+
+    /// Unmounts, and waits until all that was written is durable.
+    pub fn unmount(self) -> Result<(), ClusterError> {
+        Ok(self.mount.unmount()?)
+    }
+}
+
+/// Not TMPDIR: the server's account must reach it, and the path of a socket must be short.
+fn home_prefix() -> String {
+    format!("/tmp/quorate-{}-", geteuid().as_raw())
+}
+
+fn is_own(directory: &Path) -> bool {
+    directory.symlink_metadata().is_ok_and(|found| found.is_dir() && found.uid() == geteuid().as_raw())
+}
+
+fn make(directory: &Path) -> Result<(), ClusterError> {
+    match fs::DirBuilder::new().mode(0o700).create(directory) {
+        Err(e) if e.kind() == ErrorKind::AlreadyExists => Ok(()),
+        made => made.map_err(at_path(directory)),
+    }
+}
+
+impl MountPlace {
+    fn take(volume: &str) -> Result<MountPlace, ClusterError> {
+        let home = PathBuf::from(home_prefix() + volume);
+        let mut locks = (0..TRIES_MAX).filter_map(|_| lock(&home).transpose());
+        let not_own = || ClusterError::new(format!("{}: is not a directory of this user; remove it", home.display()));
+        let lock = locks.next().ok_or_else(not_own)??;
+        fs::set_permissions(&home, Permissions::from_mode(0o755)).map_err(at_path(&home))?;
+        let place = MountPlace { at: home.join(format!("{LINK}-{}", std::process::id())), home, lock };
+        make(&place.at)?;
+        place.link()?;
+        Ok(place)
+    }
+
+    /// Lets the name that is the same in each run lead to this mount point. An earlier release mounts at that name.
+    fn link(&self) -> Result<(), ClusterError> {
+        let link = self.home.join(LINK);
+        for mount in fuse_mounts()?.iter().filter(|mount| mount.at == link) {
+            mount.end(true)?;
+        }
+        // If neither works, the name is free, or the next call tells why it is not.
+        let _ = fs::remove_file(&link).or_else(|_| fs::remove_dir(&link));
+        std::os::unix::fs::symlink(&self.at, &link).map_err(at_path(&link))
+    }
+}
+
+/// Makes the directory, and locks it. None if it is another user's, or was removed meanwhile.
+fn lock(home: &Path) -> Result<Option<File>, ClusterError> {
+    make(home)?;
+    let Some(lock) = is_own(home).then(|| File::open(home).ok()).flatten() else { return Ok(None) };
+    lock.lock_shared().map_err(at_path(home))?;
+    let inode = lock.metadata().map_err(at_path(home))?.ino();
+    Ok((is_own(home) && home.metadata().is_ok_and(|found| found.ino() == inode)).then_some(lock))
+}
+
+impl Drop for MountPlace {
+    fn drop(&mut self) {
+        let own = format!("{}.", std::process::id());
+        let is_last = self.lock.try_lock().is_ok();
+        let removed = clear(&self.home, |name| is_last || name.starts_with(&own) || self.at.ends_with(name), is_last);
+        removed.unwrap_or_else(|e| warn(format!("{}: {e}; delete it yourself", self.home.display())));
+    }
+}
+
+/// Removes the chosen entries of a volume's directory, and with `is_last` the directory. It never enters a mount point.
+fn clear(home: &Path, is_chosen: impl Fn(&str) -> bool, is_last: bool) -> io::Result<()> {
+    for entry in home.read_dir()? {
+        let entry = entry?;
+        match &*entry.file_name().to_string_lossy() {
+            name if !is_chosen(name) => (),
+            name if name.starts_with(LINK) && name != LINK => fs::remove_dir(entry.path())?,
+            LINK => fs::remove_file(entry.path()).or_else(|_| fs::remove_dir(entry.path()))?,
+            _ if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path())?,
+            _ => fs::remove_file(entry.path())?,
+        }
+    }
+    if is_last { fs::remove_dir(home) } else { Ok(()) }
+}
+
+/// Ends the servers and removes the mounts that killed processes of this user have left, on any volume.
+pub fn sweep() {
+    let sweep_all = || {
+        let mounts = fuse_mounts()?;
+        let own = mounts.iter().filter(|mount| mount.at.to_string_lossy().starts_with(&home_prefix()));
+        // An earlier release takes no lock.
+        for home in own.filter(|mount| mount.source.starts_with("quorate-")).filter_map(|mount| mount.at.parent()) {
+            let lock = is_own(home).then(|| File::open(home).ok()).flatten();
+            let Some(_lock) = lock.filter(|lock| lock.try_lock().is_ok()) else { continue };
+            for mount in fuse_mounts()?.iter().filter(|mount| mount.at.parent() == Some(home)) {
+                mount.end(true)?;
+            }
+            match clear(home, |_| true, true) {
+                // Another process has just done the same.
+                Err(e) if e.kind() == ErrorKind::NotFound => (),
+                cleared => cleared.map_err(at_path(home))?,
+            }
+        }
+        Ok(())
+    };
+    sweep_all().unwrap_or_else(|e: ClusterError| warn(e.message));
+}

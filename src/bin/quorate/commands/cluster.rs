@@ -1,0 +1,111 @@
+//! The command `cluster`, which asks a running `serve`. A build without the feature `serve` has only its help.
+
+use crate::cli_error::CliError;
+use crate::context::Context;
+use crate::help::examples;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+#[cfg(feature = "serve")]
+use {
+    crate::cluster::control,
+    crate::context::warn,
+    crate::output::render,
+    quorate::{Lsn, Point},
+    serde_json::{Value, json},
+    std::time::Duration,
+};
+
+/// Show or restart the servers of a running `serve`
+#[derive(clap::Subcommand)]
+#[command(after_help = examples(&["quorate cluster status db", "quorate cluster restart db"]))]
+pub enum ClusterCommand {
+    /// Show the server, the endpoints, the replicas and the standbys
+    #[command(after_help = examples(&["quorate cluster status db"]))]
+    Status {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+    },
+    /// Restart the server, while new connections wait
+    ///
+    /// The programs are chosen again, so this upgrades to an installed minor version. If the server does not start, it
+    /// gets its former options back.
+    #[command(after_help = examples(&["quorate cluster restart db", "quorate cluster restart db -- -c shared_buffers=8GB"]))]
+    Restart {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+        /// The options that replace the server's present ones, until that `serve` ends
+        #[arg(last = true, value_name = "SERVER_OPTIONS")]
+        options: Vec<String>,
+    },
+}
+
+#[cfg(not(feature = "serve"))]
+pub fn run(_: &Context, _: ClusterCommand) -> Result<(), CliError> {
+    Err(crate::help::not_built_in("serve"))
+}
+
+#[cfg(feature = "serve")]
+pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
+    let (volume, request) = match command {
+        ClusterCommand::Status { volume } => (volume, json!({ "request": "status" })),
+        ClusterCommand::Restart { volume, options } => (volume, json!({ "request": "restart", "options": options })),
+    };
+    let served = control::find(|| ctx.open_reader(&volume))?.ok_or_else(|| {
+        let name = volume.to_argument();
+        CliError::new(format!("{}: no `quorate serve` writes the volume; start one, or see its log", name.display()))
+    })?;
+    let status = served.ask(request)?;
+    let lines = lines(&status);
+    ctx.print_lines(status, lines)
+}
+
+/// Has the `serve` that writes the volume stop its servers, go back, and start them again. Returns the LSN that undoes it,
+/// or none if no `serve` writes the volume. `lsn` is that of `point`.
+#[cfg(feature = "serve")]
+pub fn rewind(ctx: &Context, path: &VolumePath, point: &Point, lsn: Lsn) -> Result<Option<u64>, CliError> {
+    let Some(served) = control::find(|| ctx.open_reader(path))? else { return Ok(None) };
+    let answer = served.ask(match point {
+        Point::Snapshot(name) => json!({ "request": "rewind", "snapshot": name }),
+        _ => json!({ "request": "rewind", "lsn": lsn.0 }),
+    })?;
+    if let Some(why) = answer["trouble"].as_str() {
+        warn(format!("the volume has gone back, but its server does not run: {why}"));
+    }
+    let undo =
+        answer["undo"].as_u64().ok_or_else(|| CliError::new("`quorate serve` has not told how to undo the rewind"));
+    undo.map(Some)
+}
+
+/// The answer may come from another release, so nothing in it is taken for granted.
+#[cfg(feature = "serve")]
+fn lines(status: &Value) -> Vec<String> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
+    let count = |value: &Value, noun| render::count(value.as_u64().unwrap_or(0), noun);
+    let process = |pid: &Value| pid.as_u64().map(|pid| format!(", process {pid}")).unwrap_or_default();
+    let endpoint = |e: &Value| format!("{}, {}", text(&e["address"]), count(&e["connections"], "connection"));
+    let list = |name: &str| status[name].as_array().cloned().unwrap_or_default();
+
+    let mut rows = vec![("serve".into(), format!("process {}", status["pid"]))];
+    rows.extend(list("standbys").iter().map(|pid| ("standby".into(), format!("process {pid}"))));
+    let verb = if status["server"] == "failed" { "has" } else { "is" };
+    let server =
+        format!("{} {verb} {}{}", text(&status["engine"]), text(&status["server"]), process(&status["server_pid"]));
+    rows.push(("server".into(), format!("{server}; {}", count(&status["crashes"], "failure"))));
+    rows.extend(status["data"].as_str().map(|data| ("files".into(), data.into())));
+    rows.push(("writer".into(), endpoint(&status["writer"])));
+    if status["reader"].is_object() {
+        rows.push(("reader".into(), format!("{}; readers {}", endpoint(&status["reader"]), text(&status["readers"]))));
+    }
+    for replica in list("replicas") {
+        let lag = replica["lag_seconds"].as_f64().and_then(|lag| Duration::try_from_secs_f64(lag).ok());
+        let lag = lag.map(|lag| format!(", lag {}", render::elapsed(lag))).unwrap_or_default();
+        let own = render::bytes(replica["own_bytes"].as_u64().unwrap_or(0));
+        let connections = count(&replica["connections"], "connection");
+        let state =
+            format!("{}{}{lag}, {connections}, has written {own}", text(&replica["state"]), process(&replica["pid"]));
+        rows.push((format!("replica {}", replica["number"]), state));
+    }
+    let troubles = ["trouble", "replica_trouble"].into_iter().filter_map(|name| status[name].as_str());
+    rows.extend(troubles.map(|why| ("trouble".into(), why.into())));
+    rows.iter().map(|(label, text): &(String, String)| format!("{label:11} {text}")).collect()
+}

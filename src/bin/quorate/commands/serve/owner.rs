@@ -1,0 +1,108 @@
+//! The part of `serve` that its cluster calls: it prints the process's role, and knows the volume's settings.
+
+use super::plan;
+use super::services::Services;
+use crate::cluster::config::ClusterOwner;
+use crate::cluster::control::MARK;
+use crate::cluster::driver::DriverMessage;
+use crate::cluster::report::{ClusterStatus, StatusSource};
+use crate::cluster::server::kinds::ServerKind;
+use crate::commands::settings::{self, Setting, Settings};
+use crate::context::{Context, note, warn};
+use crate::input::volume_path::VolumePath;
+use crate::memory;
+use crossbeam_channel::Sender;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+#[derive(Clone)]
+pub struct ServeOwner {
+    pub ctx: Context,
+    pub path: VolumePath,
+    pub kind: &'static ServerKind,
+    pub writer: SocketAddr,
+    pub reader: Option<SocketAddr>,
+    pub settings: Arc<Mutex<KnownSettings>>,
+    pub driver: Sender<DriverMessage>,
+}
+
+#[derive(Clone)]
+pub struct KnownSettings {
+    /// As they were last read.
+    pub stored: Settings,
+    /// With the flags of this process, which may not have been stored.
+    pub chosen: Settings,
+}
+
+impl ServeOwner {
+    /// The URL of the writer endpoint, without a user.
+    pub fn url(&self) -> String {
+        let scheme = self.kind.url.split_once("://").map_or("", |(scheme, _)| scheme);
+        format!("{scheme}://{}", self.writer)
+    }
+
+    /// Passes a change of the stored settings on to the cluster.
+    pub fn follow(&self, now: Settings) {
+        let mut known = self.settings.lock();
+        let before = known.clone();
+        plan::follow(&mut known.chosen, &before.stored, &now).unwrap_or_else(|e| warn(e.message));
+        known.stored = now;
+        let has_changed = |setting| before.chosen.get(setting) != known.chosen.get(setting);
+        if has_changed(Setting::Readers) && self.reader.is_none() {
+            warn("replicas need a reader endpoint: set reader-port, and start `quorate serve` again");
+        }
+        // The driver is gone only while the process ends.
+        if has_changed(Setting::Cache) {
+            let bytes = memory::cache(plan::size(&known.chosen, Setting::Cache), 8);
+            let _ = self.driver.send(DriverMessage::CacheBytes(bytes));
+        }
+        let _ = self.driver.send(DriverMessage::Policy(plan::policy(&known.chosen, self.reader.is_some())));
+    }
+
+    /// The user may have changed them a moment ago, and the watch comes later.
+    fn newest_settings(&self) -> Settings {
+        match settings::read(&self.ctx, &self.path) {
+            Ok(now) => self.follow(now),
+            Err(e) => warn(e.message),
+        }
+        self.settings.lock().chosen.clone()
+    }
+
+    fn print_role(&self, mut facts: Value, text: &str) {
+        facts["port"] = json!(self.writer.port());
+        facts["reader_port"] = json!(self.reader.map(|reader| reader.port()));
+        self.ctx.print(facts, text).unwrap_or_else(|e| warn(e.message));
+    }
+}
+
+impl ClusterOwner for ServeOwner {
+    fn on_ready(&self, status: &ClusterStatus) {
+        let url = self.url();
+        let data = status.data.clone().unwrap_or_default().display().to_string();
+        let readers = self.reader.map(|reader| format!(", for readers at {reader}")).unwrap_or_default();
+        let text = format!("{} is ready at {url}{readers}, with its files in {data}", self.kind.name);
+        self.print_role(json!({ "role": "writer", "ready": url, "pid": status.server_pid, "data": data }), &text);
+    }
+
+    fn on_standby(&self, address: &str) {
+        let url = self.url();
+        match address.strip_suffix(MARK) {
+            Some(theirs) if theirs == url => (),
+            Some(theirs) => warn(format!("the writer listens at {theirs}, so clients of {url} wait until a fail-over")),
+            None => note("the writer is not a `quorate serve`, so clients wait until it ends"),
+        }
+        self.print_role(json!({ "role": "standby" }), &format!("standing by for {url}"));
+    }
+
+    fn bindir(&self) -> Option<PathBuf> {
+        self.newest_settings().parsed(Setting::Bindir)
+    }
+
+    fn start_services(&self, status: StatusSource) -> Option<Box<dyn Send>> {
+        let services = Services::start(&self.ctx, &self.path, status);
+        Some(Box::new(services.inspect_err(|e| warn(format!("no backup and no metrics run: {}", e.message))).ok()?))
+    }
+}

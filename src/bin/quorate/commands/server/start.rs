@@ -1,0 +1,123 @@
+//! Opens the volume or a scratch fork of it, and runs the cluster's loop on that.
+
+use super::{ServerArguments, ServerCommand};
+use crate::cli_error::CliError;
+use crate::cluster::config::{ClientAccess, ClusterConfig, ClusterOwner};
+use crate::cluster::decisions::ClusterPolicy;
+use crate::cluster::driver::{ClusterDriver, DriverMessage};
+use crate::cluster::login::password::Password;
+use crate::cluster::report::ClusterStatus;
+use crate::cluster::role::RoleNews;
+use crate::cluster::server::account::Account;
+use crate::cluster::server::kinds::{MARIADB, POSTGRES, ServerKind};
+use crate::cluster::server::launch::ServerRole;
+use crate::cluster::server::programs::Programs;
+use crate::cluster::server::site;
+use crate::context::{self, Context, note, warn};
+use crate::memory;
+use crate::signals::stop_signals;
+use crossbeam_channel::Sender;
+use quorate::Volume;
+use serde_json::json;
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGUSR1};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
+    let (kind, arguments) = match command {
+        ServerCommand::Postgres(arguments) => (&POSTGRES, arguments),
+        ServerCommand::Mariadb(arguments) => (&MARIADB, arguments),
+    };
+    let config = Arc::new(configure(&ctx, kind, arguments)?);
+    let (messages, inbox) = crossbeam_channel::unbounded();
+    let stops = forward_signals(messages.clone(), arguments.replica)?;
+    loop {
+        let driver = ClusterDriver::new(config.clone(), ClusterPolicy::default(), messages.clone())?;
+        let volume = open(ctx.clone(), arguments, config.role)?;
+        let role = RoleNews::Writer(volume.clone(), volume.sync().id().epoch);
+        let ended = driver.run(DriverMessage::Role(role), &inbox);
+        // A scratch fork ends when it is dropped.
+        if config.role == ServerRole::Own {
+            context::close(volume);
+        }
+        let is_refresh = ended? && stops.load(Ordering::SeqCst) == 0;
+        if !is_refresh {
+            return Ok(());
+        }
+    }
+}
+
+fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArguments) -> Result<ClusterConfig, CliError> {
+    Programs::installed(kind, arguments.bindir.as_deref())?;
+    let account = Account::choose(arguments.user.as_deref(), kind.user)?;
+    let password = arguments.logins.password_file.as_deref().map(Password::read).transpose()?;
+    let port = arguments.port.unwrap_or(kind.port);
+    // The server of a killed command may still have the port.
+    site::sweep();
+    if let Err(e) = std::net::TcpListener::bind(("127.0.0.1", port)) {
+        return Err(CliError::new(format!("port {port}: {e}; choose another one with --port")));
+    }
+    let role = match arguments {
+        ServerArguments { replica: true, .. } => ServerRole::ReadOnly,
+        ServerArguments { at: Some(_), .. } => ServerRole::Temporary,
+        _ => ServerRole::Own,
+    };
+    let owner = Box::new(SingleServer { ctx: ctx.clone(), kind, bindir: arguments.bindir.clone() });
+    let access = ClientAccess::Direct { port, password };
+    Ok(ClusterConfig { kind, account, role, options: arguments.options.clone(), access, owner })
+}
+
+fn open(mut ctx: Context, arguments: &ServerArguments, role: ServerRole) -> Result<Volume, CliError> {
+    let cache = memory::cache(arguments.cache, 8);
+    if role != ServerRole::Own {
+        return ctx.scratch_fork(&arguments.volume, arguments.at.as_deref(), cache);
+    }
+    ctx.options = ctx.options.cache_bytes(cache).on_event(|event| note(event));
+    let volume = ctx.open_writer(&arguments.volume)?;
+    if volume.health().history.window.is_none() {
+        note("the volume keeps no past states but snapshots: `quorate window` lets --at name a time");
+    }
+    Ok(volume)
+}
+
+/// Returns the count of the signals to stop. The first stops the server, the second kills it, and the third ends this process.
+fn forward_signals(driver: Sender<DriverMessage>, is_replica: bool) -> Result<Arc<AtomicU32>, CliError> {
+    let mut signals = stop_signals(if is_replica { &[SIGCHLD, SIGHUP, SIGUSR1] } else { &[SIGCHLD, SIGHUP] })?;
+    let stops = Arc::<AtomicU32>::default();
+    let counted = stops.clone();
+    let message = move |signal| match signal {
+        SIGCHLD => DriverMessage::ChildEnded,
+        SIGHUP => DriverMessage::Reload,
+        SIGUSR1 => DriverMessage::Stop,
+        _ => match counted.fetch_add(1, Ordering::SeqCst) {
+            0 => DriverMessage::Stop,
+            1 => DriverMessage::Kill,
+            _ => std::process::exit(128 + signal),
+        },
+    };
+    // The receiver is gone only while the process ends.
+    crate::cluster::spawn("signals", move || signals.forever().for_each(|signal| _ = driver.send(message(signal))))?;
+    Ok(stops)
+}
+
+struct SingleServer {
+    ctx: Context,
+    kind: &'static ServerKind,
+    bindir: Option<PathBuf>,
+}
+
+impl ClusterOwner for SingleServer {
+    fn on_ready(&self, status: &ClusterStatus) {
+        let address = status.writer.address;
+        let url = format!("{}@{address}", self.kind.url);
+        let data = status.data.clone().unwrap_or_default().display().to_string();
+        let facts = json!({ "ready": url, "port": address.port(), "pid": status.server_pid, "data": data });
+        let text = format!("{} is ready at {url}, with its files in {data}; stop it with Ctrl-C", self.kind.name);
+        self.ctx.print(facts, text).unwrap_or_else(|e| warn(e.message));
+    }
+
+    fn bindir(&self) -> Option<PathBuf> {
+        self.bindir.clone()
+    }
+}

@@ -1,0 +1,52 @@
+//! The command `token`. A build without the feature `serve` has only its help and arguments.
+
+use crate::cli_error::CliError;
+use crate::context::Context;
+use crate::help::examples;
+use crate::input::parse;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use std::time::Duration;
+
+const VALID_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// Print a database password that is good for 15 minutes
+///
+/// The database's user must be a member of the role `quorate_token`. Only root and the user who runs `quorate serve` can
+/// make a token. A session lasts beyond the end of its token.
+#[derive(clap::Args)]
+#[command(after_help = examples(&["quorate token db --user app", "quorate token db --user app --valid-for 30s"]))]
+pub struct TokenArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The database's user, without a host
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    user: String,
+    /// How long it is good, from 2s to 15m
+    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = valid_for)]
+    valid_for: Duration,
+}
+
+/// A token ends at a whole second, so one of a second could end at once.
+fn valid_for(text: &str) -> Result<Duration, String> {
+    let time = Some(parse::time(text)?).filter(|time| (Duration::from_secs(2)..=VALID_MAX).contains(time));
+    time.ok_or_else(|| format!("{text}: a token is good for 2s to 15m"))
+}
+
+#[cfg(feature = "serve")]
+pub fn run(ctx: &Context, arguments: &TokenArguments) -> Result<(), CliError> {
+    let TokenArguments { volume, user, valid_for } = arguments;
+    let Some(served) = crate::cluster::control::find(|| ctx.open_reader(volume))? else {
+        let name = volume.to_argument();
+        return Err(CliError::new(format!("no `quorate serve` runs on {}: start it first", name.display())));
+    };
+    let answer = served.ask(serde_json::json!({ "request": "token", "user": user, "seconds": valid_for.as_secs() }))?;
+    let token =
+        answer["token"].as_str().ok_or_else(|| CliError::new("`quorate serve` has answered without a token"))?;
+    ctx.print(answer.clone(), token)
+}
+
+#[cfg(not(feature = "serve"))]
+pub fn run(_: &Context, _: &TokenArguments) -> Result<(), CliError> {
+    Err(crate::help::not_built_in("serve"))
+}
