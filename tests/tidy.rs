@@ -151,6 +151,26 @@ fn imports_point_down_the_list_of_rooms() {
 }
 
 #[test]
+fn shared_parts_of_the_command_import_no_command() {
+    let source = root().join("src/bin/quorate");
+    let above = ["main", "args", "commands", "dev", "help"];
+    let mut seen = 0;
+    for file in files(&source) {
+        let module = file.strip_prefix(&source).unwrap().with_extension("");
+        if above.iter().any(|top| module.starts_with(top)) || module.iter().any(|part| part == "tests") {
+            continue;
+        }
+        for path in imports(without_tests(&String::from_utf8_lossy(&std::fs::read(&file).unwrap()))) {
+            let is_of_command_line = path.iter().any(|name| name == "CliError" || name == "Context");
+            let is_wrong = above.contains(&&*path[0]) || module.starts_with("cluster") && is_of_command_line;
+            assert!(!is_wrong, "{} imports crate::{}", module.display(), path.join("::"));
+            seen += 1;
+        }
+    }
+    assert!(seen > 100, "only {seen} imports were found");
+}
+
+#[test]
 fn groups_in_braces_are_written_out() {
     let found = imports(
         "use crate::a::{self, b::{C, D as E}, f::*}; // crate::no\nlet x = crate::g::h(crate::I); $crate::no::no();",

@@ -17,52 +17,6 @@ use crate::help::{completions, man};
 use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;
 
-/// The commands by task, as the help, the man page and the reference page list them.
-pub const GROUPS: &[(&str, &[&str])] = &[
-    ("Start", &["demo", "create", "settings", "completions", "man"]),
-    ("Tables", &["tables", "get", "put", "delete", "scan", "load", "dump", "drop"]),
-    ("Files", &["ls", "import", "export", "rm", "mount"]),
-    ("SQL databases", &["sqlite", "serve", "cluster", "token", "postgres", "mariadb"]),
-    ("Monitoring", &["info", "top", "metrics"]),
-    ("Disks and repair", &["verify", "scrub", "repair", "replace", "move", "compact", "cold", "branches", "choose"]),
-    (
-        "Snapshots and past states",
-        &["snapshot", "snapshots", "forget", "window", "history", "diff", "backtrack", "clone"],
-    ),
-    ("Forks", &["fork", "forks"]),
-    ("Backups and standbys", &["backup", "restore", "follow", "switch", "promote"]),
-    ("Fail-over between processes", &["run", "who", "members", "hand-over", "drill"]),
-    ("Encryption", &["key", "reseal"]),
-    (
-        "Testing and development",
-        &[
-            "torture",
-            "bench",
-            "log",
-            "sim",
-            "explore",
-            #[cfg(quorate_bugs)]
-            "bugs",
-        ],
-    ),
-];
-
-/// The commands that need a feature besides `cli`: the name, the feature, and whether this build has it.
-pub const FEATURES: &[(&str, &str, bool)] = &[
-    ("sqlite", "sqlite", cfg!(feature = "sqlite")),
-    ("mount", "mount", cfg!(feature = "mount")),
-    ("postgres", "mount", cfg!(feature = "mount")),
-    ("mariadb", "mount", cfg!(feature = "mount")),
-    ("serve", "serve", cfg!(feature = "serve")),
-    ("cluster", "serve", cfg!(feature = "serve")),
-    ("token", "serve", cfg!(feature = "serve")),
-    ("reseal", "encrypt", cfg!(feature = "encrypt")),
-    ("sim", "sim", cfg!(feature = "sim")),
-    ("explore", "sim", cfg!(feature = "sim")),
-    #[cfg(quorate_bugs)]
-    ("bugs", "sim", cfg!(feature = "sim")),
-];
-
 #[derive(Parser)]
 #[command(name = "quorate", version, about = "Keep tables, files and databases in six verified copies")]
 #[command(max_term_width = 100)]
@@ -198,39 +152,6 @@ pub enum CliCommand {
 }
 
 impl CliCommand {
-    /// Whether it works on an encrypted volume without a key.
-    pub fn needs_no_key(&self) -> bool {
-        use CliCommand::{Branches, Choose, Info, Log, Move, Repair, Replace, Scrub, Verify};
-        matches!(self, Info(_) | Verify(_) | Log(_) | Branches(_) | Choose(_))
-            || matches!(self, Repair(_) | Scrub(_) | Replace(_) | Move(_) | CliCommand::Process(_))
-            || matches!(self, CliCommand::Cluster { .. } | CliCommand::Token(_) | CliCommand::Cold(_))
-            || matches!(self, CliCommand::Bucket(command) if command.needs_no_key())
-    }
-
-    /// Whether `--rescue` can be used with it: it writes nothing into the volume.
-    pub fn only_reads(&self) -> bool {
-        use CliCommand::{Clone, Diff, Dump, Export, Get, History, Info, Log, Ls, Scan, Snapshots, Tables, Verify};
-        matches!(
-            self,
-            Ls(_)
-                | Export(_)
-                | Info(_)
-                | Verify(_)
-                | Log(_)
-                | History(_)
-                | Snapshots(_)
-                | CliCommand::Forks(_)
-                | Diff(_)
-                | Clone(_)
-                | Tables(_)
-                | Get(_)
-                | Scan(_)
-                | Dump(_)
-                | CliCommand::Sqlite(sqlite::SqliteArguments { export: Some(_), .. })
-                | CliCommand::Bucket(backup::BucketCommand::Restore(_))
-        )
-    }
-
     pub fn run(self, ctx: Context) -> Result<(), CliError> {
         match self {
             CliCommand::Demo(arguments) => demo::run(&ctx, &arguments),

@@ -1,7 +1,7 @@
 //! The context of every command: it opens volumes and prints results as the global options say.
 
 use crate::cli_error::{CliError, SecondTry};
-use crate::commands::repair::branches;
+use crate::input::branch_name;
 use crate::input::misnamed;
 use crate::input::unsettled::{self, StateChoice};
 use crate::input::volume_path::VolumePath;
@@ -130,7 +130,7 @@ impl Context {
     pub fn open_reader(&self, path: &VolumePath) -> Result<Reader, CliError> {
         let mut options = self.options.clone();
         if let Some(name) = &self.branch {
-            options = options.branch(branches::find(path, &self.options, name)?.epoch);
+            options = options.branch(branch_name::find(path, &self.options, name)?.epoch);
         }
         let reader = Volume::open_read_only(path.0.clone(), &options).map_err(|e| misnamed::explain(path, e))?;
         if self.rescue {

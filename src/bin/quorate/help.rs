@@ -7,8 +7,9 @@ mod reference;
 #[cfg(test)]
 mod tests;
 
-use crate::args::{Cli, FEATURES, GROUPS};
+use crate::args::Cli;
 use crate::cli_error::CliError;
+use crate::command_table::{GROUPS, features};
 use anstyle::Style;
 use clap::{Arg, Command, CommandFactory};
 use std::ffi::OsString;
@@ -48,7 +49,7 @@ fn summary(command: &Command) -> String {
 
 /// The feature that the command with this name needs, if this build lacks it.
 pub fn lacking_feature(name: &str) -> Option<&'static str> {
-    FEATURES.iter().find(|(command, _, is_built)| *command == name && !is_built).map(|(_, feature, _)| *feature)
+    features().find(|(command, _, is_built)| *command == name && !is_built).map(|(_, feature, _)| feature)
 }
 
 pub fn not_built_in(feature: &str) -> CliError {
@@ -68,7 +69,7 @@ fn with_subcommands(command: &Command) -> Vec<&Command> {
 
 /// The title of each group, and its commands in this build.
 fn groups(root: &Command) -> impl Iterator<Item = (&'static str, Vec<&Command>)> {
-    let find = |name: &&str| listed(root).find(|command| command.get_name() == *name);
+    let find = |(name, _): &(&str, _)| listed(root).find(|command| command.get_name() == *name);
     GROUPS.iter().map(move |(title, names)| (*title, names.iter().filter_map(find).collect()))
 }
 
@@ -98,7 +99,7 @@ pub fn parser() -> Command {
     let flags = global_flags(&root);
     let template = overview(&root);
     let end = format!("{}\n\n{VOLUME}\nExit status: {EXIT_STATUS}", section("First steps", FIRST_STEPS));
-    let absent = FEATURES.iter().filter(|(name, ..)| root.find_subcommand(name).is_none());
+    let absent = features().filter(|(name, ..)| root.find_subcommand(name).is_none());
     let absent: Vec<Command> = absent.map(|(name, ..)| stand_in(name)).collect();
     root.help_template(template)
         .after_help(end)

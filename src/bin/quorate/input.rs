@@ -1,5 +1,6 @@
 //! The values of arguments: volumes, sizes, times and past states.
 
+pub mod branch_name;
 pub mod engine;
 pub mod misnamed;
 pub mod parse;

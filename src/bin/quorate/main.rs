@@ -8,6 +8,7 @@ mod cli_error;
 #[cfg(feature = "mount")]
 #[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` has endpoints, replicas and fail-over"))]
 mod cluster;
+mod command_table;
 mod commands;
 mod context;
 mod dev;
@@ -18,12 +19,15 @@ mod memory;
 mod output;
 mod signals;
 mod store;
+mod upkeep;
 
 use args::{Cli, CliCommand};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 use cli_error::CliError;
-use commands::protection::{self, Harm, Protection};
+use command_table::CommandTrait::{Destroys, NoFork, NoKey, OnlyReads, OnlyWatches, Sql};
+use commands::protection::Protection;
+use commands::sqlite::SqliteArguments;
 use commands::{keys, settings};
 use context::Context;
 use input::unsettled::StateChoice;
@@ -94,13 +98,13 @@ fn usage_error(e: &clap::Error) -> CliError {
 /// With `--fork`, reads the command line again, so that VOLUME stands for the directories of the fork.
 fn with_fork(matches: ArgMatches) -> Result<ArgMatches, CliError> {
     let Some(name) = matches.get_one::<String>("fork") else { return Ok(matches) };
-    if matches.subcommand_name() == Some("move") {
-        return Err(CliError::usage(
-            "a fork lies in its parent's directories, and cannot be moved; `quorate clone` copies it elsewhere",
-        ));
+    for found in command_table::traits(&matches) {
+        if let NoFork(why) = found {
+            return Err(CliError::usage(why));
+        }
     }
-    if named_volume(&matches).is_none() || matches!(matches.subcommand_name(), Some("create" | "follow")) {
-        return Err(CliError::usage("--fork is for commands that open a volume; `quorate fork` makes a fork"));
+    if named_volume(&matches).is_none() {
+        return Err(CliError::usage(command_table::OPENS_NO_VOLUME));
     }
     let parsed = commands::forks::naming_fork(help::parser(), name).try_get_matches();
     parsed.map_err(|e| std::error::Error::source(&e).map_or_else(|| usage_error(&e), CliError::new))
@@ -112,6 +116,9 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
         return Err(help::not_built_in(feature));
     }
     let cli = Cli::from_arg_matches(matches).map_err(|e| usage_error(&e))?;
+    let traits = command_table::traits(matches);
+    let is_export = matches!(cli.command, CliCommand::Sqlite(SqliteArguments { export: Some(_), .. }));
+    let only_reads = traits.contains(&OnlyReads) || is_export;
     quorate::shift_wall_clock(cli.global.clock_shift);
     let ctx = Context::new(cli.global.json, cli.global.threads, cli.global.allow_volatile);
     let mut ctx = ctx.with_branch(cli.global.branch.clone());
@@ -121,8 +128,8 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     if ctx.key_files.is_empty() {
         ctx.key_files.extend(std::env::var_os(keys::VARIABLE).filter(|name| !name.is_empty()).map(Into::into));
     }
-    ctx.options = ctx.options.keys(keys::named(&ctx.key_files)?).caretaker(cli.command.needs_no_key());
-    let is_sql = matches!(name, "sqlite" | "serve" | "postgres" | "mariadb");
+    ctx.options = ctx.options.keys(keys::named(&ctx.key_files)?).caretaker(traits.contains(&NoKey));
+    let is_sql = traits.contains(&Sql);
     // The length of a packed page would tell something of encrypted contents.
     ctx.packs = cli.global.pack || is_sql && ctx.key_files.is_empty() && !cli.global.no_pack;
     ctx.staggers = cli.global.stagger || is_sql && !cli.global.no_stagger;
@@ -137,7 +144,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
         ctx.audit = Some(audit);
     }
     if cli.global.rescue {
-        if !cli.command.only_reads() {
+        if !only_reads {
             return Err(CliError::usage(
                 "--rescue writes nothing: use it with ls, export, dump, info, verify, clone or restore",
             ));
@@ -145,22 +152,23 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
         ctx.rescue();
     }
     if cli.global.visible || cli.global.settled {
-        if !cli.command.only_reads() && name != "sqlite" {
+        if !only_reads && name != "sqlite" {
             return Err(CliError::usage(
                 "--visible and --settled are for commands that read, such as ls, get or clone",
             ));
         }
         ctx.state = if cli.global.visible { StateChoice::Visible } else { StateChoice::Settled };
     }
-    // Commands that only watch the writer leave it as it is.
-    let only_watches =
-        matches!(name, "info" | "top" | "metrics" | "who" | "members" | "hand-over" | "drill" | "cluster" | "token");
-    let Some(volume) = named_volume(matches).filter(|_| !only_watches) else { return cli.command.run(ctx) };
-    if let Harm::Always(loss) = protection::harm(&cli.command) {
-        Protection::read(&ctx, volume)?.check(loss)?;
+    let Some(volume) = named_volume(matches).filter(|_| !traits.contains(&OnlyWatches)) else {
+        return cli.command.run(ctx);
+    };
+    for found in traits {
+        if let Destroys(loss) = found {
+            Protection::read(&ctx, volume)?.check(loss)?;
+        }
     }
     Volume::end_lingering(&volume.0, &ctx.options);
-    if cli.command.only_reads() {
+    if only_reads {
         return cli.command.run(ctx);
     }
     // Any writer may have filled a new slot.

@@ -3,7 +3,6 @@
 pub mod copies;
 pub mod progress;
 pub mod render;
-pub mod space_chart;
 
 use quorate::printable::steers;
 use std::io::{self, IsTerminal, StdoutLock, Write};

@@ -123,18 +123,6 @@ pub struct ShipArguments {
     anew: bool,
 }
 
-impl BucketCommand {
-    pub fn needs_no_key(&self) -> bool {
-        use BackupCommand::{Archive, Serve, Stop};
-        use archive::ArchiveCommand::{Status, Verify};
-        matches!(
-            self,
-            BucketCommand::Follow(_)
-                | BucketCommand::Backup { what: Archive(Status(_) | Verify { .. }) | Stop { .. } | Serve { .. } }
-        )
-    }
-}
-
 pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
     match command {
         BucketCommand::Backup { what: BackupCommand::Run(arguments) } => ship(ctx, &arguments),

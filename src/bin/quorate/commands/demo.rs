@@ -3,13 +3,14 @@
 
 use crate::cli_error::{CliError, at_path};
 use crate::commands::info;
+use crate::commands::info::space_chart;
 use crate::commands::repair::compact;
 use crate::context::{Context, close, warn};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::ScratchDir;
 use crate::help::examples;
 use crate::output::progress::RepairProgress;
-use crate::output::{render, space_chart};
+use crate::output::render;
 use crate::store;
 use quorate::{Health, OpenError, Options, Placement, ReadTxn, Verification, View, Volume};
 use serde_json::json;

@@ -4,6 +4,7 @@
 pub mod check;
 pub mod contents;
 pub mod log;
+pub mod space_chart;
 
 use crate::cli_error::CliError;
 use crate::commands::{forks, history};
@@ -12,7 +13,7 @@ use crate::help::examples;
 use crate::input::misnamed;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
-use crate::output::{render, space_chart};
+use crate::output::render;
 use quorate::{AzHealth, EpochNumber, Health, Holder, OpenError, Reader, RepairHealth, SlotHealth, Volume};
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;

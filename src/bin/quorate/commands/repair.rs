@@ -6,7 +6,6 @@ pub mod cold;
 pub mod compact;
 pub mod moving;
 pub mod replace;
-pub mod upkeep;
 pub mod verify;
 
 use crate::cli_error::{CliError, SecondTry};
@@ -19,6 +18,7 @@ use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
 use crate::output::progress::{self, RepairProgress, wait_until_repaired};
 use crate::output::render;
+use crate::upkeep::{Elsewhere, Upkeep};
 use compact::check_takes_writes;
 use quorate::backup::Bucket;
 use quorate::{Condition, ConditionKind, Event, Health, OpenError, SlotHealth, Volume};
@@ -26,7 +26,6 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use upkeep::{Elsewhere, Upkeep};
 
 /// How often the superblocks are read while another process repairs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Writes the part of the manual's `commands.md` that comes from the help, and checks that it is current.
 
 use super::{examples_of, for_pages, groups, summary, usage, with_subcommands};
-use crate::args::FEATURES;
+use crate::command_table::features;
 use crate::input::shared::{SOURCE, VOLUME};
 use clap::{Arg, Command};
 
@@ -81,7 +81,7 @@ fn section(command: &Command) -> String {
     let mut first = format!("{}: {}.", forms.join(" or "), summary(command));
     first.extend(paragraphs.next().map(|paragraph| format!(" {paragraph}")));
     first.extend(command.get_visible_aliases().map(|alias| format!(" Its alias is `{alias}`.")));
-    let feature = FEATURES.iter().find(|(needy, ..)| *needy == name(command));
+    let feature = features().find(|(needy, ..)| *needy == name(command));
     first.extend(feature.map(|(_, feature, _)| format!(" It needs the feature `{feature}`.")));
     let mut blocks = vec![format!("### quorate {}\n", name(command)), markdown(&first, "")];
     let rest: Vec<&str> = paragraphs.collect();

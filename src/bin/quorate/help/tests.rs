@@ -35,9 +35,10 @@ fn each_command_has_examples_that_parse() {
 #[test]
 fn each_command_is_in_one_group() {
     let root = for_pages();
-    let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+    let mut grouped: Vec<&str> = crate::command_table::rows().map(|(name, _)| *name).collect();
     grouped.retain(|name| root.find_subcommand(name).is_some() || lacking_feature(name).is_none());
-    let mut all: Vec<&str> = listed(&root).map(Command::get_name).collect();
+    let full_names = listed(&root).flat_map(with_subcommands).filter_map(Command::get_bin_name);
+    let mut all: Vec<&str> = full_names.map(|name| name.trim_start_matches("quorate ")).collect();
     grouped.sort_unstable();
     all.sort_unstable();
     assert_eq!(grouped, all);

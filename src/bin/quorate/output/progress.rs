@@ -1,9 +1,9 @@
 //! Shows how far long work has come: a bar or a spinner on a terminal, else a line every two seconds.
 
 use crate::cli_error::CliError;
-use crate::commands::repair::upkeep::Upkeep;
 use crate::context::Context;
 use crate::output::render;
+use crate::upkeep::Upkeep;
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate::{Away, Health, RepairHealth, SlotHealth, Volume};
 use serde_json::{Value, json};

@@ -3,11 +3,11 @@
 use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::help::examples;
-use crate::input::misnamed;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
+use crate::input::{branch_name, misnamed};
 use crate::output::render;
-use quorate::{Branch, EpochNumber, Options, Slot, Volume};
+use quorate::{EpochNumber, Slot, Volume};
 use serde_json::json;
 
 /// List the volume's diverged histories
@@ -53,7 +53,7 @@ pub struct ChooseArguments {
 /// `quorate choose`: the volume goes on with one branch.
 pub fn choose(ctx: &Context, arguments: &ChooseArguments) -> Result<(), CliError> {
     let ChooseArguments { volume: path, name } = arguments;
-    let branch = find(path, &ctx.options, name)?;
+    let branch = branch_name::find(path, &ctx.options, name)?;
     let aside = Volume::choose_branch(path.0.clone(), &ctx.options, branch.epoch)?;
     let name = EpochNumber(branch.epoch).to_string();
     let paths: Vec<String> = aside.iter().map(|p| p.display().to_string()).collect();
@@ -64,24 +64,4 @@ pub fn choose(ctx: &Context, arguments: &ChooseArguments) -> Result<(), CliError
         }
     }
     Ok(())
-}
-
-/// The branch whose name begins with `name`. Otherwise the one that alone has an epoch of that name: a branch was called
-/// by that epoch until the volume was opened again.
-pub fn find(path: &VolumePath, options: &Options, name: &str) -> Result<Branch, CliError> {
-    misnamed::check(path)?;
-    let all = Volume::branches(path.0.clone(), options)?;
-    let names: Vec<String> = all.iter().map(|b| EpochNumber(b.epoch).to_string()).collect();
-    let is_called = |epoch: &u64| EpochNumber(*epoch).to_string().starts_with(name);
-    let mut found: Vec<&Branch> = all.iter().filter(|branch| is_called(&branch.epoch)).collect();
-    if found.is_empty() {
-        found = all.iter().filter(|branch| branch.own_epochs.iter().any(is_called)).collect();
-    }
-    match found[..] {
-        [branch] => Ok(branch.clone()),
-        _ => {
-            let what = if found.is_empty() { "no branch is" } else { "more than one branch is" };
-            Err(CliError::usage(format!("{what} called {name}; there are: {}", names.join(", "))))
-        }
-    }
 }

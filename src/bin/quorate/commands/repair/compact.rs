@@ -1,7 +1,6 @@
 //! The command `compact`: reclaims all dead space of the log now, without waiting until it is a fifth.
 
 use crate::cli_error::{CliError, SecondTry};
-use crate::commands::repair::upkeep::{Elsewhere, Upkeep};
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::parse;
@@ -10,6 +9,7 @@ use crate::input::volume_path::VolumePath;
 use crate::output::progress::Spinner;
 use crate::output::render;
 use crate::store;
+use crate::upkeep::{Elsewhere, Upkeep};
 use quorate::{Health, ReadTxn, Space, Store};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};

@@ -6,7 +6,6 @@
 
 use crate::cli_error::{CliError, at_path};
 use crate::commands::repair;
-use crate::commands::repair::upkeep::{Elsewhere, Upkeep};
 use crate::commands::settings;
 use crate::context::{Context, warn};
 use crate::help::examples;
@@ -15,6 +14,7 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
+use crate::upkeep::{Elsewhere, Upkeep};
 use quorate::Slot;
 use serde_json::json;
 use std::fs;
