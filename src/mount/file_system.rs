@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::SystemTime;
 
 /// Files and directories that have no name, and that the kernel may still use.
@@ -48,6 +48,8 @@ pub(crate) struct FileSystem {
     pub(super) sent: AtomicU64,
     /// Owner and times of files that no mount has given attributes.
     plain: Attributes,
+    /// The bits that the modes of such files lack.
+    pub(super) umask: AtomicU32,
 }
 
 /// The time of a file's last write, and the last such time that was stored.
@@ -92,6 +94,7 @@ impl FileSystem {
             written: Mutex::default(),
             sent: AtomicU64::new(0),
             plain,
+            umask: AtomicU32::new(0),
         };
         let (orphans, _) = store.update(|txn| {
             drop((txn.open(NAMES)?, txn.open(CONTENTS)?, txn.open(ATTRIBUTES)?));
@@ -149,7 +152,8 @@ impl FileSystem {
     ) -> Result<Inode, StoreError> {
         let stored = contents.get_stored(&own_key::<u64>(&number))?;
         let mode = if stored.is_some() && number != TOP { libc::S_IFREG | 0o644 } else { libc::S_IFDIR | 0o755 };
-        let plain = Attributes { mode, ..self.plain };
+        let umask = if number == TOP { 0 } else { self.umask.load(Ordering::Relaxed) };
+        let plain = Attributes { mode: mode & !umask, ..self.plain };
         let attributes = attributes.get(number)?.map_or(plain, |record| Attributes::of(record.value()));
         let len = stored.and_then(|stored| stored.blocks()).map_or(0, |blocks| blocks.len);
         Ok(Inode { number, len, attributes })

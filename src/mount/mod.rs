@@ -120,6 +120,14 @@ impl Mount {
         Ok(self)
     }
 
+    /// Closes the files that a program has stored to all users but the one who mounts. By default they have the modes 0644 and
+    /// 0755. Files that a mount has made or changed keep their own modes.
+    ///
+    /// Call it before another process can reach the mount, because the kernel caches modes.
+    pub fn keep_stored_files_private(&self) {
+        self.files.umask.store(0o077, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Lets the kernel cache the tables and indexes that PostgreSQL opens from now on. `block_size` is the server's setting of
     /// that name, usually 8192; the first call decides. Those files must change only through the mount. Opened with
     /// `O_RDWR`, they take only whole pages: see [the manual](crate::manual::servers).

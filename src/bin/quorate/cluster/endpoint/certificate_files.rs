@@ -3,14 +3,13 @@
 use super::certificate::ServerCertificate;
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::account::Account;
+use crate::cluster::server::runtime;
 use crate::context::warn;
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Every account can reach it, which is not so for `TMPDIR`.
-const PARENT: &str = "/tmp";
 const PREFIX: &str = "quorate-tls-";
 const CHAIN: &str = "server.crt";
 const KEY: &str = "server.key";
@@ -18,7 +17,6 @@ const KEY: &str = "server.key";
 /// A directory whose files only the server's account can read. It is removed when this is dropped.
 pub struct CertificateFiles {
     directory: PathBuf,
-    /// It shows other processes that the directory is in use. systemd's cleaning of /tmp respects it, too.
     _lock: File,
 }
 
@@ -26,10 +24,8 @@ impl ServerCertificate {
     /// Writes the files, and removes those that killed processes have left.
     pub fn install(&self, account: &Account) -> Result<CertificateFiles, ClusterError> {
         remove_abandoned();
-        let number =
-            getrandom::u64().map_err(|e| ClusterError::new(format!("the system gives no random number: {e}")))?;
-        let directory = Path::new(PARENT).join(format!("{PREFIX}{number:016x}"));
-        let lock = create_locked(&directory).map_err(at_path(&directory))?;
+        let (directory, lock) = runtime::create_locked(&runtime::parent(), PREFIX)?;
+        runtime::admit(&lock, account).map_err(at_path(&directory))?;
         let files = CertificateFiles { directory, _lock: lock };
         for (path, bytes) in [(files.chain(), &self.chain_pem), (files.key(), &self.key_pem)] {
             write_private(&path, bytes, account).map_err(at_path(&path))?;
@@ -54,14 +50,6 @@ impl Drop for CertificateFiles {
     }
 }
 
-fn create_locked(directory: &Path) -> io::Result<File> {
-    DirBuilder::new().mode(0o700).create(directory)?;
-    let lock = File::open(directory)?;
-    lock.lock()?;
-    lock.set_permissions(Permissions::from_mode(0o711))?;
-    Ok(lock)
-}
-
 fn write_private(path: &Path, bytes: &[u8], account: &Account) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     std::os::unix::fs::fchown(&file, Some(account.uid), None)?;
@@ -70,7 +58,7 @@ fn write_private(path: &Path, bytes: &[u8], account: &Account) -> io::Result<()>
 
 fn remove_abandoned() {
     let me = rustix::process::geteuid().as_raw();
-    for entry in fs::read_dir(PARENT).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(runtime::parent()).into_iter().flatten().flatten() {
         let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX)
             && entry.metadata().is_ok_and(|facts| facts.is_dir() && facts.uid() == me);
         // A directory without files may be a new one that is not locked yet.

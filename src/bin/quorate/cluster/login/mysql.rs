@@ -113,7 +113,7 @@ fn pause(setup: &LoginSetup<'_>, process: &mut ServerProcess) -> Result<Option<E
 /// So the server gets a directory of its own there. TMPDIR and the user's option outrank it.
 pub fn use_own_tmpdir(launch: &mut Launch, site: &Site) -> Result<(), ClusterError> {
     if std::env::var_os("TMPDIR").is_none() {
-        launch.defaults.push(format!("--tmpdir={}", private_directory(site, &launch.account)?.display()));
+        launch.defaults.push(format!("--tmpdir={}", site.temporary_directory(&launch.account)?.display()));
     }
     Ok(())
 }

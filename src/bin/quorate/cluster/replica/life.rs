@@ -56,8 +56,8 @@ pub fn live(
     let start = WaitLimit { until: Instant::now() + START_MAX, is_stopped: &|| state.is_stopped() };
     let mut recipe = source.recipe(order)?;
     let fork = source.fork(&mut *recipe, order, start)?;
-    let site = Site::mount(&fork)?;
     let launch = source.launch(&*recipe, order);
+    let site = Site::mount(&fork, &launch.account)?;
     let data = site.data(launch.kind);
     // The mount is gone when the user reads of a file in it.
     let refusal =

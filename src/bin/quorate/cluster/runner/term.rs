@@ -122,7 +122,8 @@ impl RunnerTerm {
         }
         let prepared = launch.prepare(&store, site)?;
         let data = site.data(config.kind);
-        let server = RunningServer { launch, store, data, lasting_path: site.lasting_path(config.kind), pid: 0 };
+        let server =
+            RunningServer { launch, store, data, lasting_path: site.lasting_path(config.kind.directory), pid: 0 };
         Ok(self.prepared.insert((prepared, server)).clone())
     }
 
@@ -147,7 +148,7 @@ impl RunnerTerm {
             None => {
                 // A new mount ends all others. So this process must not have been replaced while it was paused.
                 self.volume.sync().wait()?;
-                Site::mount(store)?
+                Site::mount(store, &self.config.account)?
             }
         };
         Ok(self.site.insert(site))

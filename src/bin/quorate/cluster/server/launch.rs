@@ -8,7 +8,7 @@ use super::process::Prepared;
 use super::programs::Programs;
 use super::settings::{DefaultsFile, warn_of_overruled};
 use super::site::Site;
-use super::{buffers, leftovers, options, records, recovery_log};
+use super::{buffers, leftovers, links, options, records, recovery_log};
 use crate::cluster::error::ClusterError;
 use crate::context::{note, warn};
 use quorate::Store;
@@ -53,14 +53,11 @@ impl Launch {
         Launch { kind, account, programs, port, role, options: Vec::new(), defaults, required, environment: Vec::new() }
     }
 
-    /// The owner of the server's directory, as `chown` takes it. None if there is no such directory.
-    pub fn owner_of_files(&self, site: &Site) -> Option<String> {
-        output(Command::new("stat").args(["-c", "%u:%g"]).arg(site.data(self.kind))).ok()
-    }
-
-    /// Gives the server's files to its account, if another one has them.
+    /// Gives the server's files to its account, if another one has the directory or a file directly in it.
     pub fn own_files(&self, site: &Site) -> Result<(), ClusterError> {
-        if self.owner_of_files(site) != Some(self.account.owner()) {
+        let uid = self.account.uid.to_string();
+        let tests = ["-maxdepth", "1", "!", "-uid", &uid, "-print", "-quit"];
+        if !output(Command::new("find").arg(site.data(self.kind)).args(tests))?.is_empty() {
             output(Command::new("chown").arg("-hR").arg(self.account.owner()).arg(site.data(self.kind)))?;
         }
         Ok(())
@@ -69,7 +66,7 @@ impl Launch {
     /// Creates the server's files unless they are there, and returns whether it did. They get their name last, so a kill
     /// leaves nothing half. It fails soon after `is_stopped` holds.
     pub fn create_files(&self, site: &Site, is_stopped: &dyn Fn() -> bool) -> Result<bool, ClusterError> {
-        if self.owner_of_files(site).is_some() {
+        if output(Command::new("stat").arg(site.data(self.kind))).is_ok() {
             return Ok(false);
         }
         let kind = self.kind;
@@ -105,6 +102,7 @@ impl Launch {
         let kind = self.kind;
         let data = site.data(kind);
         self.own_files(site)?;
+        links::follow_mount(self, site, &store.volume().health().volume.to_string())?;
         let origin = FileOrigin::of(store, kind, self.role)?;
         let remembered = records::remembered_options(store, kind)?;
         let of_user = match origin {
@@ -191,16 +189,12 @@ impl Launch {
         new
     }
 
-    /// A new directory in the one that the user has named for temporary files. Otherwise it lies beside the mount, where
-    /// it is removed after a kill, too.
+    /// A new directory in the one that the user has named for temporary files. Otherwise it lies in that of the mount,
+    /// which is removed after a kill, too.
     fn own_tmpdir(&self, store: &Store, site: &Site, of_user: &[OsString]) -> Result<TemporaryFiles, ClusterError> {
         let named = options::value_of(of_user, "tmpdir").and_then(|list| list.split(':').next().map(PathBuf::from));
-        let Some(parent) = named.filter(|named| named.is_absolute()) else {
-            let own = site.beside("tmp");
-            output(Command::new("mkdir").args(["-m", "700"]).arg(&own))?;
-            output(Command::new("chown").arg(self.account.owner()).arg(&own))?;
-            return Ok(TemporaryFiles(own));
-        };
+        let parent =
+            named.filter(|named| named.is_absolute()).map_or_else(|| site.temporary_directory(&self.account), Ok)?;
         let own = parent.join(format!("quorate-tmp-{}", store.volume().health().volume));
         output(self.account.command(Path::new("mkdir")).args(["-m", "700"]).arg(&own))?;
         Ok(TemporaryFiles(own))

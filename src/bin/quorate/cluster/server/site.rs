@@ -1,19 +1,24 @@
-//! The mount on which a server runs, in a directory below /tmp.
+//! The mount on which a server runs, in a runtime directory that only this user and the server's account can enter.
 
+use super::account::Account;
 use super::kinds::ServerKind;
 use super::leftovers::{end_mounts_of, fuse_mounts};
+use super::runtime::{self, is_own};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::context::warn;
+use parking_lot::Mutex;
 use quorate::Store;
 use quorate::mount::{Mount, Notice};
 use rustix::process::geteuid;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// The link to the newest mount point of a volume.
 const LINK: &str = "files";
+/// The ending of the link to a directory for temporary files.
+const TEMPORARY: &str = "temporary";
 /// How often a directory is made that another process removes meanwhile.
 const TRIES_MAX: usize = 10;
 
@@ -21,6 +26,8 @@ const TRIES_MAX: usize = 10;
 pub struct Site {
     mount: Mount,
     place: MountPlace,
+    /// The directory for temporary files with its lock, once it is needed.
+    temporary: Mutex<Option<(PathBuf, File)>>,
 }
 
 /// A mount point, in the directory of its volume. Each process has its own: one that was paused and fenced must not reach
@@ -34,7 +41,7 @@ struct MountPlace {
 
 impl Site {
     /// Ends what earlier writers have left, and mounts the store.
-    pub fn mount(store: &Store) -> Result<Site, ClusterError> {
+    pub fn mount(store: &Store, account: &Account) -> Result<Site, ClusterError> {
         sweep();
         end_mounts_of(store)?;
         let place = MountPlace::take(&store.volume().health().volume.to_string())?;
@@ -43,7 +50,10 @@ impl Site {
                 warn(notice);
             }
         });
-        Ok(Site { mount: mount?.queue_writes()?, place })
+        let mount = mount?.queue_writes()?;
+        mount.keep_stored_files_private();
+        runtime::admit(&place.lock, account).map_err(at_path(&place.home))?;
+        Ok(Site { mount, place, temporary: Mutex::default() })
     }
 
     /// The mount point.
@@ -56,14 +66,27 @@ impl Site {
         self.place.at.join(kind.directory)
     }
 
-    /// The same directory by a path that is the same in each run.
-    pub fn lasting_path(&self, kind: &ServerKind) -> PathBuf {
-        self.place.home.join(LINK).join(kind.directory)
+    /// A stored file by a path that is the same in each run.
+    pub fn lasting_path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.place.home.join(LINK).join(name)
     }
 
-    /// A name beside the mount point for a file or directory that lasts as long as the mount. All users can reach it.
+    /// A name beside the mount point for a file or directory that lasts as long as the mount.
     pub fn beside(&self, name: &str) -> PathBuf {
         self.place.home.join(format!("{}.{name}", std::process::id()))
+    }
+
+    /// A directory of the account in /tmp that lasts as long as the mount. A runtime directory is too small for sorts.
+    pub fn temporary_directory(&self, account: &Account) -> Result<PathBuf, ClusterError> {
+        let mut known = self.temporary.lock();
+        if let Some((path, _)) = &*known {
+            return Ok(path.clone());
+        }
+        let (path, lock) = runtime::create_locked(Path::new("/tmp"), "quorate-tmp-")?;
+        let link = self.beside(TEMPORARY);
+        std::os::unix::fs::symlink(&path, &link).map_err(at_path(&link))?;
+        std::os::unix::fs::fchown(&lock, Some(account.uid), Some(account.gid)).map_err(at_path(&path))?;
+        Ok(known.insert((path, lock)).0.clone())
     }
 
     /// See [`Mount::cache_postgres`].
@@ -77,13 +100,8 @@ impl Site {
     }
 }
 
-/// Not TMPDIR: the server's account must reach it, and the path of a socket must be short.
 fn home_prefix() -> String {
-    format!("/tmp/quorate-{}-", geteuid().as_raw())
-}
-
-fn is_own(directory: &Path) -> bool {
-    directory.symlink_metadata().is_ok_and(|found| found.is_dir() && found.uid() == geteuid().as_raw())
+    format!("quorate-{}-", geteuid().as_raw())
 }
 
 fn make(directory: &Path) -> Result<(), ClusterError> {
@@ -95,11 +113,13 @@ fn make(directory: &Path) -> Result<(), ClusterError> {
 
 impl MountPlace {
     fn take(volume: &str) -> Result<MountPlace, ClusterError> {
-        let home = PathBuf::from(home_prefix() + volume);
+        let home = runtime::parent().join(home_prefix() + volume);
         let mut locks = (0..TRIES_MAX).filter_map(|_| lock(&home).transpose());
         let not_own = || ClusterError::new(format!("{}: is not a directory of this user; remove it", home.display()));
         let lock = locks.next().ok_or_else(not_own)??;
-        fs::set_permissions(&home, Permissions::from_mode(0o755)).map_err(at_path(&home))?;
+        // In a container an earlier process may have had the same number.
+        let own = format!("{}.", std::process::id());
+        clear(&home, |name| name.starts_with(&own), false).map_err(at_path(&home))?;
         let place = MountPlace { at: home.join(format!("{LINK}-{}", std::process::id())), home, lock };
         make(&place.at)?;
         place.link()?;
@@ -144,6 +164,7 @@ fn clear(home: &Path, is_chosen: impl Fn(&str) -> bool, is_last: bool) -> io::Re
             name if !is_chosen(name) => (),
             name if name.starts_with(LINK) && name != LINK => fs::remove_dir(entry.path())?,
             LINK => fs::remove_file(entry.path()).or_else(|_| fs::remove_dir(entry.path()))?,
+            name if name.ends_with(TEMPORARY) => remove_with_target(&entry.path())?,
             _ if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path())?,
             _ => fs::remove_file(entry.path())?,
         }
@@ -151,11 +172,21 @@ fn clear(home: &Path, is_chosen: impl Fn(&str) -> bool, is_last: bool) -> io::Re
     if is_last { fs::remove_dir(home) } else { Ok(()) }
 }
 
+fn remove_with_target(link: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(fs::read_link(link)?) {
+        Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
+        _ => fs::remove_file(link),
+    }
+}
+
 /// Ends the servers and removes the mounts that killed processes of this user have left, on any volume.
 pub fn sweep() {
     let sweep_all = || {
         let mounts = fuse_mounts()?;
-        let own = mounts.iter().filter(|mount| mount.at.to_string_lossy().starts_with(&home_prefix()));
+        let prefixes =
+            [runtime::parent(), "/tmp".into()].map(|parent| parent.join(home_prefix()).display().to_string());
+        let own =
+            mounts.iter().filter(|mount| prefixes.iter().any(|prefix| mount.at.to_string_lossy().starts_with(prefix)));
         // An earlier release takes no lock.
         for home in own.filter(|mount| mount.source.starts_with("quorate-")).filter_map(|mount| mount.at.parent()) {
             let lock = is_own(home).then(|| File::open(home).ok()).flatten();
