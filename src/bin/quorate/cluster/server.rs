@@ -4,6 +4,7 @@ pub mod account;
 mod buffers;
 pub mod child;
 mod copies;
+pub mod environment;
 pub mod kinds;
 pub mod launch;
 pub mod leftovers;

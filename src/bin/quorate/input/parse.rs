@@ -120,6 +120,14 @@ pub fn seeds(text: &str) -> Result<std::ops::Range<u64>, String> {
     if seeds.is_empty() { Err("the second number must be larger than the first".into()) } else { Ok(seeds) }
 }
 
+/// The name of an environment variable.
+pub fn variable(text: &str) -> Result<String, String> {
+    let is_name = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    is_name
+        .then(|| text.into())
+        .ok_or_else(|| "write only the names of variables, such as WALG_S3_PREFIX,HTTPS_PROXY".into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

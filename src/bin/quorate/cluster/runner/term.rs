@@ -38,8 +38,6 @@ const POSTGRES_DEFAULTS: [&str; 4] = [
 const NO_FILE_SYNCS: &str = "--recovery_init_sync_method=syncfs";
 /// Otherwise the server would refuse clients while it recovers, and nobody would hear of the crash.
 const NO_OWN_RESTART: &str = "--restart_after_crash=off";
-/// The variables by which systemd talks to this process. The servers would take them for their own.
-const OF_SYSTEMD: [&str; 5] = ["NOTIFY_SOCKET", "LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES", "WATCHDOG_USEC"];
 
 /// The writer's server, for those who talk to it.
 #[derive(Clone)]
@@ -106,7 +104,6 @@ impl RunnerTerm {
         let programs = Programs::choose(config.kind, choice.bindir.as_deref(), &store)?;
         let mut launch = Launch::new(config.kind, config.account.clone(), programs, self.port()?, config.role);
         launch.options = choice.options.clone();
-        launch.environment.extend(OF_SYSTEMD.map(|name| (name, None)));
         launch.required.extend(self.endpoints.iter().flat_map(|endpoints| endpoints.server_options()));
         let site = self.mount(&store)?;
         launch.create_files(site, is_stopped)?;

@@ -1,9 +1,11 @@
 //! The account as which a server runs. The servers refuse to run as root.
 
 use super::child::output;
+use super::environment;
 use crate::cluster::error::ClusterError;
+use crate::context::warn;
 use crate::signals::tie_with;
-use rustix::process::{Signal, getegid, geteuid};
+use rustix::process::{DumpableBehavior, Signal, getegid, geteuid, set_dumpable_behavior};
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -16,13 +18,15 @@ pub struct Account {
     pub gid: u32,
     /// All groups that a child takes. None if it keeps the user and the groups of this process.
     groups: Option<Vec<u32>>,
+    /// The variables that a child gets besides the usual ones.
+    pub variables: Vec<String>,
 }
 
 impl Account {
     /// Root takes the account that is named, or else the server's usual one. Other users have only their own.
     pub fn choose(named: Option<&str>, usual: &str) -> Result<Account, ClusterError> {
         let me = geteuid();
-        let own = Account { uid: me.as_raw(), gid: getegid().as_raw(), groups: None };
+        let own = Account { uid: me.as_raw(), gid: getegid().as_raw(), groups: None, variables: Vec::new() };
         if named.is_none() && !me.is_root() {
             return Ok(own);
         }
@@ -34,7 +38,7 @@ impl Account {
             (Some([0]), ..) => {
                 Err(ClusterError::usage("the server does not run as root: name another account with --user"))
             }
-            (Some(&[uid]), Some(&[gid]), groups @ Some(_)) if me.is_root() => Ok(Account { uid, gid, groups }),
+            (Some(&[uid]), Some(&[gid]), groups @ Some(_)) if me.is_root() => Ok(Account { uid, gid, groups, ..own }),
             (Some(&[uid]), ..) if uid == own.uid => Ok(own),
             (Some(_), ..) => {
                 Err(ClusterError::usage(format!("only root can run the server as {name}: leave --user out")))
@@ -43,6 +47,17 @@ impl Account {
                 Err(ClusterError::new(format!("there is no account {name:?}: name one for the server with --user")))
             }
         }
+    }
+
+    /// Passes these variables on, and hides the others: a server of the same user could read them in /proc.
+    pub fn with_variables(self, variables: Vec<String>) -> Account {
+        environment::missing(&variables).into_iter().for_each(warn);
+        if self.groups.is_none()
+            && let Err(e) = set_dumpable_behavior(DumpableBehavior::NotDumpable)
+        {
+            warn(format!("the server can read the variables of this process: {e}"));
+        }
+        Account { variables, ..self }
     }
 
     /// As `chown` takes it.
@@ -59,6 +74,7 @@ impl Account {
     /// The same with another signal.
     pub fn command_ended_by(&self, program: &Path, signal: Signal) -> Command {
         let mut command = Command::new(program);
+        command.env_clear().envs(environment::passed(&self.variables, self.groups.is_none()));
         // First, because a change of the user clears the signal.
         self.take_in(&mut command);
         tie_with(&mut command, signal).current_dir("/").stdin(Stdio::null());
@@ -67,7 +83,7 @@ impl Account {
 
     #[allow(unsafe_code, reason = "`Command::uid` drops all groups but one")]
     fn take_in(&self, command: &mut Command) {
-        let Account { uid, gid, groups: Some(groups) } = self.clone() else { return };
+        let Account { uid, gid, groups: Some(groups), .. } = self.clone() else { return };
         let change = move || {
             // SAFETY: the pointer and the length are those of one vector, which the call only reads.
             let failed = unsafe {

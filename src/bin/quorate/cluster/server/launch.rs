@@ -8,7 +8,7 @@ use super::process::Prepared;
 use super::programs::Programs;
 use super::settings::{DefaultsFile, warn_of_overruled};
 use super::site::Site;
-use super::{buffers, leftovers, links, options, records, recovery_log};
+use super::{buffers, environment, leftovers, links, options, records, recovery_log};
 use crate::cluster::error::ClusterError;
 use crate::context::{note, warn};
 use quorate::Store;
@@ -42,15 +42,13 @@ pub struct Launch {
     pub defaults: Vec<String>,
     /// Options that outrank all others.
     pub required: Vec<String>,
-    /// Variables that the server gets, or with `None` does not get.
-    pub environment: Vec<(&'static str, Option<OsString>)>,
 }
 
 impl Launch {
     /// Without any options.
     pub fn new(kind: &'static ServerKind, account: Account, programs: Programs, port: u16, role: ServerRole) -> Launch {
         let [defaults, required] = Default::default();
-        Launch { kind, account, programs, port, role, options: Vec::new(), defaults, required, environment: Vec::new() }
+        Launch { kind, account, programs, port, role, options: Vec::new(), defaults, required }
     }
 
     /// Gives the server's files to its account, if another one has the directory or a file directly in it.
@@ -84,7 +82,7 @@ impl Launch {
         output(Command::new("chown").arg(self.account.owner()).arg(&new))?;
         let mut create = self.account.command(&self.programs.path(kind.create.0)?);
         // MariaDB's script would look for a server by itself.
-        create.env("MYSQLD_BOOTSTRAP", self.programs.server()).env_remove("NOTIFY_SOCKET");
+        create.env("MYSQLD_BOOTSTRAP", self.programs.server());
         create.args(kinds::arguments(kind.create.1, &new, self.port)).args(options::of_creation(&self.options));
         let created = output_unless(&mut create, is_stopped);
         leftovers::end_servers(&new)?;
@@ -130,6 +128,9 @@ impl Launch {
         }
         copies::keep_apart(self, store, site, origin, &of_user, setting)?;
         if self.role == ServerRole::Own && kind.engine == Engine::Postgres {
+            environment::warn_of_withheld(&self.account.variables, || {
+                setting("archive_mode").is_some_and(|mode| mode != "off")
+            });
             let place_words: Vec<OsString> = place[2..].iter().map(OsString::from).collect();
             let given: Vec<OsString> = of_user.iter().cloned().chain(last.iter().map(OsString::from)).collect();
             warn_of_overruled(&options::left_out(&place_words, &given), |name| ask(&place[..2], name));

@@ -59,15 +59,9 @@ impl Prepared {
 
     /// The server's program with all of its options. It is ended when the thread that starts it ends.
     pub fn command(&self) -> Command {
-        let Launch { kind, account, programs, environment, .. } = &self.0.launch;
+        let Launch { kind, account, programs, .. } = &self.0.launch;
         let mut command = account.command_ended_by(programs.server(), kind.abort);
         command.args(&self.0.arguments);
-        for (name, value) in environment {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
         command
     }
 

@@ -34,6 +34,7 @@ pub fn enter_flags(arguments: &ServeArguments, settings: &mut Settings) -> Resul
         (Setting::Readers, arguments.readers.clone()),
         (Setting::SleepAfter, arguments.sleep_after.clone()),
         (Setting::User, arguments.user.clone()),
+        (Setting::Env, Some(arguments.secrets.env.join(",")).filter(|names| !names.is_empty())),
         (Setting::Bindir, arguments.bindir.clone()),
         (Setting::Cache, arguments.cache.clone()),
         (Setting::Connections, endpoints.max_connections.map(|count| count.to_string())),

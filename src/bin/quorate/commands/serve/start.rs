@@ -81,10 +81,10 @@ fn configure(
     drop(reader);
     let kind = engine.kind();
     Programs::installed(kind, settings.parsed::<std::path::PathBuf>(Setting::Bindir).as_deref())?;
-    let account = Account::choose(settings.get(Setting::User), kind.user)?;
+    let account = Account::choose(settings.get(Setting::User), kind.user)?.with_variables(settings.variables());
     let endpoint_config = EndpointConfig::new(&plan::endpoint_options(settings, &arguments.endpoints)?, engine)?;
     endpoint_config.check_server_options(&arguments.options)?;
-    let password = arguments.logins.password_file.as_deref().map(Password::read).transpose()?;
+    let password = arguments.secrets.password_file.as_deref().map(Password::read).transpose()?;
     let logins = Logins::new(password, path.0.paths().to_vec(), engine)?;
 
     let address_of = |number: usize| passed.get(number).and_then(|listener| listener.local_addr().ok());

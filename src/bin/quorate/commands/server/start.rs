@@ -50,8 +50,8 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
 
 fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArguments) -> Result<ClusterConfig, CliError> {
     Programs::installed(kind, arguments.bindir.as_deref())?;
-    let account = Account::choose(arguments.user.as_deref(), kind.user)?;
-    let password = arguments.logins.password_file.as_deref().map(Password::read).transpose()?;
+    let account = Account::choose(arguments.user.as_deref(), kind.user)?.with_variables(arguments.secrets.env.clone());
+    let password = arguments.secrets.password_file.as_deref().map(Password::read).transpose()?;
     let port = arguments.port.unwrap_or(kind.port);
     // The server of a killed command may still have the port.
     site::sweep();

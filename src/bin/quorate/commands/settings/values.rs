@@ -48,6 +48,7 @@ table! {
     SleepAfter, "sleep-after", |text| kept(text, parse::window), "the servers stop after this time without connections";
     Connections, "max-connections", count, "the most connections to the endpoints";
     User, "user", parse::name, "the account as which root runs the server";
+    Env, "env", variables, "environment variables that the server gets, separated by commas";
     Bindir, "bindir", whole_path, "the directory of the server's programs";
     Cache, "cache", |text| kept(text, parse::size), "the memory for the volume's cached pages in `serve`";
     TlsCert, "tls-cert", whole_path, "the file of the endpoints' certificate";
@@ -70,8 +71,8 @@ impl Setting {
 
     /// Whether a running `serve` follows a change.
     pub fn is_live(self) -> bool {
-        use Setting::{Bindir, Connections, Engine, Listen, Port, ReaderPort, TlsCert, TlsKey, User};
-        !matches!(self, Engine | Listen | Port | ReaderPort | Connections | User | Bindir | TlsCert | TlsKey)
+        use Setting::{Bindir, Connections, Engine, Env, Listen, Port, ReaderPort, TlsCert, TlsKey, User};
+        !matches!(self, Engine | Listen | Port | ReaderPort | Connections | User | Env | Bindir | TlsCert | TlsKey)
     }
 }
 
@@ -119,6 +120,11 @@ impl Settings {
         readers(self.get(Setting::Readers)?).ok()
     }
 
+    #[cfg(feature = "mount")]
+    pub fn variables(&self) -> Vec<String> {
+        self.get(Setting::Env).into_iter().flat_map(|names| names.split(',')).map(String::from).collect()
+    }
+
     /// What a change to `new` does that deletion protection forbids.
     pub fn loss_by(&self, new: &Settings, has_backup: bool) -> Option<&'static str> {
         if self.is_on(Setting::Protection) && !new.is_on(Setting::Protection) {
@@ -152,6 +158,10 @@ fn kept<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<String, S
 
 fn one_of(text: &str, words: &[&str]) -> Result<String, String> {
     words.contains(&text).then(|| text.into()).ok_or_else(|| format!("{text}: write {}", words.join(" or ")))
+}
+
+fn variables(text: &str) -> Result<String, String> {
+    text.split(',').try_for_each(|name| parse::variable(name).map(drop)).map(|()| text.into())
 }
 
 fn switch(text: &str) -> Result<String, String> {
