@@ -12,11 +12,13 @@ mod command_table;
 mod commands;
 mod context;
 mod dev;
+mod disk_jobs;
 mod help;
 mod input;
 #[cfg(feature = "mount")]
 mod memory;
 mod output;
+mod secrets;
 mod signals;
 mod store;
 mod upkeep;

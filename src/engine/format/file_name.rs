@@ -12,7 +12,7 @@ pub const NOTE: &str = "backup";
 pub const FENCE: &str = "fenced";
 pub const CONDITION: &str = "condition-";
 /// The secrets that the command `serve` keeps there. They end in `.new` while they are written.
-const SECRETS: [&str; 2] = ["password", "token.key"];
+const SECRETS: [&str; 3] = ["password", "token.key", "tls.keys"];
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
 pub fn is_beside_slots(name: &str) -> bool {

@@ -3,7 +3,7 @@
 pub mod account;
 mod buffers;
 pub mod child;
-mod copies;
+pub mod copies;
 pub mod environment;
 pub mod kinds;
 pub mod launch;

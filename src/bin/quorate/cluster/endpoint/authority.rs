@@ -1,25 +1,28 @@
 //! The volume's own certificate authority, and the certificate that it signs.
 //!
-//! Clients trust the authority, so the certificate can get new names without a change on their side. The keys are in a
-//! table, because other accounts can read stored files through the mount.
+//! Clients trust the authority, so the certificate can get new names without a change on their side. The keys are among the
+//! [`secrets`], so a copy of the volume cannot pose as its origin.
 
 use super::certificate::ServerCertificate;
 use crate::cluster::error::ClusterError;
 use crate::context::warn;
+use crate::secrets::{self, TLS_KEYS};
 use quorate::{Store, Table};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
 use std::collections::BTreeSet;
+use std::io::Read;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 /// The stored file from which clients get the authority's certificate.
 pub const AUTHORITY_FILE: &str = "serve-ca.crt";
-const TABLE_NAME: &str = "quorate.tls";
-/// One entry, with the fields of [`Issued`] in their order.
-const ISSUED: Table<&str, (&str, &str, &str, &str, &str)> = Table::new(TABLE_NAME);
-const ENTRY: &str = "serve";
+/// Where release 0.3.0 keeps the keys: one entry, with the fields of [`Issued`] in their order.
+pub const OLD_TABLE: Table<&str, (&str, &str, &str, &str, &str)> = Table::new("quorate.tls");
+pub const OLD_ENTRY: &str = "serve";
+const AUTHORITY_BYTES_MAX: u64 = 64 << 10;
 
 /// Certificates and keys as PEM.
 #[derive(Clone, PartialEq, Eq)]
@@ -30,6 +33,23 @@ struct Issued {
     names: String,
     certificate: String,
     key: String,
+}
+
+impl Issued {
+    fn of([authority, authority_key, names, certificate, key]: [String; 5]) -> Issued {
+        Issued { authority, authority_key, names, certificate, key }
+    }
+
+    fn encode(&self) -> String {
+        let text =
+            serde_json::json!([self.authority, self.authority_key, self.names, self.certificate, self.key]).to_string();
+        format!("{:08x} {text}", crc32fast::hash(text.as_bytes()))
+    }
+
+    fn decode(line: &str) -> Option<Issued> {
+        let issued = Issued::of(serde_json::from_str(line.split_once(' ')?.1).ok()?);
+        (issued.encode() == line.trim_end()).then_some(issued)
+    }
 }
 
 /// Whether a certificate can have this name.
@@ -45,49 +65,91 @@ pub fn names(given: &[String], listening: &[IpAddr]) -> BTreeSet<String> {
     usual.into_iter().chain(addresses).chain(given.iter().cloned()).filter(|name| is_name(name)).collect()
 }
 
-/// The stored certificate if it has all `names`, or else a new one, which is stored.
-pub fn certificate(store: &Store, names: &BTreeSet<String>) -> Result<ServerCertificate, ClusterError> {
-    let damaged = |cause: String| {
-        ClusterError::new(format!(
-            "the certificate in the table {TABLE_NAME} cannot be used: {cause}; remove the table, or give --tls-cert"
-        ))
-    };
-    let stored = read(store)?;
-    let has_names = |issued: &&Issued| names.iter().all(|name| issued.names.split(' ').any(|has| has == name));
-    let issued = match stored.as_ref().filter(has_names) {
-        Some(issued) => issued.clone(),
-        None => issue(stored.as_ref(), names).map_err(|e| damaged(e.to_string()))?,
-    };
-    if stored.as_ref() != Some(&issued) || !is_published(store, &issued) {
-        match write(store, &issued) {
-            // Clients trust the authority, and that is stored. So a full volume does not stop the server.
-            Err(e) if stored.is_some() => warn(format!("the certificate was not stored: {}", e.message)),
-            written => written?,
+/// Where the keys of a volume's authority are.
+pub struct AuthorityPlace<'a> {
+    pub store: &'a Store,
+    pub directories: &'a [PathBuf],
+    /// The store's contents come from another volume, so keys among them are not its own.
+    pub is_copy: bool,
+}
+
+impl AuthorityPlace<'_> {
+    /// The stored certificate if it has all `names`, or else a new one, which is stored.
+    pub fn certificate(&self, names: &BTreeSet<String>) -> Result<ServerCertificate, ClusterError> {
+        let published = self.published();
+        let copies = self.read_files()?;
+        let in_table = self.read_old_table()?;
+        // A disk that was away may have an earlier authority.
+        let known = copies.iter().min_by_key(|copy| published.as_ref() != Some(&copy.authority)).or(in_table.as_ref());
+        let has_names = |issued: &&Issued| names.iter().all(|name| issued.names.split(' ').any(|has| has == name));
+        let issued = known.filter(has_names).cloned().map_or_else(|| issue(known, names), Ok).map_err(unusable)?;
+
+        let store = || {
+            if copies != vec![issued.clone(); self.directories.len()] {
+                secrets::write(self.directories, TLS_KEYS, &issued.encode()).map_err(ClusterError::new)?;
+            }
+            if published.as_ref() != Some(&issued.authority) {
+                self.publish(&issued.authority, published.is_some())?;
+            }
+            in_table.as_ref().map_or(Ok(()), |old| self.remove_from_table(old.authority == issued.authority))
+        };
+        match store() {
+            // Clients trust the authority, and that is stored. So full disks do not stop the server.
+            Err(e) if known.is_some() => warn(format!("the certificate was not stored: {e}")),
+            stored => stored?,
         }
+        ServerCertificate::parse(issued.certificate.into(), issued.key.into()).map_err(unusable)
     }
-    ServerCertificate::parse(issued.certificate.into(), issued.key.into()).map_err(damaged)
+
+    /// The good copies. Fails if there is none, and a new authority would replace one that only cannot be read.
+    fn read_files(&self) -> Result<Vec<Issued>, ClusterError> {
+        let files = secrets::read(self.directories, TLS_KEYS);
+        let good: Vec<Issued> =
+            files.iter().flatten().flatten().filter_map(|file| Issued::decode(&file.text)).collect();
+        let absent = files.iter().filter(|file| matches!(file, Ok(None))).count();
+        if good.is_empty() && 2 * absent < files.len() {
+            return Err(unusable(files.into_iter().find_map(Result::err).unwrap_or_else(|| "it is damaged".into())));
+        }
+        Ok(good)
+    }
+
+    fn read_old_table(&self) -> Result<Option<Issued>, ClusterError> {
+        let entry = self.store.get(OLD_TABLE, OLD_ENTRY)?.filter(|_| !self.is_copy);
+        Ok(entry.map(|entry| Issued::of(<[&str; 5]>::from(entry.value()).map(String::from))))
+    }
+
+    fn remove_from_table(&self, is_in_use: bool) -> Result<(), ClusterError> {
+        self.store.remove(OLD_TABLE, OLD_ENTRY)?.wait()?;
+        if is_in_use {
+            warn(format!(
+                "earlier states, forks, clones and backups of the volume hold its private keys for TLS: for new keys, stop \
+                 `serve`, delete {TLS_KEYS} in the volume's directories, and give clients the new {AUTHORITY_FILE}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn published(&self) -> Option<String> {
+        let file = self.store.read().and_then(|state| state.file(AUTHORITY_FILE)).ok()?;
+        std::io::read_to_string(file.take(AUTHORITY_BYTES_MAX)).ok()
+    }
+
+    fn publish(&self, authority: &str, had_another: bool) -> Result<(), ClusterError> {
+        self.store.replace_file(AUTHORITY_FILE, authority.as_bytes())?.1.wait()?;
+        if had_another {
+            warn(format!(
+                "the volume has a new certificate authority, so clients that verify the server need the new {AUTHORITY_FILE}; to \
+                 keep an earlier one, copy its {TLS_KEYS} into each of the volume's directories, and start `serve` again"
+            ));
+        }
+        Ok(())
+    }
 }
 
-fn read(store: &Store) -> Result<Option<Issued>, ClusterError> {
-    Ok(store.get(ISSUED, ENTRY)?.map(|entry| {
-        let [authority, authority_key, names, certificate, key] = <[&str; 5]>::from(entry.value()).map(String::from);
-        Issued { authority, authority_key, names, certificate, key }
-    }))
-}
-
-fn is_published(store: &Store, issued: &Issued) -> bool {
-    let file = store.read().and_then(|state| state.file(AUTHORITY_FILE));
-    file.is_ok_and(|file| {
-        file.len() == issued.authority.len() as u64
-            && std::io::read_to_string(file).is_ok_and(|it| it == issued.authority)
-    })
-}
-
-fn write(store: &Store, issued: &Issued) -> Result<(), ClusterError> {
-    let Issued { authority, authority_key, names, certificate, key } = issued;
-    let entry = (authority.as_str(), authority_key.as_str(), names.as_str(), certificate.as_str(), key.as_str());
-    store.insert(ISSUED, ENTRY, entry)?.wait()?;
-    Ok(store.replace_file(AUTHORITY_FILE, authority.as_bytes())?.1.wait()?)
+fn unusable(cause: impl std::fmt::Display) -> ClusterError {
+    ClusterError::new(format!(
+        "{TLS_KEYS} in the volume's directories cannot be used: {cause}; delete it for a new authority, or give --tls-cert"
+    ))
 }
 
 /// Makes a certificate, and an authority unless `former` has one. Neither expires.

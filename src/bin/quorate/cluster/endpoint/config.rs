@@ -1,13 +1,12 @@
 //! The endpoints' flags after their checks, and what follows from them for the servers.
 
-use super::authority;
+use super::authority::{self, AuthorityPlace};
 use super::certificate::ServerCertificate;
 use super::certificate_files::CertificateFiles;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::options;
 use crate::context::warn;
-use quorate::Store;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::ffi::OsString;
 use std::net::IpAddr;
@@ -71,9 +70,13 @@ impl EndpointConfig {
 
     /// The user's certificate, or the volume's own for the addresses in `listening`. It may commit, so the volume must
     /// not be mounted.
-    pub fn certificate(&self, store: &Store, listening: &[IpAddr]) -> Result<ServerCertificate, ClusterError> {
+    pub fn certificate(
+        &self,
+        place: &AuthorityPlace<'_>,
+        listening: &[IpAddr],
+    ) -> Result<ServerCertificate, ClusterError> {
         let Some((chain, key, at_start)) = &self.given else {
-            return authority::certificate(store, &authority::names(&self.names, listening));
+            return place.certificate(&authority::names(&self.names, listening));
         };
         // A standby may have waited for months. Files that have gone bad since must not stop a fail-over.
         let certificate = ServerCertificate::read(chain, key).unwrap_or_else(|e| {

@@ -1,5 +1,6 @@
 //! Starts the endpoints with their certificate, for one term of the writer.
 
+use super::authority::AuthorityPlace;
 use super::certificate_files::CertificateFiles;
 use super::{EndpointConfig, EndpointListeners, Endpoints};
 use crate::cluster::endpoint_control::{
@@ -8,6 +9,8 @@ use crate::cluster::endpoint_control::{
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::served::Logins;
 use crate::cluster::server::account::Account;
+use crate::cluster::server::copies::FileOrigin;
+use crate::cluster::server::launch::ServerRole;
 use quorate::Store;
 use std::io;
 use std::net::{IpAddr, TcpListener};
@@ -40,7 +43,9 @@ impl EndpointListeners {
 impl EndpointStarter for BoundEndpoints {
     fn start(&self, store: &Store, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError> {
         let failed = |e| ClusterError::new(format!("the endpoints cannot start: {e}; raise `ulimit -n`"));
-        let certificate = self.config.certificate(store, &self.listeners.addresses().map_err(failed)?)?;
+        let is_copy = FileOrigin::of(store, self.config.engine.kind(), ServerRole::Own)? != FileOrigin::Itself;
+        let place = AuthorityPlace { store, directories: self.logins.directories(), is_copy };
+        let certificate = self.config.certificate(&place, &self.listeners.addresses().map_err(failed)?)?;
         let files = certificate.install(&self.account)?;
         let listeners = self.listeners.try_clone().map_err(failed)?;
         let logins = self.logins.clone();

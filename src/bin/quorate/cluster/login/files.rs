@@ -7,7 +7,7 @@ use crate::cluster::server::site::Site;
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::fs::{self, File};
 use std::io::{self, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, lchown};
+use std::os::unix::fs::{DirBuilderExt, lchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -45,30 +45,4 @@ pub fn read_as(account: &Account, file: &Path) -> Result<Vec<u8>, ClusterError> 
 pub fn write_as(account: &Account, file: &Path, umask: &str, bytes: &[u8]) -> Result<(), ClusterError> {
     let script = r#"umask "$1" && rm -f "$0.new" && cat >"$0.new" && mv -f "$0.new" "$0""#;
     output(with_input(account.command(Path::new("sh")).args(["-c", script]).arg(file).arg(umask), bytes)?).map(drop)
-}
-
-/// Writes a line durably into a file that only its owner reads, in the first of a volume's directories that takes it.
-pub fn create_secret_file(directories: &[PathBuf], name: &str, line: &str) -> Result<PathBuf, ClusterError> {
-    let create = |directory: &Path| {
-        let path = directory.join(name);
-        let new = path.with_added_extension("new");
-        match fs::remove_file(&new) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => (),
-            removed => removed?,
-        }
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
-        writeln!(file, "{line}")?;
-        file.sync_all()?;
-        fs::rename(&new, &path)?;
-        File::open(directory)?.sync_all()?;
-        Ok(path)
-    };
-    let mut failure = ClusterError::new("the volume has no directory");
-    for directory in directories {
-        match create(directory) {
-            Ok(path) => return Ok(path),
-            Err(e) => failure = at_path(&directory.join(name))(e),
-        }
-    }
-    Err(failure)
 }

@@ -1,16 +1,14 @@
 //! The superuser's first password: from the user's file, or made here.
 
-use super::files::create_secret_file;
 use crate::cluster::error::{ClusterError, at_path};
 use crate::context::warn;
+use crate::secrets::{self, PASSWORD};
 use encoding_rs::{Encoding, UTF_8};
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The name of a password that was made, in a directory of the volume.
-const MADE: &str = "password";
 /// MySQL takes no longer one.
 const BYTES_MAX: usize = 256;
 /// The most bytes of a file that are read.
@@ -26,19 +24,23 @@ pub struct Password {
 impl Password {
     /// The one that an earlier run has made in one of a volume's directories, or else a new one.
     pub fn made(directories: &[PathBuf]) -> Result<Password, ClusterError> {
-        match Password::made_earlier(directories) {
-            Some(file) => Password::read(&file),
-            None => {
-                let text = random_secret()?;
-                let file = create_secret_file(directories, MADE, &text)?;
-                Ok(Password { text, file })
+        if let Some(file) = Password::made_earlier(directories) {
+            return Password::read(&file);
+        }
+        let text = random_secret()?;
+        let mut failure = String::from("the volume has no directory");
+        for directory in directories {
+            match secrets::write(std::slice::from_ref(directory), PASSWORD, &text) {
+                Ok(()) => return Ok(Password { text, file: directory.join(PASSWORD) }),
+                Err(why) => failure = why,
             }
         }
+        Err(ClusterError::new(failure))
     }
 
     /// The file of a password that an earlier run has made.
     pub fn made_earlier(directories: &[PathBuf]) -> Option<PathBuf> {
-        directories.iter().map(|directory| directory.join(MADE)).find(|file| file.exists())
+        directories.iter().map(|directory| directory.join(PASSWORD)).find(|file| file.exists())
     }
 
     pub fn read(path: &Path) -> Result<Password, ClusterError> {

@@ -203,6 +203,11 @@ impl Logins {
         }
     }
 
+    /// The volume's directories, which hold its secrets.
+    pub fn directories(&self) -> &[PathBuf] {
+        &self.0.directories
+    }
+
     fn private(&self) -> Result<PathBuf, ClusterError> {
         self.0.private.lock().clone().ok_or_else(|| ClusterError::new("the server has not started yet: try again"))
     }

@@ -1,15 +1,11 @@
 //! The tokens of PostgreSQL. A token is the time of its end, and a signature of that time and the user.
-//!
-//! The key lies in the directories of the volume. So the next `serve` has it after a fail-over, and no backup or clone does.
 
-use super::files::create_secret_file;
 use super::password::{hex, random_secret};
 use crate::cluster::error::ClusterError;
+use crate::secrets::{self, TOKEN_KEY};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use std::path::PathBuf;
-
-const KEY: &str = "token.key";
 
 /// Makes a token that ends at `expires`, in seconds since 1970. The first one makes the key.
 pub fn issue(directories: &[PathBuf], user: &str, expires: i64) -> Result<String, ClusterError> {
@@ -28,16 +24,15 @@ pub fn is_valid(directories: &[PathBuf], user: &[u8], token: &[u8], now: i64) ->
 /// Writes a new key into each directory that takes it, so that tokens outlast the loss of a disk.
 fn make_key(directories: &[PathBuf]) -> Result<String, ClusterError> {
     let key = random_secret()?;
-    let written = directories.chunks(1).map(|directory| create_secret_file(directory, KEY, &key));
-    written.reduce(Result::or).transpose()?;
+    secrets::write(directories, TOKEN_KEY, &key).map_err(ClusterError::new)?;
     Ok(key)
 }
 
 /// A directory whose disk has failed has none.
 fn keys(directories: &[PathBuf]) -> impl Iterator<Item = String> {
-    let files = directories.iter().filter_map(|directory| std::fs::read_to_string(directory.join(KEY)).ok());
+    let files = secrets::read(directories, TOKEN_KEY).into_iter().flatten().flatten();
     // Anybody could sign with a file that was emptied.
-    files.map(|text| text.trim().to_owned()).filter(|key| key.len() >= 32)
+    files.map(|file| file.text.trim().to_owned()).filter(|key| key.len() >= 32)
 }
 
 fn mac(key: &str, bytes: &[u8]) -> Hmac<Sha256> {

@@ -14,6 +14,7 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
+use crate::secrets::{self, PASSWORD, TLS_KEYS, TOKEN_KEY};
 use crate::upkeep::{Elsewhere, Upkeep};
 use quorate::Slot;
 use serde_json::json;
@@ -58,6 +59,9 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
         Some(writer) => move_azs(ctx, path, &new, &Elsewhere { ctx, path, writer })?,
         None => ctx.with_writer(path, |volume| move_azs(ctx, path, &new, volume))?,
     }
+    for (name, to) in [(PASSWORD, &new[..1]), (TOKEN_KEY, &new[..]), (TLS_KEYS, &new[..])] {
+        secrets::copy(path.0.paths(), to, name).map_err(CliError::new)?;
+    }
     let health = ctx.open_reader(path)?.health();
     if let Some(shared) = render::shared_device(&health.shared_devices) {
         warn(shared);
@@ -86,9 +90,9 @@ fn check(old: &Path, directory: &Path) -> Result<PathBuf, CliError> {
     }
     for entry in fs::read_dir(&real).map_err(at_path(&real))? {
         let name = entry.map_err(at_path(&real))?.file_name();
-        let is_of_volume = name
-            .to_str()
-            .is_some_and(|name| ["slot-", "lock-", "condition-"].iter().any(|start| name.starts_with(start)));
+        let is_of_volume = name.to_str().is_some_and(|name| {
+            ["slot-", "lock-", "condition-", PASSWORD, TOKEN_KEY, TLS_KEYS].iter().any(|start| name.starts_with(start))
+        });
         if !["lost+found", "backup", "fenced"].iter().any(|known| name == *known) && !is_of_volume {
             return Err(CliError::new(format!("{}: is not empty; name an empty directory", directory.display())));
         }

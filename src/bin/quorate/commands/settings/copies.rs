@@ -8,8 +8,10 @@ use super::Settings;
 use super::record::{self, RECORD_BYTES_MAX, SettingsCopy, SettingsRecord, WRITTEN_MIN};
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
+use crate::disk_jobs::side_by_side;
 use crate::input::misnamed;
 use crate::input::volume_path::VolumePath;
+use crate::secrets;
 use quorate::{Health, Volume};
 use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::io::Errno;
@@ -17,14 +19,11 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 pub const FILE: &str = "settings";
 const NEW_FILE: &str = "settings.new";
-/// The longest wait for four slots, and after them for the other two.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
-const STRAGGLER_MAX: Duration = Duration::from_secs(1);
 /// The longest wait for another change.
 const LOCK_MAX: Duration = Duration::from_secs(10);
 
@@ -98,11 +97,12 @@ pub fn lacking(path: &VolumePath, health: &Health) -> usize {
     good_slots(path, health).iter().filter(|(number, _)| has_some && lacks(*number)).count()
 }
 
-/// Gives the settings to slots that lack them, because they are new or were away.
+/// Gives the settings to slots that lack them, because they are new or were away. Their directories get the keys for TLS.
 pub fn mend(ctx: &Context, path: &VolumePath) {
     if !is_uneven(path) {
         return;
     }
+    secrets::copy(path.0.paths(), path.0.paths(), secrets::TLS_KEYS).unwrap_or_else(warn);
     // Other messages tell of a volume that cannot be written.
     let is_writable = health(ctx, path).is_ok_and(|health| good_slots(path, &health).len() >= WRITTEN_MIN);
     if is_writable && let Err(e) = change(ctx, path, |_| Ok(())) {
@@ -225,33 +225,5 @@ fn enough<I: Send + 'static, T: Send + 'static>(
     match failed.into_iter().find_map(Result::err) {
         Some(e) if done.len() < needed => Err(format!("{e}; `quorate info` shows each slot")),
         _ => Ok(done.into_iter().flatten().collect()),
-    }
-}
-
-/// Runs a job for each slot in a thread of its own, so that a disk that hangs holds up nobody for long.
-fn side_by_side<I: Send + 'static, T: Send + 'static>(
-    inputs: Vec<I>,
-    needed: usize,
-    job: impl Fn(I) -> io::Result<T> + Clone + Send + 'static,
-) -> Vec<io::Result<T>> {
-    let (sender, receiver) = mpsc::channel();
-    let mut answers = Vec::new();
-    for (index, input) in inputs.into_iter().enumerate() {
-        let sender = sender.clone();
-        let job = job.clone();
-        // Nobody waits for an answer that is late.
-        let started = std::thread::Builder::new().spawn(move || drop(sender.send((index, job(input)))));
-        answers.push(Err(started.err().unwrap_or_else(|| io::Error::other("a slot does not answer"))));
-    }
-    drop(sender);
-    let mut deadline = Instant::now() + ANSWER_MAX;
-    loop {
-        if answers.iter().flatten().count() >= needed {
-            deadline = deadline.min(Instant::now() + STRAGGLER_MAX);
-        }
-        match receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            Ok((index, answer)) => answers[index] = answer,
-            Err(_) => return answers,
-        }
     }
 }

@@ -6,7 +6,6 @@ use super::super::{ConnectionCounts, EndpointConfig, EndpointEvent, EndpointList
 use crate::cluster::endpoint::EndpointOptions;
 use crate::cluster::server::kinds::Engine;
 use parking_lot::Mutex;
-use quorate::Store;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
@@ -35,7 +34,7 @@ impl TestEndpoints {
 
     pub fn on(engine: Engine, arguments: &EndpointOptions, writer: TcpListener) -> TestEndpoints {
         let config = EndpointConfig::new(arguments, engine).unwrap();
-        let certificate = config.certificate(&Store::temporary().unwrap(), &[]).unwrap();
+        let certificate = super::certificates::any();
         let reader = listener();
         let listeners =
             EndpointListeners { writer: vec![writer.try_clone().unwrap()], reader: vec![reader.try_clone().unwrap()] };
