@@ -5,6 +5,8 @@ use super::driver::{ClusterChange, DriverMessage, DriverState};
 use super::error::ClusterError;
 use super::login::served::Logins;
 use super::runner::RunningServer;
+use super::server::kinds::Engine;
+use super::server::private;
 use crossbeam_channel::Sender;
 use jiff::Timestamp;
 use quorate::{Lsn, Point, Volume};
@@ -19,6 +21,7 @@ const TOKEN_SECONDS_MAX: u64 = 15 * 60;
 
 /// What requests can reach.
 pub struct ClusterAccess {
+    pub engine: Engine,
     pub logins: Logins,
     pub volume: Volume,
     pub shared: Arc<DriverState>,
@@ -40,7 +43,9 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
         "status" => Ok(cluster.status()),
         "restart" => {
             let options = request["options"].as_array().into_iter().flatten().filter_map(Value::as_str);
-            cluster.change(ClusterChange::Restart(options.map(Into::into).collect()))?;
+            let options: Vec<_> = options.map(Into::into).collect();
+            private::check_options(cluster.engine, &options)?;
+            cluster.change(ClusterChange::Restart(options))?;
             Ok(cluster.status())
         }
         "rewind" => {

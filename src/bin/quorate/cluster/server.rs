@@ -12,6 +12,7 @@ mod links;
 pub mod log;
 pub mod options;
 pub mod outside;
+pub mod private;
 pub mod process;
 pub mod programs;
 pub mod records;

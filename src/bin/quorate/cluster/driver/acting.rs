@@ -81,6 +81,7 @@ impl ClusterDriver {
 
     fn open_control(&self, volume: &Volume, epoch: u64) -> Option<ControlSocket> {
         let access = ClusterAccess {
+            engine: self.config.kind.engine,
             logins: self.config.endpoints()?.logins.clone(),
             volume: volume.clone(),
             shared: self.shared.clone(),

@@ -5,10 +5,8 @@ use super::certificate::ServerCertificate;
 use super::certificate_files::CertificateFiles;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::kinds::Engine;
-use crate::cluster::server::options;
 use crate::context::warn;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -90,24 +88,6 @@ impl EndpointConfig {
             ));
         }
         Ok(certificate)
-    }
-
-    /// Refuses the user's options that would move a server's private address. Clients could pass the endpoints there.
-    pub fn check_server_options(&self, given: &[OsString]) -> Result<(), ClusterError> {
-        let is_address = |name: &str| match self.engine {
-            Engine::Postgres => ["listen-addresses", "port", "h", "i", "p"].contains(&name),
-            // MariaDB takes the beginning of a name for the whole.
-            Engine::Mariadb | Engine::Mysql => {
-                name.starts_with("bind") || ["port", "P", "admin-address"].contains(&name)
-            }
-        };
-        match options::parse(given).iter().find(|option| is_address(&option.name)) {
-            Some(option) => Err(ClusterError::usage(format!(
-                "the server's option {:?} would open a way past the endpoints: use --listen and --port before the `--`",
-                option.name
-            ))),
-            None => Ok(()),
-        }
     }
 
     /// The options that each server behind the endpoints needs.

@@ -26,8 +26,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 const SQL_TIME_MAX: Duration = Duration::from_secs(30);
-/// The user's options that would open a login, or that `serve` would have to overrule.
-const REFUSED_OPTIONS: [&str; 3] = ["skip-grant-tables", "init-file", "unix-socket-directories"];
 const SCHEDULER: &str = "--event-scheduler=ON";
 
 /// One for a process.
@@ -76,14 +74,6 @@ impl Logins {
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(), ClusterError> {
         let SharedLogins { engine, given, directories, secret, .. } = &*self.0;
-        let mut names = options::parse(&launch.options).into_iter().map(|option| option.name);
-        // The servers take the beginning of a name for it.
-        let is_refused = |name: &String| REFUSED_OPTIONS.contains(&name.as_str()) || name.starts_with("skip-gr");
-        if let Some(name) = names.find(is_refused) {
-            return Err(ClusterError::usage(format!(
-                "`serve` keeps the logins closed, and cannot with {name}: leave it out"
-            )));
-        }
         launch.own_files(site)?;
         LoginSetup { store, site, given: given.as_ref(), directories, is_stopped }.run(launch)?;
         let private = private_directory(site, &launch.account)?;

@@ -210,6 +210,7 @@ impl RunnerTerm {
 
 /// Adds what a server needs for replicas and for short recoveries.
 fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Store) -> Result<(), ClusterError> {
+    launch.is_private = true;
     // The number of replicas can rise at any time, and the server needs these options from its start.
     let readers_max = usize::from(access.reader.is_some());
     launch.defaults.extend(replica::writer_options(launch.kind.engine, &launch.options, readers_max));

@@ -8,7 +8,7 @@ use super::process::Prepared;
 use super::programs::Programs;
 use super::settings::{DefaultsFile, warn_of_overruled};
 use super::site::Site;
-use super::{buffers, environment, leftovers, links, options, records, recovery_log};
+use super::{buffers, environment, leftovers, links, options, private, records, recovery_log};
 use crate::cluster::error::ClusterError;
 use crate::context::{note, warn};
 use quorate::Store;
@@ -36,6 +36,8 @@ pub struct Launch {
     /// On 127.0.0.1.
     pub port: u16,
     pub role: ServerRole,
+    /// Clients must reach it only through the endpoints.
+    pub is_private: bool,
     /// The user's options.
     pub options: Vec<OsString>,
     /// Options of the form `--name=value`. The user's options and the server's stored settings outrank them.
@@ -48,7 +50,7 @@ impl Launch {
     /// Without any options.
     pub fn new(kind: &'static ServerKind, account: Account, programs: Programs, port: u16, role: ServerRole) -> Launch {
         let [defaults, required] = Default::default();
-        Launch { kind, account, programs, port, role, options: Vec::new(), defaults, required }
+        Launch { kind, account, programs, port, role, is_private: false, options: Vec::new(), defaults, required }
     }
 
     /// Gives the server's files to its account, if another one has the directory or a file directly in it.
@@ -107,6 +109,9 @@ impl Launch {
             FileOrigin::Itself => self.options.clone(),
             _ => options::inherited(&remembered, &self.options),
         };
+        if self.is_private {
+            private::check_options(kind.engine, &of_user)?;
+        }
         let place: Vec<String> = kinds::arguments(kind.options, &data, self.port).collect();
         let mut defaults: Vec<String> = kinds::arguments(kind.defaults, &data, self.port).collect();
         defaults.extend(recovery_log::needed(store, kind, &of_user)?);
@@ -133,7 +138,7 @@ impl Launch {
             });
             let place_words: Vec<OsString> = place[2..].iter().map(OsString::from).collect();
             let given: Vec<OsString> = of_user.iter().cloned().chain(last.iter().map(OsString::from)).collect();
-            warn_of_overruled(&options::left_out(&place_words, &given), |name| ask(&place[..2], name));
+            warn_of_overruled(&options::left_out(&place_words, &given), self.is_private, |name| ask(&place[..2], name));
         }
         if self.role == ServerRole::Own
             && kind.engine != Engine::Postgres
@@ -149,6 +154,9 @@ impl Launch {
         arguments.extend(origin.options_before(kind).map(OsString::from));
         arguments.extend((self.role == ServerRole::ReadOnly).then(|| kind.read_only.into()));
         arguments.extend(of_user.iter().cloned());
+        if self.is_private {
+            arguments.extend(private::address_options(kind, self.port).into_iter().map(OsString::from));
+        }
         arguments.extend(origin.options_after(kind).map(OsString::from));
         let tmpdir = (self.role != ServerRole::Own && kind.sweeps_tmpdir)
             .then(|| self.own_tmpdir(store, site, &of_user))

@@ -7,7 +7,7 @@ use std::ffi::{OsStr, OsString};
 const OF_ONE_SERVER: &str = "port extra-port admin- mysqlx listen-addresses bind-address socket unix-socket- pid-file \
     datadir data-directory archive- primary- restore-command wsrep- group-replication- init-file init-slave init-replica \
     max-logical-replication-workers synchronous-standby-names rpl-semi-sync- skip-slave-start skip-replica-start \
-    shared-buffers innodb-buffer-pool-size";
+    shared-buffers innodb-buffer-pool-size skip-grant skip-networking";
 /// The same for short options.
 const SHORT_OF_ONE_SERVER: [&str; 6] = ["p", "P", "h", "i", "D", "B"];
 /// Beginnings of the options without which a server cannot recover its binary log.

@@ -52,12 +52,13 @@ fn text(defaults: &[ServerOption], own: &Path) -> String {
 }
 
 /// Warns of each of `forced` for which the server's files have another value. `stored` tells the value without them.
-pub fn warn_of_overruled(forced: &[ServerOption], stored: impl Fn(&str) -> Option<String>) {
+pub fn warn_of_overruled(forced: &[ServerOption], is_private: bool, stored: impl Fn(&str) -> Option<String>) {
     for ServerOption { name, value, .. } in forced {
         let name = name.replace('-', "_");
         let Some(theirs) = stored(&name).filter(|theirs| theirs != value) else { continue };
         let remedy = match name.as_str() {
             "port" => "choose the port with --port".into(),
+            "listen_addresses" if is_private => "choose the address with --listen".into(),
             "listen_addresses" | "unix_socket_directories" => format!("to use it, add `-- -c {name}=...`"),
             _ => "remove the setting".into(),
         };

@@ -12,6 +12,7 @@ use crate::cluster::login::password::Password;
 use crate::cluster::login::served::Logins;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::launch::ServerRole;
+use crate::cluster::server::private;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::{role, spawn, systemd};
 use crate::commands::settings::{self, Setting, Settings};
@@ -83,7 +84,7 @@ fn configure(
     Programs::installed(kind, settings.parsed::<std::path::PathBuf>(Setting::Bindir).as_deref())?;
     let account = Account::choose(settings.get(Setting::User), kind.user)?.with_variables(settings.variables());
     let endpoint_config = EndpointConfig::new(&plan::endpoint_options(settings, &arguments.endpoints)?, engine)?;
-    endpoint_config.check_server_options(&arguments.options)?;
+    private::check_options(engine, &arguments.options)?;
     let password = arguments.secrets.password_file.as_deref().map(Password::read).transpose()?;
     let logins = Logins::new(password, path.0.paths().to_vec(), engine)?;
 
