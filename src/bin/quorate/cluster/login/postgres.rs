@@ -1,6 +1,6 @@
 //! Sets up the logins of PostgreSQL, in its single-user mode.
 
-use super::files::{read_as, with_input, write_as};
+use super::files::{private_directory, read_as, with_input, write_as};
 use super::hba;
 use super::password::hex;
 use super::setup::LoginSetup;
@@ -8,6 +8,7 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::server::child::{output, output_unless};
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::site::Site;
+use crate::cluster::server::{options, records};
 use crate::context::note;
 use std::path::{Path, PathBuf};
 
@@ -52,6 +53,19 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
     Ok(())
 }
 
+/// Gives the server of a copy rules without `trust`. Behind `serve` such a rule was not open, so nobody expects it to be.
+pub fn close_copy(setup: &LoginSetup<'_>, launch: &mut Launch) -> Result<(), ClusterError> {
+    launch.own_files(setup.site)?;
+    let options = options::inherited(&records::remembered_options(setup.store, launch.kind)?, &launch.options);
+    let file = rules_file(&Launch { options, ..launch.clone() }, setup.site, "hba_file")?;
+    let Some(closed) = hba::closed(&hba::from_bytes(&read_as(&launch.account, &file)?)) else { return Ok(()) };
+    let own = private_directory(setup.site, &launch.account)?.join("pg_hba.conf");
+    write_as(&launch.account, &own, "277", &hba::to_bytes(&closed))?;
+    launch.required.push(format!("--hba_file={}", own.display()));
+    note(format!("the server of a copy asks for a password where {} says `trust`", shown(&file, setup.site)));
+    Ok(())
+}
+
 /// A file's name for the user. The path of a mount goes with the command, so it would not help.
 pub fn shown(file: &Path, site: &Site) -> String {
     match file.strip_prefix(site.files()) {
@@ -75,6 +89,7 @@ pub fn rules_file(launch: &Launch, site: &Site, setting: &str) -> Result<PathBuf
 
 /// Whether a rule lets clients of the port in without a password.
 pub fn trusts(launch: &Launch, site: &Site) -> Result<bool, ClusterError> {
-    let file = read_as(&launch.account, &rules_file(launch, site, "hba_file")?)?;
+    let required = options::value_of(&launch.required, "hba-file").map(PathBuf::from);
+    let file = read_as(&launch.account, &required.map_or_else(|| rules_file(launch, site, "hba_file"), Ok)?)?;
     Ok(hba::lines(&hba::from_bytes(&file)).iter().any(|line| line.is_trust() && line.word(0) != "local"))
 }

@@ -6,6 +6,7 @@
 use super::password::Password;
 use super::{mysql, postgres};
 use crate::cluster::error::ClusterError;
+use crate::cluster::server::copies::FileOrigin;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::records;
@@ -76,12 +77,18 @@ impl LoginSetup<'_> {
         if self.given.is_some() {
             self.run(launch)?;
         }
-        // The tokens that `serve` has left must end here, too.
-        if launch.kind.engine != Engine::Postgres && self.is_done(launch)? {
-            launch.defaults.push(mysql::init_file(launch, self.site, "")?);
-            mysql::use_own_tmpdir(launch, self.site)?;
+        if !self.is_done(launch)? {
+            return Ok(());
         }
-        Ok(())
+        if launch.kind.engine != Engine::Postgres {
+            // The tokens that `serve` has left must end here, too.
+            launch.defaults.push(mysql::init_file(launch, self.site, "")?);
+            return mysql::use_own_tmpdir(launch, self.site);
+        }
+        match FileOrigin::of(self.store, launch.kind, launch.role)? {
+            FileOrigin::Itself => Ok(()),
+            FileOrigin::NewCopy | FileOrigin::Copy | FileOrigin::Temporary => postgres::close_copy(self, launch),
+        }
     }
 
     /// Warns if a server that is ready lets a client in without a password.
