@@ -18,6 +18,7 @@ mod input;
 #[cfg(feature = "mount")]
 mod memory;
 mod output;
+mod request_loop;
 mod secrets;
 mod signals;
 mod store;

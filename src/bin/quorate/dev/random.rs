@@ -40,3 +40,29 @@ impl std::io::Read for Xorshift {
         Ok(buffer.len())
     }
 }
+
+/// A good input with a few bytes changed, added, repeated or cut, in many ways. The seed is `QUORATE_SEED`, or 1.
+#[cfg(test)]
+pub fn mutations(good: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+    use proptest::strategy::ValueTree;
+    use proptest::test_runner::{RngSeed, TestRunner};
+    let seed = std::env::var("QUORATE_SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("QUORATE_SEED={seed}");
+    let mut runner = TestRunner::new(ProptestConfig { rng_seed: RngSeed::Fixed(seed), ..ProptestConfig::default() });
+    let edits = prop::collection::vec((0..5u8, any::<Index>(), any::<Index>(), any::<u8>()), 0..4);
+    let edit = |mut bytes: Vec<u8>, (kind, at, from, byte): (u8, Index, Index, u8)| {
+        let at = at.index(bytes.len() + 1);
+        let (cut, new) = match kind {
+            0 => (1, &[byte][..]),
+            1 => (0, std::slice::from_ref(from.get(good))),
+            2 => (0, &good[from.index(good.len())..]),
+            3 => (1, &[][..]),
+            _ => (byte.into(), &[][..]),
+        };
+        bytes.splice(at..bytes.len().min(at + cut), new.iter().copied());
+        bytes
+    };
+    (0..2000).map(move |_| edits.new_tree(&mut runner).unwrap().current().into_iter().fold(good.to_vec(), edit))
+}

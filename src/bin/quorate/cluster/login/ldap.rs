@@ -1,16 +1,16 @@
 //! Answers PostgreSQL's question whether a password is right. Of LDAP (RFC 4511) that takes only the simple bind.
 
 use crate::cluster::error::ClusterError;
-use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::time::{Duration, Instant};
+use crate::request_loop::RequestLoop;
+use std::io;
+use std::net::{Ipv4Addr, TcpListener};
 
-/// So many questions are answered at once. More wait in the kernel.
-const THREADS: usize = 4;
-const REQUEST_MAX: usize = 1024;
-const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
-/// The pause after the process has had no descriptor for a connection.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const LDAP: RequestLoop = RequestLoop {
+    name: "the port for tokens",
+    request_bytes_max: 1024,
+    clients_max: 256,
+    is_complete: |request| element(request, SEQUENCE).is_some(),
+};
 
 const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;
@@ -22,42 +22,17 @@ const SIMPLE_PASSWORD: u8 = 0x80;
 const INVALID_CREDENTIALS: u8 = 49;
 
 /// Listens on loopback as long as the process lives, and returns the port. `is_right` gets a user and a password.
-pub fn listen(is_right: impl Fn(&[u8], &[u8]) -> bool + Clone + Send + 'static) -> Result<u16, ClusterError> {
+pub fn listen(is_right: impl Fn(&[u8], &[u8]) -> bool + Send + 'static) -> Result<u16, ClusterError> {
     let start = || {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        for _ in 0..THREADS {
-            let listener = listener.try_clone()?;
-            let is_right = is_right.clone();
-            std::thread::Builder::new().name("tokens".into()).spawn(move || {
-                for stream in listener.incoming() {
-                    match stream {
-                        // The server refuses the login, and logs why.
-                        Ok(stream) => _ = answer(stream, &is_right),
-                        Err(_) => std::thread::sleep(ACCEPT_PAUSE),
-                    }
-                }
-            })?;
-        }
-        Ok(listener.local_addr()?.port())
+        listener.set_nonblocking(true)?;
+        let port = listener.local_addr()?.port();
+        // Without an answer the server refuses the login, and logs why.
+        let answer = move || LDAP.run(&listener, None, |request| response(request, &is_right).unwrap_or_default());
+        std::thread::Builder::new().name("tokens".into()).spawn(answer)?;
+        Ok(port)
     };
     start().map_err(|e: io::Error| ClusterError::new(format!("cannot listen on 127.0.0.1 to check tokens: {e}")))
-}
-
-fn answer(mut stream: TcpStream, is_right: &impl Fn(&[u8], &[u8]) -> bool) -> io::Result<()> {
-    let end = Instant::now() + REQUEST_TIME_MAX;
-    let mut request = [0; REQUEST_MAX];
-    let mut length = 0;
-    while element(&request[..length], SEQUENCE).is_none() {
-        // A time of zero is an error.
-        stream.set_read_timeout(Some(end.saturating_duration_since(Instant::now())))?;
-        match stream.read(&mut request[length..]) {
-            Ok(0) => return Ok(()),
-            Ok(more) => length += more,
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => (),
-            Err(e) => return Err(e),
-        }
-    }
-    response(&request[..length], is_right).map_or(Ok(()), |response| stream.write_all(&response))
 }
 
 /// None if the request is no simple bind.
@@ -105,6 +80,16 @@ mod tests {
         assert_eq!(response(b"\x30\x84\xff\xff\xff\xff", &is_right), None);
         for length in 0..BIND.len() {
             assert_eq!(response(&BIND[..length], &is_right), None);
+        }
+    }
+
+    #[test]
+    fn no_request_succeeds_without_the_name_and_the_password() {
+        for request in crate::dev::random::mutations(BIND) {
+            let answer = response(&request, &|user, password| user == b"ada" && password == b"pw").unwrap_or_default();
+            let has = |part: &[u8]| request.windows(part.len()).any(|found| found == part);
+            assert!(!answer.ends_with(b"\0\x04\0\x04\0") || has(b"cn=ada") && has(b"pw"), "{request:?}");
+            assert!(answer.is_empty() || element(&answer, SEQUENCE).is_some_and(|(_, rest)| rest.is_empty()));
         }
     }
 }
