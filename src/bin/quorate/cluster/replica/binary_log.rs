@@ -273,11 +273,11 @@ fn progress(status: ResultRow) -> Result<ReplicaProgress, ClusterError> {
     }
     for thread in ["SQL", "IO"] {
         if status.text(&format!("Slave_{thread}_Running"))? == "No" {
-            let error = Some(status.text(&format!("Last_{thread}_Error"))?).filter(|error| !error.is_empty());
-            return Ok(broken(&format!(
-                "its replication has stopped: {}",
-                error.unwrap_or("a session has asked for it")
-            )));
+            // The error's text may quote a row, and the status page shows this message.
+            return Ok(match status.number::<u32>(&format!("Last_{thread}_Errno"))? {
+                0 => broken("its replication has stopped: a session has asked for it"),
+                number => broken(&format!("its replication has stopped with error {number}: see its log")),
+            });
         }
     }
     if status.text("Slave_IO_Running")? != "Yes" {
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn only_a_replica_whose_two_threads_run_has_a_position() {
-        let mariadb = "Slave_IO_Running\tSlave_SQL_Running\tLast_IO_Error\tLast_SQL_Error\tReplicate_Do_DB\t\
+        let mariadb = "Slave_IO_Running\tSlave_SQL_Running\tLast_IO_Errno\tLast_SQL_Errno\tReplicate_Do_DB\t\
             Relay_Master_Log_File\tExec_Master_Log_Pos";
         let mysql = mariadb.replace("Slave", "Replica").replace("Master", "Source");
         let filter = ReplicaFailure::refusal("the filter Replicate_Do_DB would leave changes out: remove that option");
@@ -314,9 +314,9 @@ mod tests {
             ("Yes,Yes,,,,a.b.1000012,4", Some(ReplicaProgress::Applied(LogPosition { file: 1_000_012, offset: 4 }))),
             ("Connecting,Yes,refused,,,a.1,4", Some(ReplicaProgress::CutOff)),
             ("Preparing,Yes,,,,a.1,4", Some(ReplicaProgress::CutOff)),
-            ("No,Yes,purged,,,a.1,4", Some(broken("its replication has stopped: purged"))),
-            ("Yes,No,,duplicate,,a.1,4", Some(broken("its replication has stopped: duplicate"))),
-            ("No,No,,,,a.1,4", Some(broken("its replication has stopped: a session has asked for it"))),
+            ("No,Yes,1236,0,,a.1,4", Some(broken("its replication has stopped with error 1236: see its log"))),
+            ("Yes,No,0,1062,,a.1,4", Some(broken("its replication has stopped with error 1062: see its log"))),
+            ("No,No,0,0,,a.1,4", Some(broken("its replication has stopped: a session has asked for it"))),
             ("Yes,Yes,,,shop,a.1,4", Some(ReplicaProgress::Broken(filter))),
             ("Yes,Yes,,,,,4", None),
         ] {

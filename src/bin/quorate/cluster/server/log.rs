@@ -5,7 +5,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError};
 use parking_lot::Mutex;
 use std::io::{BufRead, BufReader, PipeWriter, Read, Write};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A longer line is copied in parts.
 const LINE_MAX: u64 = 64 << 10;
@@ -13,10 +13,8 @@ const LINE_MAX: u64 = 64 << 10;
 const CAUSE_MAX: usize = 400;
 /// The longest wait for the last lines of a server that has ended.
 const END_MAX: Duration = Duration::from_millis(200);
-/// The marks of lines that tell of a crash.
-const OF_CRASH: [&str; 4] = ["PANIC:  ", "was terminated by signal", "[FATAL]", " got signal "];
-/// The marks of lines that tell why a start has failed. Later they tell only of single sessions.
-const OF_START: [&str; 2] = ["FATAL:  ", "[ERROR]"];
+/// A crash follows its cause within this time, a dump of its memory included.
+const CAUSE_AGE_MAX: Duration = Duration::from_secs(60);
 
 pub struct ServerLog {
     notes: Arc<Mutex<LogNotes>>,
@@ -27,18 +25,56 @@ pub struct ServerLog {
 #[derive(Default)]
 struct LogNotes {
     is_ready: bool,
-    cause: Option<String>,
+    cause: Option<(Instant, String)>,
 }
 
 impl LogNotes {
     /// The first such line has the cause, and later ones its effects.
     fn note(&mut self, line: &str) {
-        let marks = OF_CRASH.iter().chain(OF_START.iter().filter(|_| !self.is_ready));
-        let is_of_client = line.contains("the database system is");
-        if self.cause.is_none() && !is_of_client && marks.into_iter().any(|mark| line.contains(mark)) {
-            self.cause = Some(line.trim().chars().take(CAUSE_MAX).collect());
+        if self.cause().is_none() {
+            self.cause =
+                cause_in(line, self.is_ready).map(|cause| (Instant::now(), cause.chars().take(CAUSE_MAX).collect()));
         }
     }
+
+    fn cause(&self) -> Option<&str> {
+        self.cause.as_ref().filter(|(at, _)| !self.is_ready || at.elapsed() < CAUSE_AGE_MAX).map(|(_, cause)| &**cause)
+    }
+}
+
+/// The failure of the whole server that a line reports. The status page shows it without a password, and lines may quote
+/// statements and rows. So only a line's own severity counts, and only the server's own wording.
+fn cause_in(line: &str, is_ready: bool) -> Option<&str> {
+    let (severity, message) = severity_and_message(line)?;
+    let with_signal = |words| {
+        let (before, after) = message.split_once(words)?;
+        let rest = after.trim_start_matches(|c: char| c.is_ascii_digit());
+        let is_own = !before.contains([':', '\'']) && rest.len() < after.len();
+        is_own.then(|| &message[..message.len() - rest.len()])
+    };
+    match severity {
+        "PANIC" => Some(message),
+        "LOG" => with_signal(") was terminated by signal "),
+        // Later these report the errors of single sessions.
+        "FATAL" | "[ERROR]" if !is_ready => Some(message).filter(|message| !message.contains("the database system is")),
+        "[ERROR]" if message.split(' ').take_while(|word| word.starts_with('[')).any(|tag| tag == "[FATAL]") => {
+            Some(message)
+        }
+        "[ERROR]" => with_signal(" got signal "),
+        _ => None,
+    }
+}
+
+/// PostgreSQL writes a prefix and `LOG:  `, and indents the further lines of a message. The others write a time and `[Note] `.
+fn severity_and_message(line: &str) -> Option<(&str, &str)> {
+    let of_postgres = line
+        .split_once(":  ")
+        .filter(|_| !line.starts_with('\t'))
+        .map(|(before, message)| (&before[before.trim_end_matches(|c: char| c.is_ascii_uppercase()).len()..], message));
+    let after_time = line.trim_start_matches(|c: char| c.is_ascii_digit() || "-+:. TZ".contains(c));
+    let is_severity = |word: &str| ["[ERROR]", "[Warning]", "[Note]", "[System]"].contains(&word);
+    let of_mysql = after_time.split_once(' ').filter(|(word, _)| is_severity(word) && after_time != line);
+    of_mysql.or(of_postgres).map(|(severity, message)| (severity, message.trim()))
 }
 
 impl ServerLog {
@@ -53,10 +89,13 @@ impl ServerLog {
         crate::cluster::spawn("server log", move || {
             let _open = open;
             let mut line = Vec::new();
+            let mut is_beginning = true;
             while lines.by_ref().take(LINE_MAX).read_until(b'\n', &mut line).is_ok_and(|len| len > 0) {
                 // The server goes on without a log, as it would with a stderr of its own.
                 let _ = std::io::stderr().write_all(&line);
-                notes.lock().note(&String::from_utf8_lossy(&line));
+                if std::mem::replace(&mut is_beginning, line.ends_with(b"\n")) {
+                    notes.lock().note(&String::from_utf8_lossy(&line));
+                }
                 line.clear();
             }
         })?;
@@ -71,7 +110,7 @@ impl ServerLog {
     pub fn cause(&self) -> Option<String> {
         // A child of the server may keep the pipe open.
         let _: Result<(), RecvTimeoutError> = self.ended.recv_timeout(END_MAX);
-        self.notes.lock().cause.clone()
+        self.notes.lock().cause().map(String::from)
     }
 }
 
@@ -84,16 +123,45 @@ mod tests {
         let starting = "FATAL:  the database system is starting up";
         let login = "FATAL:  password authentication failed";
         let full = "PANIC:  could not write to log file";
-        let unknown = "[ERROR] unknown variable";
+        let unknown = "2026-01-02  3:04:05 0 [ERROR] unknown variable";
         for (is_ready, lines, cause) in [
-            (false, &["LOG:  starting", unknown, "[ERROR] Aborting"][..], Some(unknown)),
-            (false, &[starting, full], Some(full)),
-            (true, &[login, full, "LOG:  WAL writer was terminated by signal 6"], Some(full)),
+            (false, &["LOG:  starting", unknown, "3:04:05 0 [ERROR] Aborting"][..], Some("unknown variable")),
+            (false, &[starting, full], Some("could not write to log file")),
+            (
+                true,
+                &[login, full, "LOG:  WAL writer (PID 7) was terminated by signal 6"],
+                Some("could not write to log file"),
+            ),
             (true, &[login, unknown], None),
         ] {
             let mut notes = LogNotes { is_ready, cause: None };
             lines.iter().for_each(|line| notes.note(line));
-            assert_eq!(notes.cause.as_deref(), cause);
+            assert_eq!(notes.cause(), cause);
+        }
+    }
+
+    #[test]
+    fn no_text_of_a_client_is_a_cause() {
+        for (line, cause) in [
+            (
+                "3:04 [9] LOG:  server process (PID 7) was terminated by signal 9: Killed",
+                Some("server process (PID 7) was terminated by signal 9"),
+            ),
+            ("260102  3:04:05 [ERROR] mysqld got signal 11 ;", Some("mysqld got signal 11")),
+            ("3:04:05 0 [ERROR] [FATAL] InnoDB: no memory", Some("[FATAL] InnoDB: no memory")),
+        ] {
+            assert_eq!(cause_in(line, true), cause);
+            let quoting = [
+                "3:04 [9] STATEMENT:  ",
+                "3:04 [9] LOG:  statement: ",
+                "\t",
+                "3:04 7 [Warning] ",
+                "3:04 7 [ERROR] Duplicate entry '",
+            ];
+            for (before, quoted) in quoting.into_iter().flat_map(|before| [(before, line), (before, "PANIC:  secret")])
+            {
+                assert_eq!(cause_in(&format!("{before}{quoted}"), true), None, "{before}{quoted}");
+            }
         }
     }
 }
