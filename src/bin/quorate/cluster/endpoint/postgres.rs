@@ -10,9 +10,13 @@ use super::routes::{Destination, EndpointKind, REPLICA_PAUSE};
 use super::sockets::{Wire, send};
 use super::visit::{ClientVisit, JoinedSession, ReachedServer, ServerAnswer};
 use std::io;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+/// The most bytes of the first message of TLS.
+const HELLO_MAX: usize = 17 << 10;
 
 /// How a client begins.
 enum ClientOpening {
@@ -89,7 +93,7 @@ async fn read_opening(client: &mut TcpStream) -> Result<ClientOpening, LoginRefu
     let mut first = [0];
     client.peek(&mut first).await?;
     if first == [TLS_HANDSHAKE] {
-        return Ok(ClientOpening::Tls { answer: b"" });
+        return check_direct_tls(client).await.map(|()| ClientOpening::Tls { answer: b"" });
     }
     let mut request = read_packet(client).await?;
     if request.0 == FirstPacket::GssEncryption {
@@ -100,6 +104,22 @@ async fn read_opening(client: &mut TcpStream) -> Result<ClientOpening, LoginRefu
         (FirstPacket::Tls, _) => ClientOpening::Tls { answer: b"S" },
         (kind, packet) => ClientOpening::Packet(kind, packet),
     })
+}
+
+/// Leaves the client's hello in the socket. A server cannot check it, because it gets an `SSLRequest` first.
+async fn check_direct_tls(client: &TcpStream) -> Result<(), LoginRefusal> {
+    let mut hello = vec![0; HELLO_MAX];
+    // The socket stays readable, so no event tells of more bytes.
+    let mut pause = Duration::from_millis(1);
+    loop {
+        let len = client.peek(&mut hello).await?;
+        match packets::names_postgres(&hello[..len]) {
+            Some(true) => return Ok(()),
+            None if len < HELLO_MAX => tokio::time::sleep(pause).await,
+            _ => return Err(LoginRefusal::BadPacket),
+        }
+        pause *= 2;
+    }
 }
 
 /// Reads no byte beyond the packet, so nothing that came in the clear can count as encrypted.

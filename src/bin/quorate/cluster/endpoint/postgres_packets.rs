@@ -46,6 +46,21 @@ pub fn first_packet(head: [u8; 8]) -> Result<(FirstPacket, usize), LoginRefusal>
     Ok((kind, len))
 }
 
+/// Whether a hello of TLS names PostgreSQL's protocol by ALPN, as it must without an `SSLRequest`. None if it is not whole.
+pub fn names_postgres(mut hello: &[u8]) -> Option<bool> {
+    let mut acceptor = tokio_rustls::rustls::server::Acceptor::default();
+    while acceptor.read_tls(&mut hello).is_ok_and(|len| len > 0) {
+        match acceptor.accept() {
+            Ok(Some(whole)) => {
+                return Some(whole.client_hello().alpn().into_iter().flatten().any(|name| name == b"postgresql"));
+            }
+            Ok(None) => (),
+            Err(_) => return Some(false),
+        }
+    }
+    None
+}
+
 /// Judges the bytes that a server has sent after the startup packet.
 pub fn first_answer(bytes: &[u8]) -> FirstAnswer {
     let mut rest = bytes;

@@ -108,3 +108,18 @@ fn garbage_gets_a_bounded_answer() {
         assert!(mysql::payload_len(*bytes.first_chunk().unwrap(), bytes[3]).is_none_or(|len| len <= 72 << 10));
     }
 }
+
+#[test]
+fn direct_tls_must_name_the_protocol() {
+    use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, crypto};
+    for (names, is_named) in [(&[][..], false), (&["h2"], false), (&["h2", "postgresql"], true)] {
+        let config = ClientConfig::builder_with_provider(crypto::aws_lc_rs::default_provider().into());
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let mut config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        config.alpn_protocols = names.iter().map(|&name| name.into()).collect();
+        let mut hello = Vec::new();
+        ClientConnection::new(config.into(), "localhost".try_into().unwrap()).unwrap().write_tls(&mut hello).unwrap();
+        assert_eq!(postgres::names_postgres(&hello), Some(is_named));
+        assert!((0..hello.len()).all(|len| postgres::names_postgres(&hello[..len]).is_none()));
+    }
+}

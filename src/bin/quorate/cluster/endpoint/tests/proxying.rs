@@ -63,8 +63,9 @@ fn a_client_is_held_until_a_server_is_ready() {
     assert_eq!(endpoints.handle.counts().held, 1);
 
     // One that gives up is not held any longer, also if it has left bytes unread.
-    let impatient = connect(&endpoints.writer, b"\x16\x03\x01");
+    let mut impatient = begin(&endpoints.writer);
     endpoints.until(|counts| counts.held == 2);
+    impatient.write_all(b"unread").unwrap();
     drop(impatient);
     endpoints.until(|counts| counts.held == 1);
 
