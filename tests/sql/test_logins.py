@@ -223,15 +223,75 @@ class Logins(ClusterCase):
             self.token(server)
         self.assertIn("use one of them", run(QUORATE, "token", volume, "--user", "app", status=1))
         self.lets_in(server, long, user="app")
-        server.sql("CREATE USER later")
+        # The load of a dump brings accounts in this way.
+        table, change = ("global_priv", "Priv = '{}'") if engine == "mariadb" else ("user", "authentication_string = ''")
+        server.sql(f"CREATE USER later IDENTIFIED BY 'x'; UPDATE mysql.{table} SET {change} WHERE User = 'later'")
         self.stop(server)
         if engine == "mariadb":
-            # This command runs no events, so it ends all tokens.
+            # This command cannot end a token later, so it ends all at once.
             port = self.start(engine, volume, "--port", free_port()).facts["port"]
             self.assertIn("Access denied", ask(engine, port, long, user="app"))
             self.assertIn("locked", ask(engine, port, "", user="later"))
         else:
             self.refuses(self.serve(volume, engine), "", user="later")
+
+    def session(self, server, password, **who):
+        """Logs in, and returns a function that runs statements and returns their last line."""
+        session = self.enterContext(client(server.engine, server.port(), password, **who))
+
+        def run_statements(statements):
+            print(f"{statements}; SELECT 'done';", file=session.stdin, flush=True)
+            return next((line for line in session.stdout if line.startswith(("done", "ERROR"))), "").strip()
+
+        self.assertEqual(run_statements("DO 1"), "done")
+        return run_statements
+
+    def check_end_of_tokens(self, engine):
+        server = self.serve(self.volume(), engine, "--reader-port", free_port(), "--readers", 0, "--", "--skip-name-resolve")
+        root = self.session(server, PASSWORD)
+        member = "CREATE USER app IDENTIFIED BY 'first'; GRANT quorate_token TO app"
+        server.sql(f"{member}; SET GLOBAL max_prepared_stmt_count = 0, GLOBAL event_scheduler = OFF")
+
+        old, _ = self.token(server)
+        server.sql(f"DROP USER app; {member}")
+        token, _ = self.token(server)
+        self.refuses(server, old, user="app")
+        app = self.session(server, token, user="app")
+        server.sql("UPDATE mysql.quorate_tokens SET expires = 0")
+        until(lambda: ask(engine, server.port(), token, user="app") != "1")
+        self.assertIn("ERROR", app("SET PASSWORD = PASSWORD('mine')" if engine == "mariadb" else "SET PASSWORD = 'mine'"))
+
+        # A token that cannot be removed lets nobody in. A slow machine may take the lock too late, and gets a longer token.
+        for seconds in 3, 12, 48:
+            token, end = self.token(server, "--valid-for", f"{seconds}s")
+            self.assertEqual(root("FLUSH TABLES WITH READ LOCK"), "done")
+            if time.time() < end:
+                break
+            root("UNLOCK TABLES")
+        server.status_when(lambda now: "cannot be removed" in (now["trouble"] or ""))
+        with client(engine, server.port(), token, user="app") as late:
+            server.status_when(lambda now: now["writer"]["connections"] == 2)
+            root("UNLOCK TABLES")
+            self.assertIn("Access denied", late.communicate("SELECT 1", timeout=PATIENCE)[0])
+        server.status_when(lambda now: not now["trouble"])
+
+        token, _ = self.token(server)
+        server.sql("""RENAME USER app TO "it's\\\\"; REVOKE quorate_token FROM "it's\\\\" """)
+        until(lambda: "Access denied" in ask(engine, server.port(), token, user="it's\\"))
+
+        # The dump of another server has no account for `serve`.
+        server.sql(f"{member}; DROP USER quorate_admin@localhost; SET GLOBAL max_prepared_stmt_count = 100")
+        self.lets_in(server, self.token(server)[0], user="app")
+        run(QUORATE, "settings", server.volume, "readers=1")
+        server.replicas(1)
+
+    @pytest.mark.long
+    def test_nothing_keeps_a_token_of_mariadb_alive(self):
+        self.check_end_of_tokens("mariadb")
+
+    @pytest.mark.long
+    def test_nothing_keeps_a_token_of_mysql_alive(self):
+        self.check_end_of_tokens("mysql")
 
     @pytest.mark.long
     def test_first_run_of_postgres(self):

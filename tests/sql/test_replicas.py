@@ -338,9 +338,9 @@ class BinaryLog(ReplicaCase):
 
         # An administrator who is younger than the replica can insist on a write. That ends the replica.
         [replica] = serve.replicas(1)
-        serve.sql("CREATE USER late@localhost IDENTIFIED BY 'late'; GRANT ALL ON *.* TO late@localhost")
+        serve.sql("CREATE USER late@localhost IDENTIFIED BY 'secret'; GRANT ALL ON *.* TO late@localhost")
         self.assert_same(serve, replica, rows)
-        late = ["-ulate", "-plate"]
+        late = ["-ulate", "-psecret"]
         self.assertIn("READ ONLY", run(*serve.client(reader=True), *late, input="DELETE FROM d.mark", status=1))
         replica = self.spoil(serve, replica, "SET SESSION TRANSACTION READ WRITE; DELETE FROM d.mark", *late)
         self.assert_same(serve, replica, rows)

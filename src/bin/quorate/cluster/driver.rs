@@ -44,6 +44,8 @@ pub enum DriverMessage {
     CacheBytes(u64),
     Endpoint(EndpointEvent),
     Runner(RunnerEvent),
+    /// Why no login can begin on the running server, or that this is over.
+    LoginTrouble(Option<String>),
     Replica(u32, ReplicaEvent),
     Change(ClusterChange, ChangeReply),
 }
@@ -159,6 +161,7 @@ impl ClusterDriver {
             DriverMessage::Stop => return Ok(self.stop()),
             DriverMessage::Reload => self.runner.order(RunnerOrder::Reload),
             DriverMessage::Role(news) => return Ok(self.hear_role(news)),
+            DriverMessage::LoginTrouble(why) => self.status.trouble = why.inspect(|why| warn(why)),
             DriverMessage::Kill => self.runner.order(RunnerOrder::Kill),
             DriverMessage::ChildEnded => self.runner.order(RunnerOrder::Check),
             DriverMessage::Policy(policy) => return Ok(ClusterEvent::Policy(policy)),
@@ -236,6 +239,11 @@ impl ClusterDriver {
                 self.status.server_pid = Some(server.pid);
                 self.status.data = Some(server.lasting_path.clone());
                 self.status.trouble = None;
+                if let Err(e) = self.guard_accounts(&server) {
+                    warn(e);
+                    self.runner.order(RunnerOrder::Kill);
+                    return Ok(ClusterEvent::Look);
+                }
                 if let Some(term) = &mut self.term {
                     let RunningServer { store, launch, data, .. } = &*server;
                     term.replica_source = self.config.endpoints().map(|access| {
@@ -247,6 +255,7 @@ impl ClusterDriver {
             }
             RunnerEvent::Ended(result) => {
                 self.status.server_pid = None;
+                self.config.endpoints().inspect(|access| access.logins.guard().stop());
                 // It may have a session on that server.
                 self.term.iter_mut().for_each(|term| term.replica_source = None);
                 self.failure = result.err();
@@ -289,6 +298,14 @@ impl ClusterDriver {
                 return Err(ClusterError::new("a thread has panicked: report what it has printed"));
             }
         })
+    }
+
+    fn guard_accounts(&self, server: &RunningServer) -> Result<(), ClusterError> {
+        let Some(access) = self.config.endpoints() else { return Ok(()) };
+        let messages = self.messages.clone();
+        // The driver is gone only while the process ends.
+        let on_trouble = move |why| _ = messages.send(DriverMessage::LoginTrouble(why));
+        access.logins.guard_accounts(&server.launch, &server.store, &server.data, on_trouble)
     }
 
     fn begin_change(&mut self, change: ClusterChange, reply: ChangeReply) -> ClusterEvent {

@@ -25,6 +25,7 @@ pub use config::{EndpointConfig, EndpointOptions};
 pub use start::BoundEndpoints;
 
 use super::endpoint_control::{ConnectionCounts, EndpointEvent};
+use super::login::guard::AccountGuard;
 use crate::cluster::error::ClusterError;
 use certificate::ServerCertificate;
 use parking_lot::Mutex;
@@ -58,6 +59,7 @@ struct Proxy {
     config: EndpointConfig,
     certificate: ServerCertificate,
     source: Box<dyn Fn(IpAddr) -> Ipv4Addr + Send + Sync>,
+    guard: AccountGuard,
     on_event: Box<dyn Fn(EndpointEvent) + Send + Sync>,
     may_accept: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     state: Mutex<ProxyState>,
@@ -82,6 +84,7 @@ impl Endpoints {
         certificate: &ServerCertificate,
         listeners: EndpointListeners,
         source: impl Fn(IpAddr) -> Ipv4Addr + Send + Sync + 'static,
+        guard: AccountGuard,
         on_event: impl Fn(EndpointEvent) + Send + Sync + 'static,
     ) -> Result<Endpoints, ClusterError> {
         let failed = |e| ClusterError::new(format!("the endpoints cannot start: {e}"));
@@ -89,6 +92,7 @@ impl Endpoints {
             config: config.clone(),
             certificate: certificate.clone(),
             source: Box::new(source),
+            guard,
             on_event: Box::new(on_event),
             may_accept: OnceLock::new(),
             state: Mutex::default(),

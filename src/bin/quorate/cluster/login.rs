@@ -1,6 +1,8 @@
 //! Passwords, host rules and tokens of the database servers.
 
+mod accounts;
 mod files;
+pub mod guard;
 mod hba;
 mod host_rules;
 mod issuing;

@@ -5,7 +5,6 @@ mod binary_log;
 mod lag;
 mod life;
 mod recipe;
-mod session;
 mod source;
 mod standby;
 
@@ -96,6 +95,11 @@ impl LiveReplica {
     /// How far it is behind the writer. It grows with the clock while that cannot be measured. None until it is ready.
     pub fn lag(&self) -> Option<Duration> {
         self.state.lag.lock().at(Instant::now())
+    }
+
+    /// It has all commits up to this moment.
+    pub fn replicated(&self) -> Option<Instant> {
+        self.state.lag.lock().replicated()
     }
 
     /// The bytes that its own writes take in one copy.

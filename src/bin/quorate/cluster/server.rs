@@ -18,5 +18,6 @@ pub mod programs;
 pub mod records;
 pub mod recovery_log;
 pub mod runtime;
+pub mod session;
 mod settings;
 pub mod site;

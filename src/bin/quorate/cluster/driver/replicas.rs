@@ -72,9 +72,11 @@ impl ClusterDriver {
     }
 
     pub(super) fn replica_loads(&self, counts: &ConnectionCounts) -> BTreeMap<u32, ReplicaLoad> {
+        let misses_accounts = |at| self.config.endpoints().is_some_and(|access| access.logins.guard().is_missed_by(at));
         let load = |replica: &KeptReplica| ReplicaLoad {
             connections: counts.on(replica.port()),
-            lag: replica.live.lag(),
+            // With an unknown lag it gets no new connections, so nobody logs in there with a token that has ended.
+            lag: replica.live.lag().filter(|_| !replica.live.replicated().is_some_and(misses_accounts)),
             own_bytes: replica.live.own_bytes(),
         };
         self.replicas.iter().map(|(number, replica)| (*number, load(replica))).collect()

@@ -28,6 +28,14 @@ pub async fn open(visit: &ClientVisit, mut client: TcpStream) -> Option<JoinedSe
 
 /// Gets a server's greeting, and fails if that is a reason to wait or to try another.
 async fn greet(visit: &ClientVisit, destination: Destination, header: &str) -> io::Result<ServerAnswer> {
+    let (permit, permitted) = tokio::sync::oneshot::channel();
+    // The client may have given up meanwhile.
+    visit.proxy.guard.before_login(
+        visit.proxy.config.engine,
+        !visit.is_local(),
+        Box::new(|answer| _ = permit.send(answer)),
+    );
+    permitted.await.unwrap_or_else(|_| Err("it is stopping".into())).map_err(io::Error::other)?;
     // Each connection gets a higher number, so this passes each session of the other servers at most once.
     loop {
         let mut server = visit.connect(destination.port).await?;

@@ -49,7 +49,14 @@ impl EndpointStarter for BoundEndpoints {
         let files = certificate.install(&self.account)?;
         let listeners = self.listeners.try_clone().map_err(failed)?;
         let logins = self.logins.clone();
-        let endpoints = Endpoints::start(&self.config, &certificate, listeners, move |ip| logins.source(ip), on_event)?;
+        let endpoints = Endpoints::start(
+            &self.config,
+            &certificate,
+            listeners,
+            move |ip| logins.source(ip),
+            self.logins.guard().clone(),
+            on_event,
+        )?;
         let volume = store.volume().clone();
         endpoints.accept_only_if(move || !volume.may_be_replaced());
         Ok(Arc::new(StartedEndpoints { endpoints, files }))

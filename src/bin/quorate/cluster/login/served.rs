@@ -3,7 +3,9 @@
 //! `serve` logs in as `quorate_admin`, on a Unix socket. PostgreSQL knows it by the account of its process. MariaDB and
 //! MySQL know it by a secret that lasts as long as this process.
 
+use super::accounts::AccountSession;
 use super::files::{private_directory, read_as, with_input, write_as};
+use super::guard::AccountGuard;
 use super::host_rules::{ADMIN, OTHER_SOURCE, Sources};
 use super::issuing::TokenOrder;
 use super::password::{Password, random_secret};
@@ -13,8 +15,8 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::server::child::{output, output_unless};
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
-use crate::cluster::server::options;
 use crate::cluster::server::site::Site;
+use crate::cluster::server::{options, records};
 use crate::context::warn;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -26,6 +28,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 const SQL_TIME_MAX: Duration = Duration::from_secs(30);
+/// This file in the server's directory tells that a token was ever made.
+const HAS_TOKENS: &str = "quorate.tokens";
 const SCHEDULER: &str = "--event-scheduler=ON";
 
 /// One for a process.
@@ -44,8 +48,7 @@ struct SharedLogins {
     rules: Mutex<Vec<u8>>,
     /// Where PostgreSQL has tokens checked. It is not set for a server that was built without LDAP.
     token_port: OnceLock<u16>,
-    /// Tokens are counted and made one at a time.
-    issuing: Mutex<()>,
+    guard: AccountGuard,
 }
 
 impl Logins {
@@ -60,7 +63,7 @@ impl Logins {
             sources: Mutex::default(),
             rules: Mutex::default(),
             token_port: OnceLock::new(),
-            issuing: Mutex::default(),
+            guard: AccountGuard::default(),
         })))
     }
 
@@ -86,16 +89,8 @@ impl Logins {
         }
         let options = format!("[client]\nuser={ADMIN}\npassword={secret}\n");
         write_as(&launch.account, &private.join("client.cnf"), "277", options.as_bytes())?;
-        let admin = format!("{ADMIN}@localhost IDENTIFIED BY '{secret}' PASSWORD EXPIRE NEVER");
-        let create = match engine {
-            Engine::Mysql => format!(
-                "CREATE USER IF NOT EXISTS {admin};\n\
-                 ALTER USER {admin} PASSWORD HISTORY 0 PASSWORD REUSE INTERVAL 0 DAY ACCOUNT UNLOCK"
-            ),
-            _ => format!("CREATE OR REPLACE USER {admin}"),
-        };
-        let create = format!("{create};\nGRANT ALL ON *.* TO {ADMIN}@localhost WITH GRANT OPTION;\n");
-        let init_file = mysql::init_file(launch, site, &create)?;
+        let rules = mysql::refuse_empty_passwords(launch);
+        let init_file = mysql::init_file(launch, site, [&rules, &mysql::create_admin(*engine, secret)])?;
         launch.required.push(init_file);
         launch.defaults.push(SCHEDULER.into());
         mysql::use_own_tmpdir(launch, site)
@@ -105,7 +100,8 @@ impl Logins {
     pub fn equip(&self, launch: &mut Launch) {
         if self.0.engine != Engine::Postgres {
             // Accounts and the end of tokens come to a replica by replication.
-            launch.required.retain(|option| !option.starts_with("--init-file="));
+            let check = mysql::password_check_option(self.0.engine);
+            launch.required.retain(|option| !option.starts_with("--init-file=") && *option != check);
             launch.defaults.retain(|option| option != SCHEDULER);
         } else if let Ok(private) = self.private() {
             let private = private.display();
@@ -161,8 +157,43 @@ impl Logins {
         Ok(psql)
     }
 
-    /// Runs statements on a server of the cluster. Each row is a line, with tabs between its columns.
+    /// Call it when the writer's server is ready. `on_trouble` hears why no login can begin, and when that is over.
+    pub fn guard_accounts(
+        &self,
+        launch: &Launch,
+        store: &Store,
+        data: &Path,
+        on_trouble: impl Fn(Option<String>) + Send + 'static,
+    ) -> Result<(), ClusterError> {
+        if self.0.engine == Engine::Postgres {
+            return Ok(());
+        }
+        let session = AccountSession::new(self.0.engine, self.client(launch, data)?);
+        self.0.guard.start(session, records::stored(store, launch.kind, HAS_TOKENS)?.is_some(), on_trouble)
+    }
+
+    pub fn guard(&self) -> &AccountGuard {
+        &self.0.guard
+    }
+
+    /// Runs something that logs in to the writer. If the load of a dump has replaced the account, that is created again first.
+    pub fn with_login<T>(&self, attempt: impl Fn() -> Result<T, ClusterError>) -> Result<T, ClusterError> {
+        match attempt() {
+            Err(e) if e.message.contains("ERROR 1045") => {
+                let create = mysql::create_admin(self.0.engine, &self.0.secret);
+                self.0.guard.with_session(move |session| session.run(&create))?;
+                attempt()
+            }
+            result => result,
+        }
+    }
+
+    /// Runs statements on the writer. Each row is a line, with tabs between its columns.
     pub fn sql(&self, launch: &Launch, data: &Path, sql: &str) -> Result<String, ClusterError> {
+        self.with_login(|| self.sql_once(launch, data, sql))
+    }
+
+    fn sql_once(&self, launch: &Launch, data: &Path, sql: &str) -> Result<String, ClusterError> {
         let mut client = self.client(launch, data)?;
         match self.0.engine {
             Engine::Postgres => client.args(["-Aqt", "-F\t", "-v", "ON_ERROR_STOP=1"]),
@@ -182,14 +213,16 @@ impl Logins {
 
     /// Makes a token on the running writer.
     pub fn token(&self, launch: &Launch, data: &Path, user: &str, expires: Timestamp) -> Result<String, ClusterError> {
-        let _turn = self.0.issuing.lock();
         let order = TokenOrder { user, expires: expires.as_second(), sql: &|sql| self.sql(launch, data, sql) };
         match self.0.engine {
             Engine::Postgres if self.0.token_port.get().is_none() => Err(ClusterError::new(
                 "tokens need a PostgreSQL that was built with LDAP, as those of distributions are",
             )),
             Engine::Postgres => order.for_postgres(&self.0.directories),
-            engine => order.for_mysql(engine),
+            Engine::Mariadb | Engine::Mysql => {
+                output(launch.account.command(Path::new("touch")).arg(data.join(HAS_TOKENS)))?;
+                self.0.guard.issue(user.into(), order.expires)
+            }
         }
     }
 

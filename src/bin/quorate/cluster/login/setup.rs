@@ -81,8 +81,9 @@ impl LoginSetup<'_> {
             return Ok(());
         }
         if launch.kind.engine != Engine::Postgres {
-            // The tokens that `serve` has left must end here, too.
-            launch.defaults.push(mysql::init_file(launch, self.site, "")?);
+            // Nothing would end the tokens that `serve` has left.
+            let end_tokens = "UPDATE mysql.quorate_tokens SET expires = 0;\n";
+            launch.defaults.push(mysql::init_file(launch, self.site, [end_tokens, ""])?);
             return mysql::use_own_tmpdir(launch, self.site);
         }
         match FileOrigin::of(self.store, launch.kind, launch.role)? {

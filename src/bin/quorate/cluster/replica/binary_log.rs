@@ -10,9 +10,9 @@
 use super::ReplicaOrder;
 use super::lag::LogPosition;
 use super::recipe::{ReplicaFailure, ReplicaProgress, ReplicaRecipe};
-use super::session::{ClientSession, ResultRow, WaitLimit};
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::session::{ClientSession, ResultRow, WaitLimit};
 use quorate::Store;
 use std::sync::LazyLock;
 
@@ -288,8 +288,8 @@ fn progress(status: ResultRow) -> Result<ReplicaProgress, ClusterError> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::rows;
     use super::*;
+    use crate::cluster::server::session::rows;
 
     #[test]
     fn a_fork_that_meets_a_new_binary_log_is_taken_again() {

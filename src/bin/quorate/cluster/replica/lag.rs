@@ -44,6 +44,11 @@ impl LagGauge {
         }
     }
 
+    /// The replica has all commits up to this moment.
+    pub fn replicated(&self) -> Option<Instant> {
+        self.arrived.map(|(taken, _)| taken)
+    }
+
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }

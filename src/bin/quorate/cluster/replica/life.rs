@@ -3,12 +3,12 @@
 use super::ReplicaOrder;
 use super::lag::{LagGauge, PERIOD};
 use super::recipe::{ReplicaFailure, ReplicaProgress, ReplicaRecipe};
-use super::session::{ClientSession, WaitLimit};
 use super::source::ReplicaSource;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::child::output;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::process::ServerProcess;
+use crate::cluster::server::session::{ClientSession, WaitLimit};
 use crate::cluster::server::site::Site;
 use crossbeam_channel::Receiver;
 use parking_lot::Mutex;

@@ -2,8 +2,8 @@
 
 use super::ReplicaOrder;
 use super::lag::LogPosition;
-use super::session::{ClientSession, WaitLimit};
 use crate::cluster::error::ClusterError;
+use crate::cluster::server::session::{ClientSession, WaitLimit};
 use quorate::Store;
 use std::fmt::Display;
 

@@ -4,13 +4,13 @@ use super::ReplicaOrder;
 use super::binary_log::BinaryLogReader;
 use super::lag::LogPosition;
 use super::recipe::{ReplicaFailure, ReplicaRecipe};
-use super::session::{ClientSession, WaitLimit};
 use super::standby::HotStandby;
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::served::Logins;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::outside::{PathRecord, named_paths};
+use crate::cluster::server::session::{ClientSession, WaitLimit};
 use crate::context::warn;
 use parking_lot::Mutex;
 use quorate::{Options, Store};
@@ -73,7 +73,7 @@ impl ReplicaSource {
         outside.map_err(|e| ReplicaFailure::refusal(e.message))?;
         let options = self.options.clone().cache_bytes(order.share(CACHE.0, CACHE.1));
         let options = options.on_event(move |event| warn(format!("replica {}: {event}", order.number)));
-        let mut writer = self.open(recipe, &self.launch, &self.data, limit)?;
+        let mut writer = self.logins.with_login(|| self.open(recipe, &self.launch, &self.data, limit))?;
         recipe.fork(&mut writer, limit, &|| Ok(self.store.scratch_fork(&options)?))
     }
 
@@ -119,7 +119,7 @@ impl ReplicaSource {
             return Ok(position);
         }
         *shared = None;
-        let mut session = self.open(recipe, &self.launch, &self.data, limit)?;
+        let mut session = self.logins.with_login(|| self.open(recipe, &self.launch, &self.data, limit))?;
         let position = recipe.position(&mut session, limit)?;
         *shared = Some(session);
         Ok(position)

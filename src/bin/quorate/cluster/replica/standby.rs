@@ -8,8 +8,8 @@
 use super::ReplicaOrder;
 use super::lag::LogPosition;
 use super::recipe::{ReplicaFailure, ReplicaProgress, ReplicaRecipe};
-use super::session::{ClientSession, ResultRow, WaitLimit};
 use crate::cluster::error::ClusterError;
+use crate::cluster::server::session::{ClientSession, ResultRow, WaitLimit};
 use quorate::Store;
 
 /// There are senders for 15 replicas, their successors, and the usual 10. No slot keeps log, so none can fill the volume or
@@ -165,8 +165,8 @@ fn progress(row: &ResultRow) -> Result<ReplicaProgress, ClusterError> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::rows;
     use super::*;
+    use crate::cluster::server::session::rows;
 
     #[test]
     fn a_replica_never_counts_as_a_synchronous_standby() {

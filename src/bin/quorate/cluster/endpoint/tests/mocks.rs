@@ -40,7 +40,8 @@ impl TestEndpoints {
             EndpointListeners { writer: vec![writer.try_clone().unwrap()], reader: vec![reader.try_clone().unwrap()] };
         let (sender, events) = mpsc::channel();
         let on_event = move |event| drop(sender.send(event));
-        let handle = Endpoints::start(&config, &certificate, listeners, |_| SOURCE, on_event).unwrap();
+        let handle =
+            Endpoints::start(&config, &certificate, listeners, |_| SOURCE, Default::default(), on_event).unwrap();
         TestEndpoints { handle, events, writer, reader }
     }
 

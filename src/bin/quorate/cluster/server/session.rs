@@ -6,7 +6,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStderr, ChildStdout, Command, Stdio};
 use std::str::FromStr;
 use std::time::Instant;
 
@@ -53,26 +53,39 @@ pub fn rows(answer: &str) -> Vec<ResultRow> {
     lines.map(|values| ResultRow(names.clone().zip(values).collect())).collect()
 }
 
-/// After an error it is of no more use. The client ends when this is dropped, or when the thread that opened it ends.
+/// The client ends when this is dropped, or when the thread that opened it ends.
 pub struct ClientSession {
     program: PathBuf,
     child: Child,
     output: ChildStdout,
+    /// It does not block.
+    errors: ChildStderr,
+    /// What the client has printed there since the last question began.
+    said: Vec<u8>,
 }
 
 impl ClientSession {
-    /// `client` must print as [`rows`] reads, and end at the first error.
+    /// `client` must print as [`rows`] reads.
     pub fn open(client: &mut Command) -> Result<ClientSession, ClusterError> {
         let program = PathBuf::from(client.get_program());
         let piped = client.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = piped.spawn().map_err(at_path(&program))?;
-        let output =
-            child.stdout.take().ok_or_else(|| ClusterError::new(format!("{}: has no pipes", program.display())))?;
-        Ok(ClientSession { program, child, output })
+        let pipes = child.stdout.take().zip(child.stderr.take());
+        let (output, errors) =
+            pipes.ok_or_else(|| ClusterError::new(format!("{}: has no pipes", program.display())))?;
+        let session = ClientSession { program, child, output, errors, said: Vec::new() };
+        rustix::io::ioctl_fionbio(&session.errors, true).map_err(|e| at_path(&session.program)(e.into()))?;
+        Ok(session)
+    }
+
+    /// Whether it can take another question. That holds after an error only if the client was told to go on.
+    pub fn is_open(&self) -> bool {
+        self.child.stdin.is_some()
     }
 
     /// Runs statements, of which at most one has rows. They must fit into a pipe.
     pub fn ask(&mut self, statements: &str, limit: WaitLimit<'_>) -> Result<Vec<ResultRow>, ClusterError> {
+        self.said.clear();
         let question = format!("{statements}\n{}", LAST.0);
         if self.child.stdin.as_mut().is_none_or(|input| input.write_all(question.as_bytes()).is_err()) {
             return Err(self.last_words());
@@ -80,11 +93,16 @@ impl ClientSession {
         let mut answer = Vec::new();
         while !answer.ends_with(LAST.1.as_bytes()) {
             if limit.is_reached() || answer.len() > ANSWER_MAX {
+                self.end();
                 return Err(ClusterError::new(format!("{} got no whole answer in time", self.program.display())));
             }
-            if self.read_more(&mut answer).map_err(at_path(&self.program))? == Some(0) {
+            // The errors from 2000 on are those of the client of MariaDB or MySQL, which has lost its connection.
+            if self.read_more(&mut answer).map_err(at_path(&self.program))? == Some(0) || self.has_said("ERROR 20") {
                 return Err(self.last_words());
             }
+        }
+        if self.has_said("ERROR ") {
+            return Err(self.failure());
         }
         Ok(rows(&String::from_utf8_lossy(&answer[..answer.len() - LAST.1.len()])))
     }
@@ -109,9 +127,22 @@ impl ClientSession {
     /// Why the client has ended.
     fn last_words(&mut self) -> ClusterError {
         self.end();
-        let said = self.child.stderr.take().map(io::read_to_string).unwrap_or(Ok(String::new()));
-        let said = said.unwrap_or_else(|e| e.to_string());
+        self.failure()
+    }
+
+    fn failure(&mut self) -> ClusterError {
+        let said = self.read_errors();
         ClusterError::new(format!("{} failed: {}", self.program.display(), cause(&said)))
+    }
+
+    fn has_said(&mut self, beginning: &str) -> bool {
+        self.read_errors().lines().any(|line| line.starts_with(beginning))
+    }
+
+    fn read_errors(&mut self) -> String {
+        // It fails when the pipe is empty.
+        let _ = (&mut self.errors).take((ANSWER_MAX - self.said.len()) as u64).read_to_end(&mut self.said);
+        String::from_utf8_lossy(&self.said).into()
     }
 
     /// The client gets a turn to say goodbye, without which the server logs a warning.
