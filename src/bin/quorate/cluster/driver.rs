@@ -3,6 +3,7 @@
 
 mod acting;
 mod changes;
+mod queries;
 mod replicas;
 mod reporting;
 
@@ -12,7 +13,7 @@ pub use reporting::DriverState;
 use super::config::ClusterConfig;
 use super::control::ControlSocket;
 use super::decisions::{ClusterAction, ClusterEvent, ClusterLoad, ClusterPolicy, ClusterRoutes, Decisions};
-use super::endpoint_control::{ConnectionCounts, EndpointControl, EndpointEvent};
+use super::endpoint_control::{ConnectionCounts, EndpointControl, EndpointEvent, Keepalive};
 use super::replica::{ReplicaEvent, ReplicaSource};
 use super::report::{ClusterStatus, ServerState};
 use super::role::RoleNews;
@@ -44,6 +45,9 @@ pub enum DriverMessage {
     CacheBytes(u64),
     Endpoint(EndpointEvent),
     Runner(RunnerEvent),
+    Keepalive(Keepalive),
+    /// The server with this process number has not answered a question.
+    QueryFailed(u32, String),
     /// Why no login can begin on the running server, or that this is over.
     LoginTrouble(Option<String>),
     Replica(u32, ReplicaEvent),
@@ -162,6 +166,16 @@ impl ClusterDriver {
             DriverMessage::Reload => self.runner.order(RunnerOrder::Reload),
             DriverMessage::Role(news) => return Ok(self.hear_role(news)),
             DriverMessage::LoginTrouble(why) => self.status.trouble = why.inspect(|why| warn(why)),
+            DriverMessage::Keepalive(keepalive) => {
+                self.endpoints().into_iter().for_each(|endpoints| endpoints.set_keepalive(keepalive))
+            }
+            DriverMessage::QueryFailed(pid, why)
+                if self.status.server_pid == Some(pid) && self.status.server == ServerState::Running =>
+            {
+                warn(why)
+            }
+            // It has been stopped meanwhile.
+            DriverMessage::QueryFailed(..) => (),
             DriverMessage::Kill => self.runner.order(RunnerOrder::Kill),
             DriverMessage::ChildEnded => self.runner.order(RunnerOrder::Check),
             DriverMessage::Policy(policy) => return Ok(ClusterEvent::Policy(policy)),
@@ -251,6 +265,7 @@ impl ClusterDriver {
                     });
                     term.server = Some(server);
                 }
+                self.read_keepalive();
                 ClusterEvent::ServerReady
             }
             RunnerEvent::Ended(result) => {
@@ -269,6 +284,7 @@ impl ClusterDriver {
             }
             RunnerEvent::Reloaded => {
                 self.replicas.values().for_each(|replica| replica.live.reload());
+                self.read_keepalive();
                 ClusterEvent::Reloaded
             }
             RunnerEvent::Rewound(result) => {

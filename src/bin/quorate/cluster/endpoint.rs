@@ -8,6 +8,7 @@ mod authority;
 mod certificate;
 mod certificate_files;
 mod config;
+mod keepalive;
 pub mod listeners;
 mod mysql;
 mod mysql_packets;
@@ -24,7 +25,7 @@ mod visit;
 pub use config::{EndpointConfig, EndpointOptions};
 pub use start::BoundEndpoints;
 
-use super::endpoint_control::{ConnectionCounts, EndpointEvent};
+use super::endpoint_control::{ConnectionCounts, EndpointEvent, Keepalive};
 use super::login::guard::AccountGuard;
 use crate::cluster::error::ClusterError;
 use certificate::ServerCertificate;
@@ -65,6 +66,7 @@ struct Proxy {
     state: Mutex<ProxyState>,
     /// Wakes the listeners, and the connections that are held.
     changes: watch::Sender<()>,
+    keepalive: watch::Sender<Keepalive>,
 }
 
 #[derive(Default)]
@@ -96,6 +98,7 @@ impl Endpoints {
             on_event: Box::new(on_event),
             may_accept: OnceLock::new(),
             state: Mutex::default(),
+            keepalive: watch::Sender::new(Keepalive::of([0; 4])),
             changes: watch::Sender::new(()),
         });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;

@@ -4,7 +4,7 @@ use super::error::ClusterError;
 use quorate::Store;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// It is called on the endpoints' thread, and must not block.
 pub type EndpointObserver = Box<dyn Fn(EndpointEvent) + Send + Sync>;
@@ -20,6 +20,9 @@ pub trait EndpointControl: Send + Sync {
     fn server_options(&self) -> Vec<String>;
 
     fn route(&self, ports: &RoutedPorts);
+
+    /// It also holds for the sessions that are open.
+    fn set_keepalive(&self, keepalive: Keepalive);
 
     /// The connections of this moment. The next change after this call causes an event.
     fn counts(&self) -> ConnectionCounts;
@@ -69,5 +72,29 @@ impl ConnectionCounts {
     /// The connections of one server.
     pub fn on(&self, port: u16) -> usize {
         self.by_port.get(&port).copied().unwrap_or_default()
+    }
+}
+
+/// The settings of TCP by which a client that has vanished is noticed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Keepalive {
+    pub idle: Duration,
+    pub interval: Duration,
+    pub count: u32,
+    /// 0 for none.
+    pub user_timeout_ms: u32,
+}
+
+impl Keepalive {
+    /// From a server's settings, within the kernel's limits. 0 stands for the default, which adds up to two minutes.
+    pub fn of([idle, interval, count, user_timeout_ms]: [u32; 4]) -> Keepalive {
+        let or = |value: u32, default: u32, most: u32| if value == 0 { default } else { value.min(most) };
+        let seconds = |value, default| Duration::from_secs(or(value, default, 32767).into());
+        Keepalive {
+            idle: seconds(idle, 60),
+            interval: seconds(interval, 10),
+            count: or(count, 6, 127),
+            user_timeout_ms,
+        }
     }
 }

@@ -3,7 +3,7 @@
 use super::config::SPARE_CONNECTIONS;
 use super::routes::EndpointKind;
 use super::visit::ClientVisit;
-use super::{Proxy, mysql, postgres, sockets};
+use super::{Proxy, mysql, postgres};
 use crate::cluster::server::kinds::Engine;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -98,7 +98,7 @@ async fn accept(
 }
 
 async fn serve(visit: ClientVisit, client: TcpStream, login: watch::Receiver<()>) {
-    if let Err(e) = sockets::tune(&client) {
+    if let Err(e) = client.set_nodelay(true) {
         return visit.proxy.warn(format!("the connection of {} cannot be set up: {e}", visit.peer));
     }
     // The boxes keep the state of a login out of the memory of a session.

@@ -10,10 +10,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// The connections that may wait in the kernel for each listener. `net.core.somaxconn` can lower it.
 const BACKLOG: i32 = 4096;
-/// A client that has vanished is noticed after two minutes.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const KEEPALIVE_COUNT: u32 = 6;
 /// Each direction of a session has a buffer. It grows when a read fills it.
 const BUFFER_MIN: usize = 4 << 10;
 const BUFFER_MAX: usize = 64 << 10;
@@ -47,15 +43,6 @@ pub fn adopt(listener: std::net::TcpListener) -> io::Result<TcpListener> {
     rustix::net::listen(&listener, BACKLOG)?;
     listener.set_nonblocking(true)?;
     TcpListener::from_std(listener)
-}
-
-/// Sets the options of a client's connection.
-pub fn tune(client: &TcpStream) -> io::Result<()> {
-    client.set_nodelay(true)?;
-    sockopt::set_tcp_keepidle(client, KEEPALIVE_IDLE)?;
-    sockopt::set_tcp_keepintvl(client, KEEPALIVE_INTERVAL)?;
-    sockopt::set_tcp_keepcnt(client, KEEPALIVE_COUNT)?;
-    Ok(sockopt::set_socket_keepalive(client, true)?)
 }
 
 /// Connects to a server on 127.0.0.1.
@@ -118,7 +105,7 @@ pub async fn send_last(to: &mut dyn Wire, bytes: &[u8]) -> io::Result<()> {
 
 /// Sends the client `answer`, and copies in both directions until the server closes or the client's connection fails.
 /// A client that closes only its own side still gets the server's answers.
-pub async fn relay(client: Box<dyn Wire>, server: Box<dyn Wire>, answer: &[u8]) -> ClosedBy {
+pub async fn relay(client: &mut dyn Wire, server: Box<dyn Wire>, answer: &[u8]) -> ClosedBy {
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (mut from_server, mut to_server) = tokio::io::split(server);
     let mut requests = std::pin::pin!(copy(&mut from_client, &mut to_server));

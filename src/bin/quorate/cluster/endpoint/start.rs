@@ -4,7 +4,7 @@ use super::authority::AuthorityPlace;
 use super::certificate_files::CertificateFiles;
 use super::{EndpointConfig, EndpointListeners, Endpoints};
 use crate::cluster::endpoint_control::{
-    ConnectionCounts, EndpointControl, EndpointObserver, EndpointStarter, RoutedPorts,
+    ConnectionCounts, EndpointControl, EndpointObserver, EndpointStarter, Keepalive, RoutedPorts,
 };
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::served::Logins;
@@ -72,6 +72,10 @@ impl EndpointControl for StartedEndpoints {
         self.endpoints.set_accepting(ports.accepts);
         self.endpoints.set_readers(&ports.replicas);
         self.endpoints.set_writer(ports.writer);
+    }
+
+    fn set_keepalive(&self, keepalive: Keepalive) {
+        self.endpoints.proxy.keepalive.send_replace(keepalive);
     }
 
     fn counts(&self) -> ConnectionCounts {

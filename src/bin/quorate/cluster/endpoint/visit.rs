@@ -1,12 +1,13 @@
 //! One client's connection, in either protocol: its way to a server, and its session.
 
-use super::Proxy;
 use super::refusal::LoginRefusal;
 use super::routes::{Destination, EndpointKind, REPLICA_PAUSE, Route};
 use super::sockets::{self, ClosedBy, Wire};
+use super::{Proxy, keepalive};
 use crate::cluster::server::kinds::Engine;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
@@ -127,10 +128,19 @@ impl ClientVisit {
         let _ = timeout(FAREWELL_TIME, sockets::send_last(client, error)).await;
     }
 
+    #[allow(unsafe_code, reason = "a second descriptor for each session would count against the limit of open files")]
     pub async fn relay(&self, session: JoinedSession) {
-        let JoinedSession { client, server } = session;
-        if sockets::relay(client, server.wire, &server.answer).await == ClosedBy::Server {
-            self.proxy.state.lock().routes.doubt(server.port);
+        let JoinedSession { mut client, server } = session;
+        // SAFETY: `client` owns the descriptor, and is dropped only at the end of this function.
+        let socket = unsafe { BorrowedFd::borrow_raw(client.socket().as_raw_fd()) };
+        tokio::select! {
+            biased;
+            closer = sockets::relay(&mut *client, server.wire, &server.answer) => if closer == ClosedBy::Server {
+                self.proxy.state.lock().routes.doubt(server.port);
+            },
+            watched = keepalive::vanished(socket, self.proxy.keepalive.subscribe()), if !self.is_local() => if let Err(e) = watched {
+                self.proxy.warn(format!("the connection of {} cannot be watched, and is closed: {e}", self.peer));
+            },
         }
     }
 }

@@ -1,0 +1,65 @@
+//! The driver's questions to the writer's server. Each runs on a thread of its own, for 30 s at most.
+
+use super::{ClusterDriver, DriverMessage};
+use crate::cluster::endpoint_control::Keepalive;
+use crate::cluster::error::ClusterError;
+use crate::cluster::server::kinds::Engine;
+
+/// Runs statements, and returns their rows.
+type RunSql<'a> = &'a dyn Fn(&str) -> Result<String, ClusterError>;
+
+impl ClusterDriver {
+    /// `purpose` ends the sentence "cannot".
+    fn query(
+        &self,
+        purpose: &'static str,
+        work: impl FnOnce(RunSql<'_>) -> Result<DriverMessage, ClusterError> + Send + 'static,
+    ) {
+        let server = self.term.as_ref().and_then(|term| term.server.as_ref());
+        let Some((server, access)) = server.zip(self.config.endpoints()) else { return };
+        let logins = access.logins.clone();
+        let launch = server.launch.clone();
+        let data = server.data.clone();
+        let pid = server.pid;
+        let messages = self.messages.clone();
+        // The driver is gone only while the process ends.
+        let answer = move |result: Result<_, ClusterError>| {
+            _ = messages
+                .send(result.unwrap_or_else(|e| DriverMessage::QueryFailed(pid, format!("cannot {purpose}: {e}"))));
+        };
+        let from_thread = answer.clone();
+        if let Err(e) =
+            crate::cluster::spawn("query", move || from_thread(work(&|sql| logins.sql(&launch, &data, sql))))
+        {
+            answer(Err(e));
+        }
+    }
+
+    /// Gives the endpoints the server's settings for TCP. They matter only for clients of other machines.
+    pub(super) fn read_keepalive(&self) {
+        let sql = match self.config.kind.engine {
+            _ if self
+                .status
+                .reader
+                .iter()
+                .chain([&self.status.writer])
+                .all(|endpoint| endpoint.address.ip().is_loopback()) =>
+            {
+                return;
+            }
+            // On a Unix socket `setting` is always 0.
+            Engine::Postgres => {
+                "SELECT reset_val FROM unnest('{tcp_keepalives_idle, tcp_keepalives_interval, tcp_keepalives_count, \
+                 tcp_user_timeout}'::text[]) WITH ORDINALITY AS _ (name, n) JOIN pg_settings USING (name) ORDER BY n"
+            }
+            Engine::Mariadb => "SELECT @@tcp_keepalive_time, @@tcp_keepalive_interval, @@tcp_keepalive_probes, 0",
+            Engine::Mysql => return,
+        };
+        self.query("read the server's settings for TCP keepalive", |run| {
+            let answer = run(sql)?;
+            let numbers: Vec<u32> = answer.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+            let numbers = numbers.try_into().map_err(|_| ClusterError::new(format!("its answer is {answer:?}")))?;
+            Ok(DriverMessage::Keepalive(Keepalive::of(numbers)))
+        });
+    }
+}
