@@ -506,7 +506,9 @@ class FailOver(ClusterCase):
     def test_a_standby_that_cannot_start_its_server_gives_the_volume_back(self):
         volume = self.served_volume()
         good = self.serve(volume, "postgres", *SMALL)
-        bad = self.serve(volume, "postgres", "--", "-c", "shared_buffers=x")
+        (self.dir / "postgres").write_text("#!/bin/sh\nexit 1\n")
+        (self.dir / "postgres").chmod(0o755)
+        bad = self.serve(volume, "postgres", env=os.environ | {"PATH": f"{self.dir}:{os.environ['PATH']}"})
         run(QUORATE, "hand-over", volume)
         bad.logged("a standby has got the volume")
         self.assertEqual(good.sql("SELECT 1"), "1")

@@ -16,8 +16,6 @@ pub struct ClusterConfig {
     pub kind: &'static ServerKind,
     pub account: Account,
     pub role: ServerRole,
-    /// The server's options on the command line.
-    pub options: Vec<OsString>,
     pub access: ClientAccess,
     pub owner: Box<dyn ClusterOwner>,
 }
@@ -49,8 +47,13 @@ pub trait ClusterOwner: Send + Sync {
     /// Another process writes the volume, and has this address.
     fn on_standby(&self, _address: &str) {}
 
-    /// The directory of the server's programs, if the user has named one. It may read the disks.
-    fn bindir(&self) -> Option<PathBuf>;
+    /// The programs and options for the next start. It may read the disks.
+    fn plan_start(&self) -> StartPlan;
+
+    /// The server is ready with `running`, which all other processes must use from now on. It has no client yet.
+    fn keep_choice(&self, _plan: &StartPlan, _running: &ServerChoice) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Starts what runs beside the server while this process is the writer. Dropping the result stops it.
     fn start_services(&self, _status: StatusSource) -> Option<Box<dyn Send>> {
@@ -59,10 +62,19 @@ pub trait ClusterOwner: Send + Sync {
 }
 
 /// What a restart of the server can change.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct ServerChoice {
     pub bindir: Option<PathBuf>,
     pub options: Vec<OsString>,
+}
+
+#[derive(Clone, Default)]
+pub struct StartPlan {
+    pub wanted: ServerChoice,
+    /// What the server gets if it does not start with that: the choice with which it last did.
+    pub fallback: Option<ServerChoice>,
+    /// What the volume's settings said. If they say something else later, the user has changed them meanwhile.
+    pub stored: ServerChoice,
 }
 
 impl ClusterConfig {

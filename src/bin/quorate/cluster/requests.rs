@@ -45,7 +45,8 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
             let options = request["options"].as_array().into_iter().flatten().filter_map(Value::as_str);
             let options: Vec<_> = options.map(Into::into).collect();
             private::check_options(cluster.engine, &options)?;
-            cluster.change(ClusterChange::Restart(options))?;
+            let replaces = !options.is_empty() || request["removes_options"] == true;
+            cluster.change(ClusterChange::Restart(replaces.then_some(options)))?;
             Ok(cluster.status())
         }
         "rewind" => {

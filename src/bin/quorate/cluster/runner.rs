@@ -5,7 +5,7 @@ mod term;
 
 pub use term::{RunningServer, reserve_port};
 
-use super::config::{ClusterConfig, ServerChoice};
+use super::config::{ClusterConfig, ServerChoice, StartPlan};
 use super::driver::DriverMessage;
 use super::endpoint_control::EndpointControl;
 use super::report::StatusSource;
@@ -32,8 +32,8 @@ const SERVICES_PATIENCE: Duration = Duration::from_secs(1);
 
 pub enum RunnerOrder {
     Take(Volume, StatusSource),
-    /// The next start chooses the programs again, and has these options if there are any.
-    Choose(Vec<OsString>),
+    /// The next start chooses the programs again, and has these options in the place of the stored ones.
+    Choose(Option<Vec<OsString>>),
     Start,
     /// A child has ended.
     Check,
@@ -70,11 +70,10 @@ impl ServerRunner {
         let is_stopped = Arc::<AtomicBool>::default();
         let runner = ServerRunner { orders, is_stopped: is_stopped.clone() };
         spawn("runner", move || {
-            let choice = ServerChoice { bindir: None, options: config.options.clone() };
             let mut thread = RunnerThread {
                 config,
-                choice,
-                former: None,
+                choice: ServerChoice::default(),
+                trial: None,
                 driver,
                 is_stopped,
                 term: None,
@@ -111,6 +110,13 @@ struct ServerRun {
     owes_reload: bool,
 }
 
+/// A choice of programs and options, until the server is ready and the choice is stored.
+struct ChoiceTrial {
+    plan: StartPlan,
+    /// Why the wanted choice was given up.
+    failure: Option<String>,
+}
+
 struct RunnerThread {
     config: Arc<ClusterConfig>,
     driver: Sender<DriverMessage>,
@@ -120,8 +126,7 @@ struct RunnerThread {
     term: Option<RunnerTerm>,
     services: Option<Box<dyn Send>>,
     choice: ServerChoice,
-    /// What the server had before a restart, until it is ready again.
-    former: Option<ServerChoice>,
+    trial: Option<ChoiceTrial>,
 }
 
 impl RunnerThread {
@@ -153,22 +158,11 @@ impl RunnerThread {
         match order {
             RunnerOrder::Take(volume, status) => {
                 self.term = Some(RunnerTerm::new(self.config.clone(), volume));
-                self.choice.bindir = self.config.owner.bindir();
+                self.choose(None);
                 self.services = self.config.owner.start_services(status);
             }
-            RunnerOrder::Choose(options) => {
-                self.term.iter_mut().for_each(RunnerTerm::forget_preparation);
-                self.former = Some(self.choice.clone());
-                self.choice.bindir = self.config.owner.bindir();
-                if !options.is_empty() {
-                    self.choice.options = options;
-                }
-            }
-            RunnerOrder::Start => match self.start() {
-                Ok(run) => self.run = Some(run),
-                Err(_) if self.is_stopped.load(Ordering::SeqCst) => self.tell(RunnerEvent::Ended(Ok(()))),
-                Err(e) => self.failed_to_start(e),
-            },
+            RunnerOrder::Choose(options) => self.choose(options),
+            RunnerOrder::Start => self.start(),
             RunnerOrder::Check => (),
             RunnerOrder::Stop => self.stop(),
             RunnerOrder::Kill => self.kill("was killed"),
@@ -224,7 +218,34 @@ impl RunnerThread {
         self.term.as_mut().ok_or_else(|| ClusterError::new("this process does not write the volume"))
     }
 
-    fn start(&mut self) -> Result<ServerRun, ClusterError> {
+    fn choose(&mut self, options: Option<Vec<OsString>>) {
+        self.term.iter_mut().for_each(RunnerTerm::forget_preparation);
+        let plan = self.config.owner.plan_start();
+        let wanted = plan.wanted.clone();
+        self.choice = ServerChoice { options: options.unwrap_or(wanted.options), ..wanted };
+        self.trial = Some(ChoiceTrial { plan, failure: None });
+    }
+
+    /// Stores the choice of a server that is ready. Returns why the change that was asked for has not been made whole.
+    fn end_trial(&mut self) -> Option<String> {
+        let trial = self.trial.take()?;
+        let Err(why) = self.config.owner.keep_choice(&trial.plan, &self.choice) else { return trial.failure };
+        let why = format!(
+            "the server runs, but a fail-over would lose its options: {why}; run `quorate cluster restart` then"
+        );
+        warn(&why);
+        trial.failure.or(Some(why))
+    }
+
+    fn start(&mut self) {
+        match self.launch() {
+            Ok(run) => self.run = Some(run),
+            Err(_) if self.is_stopped.load(Ordering::SeqCst) => self.tell(RunnerEvent::Ended(Ok(()))),
+            Err(e) => self.failed_to_start(e),
+        }
+    }
+
+    fn launch(&mut self) -> Result<ServerRun, ClusterError> {
         let choice = self.choice.clone();
         let driver = self.driver.clone();
         let flag = self.is_stopped.clone();
@@ -245,12 +266,19 @@ impl RunnerThread {
     }
 
     /// The cause may lie in what was prepared, and the user may mend it meanwhile.
-    fn failed_to_start(&mut self, mut e: ClusterError) {
-        if let Some(former) = self.former.take().filter(|former| *former != self.choice) {
-            self.choice = former;
-            e.message += "; it is started again with its former programs and options";
-        }
+    fn failed_to_start(&mut self, e: ClusterError) {
         self.term.iter_mut().for_each(RunnerTerm::forget_preparation);
+        if let Some(trial) = &mut self.trial
+            && let Some(fallback) = trial.plan.fallback.take_if(|fallback| *fallback != self.choice)
+        {
+            warn(
+                trial
+                    .failure
+                    .insert(format!("{e}; the change is undone, and the server gets its former programs and options")),
+            );
+            self.choice = fallback;
+            return self.start();
+        }
         self.tell(RunnerEvent::Ended(Err(e)));
     }
 
@@ -273,7 +301,7 @@ impl RunnerThread {
             if run.owes_reload {
                 run.process.reload().unwrap_or_else(warn);
             }
-            self.former = None;
+            let server = RunningServer { failed_change: self.end_trial(), ..server };
             self.term.iter().for_each(RunnerTerm::warn_if_open);
             return self.tell(RunnerEvent::Ready(Arc::new(server)));
         };

@@ -7,6 +7,8 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 #[cfg(feature = "serve")]
 use {
+    super::settings::Settings,
+    crate::cluster::config::ServerChoice,
     crate::cluster::control,
     crate::context::warn,
     crate::output::render,
@@ -33,7 +35,7 @@ pub enum ClusterCommand {
     Restart {
         #[arg(help = VOLUME)]
         volume: VolumePath,
-        /// The options that replace the server's present ones, until that `serve` ends
+        /// The options that replace the server's stored ones. `--` alone removes all
         #[arg(last = true, value_name = "SERVER_OPTIONS")]
         options: Vec<String>,
     },
@@ -48,7 +50,13 @@ pub fn run(_: &Context, _: ClusterCommand) -> Result<(), CliError> {
 pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
     let (volume, request) = match command {
         ClusterCommand::Status { volume } => (volume, json!({ "request": "status" })),
-        ClusterCommand::Restart { volume, options } => (volume, json!({ "request": "restart", "options": options })),
+        ClusterCommand::Restart { volume, options } => {
+            // They will be stored, so what cannot be is refused before the server stops.
+            let choice = ServerChoice { bindir: None, options: options.iter().map(Into::into).collect() };
+            Settings::default().set_server_choice(&choice)?;
+            let removes_options = options.is_empty() && std::env::args_os().any(|word| word == "--");
+            (volume, json!({ "request": "restart", "options": options, "removes_options": removes_options }))
+        }
     };
     let served = control::find(|| ctx.open_reader(&volume))?.ok_or_else(|| {
         let name = volume.to_argument();

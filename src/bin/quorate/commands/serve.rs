@@ -70,7 +70,7 @@ pub struct ServeArguments {
     secrets: SecretArguments,
     #[command(flatten)]
     endpoints: EndpointArguments,
-    /// More options for the server, such as `-- -c shared_buffers=4GB`. They hold for this process only
+    /// More options for the server, such as `-- -c shared_buffers=4GB`. They are stored once it has started with them
     #[arg(last = true, value_name = "SERVER_OPTIONS")]
     options: Vec<OsString>,
 }

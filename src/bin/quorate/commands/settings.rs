@@ -2,9 +2,13 @@
 
 mod copies;
 mod record;
+#[cfg(feature = "mount")]
+#[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` changes them"))]
+mod server_choice;
 pub mod values;
 #[cfg(feature = "serve")]
 mod watcher;
+mod words;
 
 pub use copies::{change, health, may_exist, mend, read};
 pub use values::{Setting, Settings};
@@ -57,7 +61,10 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     })?;
     if health.holder.is_some() {
         for setting in named.iter().filter(|setting| !setting.is_live()) {
-            note(format!("a running `quorate serve` takes {} at its next start", setting.name()));
+            let is_of_server = matches!(setting, Setting::Bindir | Setting::ServerOptions);
+            let moment =
+                if is_of_server { "the next `quorate cluster restart` or fail-over" } else { "its next start" };
+            note(format!("a running `quorate serve` takes {} at {moment}", setting.name()));
         }
     }
     if named.contains(&Setting::Backup) && settings.get(Setting::Backup).is_none() && health.backup.is_some() {
@@ -70,6 +77,12 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
 fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), CliError> {
     if let Some(port) = settings.get(Setting::Port).filter(|port| settings.get(Setting::ReaderPort) == Some(*port)) {
         return Err(CliError::usage(format!("port and reader-port would both be {port}: choose two ports")));
+    }
+    #[cfg(feature = "mount")]
+    if changed.contains(&Setting::ServerOptions)
+        && let Some(engine) = settings.engine()
+    {
+        crate::cluster::server::private::check_options(engine, &settings.server_choice().options)?;
     }
     if ctx.fork.is_some() && changed.contains(&Setting::Backup) && settings.get(Setting::Backup).is_some() {
         return Err(CliError::usage("a fork cannot be backed up: make a volume of it with `quorate clone`"));

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 
 pub enum ClusterChange {
-    /// Without options the server keeps its present ones.
-    Restart(Vec<OsString>),
+    /// Without options the server gets the stored ones.
+    Restart(Option<Vec<OsString>>),
     Rewind(View),
 }
 

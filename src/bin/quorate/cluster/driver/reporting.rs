@@ -93,7 +93,8 @@ impl ClusterDriver {
 
     /// The owner hears of each new role, and not of a restart or a wake.
     pub(super) fn server_runs(&mut self) {
-        self.change.take_if(|change| change.awaits_start()).into_iter().for_each(|change| change.finish(None));
+        let failure = self.term.as_ref().and_then(|term| term.server.as_ref()?.failed_change.as_deref());
+        self.change.take_if(|change| change.awaits_start()).into_iter().for_each(|change| change.finish(failure));
         let Some(term) = self.term.as_mut().filter(|term| !term.has_served) else { return };
         term.has_served = true;
         systemd::notify("READY=1");

@@ -48,6 +48,8 @@ pub struct RunningServer {
     /// The same directory, by the path that users are told.
     pub lasting_path: PathBuf,
     pub pid: u32,
+    /// Why it lacks the programs or options that were asked for, or why they are not stored.
+    pub failed_change: Option<String>,
 }
 
 /// The fields are dropped in this order.
@@ -119,8 +121,14 @@ impl RunnerTerm {
         }
         let prepared = launch.prepare(&store, site)?;
         let data = site.data(config.kind);
-        let server =
-            RunningServer { launch, store, data, lasting_path: site.lasting_path(config.kind.directory), pid: 0 };
+        let server = RunningServer {
+            launch,
+            store,
+            data,
+            lasting_path: site.lasting_path(config.kind.directory),
+            pid: 0,
+            failed_change: None,
+        };
         Ok(self.prepared.insert((prepared, server)).clone())
     }
 

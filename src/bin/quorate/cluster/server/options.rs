@@ -77,6 +77,11 @@ pub fn left_out(remembered: &[OsString], given: &[impl AsRef<OsStr>]) -> Vec<Ser
     parse(remembered).into_iter().filter(|old| given.iter().all(|new| new.name != old.name)).collect()
 }
 
+/// The stored options, with the given ones in the place of those that have their names.
+pub fn merged(stored: &[OsString], given: &[OsString]) -> Vec<OsString> {
+    left_out(stored, given).into_iter().flat_map(|option| option.words).chain(given.iter().cloned()).collect()
+}
+
 /// The options of a server on a copy: those of its origin that are safe to share, and then the given ones.
 pub fn inherited(remembered: &[OsString], given: &[OsString]) -> Vec<OsString> {
     let is_shared = |option: &ServerOption| {

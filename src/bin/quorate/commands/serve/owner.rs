@@ -2,7 +2,7 @@
 
 use super::plan;
 use super::services::Services;
-use crate::cluster::config::ClusterOwner;
+use crate::cluster::config::{ClusterOwner, ServerChoice, StartPlan};
 use crate::cluster::control::MARK;
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::report::{ClusterStatus, StatusSource};
@@ -15,7 +15,6 @@ use crossbeam_channel::Sender;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 #[derive(Clone)]
@@ -35,6 +34,8 @@ pub struct KnownSettings {
     pub stored: Settings,
     /// With the flags of this process, which may not have been stored.
     pub chosen: Settings,
+    /// The process has neither served nor stood by. If the server fails with its flags now, the command fails.
+    pub is_new: bool,
 }
 
 impl ServeOwner {
@@ -63,15 +64,16 @@ impl ServeOwner {
     }
 
     /// The user may have changed them a moment ago, and the watch comes later.
-    fn newest_settings(&self) -> Settings {
+    fn newest_settings(&self) -> KnownSettings {
         match settings::read(&self.ctx, &self.path) {
             Ok(now) => self.follow(now),
             Err(e) => warn(e.message),
         }
-        self.settings.lock().chosen.clone()
+        self.settings.lock().clone()
     }
 
     fn print_role(&self, mut facts: Value, text: &str) {
+        self.settings.lock().is_new = false;
         facts["port"] = json!(self.writer.port());
         facts["reader_port"] = json!(self.reader.map(|reader| reader.port()));
         self.ctx.print(facts, text).unwrap_or_else(|e| warn(e.message));
@@ -97,8 +99,37 @@ impl ClusterOwner for ServeOwner {
         self.print_role(json!({ "role": "standby" }), &format!("standing by for {url}"));
     }
 
-    fn bindir(&self) -> Option<PathBuf> {
-        self.newest_settings().parsed(Setting::Bindir)
+    fn plan_start(&self) -> StartPlan {
+        let known = self.newest_settings();
+        let wanted = known.chosen.server_choice();
+        let stored = known.stored.server_choice();
+        let fallback = known.stored.proven_choice().filter(|_| !known.is_new || wanted == stored);
+        StartPlan { wanted, fallback, stored }
+    }
+
+    fn keep_choice(&self, plan: &StartPlan, running: &ServerChoice) -> Result<(), String> {
+        let keep = |settings: &mut Settings| {
+            if settings.server_choice() == plan.stored {
+                settings.set_server_choice(running)?;
+            }
+            settings.set_proven_choice(running)
+        };
+        let mut known = self.settings.lock();
+        // The flags of this process have had their turn.
+        if known.stored.server_choice() == plan.stored {
+            known.chosen.set_server_choice(running).map_err(|e| e.message)?;
+        }
+        let is_stored = plan.stored == *running && known.stored.proven_choice().as_ref() == Some(running);
+        drop(known);
+        if is_stored {
+            return Ok(());
+        }
+        if running.options.iter().any(|word| word.to_string_lossy().contains("password=")) {
+            warn(
+                "the server's options hold a password, and settings are not encrypted: put it into a file of the server",
+            );
+        }
+        settings::change(&self.ctx, &self.path, keep).map(|now| self.follow(now)).map_err(|e| e.message)
     }
 
     fn start_services(&self, status: StatusSource) -> Option<Box<dyn Send>> {

@@ -3,10 +3,13 @@
 use super::ServeArguments;
 use super::endpoint_arguments::EndpointArguments;
 use crate::cli_error::CliError;
+use crate::cluster::config::ServerChoice;
 use crate::cluster::decisions::ClusterPolicy;
 use crate::cluster::endpoint::EndpointOptions;
 use crate::cluster::report::ReaderRange;
+use crate::cluster::server::options;
 use crate::commands::settings::{Setting, Settings};
+use crate::context::note;
 use crate::input::engine::Engine;
 use crate::input::parse;
 use clap::ValueEnum;
@@ -35,17 +38,31 @@ pub fn enter_flags(arguments: &ServeArguments, settings: &mut Settings) -> Resul
         (Setting::SleepAfter, arguments.sleep_after.clone()),
         (Setting::User, arguments.user.clone()),
         (Setting::Env, Some(arguments.secrets.env.join(",")).filter(|names| !names.is_empty())),
-        (Setting::Bindir, arguments.bindir.clone()),
         (Setting::Cache, arguments.cache.clone()),
         (Setting::Connections, endpoints.max_connections.map(|count| count.to_string())),
         (Setting::TlsCert, text(&endpoints.tls_cert)),
         (Setting::TlsKey, text(&endpoints.tls_key)),
     ];
+    if arguments.engine.zip(settings.engine()).is_some_and(|(new, old)| new != old) {
+        settings.forget_server_options();
+    }
     for (setting, text) in flags {
         let entered = text.map_or(Ok(()), |text| settings.set(setting, &text));
         entered.map_err(|e| CliError::usage(format!("--{}", e.message)))?;
     }
     Ok(())
+}
+
+/// The same for the server's programs and options. These are stored only once it has started with them.
+pub fn enter_server_flags(arguments: &ServeArguments, settings: &mut Settings) -> Result<(), CliError> {
+    let stored = settings.server_choice();
+    let left_out: Vec<String> =
+        options::left_out(&stored.options, &arguments.options).into_iter().map(|option| option.name).collect();
+    if !left_out.is_empty() {
+        note(format!("the server gets its stored options {}: see the setting server-options", left_out.join(", ")));
+    }
+    let bindir = arguments.bindir.clone().map(PathBuf::from).or(stored.bindir);
+    settings.set_server_choice(&ServerChoice { bindir, options: options::merged(&stored.options, &arguments.options) })
 }
 
 /// Takes over the settings that differ between `before` and `now`. The others may come from flags that could not be stored.
@@ -64,8 +81,7 @@ pub fn engine(settings: &Settings, view: &View) -> Result<Engine, CliError> {
     // If the files cannot be read, the server's start says why.
     let has = |file| crate::store::has(view.clone(), file).unwrap_or(false);
     let stored: Vec<Engine> = FILES.into_iter().filter(|(_, file)| has(file)).map(|(engine, _)| engine).collect();
-    let named = settings.get(Setting::Engine).and_then(|name| Engine::from_str(name, false).ok());
-    match (named, &stored[..]) {
+    match (settings.engine(), &stored[..]) {
         (Some(named), [other, ..]) if !stored.contains(&named) => Err(CliError::usage(format!(
             "the volume has the files of {}: write --engine {}, or give {} a volume of its own",
             other.kind().name,

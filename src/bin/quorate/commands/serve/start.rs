@@ -4,7 +4,7 @@
 use super::owner::{KnownSettings, ServeOwner};
 use super::{ServeArguments, plan, services};
 use crate::cli_error::CliError;
-use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess};
+use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, ServerChoice};
 use crate::cluster::control::MARK;
 use crate::cluster::driver::{ClusterDriver, DriverMessage};
 use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig, EndpointListeners, listeners};
@@ -36,6 +36,8 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     let stored = settings::read(&ctx, path)?;
     let mut chosen = stored.clone();
     plan::enter_flags(arguments, &mut chosen)?;
+    let has_new_settings = chosen != stored;
+    plan::enter_server_flags(arguments, &mut chosen)?;
     ctx.options = ctx.options.cache_bytes(memory::cache(plan::size(&chosen, Setting::Cache), 8));
     let (config, owner) = configure(&ctx, arguments, (&stored, &chosen), &passed, &messages)?;
     let ctx = &ctx;
@@ -44,7 +46,7 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     let member = Volume::join(path.0.clone(), &options.on_event(|event| note(event)));
     let member = member.map_err(|e| misnamed::explain(path, e))?;
     let serve = || {
-        if chosen != stored
+        if has_new_settings
             && let Err(e) = settings::change(ctx, path, |settings| plan::enter_flags(arguments, settings))
         {
             warn(format!("the options hold for this process only: {}", e.message));
@@ -81,7 +83,9 @@ fn configure(
     }
     drop(reader);
     let kind = engine.kind();
-    Programs::installed(kind, settings.parsed::<std::path::PathBuf>(Setting::Bindir).as_deref())?;
+    let installed = |choice: ServerChoice| Programs::installed(kind, choice.bindir.as_deref());
+    let fallback = stored.proven_choice().filter(|_| arguments.bindir.is_none());
+    installed(settings.server_choice()).or_else(|e| fallback.and_then(|choice| installed(choice).ok()).ok_or(e))?;
     let account = Account::choose(settings.get(Setting::User), kind.user)?.with_variables(settings.variables());
     let endpoint_config = EndpointConfig::new(&plan::endpoint_options(settings, &arguments.endpoints)?, engine)?;
     private::check_options(engine, &arguments.options)?;
@@ -107,13 +111,12 @@ fn configure(
         BoundEndpoints { config: endpoint_config, listeners, account: account.clone(), logins: logins.clone() };
     let access =
         EndpointAccess { writer, reader, starter: Box::new(starter), logins, fork_options: ctx.options.clone() };
-    let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone() }.into());
+    let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone(), is_new: true }.into());
     let owner = ServeOwner { ctx: ctx.clone(), path, kind, writer, reader, settings, driver: driver.clone() };
     let config = ClusterConfig {
         kind,
         account,
         role: ServerRole::Own,
-        options: arguments.options.clone(),
         access: ClientAccess::Endpoints(Box::new(access)),
         owner: Box::new(owner.clone()),
     };

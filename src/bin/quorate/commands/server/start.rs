@@ -2,7 +2,7 @@
 
 use super::{ServerArguments, ServerCommand};
 use crate::cli_error::CliError;
-use crate::cluster::config::{ClientAccess, ClusterConfig, ClusterOwner};
+use crate::cluster::config::{ClientAccess, ClusterConfig, ClusterOwner, ServerChoice, StartPlan};
 use crate::cluster::decisions::ClusterPolicy;
 use crate::cluster::driver::{ClusterDriver, DriverMessage};
 use crate::cluster::login::password::Password;
@@ -12,7 +12,8 @@ use crate::cluster::server::account::Account;
 use crate::cluster::server::kinds::{MARIADB, POSTGRES, ServerKind};
 use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::programs::Programs;
-use crate::cluster::server::site;
+use crate::cluster::server::{options, site};
+use crate::commands::settings::{self, Settings};
 use crate::context::{self, Context, note, warn};
 use crate::memory;
 use crate::signals::stop_signals;
@@ -20,7 +21,6 @@ use crossbeam_channel::Sender;
 use quorate::Volume;
 use serde_json::json;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGUSR1};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -50,7 +50,7 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
 
 fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArguments) -> Result<ClusterConfig, CliError> {
     Programs::installed(kind, arguments.bindir.as_deref())?;
-    let account = Account::choose(arguments.user.as_deref(), kind.user)?.with_variables(arguments.secrets.env.clone());
+    let account = Account::choose(arguments.user.as_deref(), kind.user)?;
     let password = arguments.secrets.password_file.as_deref().map(Password::read).transpose()?;
     let port = arguments.port.unwrap_or(kind.port);
     // The server of a killed command may still have the port.
@@ -63,9 +63,20 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
         ServerArguments { at: Some(_), .. } => ServerRole::Temporary,
         _ => ServerRole::Own,
     };
-    let owner = Box::new(SingleServer { ctx: ctx.clone(), kind, bindir: arguments.bindir.clone() });
+    let stored = if role == ServerRole::Own { settings_of_serve(ctx, kind, arguments) } else { Settings::default() };
+    let account = account.with_variables([stored.variables(), arguments.secrets.env.clone()].concat());
+    let options = options::merged(&stored.server_choice().options, &arguments.options);
+    let choice = ServerChoice { bindir: arguments.bindir.clone(), options };
+    let owner = Box::new(SingleServer { ctx: ctx.clone(), kind, choice });
     let access = ClientAccess::Direct { port, password };
-    Ok(ClusterConfig { kind, account, role, options: arguments.options.clone(), access, owner })
+    Ok(ClusterConfig { kind, account, role, access, owner })
+}
+
+/// The server's files may need the options with which `serve` runs it.
+fn settings_of_serve(ctx: &Context, kind: &ServerKind, arguments: &ServerArguments) -> Settings {
+    let read = settings::may_exist(&arguments.volume).then(|| settings::read(ctx, &arguments.volume));
+    let stored = read.and_then(|read| read.inspect_err(|e| warn(&e.message)).ok());
+    stored.filter(|stored| stored.engine().is_none_or(|engine| engine == kind.engine)).unwrap_or_default()
 }
 
 fn open(mut ctx: Context, arguments: &ServerArguments, role: ServerRole) -> Result<Volume, CliError> {
@@ -104,7 +115,7 @@ fn forward_signals(driver: Sender<DriverMessage>, is_replica: bool) -> Result<Ar
 struct SingleServer {
     ctx: Context,
     kind: &'static ServerKind,
-    bindir: Option<PathBuf>,
+    choice: ServerChoice,
 }
 
 impl ClusterOwner for SingleServer {
@@ -117,7 +128,7 @@ impl ClusterOwner for SingleServer {
         self.ctx.print(facts, text).unwrap_or_else(|e| warn(e.message));
     }
 
-    fn bindir(&self) -> Option<PathBuf> {
-        self.bindir.clone()
+    fn plan_start(&self) -> StartPlan {
+        StartPlan { wanted: self.choice.clone(), ..StartPlan::default() }
     }
 }

@@ -1,5 +1,6 @@
 //! The names of the settings, and the values that each takes.
 
+use super::words::{join, split};
 use crate::cli_error::CliError;
 use crate::input::parse;
 use quorate::backup::Bucket;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 /// The most bytes of a value.
 const VALUE_BYTES_MAX: usize = 1024;
+const OPTIONS_BYTES_MAX: usize = 16 << 10;
 const READERS_MAX: usize = 15;
 
 /// Checks a value, and returns the text to store.
@@ -50,6 +52,7 @@ table! {
     User, "user", parse::name, "the account as which root runs the server";
     Env, "env", variables, "environment variables that the server gets, separated by commas";
     Bindir, "bindir", whole_path, "the directory of the server's programs";
+    ServerOptions, "server-options", |text| join(&split(text)?), "the server's options, quoted as in a shell";
     Cache, "cache", |text| kept(text, parse::size), "the memory for the volume's cached pages in `serve`";
     TlsCert, "tls-cert", whole_path, "the file of the endpoints' certificate";
     TlsKey, "tls-key", whole_path, "the file of that certificate's private key";
@@ -71,8 +74,13 @@ impl Setting {
 
     /// Whether a running `serve` follows a change.
     pub fn is_live(self) -> bool {
-        use Setting::{Bindir, Connections, Engine, Env, Listen, Port, ReaderPort, TlsCert, TlsKey, User};
-        !matches!(self, Engine | Listen | Port | ReaderPort | Connections | User | Env | Bindir | TlsCert | TlsKey)
+        use Setting::{
+            Bindir, Connections, Engine, Env, Listen, Port, ReaderPort, ServerOptions, TlsCert, TlsKey, User,
+        };
+        !matches!(
+            self,
+            Engine | Listen | Port | ReaderPort | Connections | User | Env | Bindir | ServerOptions | TlsCert | TlsKey
+        )
     }
 }
 
@@ -88,9 +96,10 @@ impl Settings {
     pub fn set(&mut self, setting: Setting, text: &str) -> Result<(), CliError> {
         let (name, check, _) = setting.row();
         let value = check(text).map_err(|why| CliError::usage(format!("{name}: {why}")))?;
-        if value.len() > VALUE_BYTES_MAX || value.contains(char::is_control) {
+        let most = if setting == Setting::ServerOptions { OPTIONS_BYTES_MAX } else { VALUE_BYTES_MAX };
+        if value.len() > most || value.contains(char::is_control) {
             return Err(CliError::usage(format!(
-                "{name}: a value has at most {VALUE_BYTES_MAX} bytes, and no control characters"
+                "{name}: a value has at most {most} bytes, and no control characters"
             )));
         }
         self.0.insert(name.into(), value);
