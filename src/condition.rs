@@ -143,6 +143,8 @@ table! {
         "remove the cause that the server's log names; `quorate serve` tries again by itself";
     ReplicaFailing, "replica_failing", Warning, "`quorate serve` cannot keep a replica running",
         "remove the cause, or set `readers` to 0; `quorate serve` tries again by itself";
+    FailOverBlocked, "fail_over_blocked", Warning, "a second `quorate serve` could not start the server after a fail-over",
+        "remove the cause; the process checks again by itself";
 }
 
 impl ConditionKind {

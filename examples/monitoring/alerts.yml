@@ -191,6 +191,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "quorate serve cannot keep a replica running. Remove the cause that quorate cluster status names."}
+      - alert: QuorateFailOverBlocked
+        expr: quorate_condition{name="fail_over_blocked"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "A second quorate serve could not start the server. Remove the cause that quorate cluster status names."}
       - alert: QuorateMountNearlyFull
         expr: quorate_condition{name="mount_nearly_full"} == 1
         for: 10m

@@ -4,6 +4,7 @@
 //! [`decisions`] is the pure state machine, [`driver`] the loop around it, and `runner` the thread for slow work. A command
 //! describes its cluster in a [`config::ClusterConfig`]. Nothing here reads a command line or prints a result.
 
+pub mod candidate;
 pub mod config;
 pub mod control;
 pub mod decisions;

@@ -138,6 +138,11 @@ pub fn find<E: From<ClusterError>>(open: impl Fn() -> Result<Reader, E>) -> Resu
     }
 }
 
+/// Connects to the `serve` of this user that writes the volume in that epoch.
+pub fn connect(volume: &str, epoch: u64) -> Result<Served, ClusterError> {
+    Served::greeted(local_socket::connect(&name(volume, epoch), PATIENCE).map_err(|e| failed(0, &e))?, 0)
+}
+
 fn failed(pid: u32, e: &io::Error) -> ClusterError {
     ClusterError::new(match e.kind() {
         ErrorKind::WouldBlock => format!("`quorate serve` (process {pid}) does not answer: it is stopped, or hangs"),

@@ -10,6 +10,7 @@ mod reporting;
 pub use changes::ClusterChange;
 pub use reporting::DriverState;
 
+use super::candidate::REPORT_LIFE;
 use super::config::ClusterConfig;
 use super::control::ControlSocket;
 use super::decisions::{ClusterAction, ClusterEvent, ClusterLoad, ClusterPolicy, ClusterRoutes, Decisions};
@@ -46,6 +47,8 @@ pub enum DriverMessage {
     Endpoint(EndpointEvent),
     Runner(RunnerEvent),
     Keepalive(Keepalive),
+    /// Why another process could not take over.
+    CandidateTrouble(String),
     /// The server with this process number has not answered a question.
     QueryFailed(u32, String),
     /// Why no login can begin on the running server, or that this is over.
@@ -85,6 +88,8 @@ pub struct ClusterDriver {
     /// The error with which the process ends.
     error: Option<ClusterError>,
     is_stopping: bool,
+    /// It counts until that time.
+    candidate_trouble: Option<(String, Instant)>,
     status: ClusterStatus,
     shared: Arc<DriverState>,
 }
@@ -112,6 +117,7 @@ impl ClusterDriver {
             failure: None,
             error: None,
             is_stopping: false,
+            candidate_trouble: None,
             shared: Arc::new(DriverState::new(status.clone())),
             status,
         })
@@ -136,6 +142,7 @@ impl ClusterDriver {
                 self.server_runs();
             }
             let deadline = self.decisions.deadline().and_then(|deadline| self.begun.checked_add(deadline));
+            let deadline = deadline.into_iter().chain(self.candidate_trouble.as_ref().map(|(_, end)| *end)).min();
             // The channel stays open, because the driver has a sender.
             let next = deadline.map_or_else(|| inbox.recv().ok(), |deadline| inbox.recv_deadline(deadline).ok());
             message = next.unwrap_or(DriverMessage::Look);
@@ -176,6 +183,7 @@ impl ClusterDriver {
             }
             // It has been stopped meanwhile.
             DriverMessage::QueryFailed(..) => (),
+            DriverMessage::CandidateTrouble(why) => self.candidate_trouble = Some((why, Instant::now() + REPORT_LIFE)),
             DriverMessage::Kill => self.runner.order(RunnerOrder::Kill),
             DriverMessage::ChildEnded => self.runner.order(RunnerOrder::Check),
             DriverMessage::Policy(policy) => return Ok(ClusterEvent::Policy(policy)),

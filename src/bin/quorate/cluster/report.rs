@@ -24,6 +24,8 @@ pub struct ClusterStatus {
     pub trouble: Option<String>,
     /// Why the last replica has failed.
     pub replica_trouble: Option<String>,
+    /// Why a second `serve` could not take over.
+    pub fail_over_trouble: Option<String>,
     /// How often the server has ended unasked, or has not started.
     pub crashes: u64,
     pub wakes: u64,
@@ -128,6 +130,7 @@ impl ClusterStatus {
             "data": self.data.as_deref().map(|data| data.to_string_lossy()),
             "trouble": self.trouble,
             "replica_trouble": self.replica_trouble,
+            "fail_over_trouble": self.fail_over_trouble,
             "crashes": self.crashes,
             "wakes": self.wakes,
             "writer": endpoint(self.writer),

@@ -6,7 +6,7 @@ use super::error::ClusterError;
 use super::login::served::Logins;
 use super::runner::RunningServer;
 use super::server::kinds::Engine;
-use super::server::private;
+use super::server::{private, records};
 use crossbeam_channel::Sender;
 use jiff::Timestamp;
 use quorate::{Lsn, Point, Volume};
@@ -58,6 +58,7 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
             // The view keeps the state while the servers stop.
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
         }
+        "candidate" => cluster.hear_candidate(request),
         "token" => cluster.token(request),
         other => Err(ClusterError::new(format!("`quorate serve` knows no request {other:?}: it runs another release"))),
     }
@@ -74,6 +75,16 @@ impl ClusterAccess {
         let members = self.volume.health().members;
         facts["standbys"] = members.iter().filter(|member| member.can_take_over()).map(|member| member.pid).collect();
         facts
+    }
+
+    /// Answers with what a candidate needs for its check. A server that sleeps is not woken for it.
+    fn hear_candidate(&self, request: &Value) -> Result<Value, ClusterError> {
+        if let Some(why) = request["trouble"].as_str() {
+            self.tell(DriverMessage::CandidateTrouble(why.into()));
+        }
+        let Some(server) = self.shared.server.lock().clone() else { return Ok(Value::Null) };
+        let version = records::version(&server.store, server.launch.kind)?;
+        Ok(json!({ "version": version, "data": server.lasting_path.to_str(), "uid": server.launch.account.uid }))
     }
 
     fn token(&self, request: &Value) -> Result<Value, ClusterError> {

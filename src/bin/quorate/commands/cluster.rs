@@ -113,7 +113,8 @@ fn lines(status: &Value) -> Vec<String> {
             format!("{}{}{lag}, {connections}, has written {own}", text(&replica["state"]), process(&replica["pid"]));
         rows.push((format!("replica {}", replica["number"]), state));
     }
-    let troubles = ["trouble", "replica_trouble"].into_iter().filter_map(|name| status[name].as_str());
+    let troubles =
+        ["trouble", "replica_trouble", "fail_over_trouble"].into_iter().filter_map(|name| status[name].as_str());
     rows.extend(troubles.map(|why| ("trouble".into(), why.into())));
     rows.iter().map(|(label, text): &(String, String)| format!("{label:11} {text}")).collect()
 }

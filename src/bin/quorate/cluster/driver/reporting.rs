@@ -44,6 +44,7 @@ pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterSt
         data: None,
         trouble: None,
         replica_trouble: None,
+        fail_over_trouble: None,
         crashes: 0,
         wakes: 0,
         writer: unused(writer),
@@ -51,6 +52,14 @@ pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterSt
         readers: policy.readers,
         replicas: Vec::new(),
     }
+}
+
+fn conditions(status: &ClusterStatus) -> [(ConditionKind, &Option<String>); 3] {
+    [
+        (ConditionKind::ServerDown, &status.trouble),
+        (ConditionKind::ReplicaFailing, &status.replica_trouble),
+        (ConditionKind::FailOverBlocked, &status.fail_over_trouble),
+    ]
 }
 
 impl ClusterDriver {
@@ -72,9 +81,11 @@ impl ClusterDriver {
             let why = || format!("replica {number} has been left out for over a minute, because it lags");
             status.replica_trouble.get_or_insert_with(why);
         }
+        self.candidate_trouble.take_if(|(_, end)| std::time::Instant::now() >= *end);
+        status.fail_over_trouble = self.candidate_trouble.as_ref().map(|(why, _)| why.clone());
         let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());
         let status = &self.status;
-        let has_new_trouble = (&before.trouble, &before.replica_trouble) != (&status.trouble, &status.replica_trouble);
+        let has_new_trouble = conditions(&before) != conditions(status);
         if has_new_trouble {
             self.report_conditions(status);
         }
@@ -86,8 +97,7 @@ impl ClusterDriver {
 
     pub(super) fn report_conditions(&self, status: &ClusterStatus) {
         if let Some(term) = &self.term {
-            term.volume.report(ConditionKind::ServerDown, status.trouble.clone());
-            term.volume.report(ConditionKind::ReplicaFailing, status.replica_trouble.clone());
+            conditions(status).into_iter().for_each(|(kind, cause)| term.volume.report(kind, cause.clone()));
         }
     }
 

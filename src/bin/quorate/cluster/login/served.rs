@@ -12,6 +12,7 @@ use super::password::{Password, random_secret};
 use super::setup::LoginSetup;
 use super::{hba, ldap, mysql, postgres, signed};
 use crate::cluster::error::ClusterError;
+use crate::cluster::server::account::Account;
 use crate::cluster::server::child::{output, output_unless};
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
@@ -274,4 +275,10 @@ impl Logins {
         *self.0.sources.lock() = sources;
         Ok(())
     }
+}
+
+/// Fails if no server would start with this `pg_hba.conf`.
+pub fn check_rules(account: &Account, file: &Path) -> Result<(), ClusterError> {
+    let translated = Sources::default().translate(&hba::from_bytes(&read_as(account, file)?), None);
+    translated.map(drop).map_err(|why| ClusterError::new(format!("{}, {why}", file.display())))
 }

@@ -223,8 +223,8 @@ fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Sto
     let readers_max = usize::from(access.reader.is_some());
     launch.defaults.extend(replica::writer_options(launch.kind.engine, &launch.options, readers_max));
     if launch.kind.engine == Engine::Postgres {
-        let version = records::stored(store, launch.kind, "PG_VERSION")?.unwrap_or_default();
-        let is_recent = String::from_utf8_lossy(&version).trim().parse().is_ok_and(|major: u32| major >= 14);
+        let is_recent =
+            records::version(store, launch.kind)?.unwrap_or_default().parse().is_ok_and(|major: u32| major >= 14);
         launch.defaults.extend(POSTGRES_DEFAULTS.into_iter().chain(is_recent.then_some(NO_FILE_SYNCS)).map(Into::into));
         launch.required.push(NO_OWN_RESTART.into());
     }

@@ -2,7 +2,7 @@
 
 use super::child::output;
 use super::kinds::{Engine, ServerKind};
-use super::records::stored;
+use super::records;
 use crate::cluster::error::{ClusterError, at_path};
 use quorate::Store;
 use std::path::{Path, PathBuf};
@@ -24,17 +24,25 @@ impl Programs {
     /// Takes `bindir`. Without it, takes the first server that can run the stored files: from PATH, or from where
     /// distributions keep it, the newest first.
     pub fn choose(kind: &'static ServerKind, bindir: Option<&Path>, store: &Store) -> Result<Programs, ClusterError> {
-        let needed = stored(store, kind, "PG_VERSION")?.map(|text| String::from_utf8_lossy(&text).trim().to_owned());
+        Programs::for_version(kind, bindir, records::version(store, kind)?.as_deref())
+    }
+
+    /// The same for files of the major version `needed`.
+    pub fn for_version(
+        kind: &'static ServerKind,
+        bindir: Option<&Path>,
+        needed: Option<&str>,
+    ) -> Result<Programs, ClusterError> {
         let found = Programs::installed(kind, bindir)?;
         let mut others = Vec::new();
         for programs in found {
             let version = output(Command::new(&programs.server).arg("--version")).unwrap_or_else(|e| e.message);
-            if fits(kind.engine, needed.as_deref(), &version) {
+            if fits(kind.engine, needed, &version) {
                 return Ok(programs);
             }
             others.push(format!("{} is {version:?}", programs.server.display()));
         }
-        let wanted = [kind.name].into_iter().chain(needed.as_deref()).collect::<Vec<_>>().join(" ");
+        let wanted = [kind.name].into_iter().chain(needed).collect::<Vec<_>>().join(" ");
         Err(ClusterError::new(format!(
             "the volume needs {wanted}, but {}; install it, or name its directory with --bindir",
             others.join(", and ")

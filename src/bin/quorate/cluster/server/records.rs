@@ -29,6 +29,11 @@ pub fn stored(store: &Store, kind: &ServerKind, file: &str) -> Result<Option<Vec
     Ok(Some(bytes))
 }
 
+/// The major version of PostgreSQL's files. The other servers have none.
+pub fn version(store: &Store, kind: &ServerKind) -> Result<Option<String>, ClusterError> {
+    Ok(stored(store, kind, "PG_VERSION")?.map(|text| String::from_utf8_lossy(&text).trim().into()))
+}
+
 pub fn remembered_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
     let bytes = stored(store, kind, OPTIONS)?.unwrap_or_default();
     let words = bytes.split_inclusive(|byte| *byte == 0).filter_map(|word| word.strip_suffix(&[0]));

@@ -14,7 +14,7 @@ use crate::cluster::server::account::Account;
 use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::private;
 use crate::cluster::server::programs::Programs;
-use crate::cluster::{role, spawn, systemd};
+use crate::cluster::{candidate, role, spawn, systemd};
 use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{Context, note, warn};
 use crate::input::misnamed;
@@ -52,9 +52,11 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
             warn(format!("the options hold for this process only: {}", e.message));
         }
         let policy = plan::policy(&chosen, owner.reader.is_some());
+        let config = Arc::new(config);
+        let _candidate = candidate::watch(config.clone(), member.clone(), owner.volume.clone())?;
         let _watch = settings::watch(ctx, path, move |now| owner.follow(now))?;
         let _role = role::watch(member.clone(), messages.clone())?;
-        ClusterDriver::new(Arc::new(config), policy, messages)?.run(DriverMessage::Look, &inbox)?;
+        ClusterDriver::new(config, policy, messages)?.run(DriverMessage::Look, &inbox)?;
         Ok(())
     };
     let result = serve();
@@ -112,7 +114,7 @@ fn configure(
     let access =
         EndpointAccess { writer, reader, starter: Box::new(starter), logins, fork_options: ctx.options.clone() };
     let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone(), is_new: true }.into());
-    let owner = ServeOwner { ctx: ctx.clone(), path, kind, writer, reader, settings, driver: driver.clone() };
+    let owner = ServeOwner { ctx: ctx.clone(), path, volume, kind, writer, reader, settings, driver: driver.clone() };
     let config = ClusterConfig {
         kind,
         account,
