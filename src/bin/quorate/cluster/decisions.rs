@@ -69,6 +69,10 @@ pub struct ClusterLoad {
     pub admitted: u64,
     /// Since this time the writer's server has been tried, and has not answered.
     pub silent_since: Option<Duration>,
+    /// The server has failed for lack of space, and has not run since.
+    pub lacks_space: bool,
+    /// The server has not said since its last connection that it receives no changes from another one.
+    pub may_receive: bool,
     pub replicas: BTreeMap<u32, ReplicaLoad>,
 }
 
@@ -128,6 +132,8 @@ pub enum ClusterAction {
     /// The running server answers no new connection, or that is over.
     ReportSilence(bool),
     Rewind,
+    /// Asks the idle server whether it receives changes. Until it denies that, it stays awake.
+    AskIfReceiving,
     FreeMemory,
     StartReplica(u32),
     StopReplica(u32),
@@ -196,6 +202,8 @@ pub struct Decisions {
     /// None while there are connections.
     idle_since: Option<Duration>,
     admitted: u64,
+    /// The server would sleep, but it may receive changes.
+    is_kept_awake: bool,
     /// The time from which the server's silence counts as trouble.
     silent_at: Option<Duration>,
     is_silent: bool,
@@ -215,6 +223,7 @@ impl Decisions {
             failures: 0,
             idle_since: None,
             admitted: 0,
+            is_kept_awake: false,
             silent_at: None,
             is_silent: false,
             replicas: ReplicaPlanner::default(),
@@ -231,11 +240,11 @@ impl Decisions {
         let mut actions = Vec::new();
         self.watch_silence(now, event, load, &mut actions);
         self.take_in(now, event, &mut actions);
-        self.watch_idleness(now, load);
+        self.watch_idleness(now, load, &mut actions);
         while let Some(next) = self.advance(now, &mut actions) {
             self.phase = next;
         }
-        self.replicas.plan(now, self.replica_mode(), &self.policy, load, &mut actions);
+        self.replicas.plan(now, self.replica_mode(load), &self.policy, load, &mut actions);
         let routes = self.wanted_routes();
         if routes != self.routes {
             self.routes = routes.clone();
@@ -248,7 +257,7 @@ impl Decisions {
     pub fn deadline(&self) -> Option<Duration> {
         let own = match self.phase {
             ClusterPhase::Down { until } if !self.reasons.any() => Some(until),
-            ClusterPhase::Running { stops_at, .. } => stops_at.or(self.bedtime()),
+            ClusterPhase::Running { stops_at, .. } => stops_at.or(self.bedtime().filter(|_| !self.is_kept_awake)),
             ClusterPhase::Starting { slow_at } => slow_at,
             ClusterPhase::Stopping { kill_at } => kill_at,
             _ => None,
@@ -370,12 +379,17 @@ impl Decisions {
         }
     }
 
-    fn watch_idleness(&mut self, now: Duration, load: &ClusterLoad) {
+    fn watch_idleness(&mut self, now: Duration, load: &ClusterLoad, actions: &mut Vec<ClusterAction>) {
         let has_had_one = std::mem::replace(&mut self.admitted, load.admitted) != load.admitted;
         let before = self.idle_since.filter(|_| !has_had_one);
         self.idle_since = (load.connections == 0).then(|| before.unwrap_or(now));
+        let is_idle =
+            matches!(self.phase, ClusterPhase::Running { .. }) && self.bedtime().is_some_and(|bedtime| now >= bedtime);
+        if !std::mem::replace(&mut self.is_kept_awake, is_idle && load.may_receive) && self.is_kept_awake {
+            actions.push(ClusterAction::AskIfReceiving);
+        }
         self.reasons.sleep = match self.phase {
-            ClusterPhase::Running { .. } => self.bedtime().is_some_and(|bedtime| now >= bedtime),
+            ClusterPhase::Running { .. } => is_idle && !load.may_receive,
             _ => self.reasons.sleep && load.connections == 0 && self.policy.sleep_after.is_some(),
         };
     }
@@ -429,11 +443,11 @@ impl Decisions {
         Some(next)
     }
 
-    fn replica_mode(&self) -> ReplicaMode {
+    fn replica_mode(&self, load: &ClusterLoad) -> ReplicaMode {
         match self.phase {
             ClusterPhase::Running { stops_at: None, .. } => ReplicaMode::Scale,
             ClusterPhase::Running { .. } => ReplicaMode::Keep,
-            _ if self.reasons.end_replicas() => ReplicaMode::StopAll,
+            _ if self.reasons.end_replicas() || load.lacks_space => ReplicaMode::StopAll,
             _ => ReplicaMode::Keep,
         }
     }

@@ -47,6 +47,8 @@ pub enum DriverMessage {
     Endpoint(EndpointEvent),
     Runner(RunnerEvent),
     Keepalive(Keepalive),
+    /// After so many connections the server receives no changes from another one.
+    ReceivesNothing(u64),
     /// Why another process could not take over.
     CandidateTrouble(String),
     /// The server with this process number has not answered a question.
@@ -67,6 +69,10 @@ struct WriterTerm {
     replica_source: Option<Arc<ReplicaSource>>,
     /// The server has been ready in this epoch.
     has_served: bool,
+    /// The server has failed for lack of space, and has not run since.
+    lacks_space: bool,
+    /// After so many connections the server received no changes from another one.
+    received_nothing_at: Option<u64>,
 }
 
 pub struct ClusterDriver {
@@ -134,7 +140,7 @@ impl ClusterDriver {
                 if action == ClusterAction::Exit {
                     return self.error.map_or(Ok(self.is_stopping), Err);
                 }
-                self.act(action);
+                self.act(action, &load);
             }
             self.publish(&counts, &load);
             // The answer has the new status.
@@ -161,6 +167,8 @@ impl ClusterDriver {
             on_reader_endpoint: counts.on_reader_endpoint,
             admitted: counts.admitted,
             silent_since: counts.writer_silent_since.map(|since| since.saturating_duration_since(self.begun)),
+            lacks_space: self.term.as_ref().is_some_and(|term| term.lacks_space),
+            may_receive: self.term.as_ref().is_some_and(|term| term.received_nothing_at != Some(counts.admitted)),
             replicas: self.replica_loads(counts),
         }
     }
@@ -184,6 +192,9 @@ impl ClusterDriver {
             // It has been stopped meanwhile.
             DriverMessage::QueryFailed(..) => (),
             DriverMessage::CandidateTrouble(why) => self.candidate_trouble = Some((why, Instant::now() + REPORT_LIFE)),
+            DriverMessage::ReceivesNothing(admitted) => {
+                self.term.iter_mut().for_each(|term| term.received_nothing_at = Some(admitted))
+            }
             DriverMessage::Kill => self.runner.order(RunnerOrder::Kill),
             DriverMessage::ChildEnded => self.runner.order(RunnerOrder::Check),
             DriverMessage::Policy(policy) => return Ok(ClusterEvent::Policy(policy)),
@@ -272,6 +283,8 @@ impl ClusterDriver {
                         ReplicaSource::new(store, &access.fork_options, launch, &access.logins, data.clone())
                     });
                     term.server = Some(server);
+                    term.lacks_space = false;
+                    term.received_nothing_at = None;
                 }
                 self.read_keepalive();
                 ClusterEvent::ServerReady
@@ -282,6 +295,10 @@ impl ClusterDriver {
                 // It may have a session on that server.
                 self.term.iter_mut().for_each(|term| term.replica_source = None);
                 self.failure = result.err();
+                if let Some((term, failure)) = self.term.as_mut().zip(self.failure.as_ref()) {
+                    term.lacks_space |= failure.message.contains("No space left")
+                        || term.volume.health().condition(ConditionKind::MountFull).is_some();
+                }
                 let was_asked = self.status.server == ServerState::Stopping && !self.decisions.is_fenced();
                 match self.failure.take_if(|_| was_asked) {
                     Some(e) if self.is_stopping => self.error = Some(e),

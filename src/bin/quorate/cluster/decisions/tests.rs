@@ -324,3 +324,23 @@ fn without_restarts_a_crash_ends_the_loop_and_a_slow_stop_goes_on() {
         ])
         .waits_until(None);
 }
+
+#[test]
+fn a_server_sleeps_only_once_it_is_known_to_receive_nothing() {
+    let mut table = Table::running(policy(0, 0, Some(1000)));
+    table.load.may_receive = true;
+    table.rows(&[(1000, Look, &[AskIfReceiving]), (5000, Look, &[])]).waits_until(None);
+    table.load.admitted += 1;
+    table.rows(&[(6000, Look, &[]), (7000, Look, &[AskIfReceiving])]);
+    table.load.may_receive = false;
+    table.rows(&[(7001, Look, &[hold()]), (7201, Look, &[StopServer])]);
+}
+
+#[test]
+fn replicas_give_their_space_to_a_writer_that_lacks_it() {
+    let mut table = Table::running(policy(1, 1, None));
+    table.load.lacks_space = true;
+    table.rows(&[(1, ServerEnded, &[hold(), FAILED, StartServer, StopReplica(1)]), (2, ended(1), &[])]);
+    table.load.lacks_space = false;
+    table.rows(&[(3, ServerReady, &[open(&[]), StartReplica(2)])]);
+}

@@ -4,7 +4,7 @@ use super::changes::{ChangeStage, ClusterChange};
 use super::replicas::KeptReplica;
 use super::{ClusterDriver, WriterTerm};
 use crate::cluster::control::ControlSocket;
-use crate::cluster::decisions::{ClusterAction, SILENCE_MAX, SLOW_START};
+use crate::cluster::decisions::{ClusterAction, ClusterLoad, SILENCE_MAX, SLOW_START};
 use crate::cluster::endpoint_control::RoutedPorts;
 use crate::cluster::error::ClusterError;
 use crate::cluster::report::ServerState;
@@ -14,7 +14,7 @@ use crate::context::{note, warn};
 use quorate::Volume;
 
 impl ClusterDriver {
-    pub(super) fn act(&mut self, action: ClusterAction) {
+    pub(super) fn act(&mut self, action: ClusterAction, load: &ClusterLoad) {
         match action {
             ClusterAction::Take => self.take(),
             ClusterAction::Release => {
@@ -51,6 +51,7 @@ impl ClusterDriver {
             }
             ClusterAction::ReportSilence(false) => self.status.trouble = None,
             ClusterAction::Rewind => self.rewind(),
+            ClusterAction::AskIfReceiving => self.ask_if_receiving(load.admitted),
             ClusterAction::FreeMemory => {
                 note("the servers sleep until the next connection");
                 self.runner.order(RunnerOrder::FreeMemory);
@@ -74,6 +75,8 @@ impl ClusterDriver {
             server: None,
             replica_source: None,
             has_served: false,
+            lacks_space: false,
+            received_nothing_at: None,
         });
         self.size_cache();
         self.report_conditions(&self.status);

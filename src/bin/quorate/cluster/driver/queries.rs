@@ -4,6 +4,7 @@ use super::{ClusterDriver, DriverMessage};
 use crate::cluster::endpoint_control::Keepalive;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::kinds::Engine;
+use crate::context::note;
 
 /// Runs statements, and returns their rows.
 type RunSql<'a> = &'a dyn Fn(&str) -> Result<String, ClusterError>;
@@ -60,6 +61,31 @@ impl ClusterDriver {
             let numbers: Vec<u32> = answer.split_whitespace().filter_map(|word| word.parse().ok()).collect();
             let numbers = numbers.try_into().map_err(|_| ClusterError::new(format!("its answer is {answer:?}")))?;
             Ok(DriverMessage::Keepalive(Keepalive::of(numbers)))
+        });
+    }
+
+    /// The source of a subscription or of a replica would keep its log for as long as this server sleeps.
+    pub(super) fn ask_if_receiving(&self, admitted: u64) {
+        let sql = match self.config.kind.engine {
+            Engine::Postgres => {
+                "SELECT count(*) + (pg_is_in_recovery() AND (current_setting('primary_conninfo') <> '' \
+                 OR current_setting('restore_command') NOT IN ('', 'false')))::int \
+                 FROM pg_subscription WHERE subenabled AND current_setting('max_logical_replication_workers') <> '0'"
+            }
+            Engine::Mariadb => {
+                "SELECT COUNT(*) FROM information_schema.global_status \
+                 WHERE variable_name IN ('SLAVES_RUNNING', 'WSREP_CLUSTER_SIZE') AND variable_value <> '0'"
+            }
+            Engine::Mysql => {
+                "SELECT COUNT(*) FROM performance_schema.replication_connection_status WHERE service_state <> 'OFF'"
+            }
+        };
+        self.query("tell whether the server receives changes, so it stays awake", move |run| {
+            if run(sql)? == "0" {
+                return Ok(DriverMessage::ReceivesNothing(admitted));
+            }
+            note("the server stays awake, because it is a subscriber or a replica of another one");
+            Ok(DriverMessage::Look)
         });
     }
 }

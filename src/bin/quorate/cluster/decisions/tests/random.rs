@@ -95,6 +95,7 @@ impl ModelWorld {
             ClusterAction::ReportSilence(is_silent) => assert!(!is_silent || self.server.is_some()),
             ClusterAction::ReportSlowStart => assert_eq!(self.server, Some(ModelLife::Starting)),
             ClusterAction::ReportSlowStop => panic!("a server that is restarted is killed instead"),
+            ClusterAction::AskIfReceiving => assert!(self.load.may_receive),
             ClusterAction::FreeMemory => assert!(self.is_quiet()),
             ClusterAction::HandOver | ClusterAction::ReportFailure { .. } => assert!(self.server.is_none()),
             ClusterAction::Exit => {
