@@ -33,6 +33,8 @@ pub enum ClientAccess {
 pub struct EndpointAccess {
     pub writer: SocketAddr,
     pub reader: Option<SocketAddr>,
+    /// How long new connections wait for a server.
+    pub hold_timeout: std::time::Duration,
     pub starter: Box<dyn EndpointStarter>,
     pub logins: Logins,
     /// For the forks of replicas.

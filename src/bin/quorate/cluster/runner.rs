@@ -26,6 +26,9 @@ use term::RunnerTerm;
 /// The pause between two questions whether the server is ready is a twentieth of its start so far, within these bounds.
 const READY_PAUSE_MIN: Duration = Duration::from_millis(5);
 const READY_PAUSE_MAX: Duration = Duration::from_millis(200);
+/// While clients are held, a server that stops waits for its consumers for this time, or for a quarter of theirs if that is less.
+const CONSUMER_WAIT_MAX: Duration = Duration::from_secs(5);
+const HURRY_PAUSE: Duration = Duration::from_millis(200);
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 /// The time for which the backup may hold up a standby.
 const SERVICES_PATIENCE: Duration = Duration::from_secs(1);
@@ -106,6 +109,8 @@ struct ServerRun {
     /// What the driver gets once the server is ready.
     starting: Option<RunningServer>,
     is_stopping: bool,
+    /// When its stop is next hurried.
+    hurry_at: Option<Instant>,
     /// A reload was asked for while it could not be passed on.
     owes_reload: bool,
 }
@@ -144,13 +149,17 @@ impl RunnerThread {
                     std::thread::sleep(pause);
                     inbox.recv_timeout(Duration::ZERO)
                 }
-                None => inbox.recv().map_err(RecvTimeoutError::from),
+                None => match self.run.as_ref().and_then(|run| run.hurry_at) {
+                    Some(at) => inbox.recv_deadline(at),
+                    None => inbox.recv().map_err(RecvTimeoutError::from),
+                },
             };
             if order.as_ref().is_err_and(RecvTimeoutError::is_disconnected) {
                 return;
             }
             order.into_iter().chain(inbox.try_iter()).for_each(|order| self.obey(order));
             self.check();
+            self.hurry();
         }
     }
 
@@ -191,7 +200,21 @@ impl RunnerThread {
             return self.kill("was stopped while it recovered from a crash");
         }
         run.is_stopping = true;
+        run.hurry_at =
+            self.config.endpoints().map(|access| Instant::now() + CONSUMER_WAIT_MAX.min(access.hold_timeout / 4));
         run.process.stop().unwrap_or_else(warn);
+    }
+
+    fn hurry(&mut self) {
+        let Some(run) = self.run.as_mut().filter(|run| run.hurry_at.is_some_and(|at| Instant::now() >= at)) else {
+            return;
+        };
+        let has_ended = run.process.hurry().inspect_err(|e| warn(e));
+        run.hurry_at = has_ended.is_ok().then(|| Instant::now() + HURRY_PAUSE);
+        if matches!(has_ended, Ok(true)) {
+            self.run = None;
+            self.tell(RunnerEvent::Ended(Ok(())));
+        }
     }
 
     fn kill(&mut self, what: &str) {
@@ -261,6 +284,7 @@ impl RunnerThread {
             begun: Instant::now(),
             starting: Some(server),
             is_stopping: false,
+            hurry_at: None,
             owes_reload: false,
         })
     }

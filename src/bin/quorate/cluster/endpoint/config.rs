@@ -37,7 +37,7 @@ pub struct EndpointConfig {
     pub(super) engine: Engine,
     pub(super) max_connections: u32,
     pub(super) login_timeout: Duration,
-    pub(super) hold_timeout: Duration,
+    pub hold_timeout: Duration,
     /// The user's certificate: its file, that of its key, and what they held at the start.
     given: Option<(PathBuf, PathBuf, ServerCertificate)>,
     names: Vec<String>,

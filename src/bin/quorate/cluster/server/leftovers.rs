@@ -88,16 +88,32 @@ pub fn end_servers(below: &Path) -> Result<(), ClusterError> {
     wait_for(&kill_servers(below))
 }
 
-/// Returns each process with its directory, relative to `below`.
+/// Asks the processes that send the log of the PostgreSQL in this directory to end.
+pub fn end_wal_senders(data: &Path) {
+    for (pid, _) in servers(data) {
+        if fs::read(format!("/proc/{pid}/cmdline"))
+            .is_ok_and(|title| String::from_utf8_lossy(&title).contains(": walsender "))
+        {
+            // It may have ended by itself.
+            let _ = kill_process(pid, Signal::TERM);
+        }
+    }
+}
+
 fn kill_servers(below: &Path) -> Vec<(Pid, PathBuf)> {
-    let server = |entry: fs::DirEntry| {
+    servers(below).filter(|(pid, _)| kill_process(*pid, Signal::KILL).is_ok()).collect()
+}
+
+/// Each process of a server with its directory, relative to `below`.
+fn servers(below: &Path) -> impl Iterator<Item = (Pid, PathBuf)> {
+    let server = move |entry: fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
         let directory = fs::read_link(entry.path().join("cwd")).ok()?.strip_prefix(below).ok()?.to_owned();
         let name = fs::read_to_string(entry.path().join("comm")).ok()?;
-        (SERVERS.contains(&name.trim()) && kill_process(pid, Signal::KILL).is_ok()).then_some((pid, directory))
+        SERVERS.contains(&name.trim()).then_some((pid, directory))
     };
     // A process may end at any moment, and those of other users are hidden.
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(server).collect()
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(server)
 }
 
 fn wait_for(servers: &[(Pid, PathBuf)]) -> Result<(), ClusterError> {

@@ -2,7 +2,7 @@
 
 use super::child::output;
 use super::launch::{Launch, TemporaryFiles};
-use super::leftovers::end_servers;
+use super::leftovers::{self, end_servers};
 use super::settings::DefaultsFile;
 use super::{options, records};
 use crate::cluster::error::{ClusterError, at_path};
@@ -160,6 +160,22 @@ impl ServerProcess {
     pub fn stop(&mut self) -> Result<(), ClusterError> {
         let kind = self.prepared.0.launch.kind;
         self.signal(if self.was_ready { kind.stop } else { kind.abort })
+    }
+
+    /// Lets a PostgreSQL that is stopping wait no longer for others. It would until each consumer and its archive have all of its
+    /// log. They get the rest after the next start. Returns whether it has ended the server, whose files are clean then.
+    pub fn hurry(&mut self) -> Result<bool, ClusterError> {
+        /// The place of the state in `pg_control`, and its value after the last checkpoint.
+        const STATE: std::ops::Range<usize> = 16..20;
+        const SHUT_DOWN: [[u8; 4]; 2] = [1_u32.to_le_bytes(), 1_u32.to_be_bytes()];
+        let ServerStart { store, launch, data, .. } = &*self.prepared.0;
+        let Some(control) = records::stored(store, launch.kind, "global/pg_control")? else { return Ok(false) };
+        leftovers::end_wal_senders(data);
+        let is_clean = SHUT_DOWN.iter().any(|state| control.get(STATE) == Some(state));
+        if is_clean {
+            self.abort()?;
+        }
+        Ok(is_clean)
     }
 
     /// Makes the server read its settings again. One that is not ready yet could die of the signal, and gets none.

@@ -111,8 +111,14 @@ fn configure(
     };
     let starter =
         BoundEndpoints { config: endpoint_config, listeners, account: account.clone(), logins: logins.clone() };
-    let access =
-        EndpointAccess { writer, reader, starter: Box::new(starter), logins, fork_options: ctx.options.clone() };
+    let access = EndpointAccess {
+        writer,
+        reader,
+        hold_timeout: starter.config.hold_timeout,
+        starter: Box::new(starter),
+        logins,
+        fork_options: ctx.options.clone(),
+    };
     let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone(), is_new: true }.into());
     let owner = ServeOwner { ctx: ctx.clone(), path, volume, kind, writer, reader, settings, driver: driver.clone() };
     let config = ClusterConfig {
