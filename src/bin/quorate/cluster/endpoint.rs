@@ -28,6 +28,7 @@ pub use start::BoundEndpoints;
 use super::endpoint_control::{ConnectionCounts, EndpointEvent, Keepalive};
 use super::login::guard::AccountGuard;
 use crate::cluster::error::ClusterError;
+use arc_swap::ArcSwap;
 use certificate::ServerCertificate;
 use parking_lot::Mutex;
 use routes::{EndpointKind, Routes};
@@ -58,7 +59,7 @@ pub struct Endpoints {
 /// What the handle and the connections share.
 struct Proxy {
     config: EndpointConfig,
-    certificate: ServerCertificate,
+    certificate: ArcSwap<ServerCertificate>,
     source: Box<dyn Fn(IpAddr) -> Ipv4Addr + Send + Sync>,
     guard: AccountGuard,
     on_event: Box<dyn Fn(EndpointEvent) + Send + Sync>,
@@ -92,7 +93,7 @@ impl Endpoints {
         let failed = |e| ClusterError::new(format!("the endpoints cannot start: {e}"));
         let proxy = Arc::new(Proxy {
             config: config.clone(),
-            certificate: certificate.clone(),
+            certificate: ArcSwap::from_pointee(certificate.clone()),
             source: Box::new(source),
             guard,
             on_event: Box::new(on_event),

@@ -19,6 +19,9 @@ pub trait EndpointControl: Send + Sync {
     /// The options that each server behind them needs.
     fn server_options(&self) -> Vec<String>;
 
+    /// Reads the user's certificate again, and returns whether there is one. The servers take it at their next reload.
+    fn reload_certificate(&self) -> Result<bool, ClusterError>;
+
     fn route(&self, ports: &RoutedPorts);
 
     /// It also holds for the sessions that are open.

@@ -170,7 +170,10 @@ impl RunnerThread {
                 self.choose(None);
                 self.services = self.config.owner.start_services(status);
             }
-            RunnerOrder::Choose(options) => self.choose(options),
+            RunnerOrder::Choose(options) => {
+                self.choose(options);
+                self.reload();
+            }
             RunnerOrder::Start => self.start(),
             RunnerOrder::Check => (),
             RunnerOrder::Stop => self.stop(),
@@ -307,12 +310,16 @@ impl RunnerThread {
     }
 
     fn reload(&mut self) {
-        self.term.iter().for_each(RunnerTerm::reload_logins);
-        match &mut self.run {
-            Some(run) if run.starting.is_some() => run.owes_reload = true,
-            Some(run) => run.process.reload().unwrap_or_else(warn),
-            None => (),
+        if let Some(run) = self.run.as_mut().filter(|run| run.starting.is_some()) {
+            run.owes_reload = true;
+            return;
         }
+        if let Some(term) = &self.term {
+            term.reload_logins();
+            term.reload_certificate(self.run.is_some())
+                .unwrap_or_else(|e| warn(format!("the old certificate stays: {e}")));
+        }
+        self.run.iter_mut().for_each(|run| run.process.reload().unwrap_or_else(warn));
         self.tell(RunnerEvent::Reloaded);
     }
 
@@ -323,7 +330,7 @@ impl RunnerThread {
             let Some(server) = run.starting.take_if(|_| !run.is_stopping && run.process.is_ready()) else { return };
             run.log.server_is_ready();
             if run.owes_reload {
-                run.process.reload().unwrap_or_else(warn);
+                self.reload();
             }
             let server = RunningServer { failed_change: self.end_trial(), ..server };
             self.term.iter().for_each(RunnerTerm::warn_if_open);

@@ -16,7 +16,8 @@ impl ClusterDriver {
         purpose: &'static str,
         work: impl FnOnce(RunSql<'_>) -> Result<DriverMessage, ClusterError> + Send + 'static,
     ) {
-        let server = self.term.as_ref().and_then(|term| term.server.as_ref());
+        let server =
+            self.term.as_ref().and_then(|term| term.server.as_ref()).filter(|_| self.status.server_pid.is_some());
         let Some((server, access)) = server.zip(self.config.endpoints()) else { return };
         let logins = access.logins.clone();
         let launch = server.launch.clone();

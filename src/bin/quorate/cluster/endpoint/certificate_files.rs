@@ -17,6 +17,7 @@ const KEY: &str = "server.key";
 /// A directory whose files only the server's account can read. It is removed when this is dropped.
 pub struct CertificateFiles {
     directory: PathBuf,
+    owner: u32,
     _lock: File,
 }
 
@@ -26,15 +27,21 @@ impl ServerCertificate {
         remove_abandoned();
         let (directory, lock) = runtime::create_locked(&runtime::parent(), PREFIX)?;
         runtime::admit(&lock, account).map_err(at_path(&directory))?;
-        let files = CertificateFiles { directory, _lock: lock };
-        for (path, bytes) in [(files.chain(), &self.chain_pem), (files.key(), &self.key_pem)] {
-            write_private(&path, bytes, account).map_err(at_path(&path))?;
-        }
-        Ok(files)
+        let files = CertificateFiles { directory, owner: account.uid, _lock: lock };
+        files.write(self).map(|()| files)
     }
 }
 
 impl CertificateFiles {
+    /// Replaces the files, once both new ones are whole.
+    pub(super) fn write(&self, certificate: &ServerCertificate) -> Result<(), ClusterError> {
+        let files = [(self.chain(), &certificate.chain_pem), (self.key(), &certificate.key_pem)];
+        for (path, bytes) in &files {
+            write_private(&path.with_added_extension("new"), bytes, self.owner).map_err(at_path(path))?;
+        }
+        files.iter().try_for_each(|(path, _)| fs::rename(path.with_added_extension("new"), path).map_err(at_path(path)))
+    }
+
     pub(super) fn chain(&self) -> PathBuf {
         self.directory.join(CHAIN)
     }
@@ -50,9 +57,9 @@ impl Drop for CertificateFiles {
     }
 }
 
-fn write_private(path: &Path, bytes: &[u8], account: &Account) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    std::os::unix::fs::fchown(&file, Some(account.uid), None)?;
+fn write_private(path: &Path, bytes: &[u8], owner: u32) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    std::os::unix::fs::fchown(&file, Some(owner), None)?;
     file.write_all(bytes)
 }
 

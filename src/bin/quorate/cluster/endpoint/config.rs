@@ -73,21 +73,27 @@ impl EndpointConfig {
         place: &AuthorityPlace<'_>,
         listening: &[IpAddr],
     ) -> Result<ServerCertificate, ClusterError> {
-        let Some((chain, key, at_start)) = &self.given else {
+        let Some((_, _, at_start)) = &self.given else {
             return place.certificate(&authority::names(&self.names, listening));
         };
         // A standby may have waited for months. Files that have gone bad since must not stop a fail-over.
-        let certificate = ServerCertificate::read(chain, key).unwrap_or_else(|e| {
-            warn(format!("{}. The certificate from the start of this process is used", e.message));
-            at_start.clone()
-        });
+        let read = self
+            .read_given()
+            .inspect_err(|e| warn(format!("{e}. The certificate from the start of this process is used")));
+        Ok(read.ok().flatten().unwrap_or_else(|| at_start.clone()))
+    }
+
+    /// The user's certificate as its files have it now.
+    pub fn read_given(&self) -> Result<Option<ServerCertificate>, ClusterError> {
+        let Some((chain, key, _)) = &self.given else { return Ok(None) };
+        let certificate = ServerCertificate::read(chain, key)?;
         if !certificate.is_current() {
             warn(format!(
                 "{} has expired or is not valid yet, so clients that check it fail: renew it",
                 chain.display()
             ));
         }
-        Ok(certificate)
+        Ok(Some(certificate))
     }
 
     /// The options that each server behind the endpoints needs.

@@ -50,7 +50,7 @@ pub async fn open(visit: &ClientVisit, mut client: TcpStream) -> Option<JoinedSe
     // A handshake that fails sends its own alert.
     let handshake = async {
         send(&mut client, answer).await?;
-        Ok(visit.proxy.certificate.accept(client).await?)
+        Ok(visit.proxy.certificate.load_full().accept(client).await?)
     };
     let mut client = visit.in_time(handshake).await.ok()?;
     let request = match (visit.in_time(read_packet(&mut client)).await, refusal) {
@@ -159,7 +159,7 @@ async fn start(
     has_tls: bool,
 ) -> io::Result<ServerAnswer> {
     let mut server: Box<dyn Wire> = if has_tls {
-        Box::new(visit.proxy.certificate.connect(ask_for_tls(visit, destination.port).await?).await?)
+        Box::new(visit.proxy.certificate.load_full().connect(ask_for_tls(visit, destination.port).await?).await?)
     } else {
         Box::new(visit.connect(destination.port).await?)
     };

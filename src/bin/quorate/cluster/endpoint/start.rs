@@ -68,6 +68,13 @@ impl EndpointControl for StartedEndpoints {
         self.endpoints.proxy.config.server_options(&self.files)
     }
 
+    fn reload_certificate(&self) -> Result<bool, ClusterError> {
+        let Some(certificate) = self.endpoints.proxy.config.read_given()? else { return Ok(false) };
+        self.files.write(&certificate)?;
+        self.endpoints.proxy.certificate.store(certificate.into());
+        Ok(true)
+    }
+
     fn route(&self, ports: &RoutedPorts) {
         self.endpoints.set_accepting(ports.accepts);
         self.endpoints.set_readers(&ports.replicas);

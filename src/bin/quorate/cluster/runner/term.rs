@@ -176,6 +176,22 @@ impl RunnerTerm {
         }
     }
 
+    /// PostgreSQL reads the new files at SIGHUP. The others need a statement if they run.
+    pub fn reload_certificate(&self, server_runs: bool) -> Result<(), ClusterError> {
+        let is_given = self.endpoints.as_ref().map_or(Ok(false), |endpoints| endpoints.reload_certificate())?;
+        let statement = match self.config.kind.engine {
+            Engine::Mariadb => "FLUSH LOCAL SSL",
+            Engine::Mysql => "ALTER INSTANCE RELOAD TLS",
+            Engine::Postgres => return Ok(()),
+        };
+        match (&self.prepared, self.config.endpoints()) {
+            (Some((_, server)), Some(access)) if is_given && server_runs => {
+                access.logins.sql(&server.launch, &server.data, statement).map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Only a server without endpoints can have an open login.
     pub fn warn_if_open(&self) {
         if let (Some((_, server)), Some(site), None) = (&self.prepared, &self.site, self.config.endpoints()) {
