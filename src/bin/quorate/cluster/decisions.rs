@@ -65,6 +65,8 @@ pub struct ClusterLoad {
     /// All connections, also those that wait, and requests that need the server.
     pub connections: usize,
     pub on_reader_endpoint: usize,
+    /// Those of the reader endpoint that have a session on the writer.
+    pub readers_on_writer: usize,
     /// The connections since the start. It shows those that came and went between two steps.
     pub admitted: u64,
     /// Since this time the writer's server has been tried, and has not answered.
@@ -137,6 +139,8 @@ pub enum ClusterAction {
     FreeMemory,
     StartReplica(u32),
     StopReplica(u32),
+    /// Ends the sessions of readers on the writer that are between two transactions.
+    MoveReaders,
     Exit,
 }
 
@@ -291,6 +295,11 @@ impl Decisions {
 
     pub fn replica_states(&self) -> impl Iterator<Item = (u32, ReplicaState)> {
         self.replicas.states()
+    }
+
+    /// Whether new readers wait for a replica, and do not go to the writer.
+    pub fn awaits_replica(&self) -> bool {
+        self.policy.readers.max > 0 && !self.reasons.exit && self.replicas.is_awaited()
     }
 
     /// Whether a replica has failed, and fewer run than are wanted.

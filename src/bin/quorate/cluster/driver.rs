@@ -136,11 +136,15 @@ impl ClusterDriver {
             let event = self.hear(message)?;
             let counts = self.endpoints().map(EndpointControl::counts).unwrap_or_default();
             let load = self.load(&counts);
+            let awaited_replica = self.decisions.awaits_replica();
             for action in self.decisions.step(self.begun.elapsed(), event, &load) {
                 if action == ClusterAction::Exit {
                     return self.error.map_or(Ok(self.is_stopping), Err);
                 }
                 self.act(action, &load);
+            }
+            if awaited_replica != self.decisions.awaits_replica() {
+                self.route();
             }
             self.publish(&counts, &load);
             // The answer has the new status.
@@ -165,6 +169,7 @@ impl ClusterDriver {
         ClusterLoad {
             connections: counts.on_writer_endpoint + counts.on_reader_endpoint + requests,
             on_reader_endpoint: counts.on_reader_endpoint,
+            readers_on_writer: counts.readers_on_writer,
             admitted: counts.admitted,
             silent_since: counts.writer_silent_since.map(|since| since.saturating_duration_since(self.begun)),
             lacks_space: self.term.as_ref().is_some_and(|term| term.lacks_space),

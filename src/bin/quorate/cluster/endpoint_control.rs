@@ -27,6 +27,9 @@ pub trait EndpointControl: Send + Sync {
     /// It also holds for the sessions that are open.
     fn set_keepalive(&self, keepalive: Keepalive);
 
+    /// The reader endpoint's sessions on the writer: their thread ids, or with PostgreSQL their addresses and ports.
+    fn readers_on_writer(&self) -> Vec<String>;
+
     /// The connections of this moment. The next change after this call causes an event.
     fn counts(&self) -> ConnectionCounts;
 }
@@ -37,6 +40,8 @@ pub struct RoutedPorts {
     pub accepts: bool,
     pub writer: Option<u16>,
     pub replicas: Vec<u16>,
+    /// A replica will soon serve, so readers wait for it.
+    pub awaits_replica: bool,
 }
 
 /// What the proxy tells its owner, on the proxy's thread.
@@ -63,6 +68,8 @@ pub struct ConnectionCounts {
     pub on_writer_endpoint: usize,
     /// The same for the reader endpoint.
     pub on_reader_endpoint: usize,
+    /// Those of the reader endpoint that have a session on the writer.
+    pub readers_on_writer: usize,
     /// All that have asked for a session within the limit, since the start.
     pub admitted: u64,
     /// All that got an error from the endpoints, since the start.

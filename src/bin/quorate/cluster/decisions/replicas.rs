@@ -16,6 +16,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Failures are forgotten when all replicas have run for this time.
 const STEADY: Duration = Duration::from_secs(30);
+/// The time between two tries to end the sessions of readers on the writer.
+const MOVE_PAUSE: Duration = Duration::from_secs(5);
 /// The most replicas at a time, with those that drain.
 pub const REPLICAS_MAX: usize = 30;
 
@@ -58,6 +60,9 @@ pub struct ReplicaPlanner {
     is_failing: bool,
     overdue: Option<u32>,
     next_start: Duration,
+    /// Since this time the writer has had readers, although a replica serves.
+    misplaced_since: Option<Duration>,
+    next_move: Duration,
     deadline: Option<Duration>,
 }
 
@@ -136,6 +141,7 @@ impl ReplicaPlanner {
             }
         }
         self.drain_surplus(load);
+        self.move_readers(now, policy, load, actions);
         self.overdue = self.all.iter().find(|(_, replica)| replica.is_overdue(now)).map(|(number, _)| *number);
         let is_lacking = mode == ReplicaMode::Scale && self.count(|r| r.is_in_use() && !r.is_old) < self.wanted;
         if self.count(PlannedReplica::is_in_use) >= self.wanted && !is_lacking {
@@ -156,6 +162,29 @@ impl ReplicaPlanner {
         let look = (self.count(|r| r.state != ReplicaState::Stopping) > 0).then_some(now + LOOK);
         let start = Some(self.next_start).filter(|at| may_start && *at > now);
         self.deadline = look.into_iter().chain(start).min();
+    }
+
+    /// Whether none serves, and one is starting or will be started for the next reader.
+    pub fn is_awaited(&self) -> bool {
+        let has = |state| self.count(|replica| replica.state == state) > 0;
+        !has(ReplicaState::Serving) && (has(ReplicaState::Starting) || !self.is_failing && !has(ReplicaState::Lagging))
+    }
+
+    /// A pool would stay on the writer for good. Short sessions end by themselves within the cool-down.
+    fn move_readers(
+        &mut self,
+        now: Duration,
+        policy: &ClusterPolicy,
+        load: &ClusterLoad,
+        actions: &mut Vec<ClusterAction>,
+    ) {
+        let is_misplaced =
+            load.readers_on_writer > 0 && self.count(|replica| replica.state == ReplicaState::Serving) > 0;
+        self.misplaced_since = is_misplaced.then(|| self.misplaced_since.unwrap_or(now));
+        if self.misplaced_since.is_some_and(|since| now >= since.saturating_add(policy.cool_down).max(self.next_move)) {
+            self.next_move = now + MOVE_PAUSE;
+            actions.push(ClusterAction::MoveReaders);
+        }
     }
 
     fn count(&self, is_counted: impl Fn(&PlannedReplica) -> bool) -> usize {

@@ -344,3 +344,20 @@ fn replicas_give_their_space_to_a_writer_that_lacks_it() {
     table.load.lacks_space = false;
     table.rows(&[(3, ServerReady, &[open(&[]), StartReplica(2)])]);
 }
+
+#[test]
+fn readers_wait_for_a_replica_that_starts_and_leave_the_writer_after_the_cool_down() {
+    assert!(!Table::running(policy(0, 0, None)).decisions.awaits_replica());
+    assert!(Table::running(policy(0, 1, None)).decisions.awaits_replica());
+    let mut table = Table::running(policy(1, 1, None));
+    table.replica(2, 0, 0, 0).load.readers_on_writer = 1;
+    assert!(!table.rows(&[(0, ended(1), &[open(&[])])]).decisions.awaits_replica());
+    assert!(table.rows(&[(1000, Look, &[StartReplica(2)])]).decisions.awaits_replica());
+    assert!(!table.rows(&[(2000, ReplicaReady(2), &[open(&[2])])]).decisions.awaits_replica());
+    table.rows(&[
+        (31_999, Look, &[]),
+        (32_000, Look, &[MoveReaders]),
+        (33_000, Look, &[]),
+        (37_000, Look, &[MoveReaders]),
+    ]);
+}

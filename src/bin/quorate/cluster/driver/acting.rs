@@ -58,6 +58,7 @@ impl ClusterDriver {
             }
             ClusterAction::StartReplica(number) => self.start_replica(number),
             ClusterAction::StopReplica(number) => self.stop_replica(number),
+            ClusterAction::MoveReaders => self.move_readers(),
             // The loop ends.
             ClusterAction::Exit => (),
         }
@@ -100,6 +101,7 @@ impl ClusterDriver {
         if let Some(endpoints) = self.endpoints() {
             let replicas = self.routes.replicas.iter().filter_map(|number| self.replicas.get(number));
             endpoints.route(&RoutedPorts {
+                awaits_replica: self.decisions.awaits_replica(),
                 accepts: self.routes.accepts,
                 writer: server.as_ref().map(|server| server.launch.port),
                 replicas: replicas.map(KeptReplica::port).collect(),

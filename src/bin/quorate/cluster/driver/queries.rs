@@ -89,4 +89,29 @@ impl ClusterDriver {
             Ok(DriverMessage::Look)
         });
     }
+
+    /// Only the server knows which sessions are between two transactions. Their pools connect again, and get a replica.
+    pub(super) fn move_readers(&self) {
+        let names = self.endpoints().map(|endpoints| endpoints.readers_on_writer()).unwrap_or_default().join("', '");
+        let engine = self.config.kind.engine;
+        self.query("move readers from the writer to a replica", move |run| {
+            let ended = if engine == Engine::Postgres {
+                run(&format!(
+                    "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+                     WHERE state = 'idle' AND host(client_addr) || ':' || client_port IN ('{names}')"
+                ))?
+            } else {
+                let kills = run(&format!(
+                    "SELECT CONCAT('KILL ', id, ';') FROM information_schema.processlist WHERE command = 'Sleep' \
+                     AND id IN ('{names}') AND id NOT IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx)"
+                ))?;
+                run(&kills).map(|_| kills)?
+            };
+            if !ended.is_empty() {
+                let count = crate::output::render::count(ended.lines().count(), "idle session");
+                note(format!("ended {count} of the reader endpoint on the writer, because a replica serves again"));
+            }
+            Ok(DriverMessage::Look)
+        });
+    }
 }

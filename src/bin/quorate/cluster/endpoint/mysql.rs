@@ -15,7 +15,7 @@ pub async fn open(visit: &ClientVisit, mut client: TcpStream) -> Option<JoinedSe
     let tells_address = visit.proxy.config.engine == Engine::Mariadb && !visit.is_local();
     let header =
         if tells_address { packets::proxy_header(visit.peer, client.local_addr().ok()?) } else { String::new() };
-    let (refusal, number) = match visit.reach(&client, |destination| greet(visit, destination, &header)).await {
+    let (refusal, number) = match visit.reach(&client, None, |destination| greet(visit, destination, &header)).await {
         Ok(mut server) => match visit.in_time(begin_login(visit, &mut client, &mut server)).await {
             Ok(()) => return Some(JoinedSession { client: Box::new(client), server }),
             Err(refusal) => (refusal, 2),

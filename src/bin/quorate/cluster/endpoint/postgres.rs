@@ -41,7 +41,7 @@ pub async fn open(visit: &ClientVisit, mut client: TcpStream) -> Option<JoinedSe
     };
     let mut refusal = None;
     if visit.endpoint == EndpointKind::Writer {
-        match visit.reach(&client, |destination| pass_tls(visit, destination, answer)).await {
+        match visit.reach(&client, None, |destination| pass_tls(visit, destination, answer)).await {
             Ok(server) => return Some(JoinedSession { client: Box::new(client), server }),
             Err(LoginRefusal::Gone) => return None,
             Err(cause) => refusal = Some(cause),
@@ -75,7 +75,11 @@ async fn follow(
             return None;
         }
         Ok((FirstPacket::Startup, packet)) => {
-            visit.reach(client.socket(), |destination| start(visit, destination, &packet, has_tls)).await
+            visit
+                .reach(client.socket(), packets::group(&packet), |destination| {
+                    start(visit, destination, &packet, has_tls)
+                })
+                .await
         }
         Ok((FirstPacket::Tls | FirstPacket::GssEncryption, _)) => Err(LoginRefusal::BadPacket),
         Err(refusal) => Err(refusal),

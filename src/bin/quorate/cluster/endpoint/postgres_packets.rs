@@ -61,6 +61,14 @@ pub fn names_postgres(mut hello: &[u8]) -> Option<bool> {
     None
 }
 
+/// The application's name in a startup packet, if all of its connections need one server. The workers of `pg_dump` share a
+/// snapshot, and other clients ask for it by the beginning of the name.
+pub fn group(packet: &[u8]) -> Option<&[u8]> {
+    let words: Vec<&[u8]> = packet.get(8..)?.split(|byte| *byte == 0).collect();
+    let [_, name] = *words.as_chunks().0.iter().find(|[key, _]| *key == b"application_name")?;
+    (name == b"pg_dump" || name.starts_with(b"sticky")).then_some(name)
+}
+
 /// Judges the bytes that a server has sent after the startup packet.
 pub fn first_answer(bytes: &[u8]) -> FirstAnswer {
     let mut rest = bytes;

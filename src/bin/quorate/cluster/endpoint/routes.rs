@@ -2,7 +2,7 @@
 
 use crate::cluster::endpoint_control::ConnectionCounts;
 use std::collections::{BTreeSet, HashMap};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 /// How long a writer that has failed is left alone.
@@ -55,6 +55,18 @@ struct Visitor {
     tried: BTreeSet<u16>,
     /// The number by which `KILL` names the session.
     thread_id: Option<u32>,
+    /// The address from which it has reached its server.
+    source: Option<SocketAddr>,
+    preference: RoutePreference,
+}
+
+/// What a connection of the reader endpoint prefers.
+#[derive(Default)]
+pub struct RoutePreference {
+    /// Up to this time it waits for a replica that starts, and does not go to the writer.
+    pub waits_until: Option<Instant>,
+    /// The connections of one host with the same group get the same server.
+    pub group: Option<Vec<u8>>,
 }
 
 impl Visitor {
@@ -98,6 +110,7 @@ pub struct Routes {
     refused: u64,
     versions: CountVersions,
     is_closed: bool,
+    awaits_replica: bool,
 }
 
 impl Routes {
@@ -118,6 +131,22 @@ impl Routes {
         !old.iter().map(|replica| &replica.port).eq(ports)
     }
 
+    /// Returns whether that is a change.
+    pub fn set_awaits_replica(&mut self, awaits: bool) -> bool {
+        std::mem::replace(&mut self.awaits_replica, awaits) != awaits
+    }
+
+    pub fn prefer(&mut self, visit: u64, preference: RoutePreference) {
+        if let Some(visitor) = self.visitors.get_mut(&visit).filter(|visitor| visitor.endpoint == EndpointKind::Reader)
+        {
+            visitor.preference = preference;
+        }
+    }
+
+    pub fn set_source(&mut self, visit: u64, source: Option<SocketAddr>) {
+        self.visitors.entry(visit).and_modify(|visitor| visitor.source = source);
+    }
+
     pub fn close(&mut self) {
         self.is_closed = true;
     }
@@ -127,7 +156,15 @@ impl Routes {
         self.arrivals += 1;
         self.visitors.insert(
             self.arrivals,
-            Visitor { endpoint, host, stage: VisitStage::Arrived, tried: BTreeSet::new(), thread_id: None },
+            Visitor {
+                endpoint,
+                host,
+                stage: VisitStage::Arrived,
+                tried: BTreeSet::new(),
+                thread_id: None,
+                source: None,
+                preference: RoutePreference::default(),
+            },
         );
         self.versions.changes += 1;
         self.arrivals
@@ -155,6 +192,18 @@ impl Routes {
     /// Chooses a server. With `keeps_hosts` a replica that has a session of the client's host comes first.
     pub fn choose(&mut self, visit: u64, keeps_hosts: bool, now: Instant) -> Route {
         let Some(visitor) = self.visitors.get(&visit).filter(|_| !self.is_closed) else { return Route::Closed };
+        if let Some(port) = self.port_of_group(visitor) {
+            self.set_stage(visit, VisitStage::Trying(port));
+            return Route::Try(Destination {
+                port,
+                is_replica: self.writer.is_none_or(|writer| writer.port != port),
+                doubt: None,
+            });
+        }
+        if let Some(until) = visitor.preference.waits_until.filter(|until| self.awaits_replica && now < *until) {
+            self.set_stage(visit, VisitStage::Held);
+            return Route::Hold(Some(until));
+        }
         let replicas = if visitor.endpoint == EndpointKind::Reader { &self.replicas[..] } else { &[] };
         let rank = |port: &u16| {
             let sessions = || self.visitors.values().filter(|other| other.port() == Some(*port));
@@ -178,6 +227,31 @@ impl Routes {
         let destination = Destination { port: server.port, is_replica: port != writer, doubt };
         self.set_stage(visit, VisitStage::Trying(destination.port));
         Route::Try(destination)
+    }
+
+    /// The server of an open session of the same group, even if it gets no other new connections.
+    fn port_of_group(&self, visitor: &Visitor) -> Option<u16> {
+        let group = visitor.preference.group.as_ref()?;
+        let same = self
+            .visitors
+            .values()
+            .filter(|other| other.host == visitor.host && other.preference.group.as_ref() == Some(group));
+        same.filter_map(Visitor::port).find(|port| !visitor.tried.contains(port))
+    }
+
+    fn readers_on_writer(&self) -> impl Iterator<Item = &Visitor> {
+        let stage = self.writer.map(|writer| VisitStage::Joined(writer.port));
+        self.visitors
+            .values()
+            .filter(move |visitor| visitor.endpoint == EndpointKind::Reader && Some(visitor.stage) == stage)
+    }
+
+    /// See [`crate::cluster::endpoint_control::EndpointControl::readers_on_writer`].
+    pub fn names_of_readers_on_writer(&self) -> Vec<String> {
+        let name = |visitor: &Visitor| {
+            visitor.thread_id.map(|id| id.to_string()).or(visitor.source.map(|source| source.to_string()))
+        };
+        self.readers_on_writer().filter_map(name).collect()
     }
 
     /// The server has answered a try, perhaps with a refusal.
@@ -239,6 +313,7 @@ impl Routes {
         let mut counts = ConnectionCounts {
             admitted: self.admitted,
             refused: self.refused,
+            readers_on_writer: self.readers_on_writer().count(),
             writer_silent_since: self.writer.and_then(|writer| writer.silent_since),
             ..Default::default()
         };

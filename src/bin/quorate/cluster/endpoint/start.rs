@@ -77,12 +77,22 @@ impl EndpointControl for StartedEndpoints {
 
     fn route(&self, ports: &RoutedPorts) {
         self.endpoints.set_accepting(ports.accepts);
+        // In this order no reader slips through to the writer.
+        let set_awaits = |awaits| self.endpoints.proxy.steer(|state| state.routes.set_awaits_replica(awaits));
+        if ports.awaits_replica {
+            set_awaits(true);
+        }
         self.endpoints.set_readers(&ports.replicas);
+        set_awaits(ports.awaits_replica);
         self.endpoints.set_writer(ports.writer);
     }
 
     fn set_keepalive(&self, keepalive: Keepalive) {
         self.endpoints.proxy.keepalive.send_replace(keepalive);
+    }
+
+    fn readers_on_writer(&self) -> Vec<String> {
+        self.endpoints.proxy.state.lock().routes.names_of_readers_on_writer()
     }
 
     fn counts(&self) -> ConnectionCounts {

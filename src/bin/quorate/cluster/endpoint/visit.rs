@@ -1,7 +1,7 @@
 //! One client's connection, in either protocol: its way to a server, and its session.
 
 use super::refusal::LoginRefusal;
-use super::routes::{Destination, EndpointKind, REPLICA_PAUSE, Route};
+use super::routes::{Destination, EndpointKind, REPLICA_PAUSE, Route, RoutePreference};
 use super::sockets::{self, ClosedBy, Wire};
 use super::{Proxy, keepalive};
 use crate::cluster::server::kinds::Engine;
@@ -15,6 +15,9 @@ use tokio::time::{sleep_until, timeout, timeout_at};
 
 /// The time that a client gets to read its error.
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
+
+/// A reader waits this long for a replica that starts, or half of the time for which it is held if that is less.
+const REPLICA_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// A connection. It is counted until this is dropped.
 pub struct ClientVisit {
@@ -61,10 +64,11 @@ impl ClientVisit {
         timeout(limit, step).await.unwrap_or(Err(LoginRefusal::TooSlow(limit)))
     }
 
-    /// Holds the client until `attempt` succeeds with a server.
+    /// Holds the client until `attempt` succeeds with a server. For `group` see [`RoutePreference`].
     pub async fn reach<F: Future<Output = io::Result<ServerAnswer>>>(
         &self,
         client: &TcpStream,
+        group: Option<&[u8]>,
         attempt: impl Fn(Destination) -> F,
     ) -> Result<ReachedServer, LoginRefusal> {
         let config = &self.proxy.config;
@@ -75,6 +79,12 @@ impl ClientVisit {
         // These clients cancel a query with `KILL` on a second connection, which must reach the same server.
         let keeps_hosts = config.engine != Engine::Postgres;
         let deadline = Instant::now() + config.hold_timeout;
+        let waits_until = Some(Instant::now() + REPLICA_WAIT_MAX.min(config.hold_timeout / 2));
+        self.proxy
+            .state
+            .lock()
+            .routes
+            .prefer(self.number, RoutePreference { waits_until, group: group.map(Vec::from) });
         let mut changes = self.proxy.changes.subscribe();
         let mut cause = String::from("none is ready");
         while Instant::now() < deadline {
@@ -94,6 +104,7 @@ impl ClientVisit {
                     }
                     match answered.unwrap_or_else(|_| Err(io::Error::other("it does not answer"))) {
                         Ok((wire, answer)) => {
+                            self.proxy.state.lock().routes.set_source(self.number, wire.socket().local_addr().ok());
                             if self.proxy.count(|state| state.routes.join(self.number, destination)) {
                                 self.proxy.changes.send_replace(());
                             }

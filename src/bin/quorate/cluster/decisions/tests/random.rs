@@ -96,6 +96,7 @@ impl ModelWorld {
             ClusterAction::ReportSlowStart => assert_eq!(self.server, Some(ModelLife::Starting)),
             ClusterAction::ReportSlowStop => panic!("a server that is restarted is killed instead"),
             ClusterAction::AskIfReceiving => assert!(self.load.may_receive),
+            ClusterAction::MoveReaders => assert!(self.load.readers_on_writer > 0),
             ClusterAction::FreeMemory => assert!(self.is_quiet()),
             ClusterAction::HandOver | ClusterAction::ReportFailure { .. } => assert!(self.server.is_none()),
             ClusterAction::Exit => {

@@ -123,3 +123,14 @@ fn direct_tls_must_name_the_protocol() {
         assert!((0..hello.len()).all(|len| postgres::names_postgres(&hello[..len]).is_none()));
     }
 }
+
+#[test]
+fn only_the_applications_name_makes_a_group() {
+    let packet = b"\0\0\0\0\0\x03\0\0user\0application_name\0sticky\0x\0application_name\0pg_dump\0\0";
+    assert_eq!(postgres::group(packet), Some(&b"pg_dump"[..]));
+    assert_eq!(postgres::group(&postgres::startup("pg_dump")), None);
+    for packet in crate::dev::random::mutations(packet) {
+        let named = postgres::group(&packet).map(|name| [b"application_name\0", name].concat());
+        assert!(named.is_none_or(|named| packet.windows(named.len()).any(|part| part == named)));
+    }
+}

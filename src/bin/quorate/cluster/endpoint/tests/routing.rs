@@ -2,7 +2,7 @@
 
 use super::super::config::connection_limit;
 use super::super::routes::EndpointKind::{self, Reader, Writer};
-use super::super::routes::{Destination, REPLICA_PAUSE, Route, Routes, WRITER_PAUSE};
+use super::super::routes::{Destination, REPLICA_PAUSE, Route, RoutePreference, Routes, WRITER_PAUSE};
 use std::net::IpAddr;
 use std::time::Instant;
 
@@ -129,5 +129,28 @@ fn the_default_limit_gives_way_to_that_of_open_files() {
     ];
     for (asked, files, limit) in table {
         assert_eq!(connection_limit(asked, files).ok(), limit, "{asked:?} {files}");
+    }
+}
+
+#[test]
+fn a_reader_waits_for_a_replica_for_a_while_and_a_group_stays_together() {
+    let now = Instant::now();
+    let later = now + REPLICA_PAUSE;
+    let ask = |routes: &mut Routes, endpoint, host: u8, group: Option<&str>, now| {
+        let visit = routes.arrive(endpoint, IpAddr::from([192, 0, 2, host]));
+        routes.prefer(visit, RoutePreference { waits_until: Some(later), group: group.map(Vec::from) });
+        routes.choose(visit, false, now)
+    };
+    let mut routes = routes(Some(WRITER), &[]);
+    routes.set_awaits_replica(true);
+    assert_eq!(ask(&mut routes, Reader, 1, None, now), Route::Hold(Some(later)));
+    assert_eq!(destination(ask(&mut routes, Reader, 1, None, later)).port, WRITER);
+    assert_eq!(destination(ask(&mut routes, Writer, 1, Some("a"), now)).port, WRITER);
+    routes.set_awaits_replica(false);
+    for (replicas, host, group, port) in
+        [(&[2, 3][..], 1, "a", 2), (&[2, 3], 1, "a", 2), (&[2, 3], 2, "a", 3), (&[3], 1, "a", 2), (&[3], 1, "b", 3)]
+    {
+        routes.set_replicas(replicas);
+        assert_eq!(destination(ask(&mut routes, Reader, host, Some(group), now)).port, port);
     }
 }
