@@ -13,6 +13,7 @@ pub use source::ReplicaSource;
 
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::launch::Launch;
 use crate::cluster::server::recovery_log;
 use crate::context::warn;
 use crossbeam_channel::Sender;
@@ -33,6 +34,15 @@ pub fn writer_options(engine: Engine, of_user: &[OsString], readers_max: usize) 
         Engine::Mariadb if readers_max > 0 => recovery_log::options(of_user),
         // MySQL has one by default.
         Engine::Mariadb | Engine::Mysql => Vec::new(),
+    }
+}
+
+/// Writes those of these defaults into the server's files that a standby on another machine needs, too.
+pub fn record_writer_options(launch: &Launch, data: &std::path::Path) {
+    if launch.kind.engine == Engine::Postgres
+        && let Err(e) = life::run_script(launch, data, standby::RECORD_SENDERS)
+    {
+        warn(format!("a standby from a base backup will need max_wal_senders=40: {e}"));
     }
 }
 

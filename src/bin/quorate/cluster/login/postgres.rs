@@ -26,6 +26,12 @@ const ROLES: &str = "DO $$ BEGIN \
     IF to_regrole('quorate_token') IS NULL THEN CREATE ROLE quorate_token; END IF; END $$";
 
 pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterError> {
+    if records::stored(setup.store, launch.kind, "standby.signal")?.is_some() {
+        return Err(ClusterError::new(
+            "the files are those of a standby, which cannot be changed: run them with `quorate postgres` and without \
+             --password-file, promote that server, and then run this command again",
+        ));
+    }
     let prepared = launch.prepare(setup.store, setup.site)?;
     let run = |line: &str| {
         prepared.clear()?;

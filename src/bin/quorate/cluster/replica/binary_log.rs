@@ -39,12 +39,15 @@ const MARIADB_OPTIONS: &str = "--event-scheduler=OFF --slave-skip-errors=1539 --
 const MYSQL_OPTIONS: &str = "--super-read-only --event-scheduler=DISABLED --log-replica-updates=OFF \
     --replica-skip-errors=OFF --replica-preserve-commit-order=ON --init-replica=";
 /// Administrators write in spite of `read_only`, so they lose that right. Those who get it later meet a default for
-/// transactions, which must not be set before the thread that applies has started.
+/// transactions, which must not be set before the thread that applies has started. It would forbid temporary tables, so all
+/// other users undo it at their login: `init_connect` does not run for administrators.
 const MARIADB_READ_ONLY: &str = "DELIMITER //
-    FOR account IN (SELECT User, Host FROM mysql.global_priv WHERE JSON_VALUE(Priv, '$.access') & (1 << 33 | 1 << 15)) DO
+    FOR account IN (SELECT User, Host FROM mysql.global_priv WHERE JSON_VALUE(Priv, '$.access') & (1 << 33 | 1 << 15)) DO BEGIN
+        DECLARE CONTINUE HANDLER FOR 1133, 1141 DO 'without name lookups the server has no such account';
         EXECUTE IMMEDIATE CONCAT('REVOKE READ_ONLY ADMIN ON *.* FROM ', QUOTE(account.User),
             IF(account.Host = '', '', CONCAT('@', QUOTE(account.Host))));
-    END FOR //\nDELIMITER ;
+    END; END FOR //\nDELIMITER ;
+    SET GLOBAL init_connect = CONCAT('SET SESSION TRANSACTION READ WRITE;', @@init_connect);
     SET GLOBAL TRANSACTION READ ONLY;";
 
 pub struct BinaryLogReader {

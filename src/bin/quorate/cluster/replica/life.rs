@@ -76,7 +76,7 @@ pub fn live(
     lived.and(running.process.abort().map_err(ReplicaFailure::from))
 }
 
-fn run_script(launch: &Launch, data: &Path, script: &str) -> Result<(), ClusterError> {
+pub fn run_script(launch: &Launch, data: &Path, script: &str) -> Result<(), ClusterError> {
     let script = format!(r#"cd "$0" && {script}"#);
     output(launch.account.command(Path::new("sh")).args(["-c", &script]).arg(data)).map(drop)
 }

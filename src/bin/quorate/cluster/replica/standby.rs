@@ -15,6 +15,10 @@ use quorate::Store;
 /// There are senders for 15 replicas, their successors, and the usual 10. No slot keeps log, so none can fill the volume or
 /// be left behind. A replica that misses log is replaced.
 pub const WRITER_OPTIONS: [&str; 2] = ["--max_wal_senders=40", "--wal_keep_size=128MB"];
+/// A standby does not start with fewer senders than its primary has, and a base backup has only the server's own files. So that
+/// default also stands at the top of its `postgresql.conf`, where all other lines outrank it.
+pub const RECORD_SENDERS: &str = "[ ! -f postgresql.conf ] || [ -L postgresql.conf ] || grep -qiE '^\\s*max_wal_senders' postgresql.conf || \
+    sed -i '1i max_wal_senders = 40  # for the replicas of quorate serve; a standby needs as many' postgresql.conf";
 /// The replicas' name in `pg_stat_replication`.
 const NAME: &str = "quorate_replica";
 /// A standby needs as much of these as the running writer has. The stored settings may say less by now.
@@ -25,9 +29,12 @@ const AS_THE_WRITER: [&str; 5] = [
     "max_prepared_transactions",
     "max_locks_per_transaction",
 ];
-/// The writer may itself be a standby.
+/// The writer may itself be a standby. A statement that drops, renames or copies a database locks it, and then waits five seconds
+/// for its sessions to end.
 const POSITION: &str = "SELECT current_setting('synchronous_standby_names') AS synchronous, CASE WHEN pg_is_in_recovery() \
-    THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0' AS position;";
+    THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0' AS position, EXISTS \
+    (SELECT FROM pg_locks JOIN pg_database ON objid = oid WHERE classid = 'pg_database'::regclass \
+    AND datname = current_database() AND mode IN ('ShareLock', 'AccessExclusiveLock')) AS is_in_the_way;";
 /// The writer flushes whole pages of open transactions, so its log can end within a record for a long time. A replica that
 /// waits for the rest of that record has all that there is.
 const PROGRESS: &str = "SELECT pg_is_in_recovery() AS is_standby, \
@@ -135,7 +142,12 @@ impl ReplicaRecipe for HotStandby {
     }
 
     fn position(&self, writer: &mut ClientSession, limit: WaitLimit<'_>) -> Result<LogPosition, ReplicaFailure> {
-        position(&writer.row(POSITION, limit)?)
+        let row = writer.row(POSITION, limit)?;
+        if row.text("is_in_the_way")? == "t" {
+            // A session that fails is closed, and the next one waits for that lock.
+            return Err(ClusterError::new("the database postgres is being dropped or copied").into());
+        }
+        position(&row)
     }
 
     fn progress(&self, replica: &mut ClientSession, limit: WaitLimit<'_>) -> Result<ReplicaProgress, ClusterError> {

@@ -117,6 +117,7 @@ impl RunnerTerm {
             ClientAccess::Endpoints(access) => {
                 add_cluster_options(&mut launch, access, &store)?;
                 access.logins.prepare(&mut launch, &store, site, is_stopped)?;
+                replica::record_writer_options(&launch, &site.data(config.kind));
             }
         }
         let prepared = launch.prepare(&store, site)?;
