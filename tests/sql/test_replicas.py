@@ -326,6 +326,7 @@ class BinaryLog(ReplicaCase):
         until(lambda: serve.sql(rows, reader=True) == serve.sql(rows))
         return serve, rows
 
+    @pytest.mark.long
     def test_a_replica_of_mariadb_gets_exactly_the_writers_rows(self):
         serve, rows = self.check_rows("mariadb", "InnoDB", "MyISAM", "Aria")
 
