@@ -178,3 +178,24 @@ impl Served {
         line["error"].as_str().map_or_else(|| Ok(line["answer"].clone()), |error| Err(ClusterError::new(error)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_request_gets_one_answer() {
+        for request in crate::dev::random::mutations(b"{\"request\":\"restart\",\"options\":[\"-c\"],\"lsn\":7}\n") {
+            let (mut client, server) = UnixStream::pair().unwrap();
+            client.write_all(&request).unwrap();
+            client.shutdown(std::net::Shutdown::Write).unwrap();
+            converse(&server, &|request| Ok(request.clone())).unwrap();
+            server.shutdown(std::net::Shutdown::Write).unwrap();
+            let answers = io::read_to_string(client).unwrap();
+            let [_greeting, answer] = answers.lines().collect::<Vec<_>>()[..] else { panic!("{answers}") };
+            let line = request.split_inclusive(|byte| *byte == b'\n').next().filter(|line| line.ends_with(b"\n"));
+            let sent: Option<Value> = line.and_then(|line| serde_json::from_slice(line).ok());
+            assert_eq!(serde_json::from_str::<Value>(answer).unwrap().get("answer"), sent.as_ref());
+        }
+    }
+}

@@ -258,4 +258,22 @@ mod tests {
         let many: String = (0..=RANGES_MAX).map(|n| format!("host all all fd00::{n}/128 md5\n")).collect();
         assert!(Sources::default().translate(&many, None).is_err_and(|why| why.contains("1000 address ranges")));
     }
+
+    #[test]
+    fn no_file_gives_the_server_an_open_rule_or_a_remote_client_the_local_source() {
+        let good =
+            b"host all all 127.0.0.1/32 trust\nhostssl a,\"b c\" all \\\n10.0.0.0 255.0.0.0 \"ident\" map=m # x\n";
+        let mut translated = 0;
+        for bytes in crate::dev::random::mutations(good) {
+            let file = hba::from_bytes(&bytes);
+            assert!(!hba::lines(&hba::closed(&file).unwrap_or(file.clone())).iter().any(HbaLine::is_trust), "{file:?}");
+            let mut sources = Sources::default();
+            let Ok(rules) = sources.translate(&file, Some(9)) else { continue };
+            translated += 1;
+            let is_open = |line: &HbaLine| ["trust", "ident"].contains(&&*line.word(line.method_index()));
+            assert!(!hba::lines(&rules.text).iter().any(is_open), "{file:?}");
+            assert_ne!(sources.of_client([10, 0, 0, 1].into()), Ipv4Addr::LOCALHOST);
+        }
+        assert!(translated > 100);
+    }
 }

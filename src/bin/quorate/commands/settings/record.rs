@@ -143,4 +143,19 @@ mod tests {
             assert_eq!(agreed(&copies), is_agreed.then(|| copy(expected)).as_ref(), "{signs}");
         }
     }
+
+    #[test]
+    fn any_text_with_a_good_checksum_is_refused_or_keeps_its_values() {
+        let good = b"00000000-0000-0000-0000-000000000001 7\nreaders=1..5\nsleep-after=5m\ncache=1.5GiB\nserver-options=-c 'a=b c'\n";
+        for text in crate::dev::random::mutations(good) {
+            let bytes = [format!("{:08x}\n", crc32fast::hash(&text)).as_bytes(), &text].concat();
+            let Some(read) = SettingsRecord::decode(&bytes) else { continue };
+            let mut settings = Settings::default();
+            for &setting in super::super::Setting::ALL {
+                let is_taken = read.settings.get(setting).is_some_and(|value| settings.set(setting, value).is_ok());
+                assert_eq!(is_taken, settings.get(setting).is_some());
+            }
+            assert!(SettingsRecord { settings, ..read }.encode().is_some(), "{text:?}");
+        }
+    }
 }
