@@ -116,7 +116,9 @@ pub use crate::{
     placement::Placement,
     remote::{BackupHealth, RemoteError, Upstream},
     secret::Secret,
-    states::{Backtrack, Branch, Clock, Fork, Moment, PastCheckpoint, RestoredState, Snapshot, Unsettled},
+    states::{
+        Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, RestoredState, Snapshot, Unsettled,
+    },
     store::Store,
     store::counter::Countable,
     store::error::StoreError,

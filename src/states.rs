@@ -60,6 +60,18 @@ pub struct Moment {
     pub clock: Clock,
 }
 
+/// An event after which a volume's contents may not be what other systems last saw of them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum HistoryBreak {
+    /// Commits were discarded, by a rewind or by the choice of a branch.
+    Rewind,
+    /// A standby has replaced its origin, and may lack the last commits.
+    Promotion,
+    /// A standby has replaced its origin after a switch, with all commits.
+    Switch,
+}
+
 /// Another name of [`Moment`].
 pub type RestoredState = Moment;
 

@@ -130,6 +130,7 @@ fn the_user_chooses_a_branch() {
     let volume = Volume::open(restored.placement(), &Options::default()).unwrap();
     assert!(volume.wait_repaired(common::PATIENCE), "{:#?}", volume.health());
     assert_eq!((volume.health().whole(), &volume.read(PageId::ROOT).unwrap()[..6]), (6, &b"after!"[..]));
+    assert!(matches!(volume.history_breaks()[..], [(_, quorate::HistoryBreak::Rewind)]));
     volume.close().unwrap();
     assert_eq!(Volume::branches(restored.placement(), &Options::default()).unwrap().len(), 1);
 }

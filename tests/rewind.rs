@@ -453,3 +453,22 @@ mod as_root {
         check(&view, &state, "the view");
     }
 }
+
+#[test]
+fn each_rewind_is_a_break_that_outlasts_a_lost_directory() {
+    let dir = common::dir();
+    let azs = common::make_azs(dir.path());
+    let volume = Volume::create(azs.clone(), &Options::default()).unwrap();
+    volume.snapshot("before").unwrap();
+    let mut seen = volume.history_breaks();
+    assert_eq!(seen, []);
+    for _ in 0..2 {
+        volume.backtrack("before").unwrap();
+        let now = volume.history_breaks();
+        assert!(matches!(now[..], [(number, quorate::HistoryBreak::Rewind)] if seen.iter().all(|old| old.0 < number)));
+        seen = now;
+    }
+    volume.close().unwrap();
+    std::fs::remove_dir_all(&azs[0]).unwrap();
+    assert_eq!(Volume::open(azs, &Options::default()).unwrap().history_breaks(), seen);
+}

@@ -17,7 +17,7 @@ use crate::lsn::Lsn;
 use crate::options::{NEVER, Options};
 use crate::placement::Placement;
 use crate::remote::{Backup, RemoteError, Upstream};
-use crate::states::time_of;
+use crate::states::{HistoryBreak, time_of};
 use crate::volume::Volume;
 use crate::volume::requests::STOP_FOLLOWING;
 use parking_lot::{Condvar, Mutex};
@@ -173,14 +173,16 @@ impl Volume {
         let upstream =
             Volume::open_read_only(at.clone(), options)?.health().upstream.filter(|upstream| upstream.follows);
         let upstream = upstream.ok_or_else(|| OpenError::Options("the volume is no standby: open it".into()))?;
-        open_promoted(&at, options, &upstream.url)
+        open_promoted(&at, options, &upstream.url, None)
     }
 }
 
-fn open_promoted(at: &Placement, options: &Options, bucket: &str) -> Result<Volume, OpenError> {
+fn open_promoted(at: &Placement, options: &Options, bucket: &str, end: Option<Lsn>) -> Result<Volume, OpenError> {
     let opened = OpenVolume::open_as(at, options, OpenMode { is_clone: true, ..OpenMode::default() })?;
     opened.writer.record(Action::Promoted, bucket, None);
-    Ok(Volume::from(opened))
+    let volume = Volume::from(opened);
+    volume.record_break(if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion });
+    Ok(volume)
 }
 
 impl Standby {
@@ -227,7 +229,7 @@ impl Standby {
             |claimed, _| if is_outbid(&claimed) { following.claim(end) } else { claimed },
         )?;
         drop(following);
-        let volume = open_promoted(&self.at, &options, self.bucket.name())?;
+        let volume = open_promoted(&self.at, &options, self.bucket.name(), end)?;
         volume.prove_ownership()?;
         Ok(volume)
     }

@@ -143,6 +143,24 @@ impl ReadTxn {
         }
     }
 
+    /// The names of the files and directories directly in a directory, in order. There are none if it does not exist. An empty
+    /// path names the top.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn file_names(&self, directory: &str) -> Result<Vec<String>, StoreError> {
+        let Some((names, _)) = self.file_tables()? else {
+            let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
+            let name = |file: FileInfo| Some(file.path.strip_prefix(&prefix)?.split('/').next()?.into());
+            return Ok(std::collections::BTreeSet::from_iter(self.files()?.into_iter().filter_map(name))
+                .into_iter()
+                .collect());
+        };
+        let number = if directory.is_empty() { Some(TOP) } else { find(&names, directory)? };
+        let Some(number) = number else { return Ok(Vec::new()) };
+        names.prefix((number,)).map(|entry| entry.map(|(key, _)| key.value().1.into())).collect()
+    }
+
     /// Counts the files and their pages, as [`ReadTable::stats`] does for a table. A file's holes count like other pages.
     ///
     /// # Errors

@@ -208,6 +208,7 @@ impl Volume {
         let undo = writer.rewind(view.state().clone(), moment.lsn, deadline);
         writer.record(Action::Rewound, &format!("LSN {}", moment.lsn), undo.as_ref().err().map(ToString::to_string));
         let undo = undo?;
+        self.record_break(crate::states::HistoryBreak::Rewind);
         Ok(Backtrack { lsn: moment.lsn, time: moment.time, clock: moment.clock, undo })
     }
 

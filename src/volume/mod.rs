@@ -1,5 +1,6 @@
 //! The public face of the engine: thin types that callers hold.
 
+mod breaks;
 pub(crate) mod clone;
 mod cold;
 pub(crate) mod commit;

@@ -60,6 +60,7 @@ fn a_promotion_fences_the_old_side_which_comes_back_by_catching_up() {
     let only_there = commit(&old, 2);
 
     let new = standby.promote(None).unwrap();
+    assert!(matches!(new.history_breaks()[..], [(_, quorate::HistoryBreak::Promotion)]));
     assert_eq!(number(&new.view()), 1);
     let lsn = write_shipped(&new, 3);
     assert!(matches!(only_there.wait_shipped(PATIENCE), Err(WriteError::NotShipped(RemoteError::Fenced { .. }))));
@@ -200,6 +201,7 @@ fn a_member_stops_serving_commits_that_a_standby_has_discarded() {
         let member = Volume::join(site.dir("a"), &site.options()).unwrap();
         assert_eq!(number(&member.view()), 2);
         let new = standby.promote(None).unwrap();
+        assert!(matches!(new.history_breaks()[..], [(_, quorate::HistoryBreak::Promotion)]));
         if opens == 1 {
             new.clone().close().unwrap();
             write_shipped(&site.open("b", site.backup()), 3);

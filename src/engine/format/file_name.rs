@@ -11,6 +11,8 @@ const PGS_MAX: u64 = format::NUMBER_LIMIT / format::EXTENT;
 pub const NOTE: &str = "backup";
 pub const FENCE: &str = "fenced";
 pub const CONDITION: &str = "condition-";
+/// The beginning of the name of a break in the history.
+pub const BREAK: &str = "break-";
 /// The secrets that the command `serve` keeps there. They end in `.new` while they are written.
 const SECRETS: [&str; 3] = ["password", "token.key", "tls.keys"];
 
@@ -19,6 +21,7 @@ pub fn is_beside_slots(name: &str) -> bool {
     [NOTE, FENCE].contains(&name)
         || name.starts_with("lock-")
         || name.starts_with(CONDITION)
+        || name.starts_with(BREAK)
         || SECRETS.contains(&name.trim_end_matches(".new"))
 }
 

@@ -74,12 +74,19 @@ pub(crate) fn set_other_branches_aside(
     // Held until the directories are renamed, so that no process opens the volume meanwhile.
     let _locks = Locks::take(&azs, epoch, false, "")?;
     locks::give_way(&azs, epoch, 0)?;
-    if !branch.apart.is_empty() && !fork_places::names(&azs)?.is_empty() {
+    if !branch.apart.is_empty() {
         let workers = start(&azs, &options.clone().branch(branch.epoch))?;
         let chosen = rescue(&*workers)?;
-        // Without a key the manifest shows no pins.
-        chosen.survey.vault.check_key()?;
-        forks_kept::check(&azs, &chosen.newest().past(), options)?;
+        if !fork_places::names(&azs)?.is_empty() {
+            // Without a key the manifest shows no pins.
+            chosen.survey.vault.check_key()?;
+            forks_kept::check(&azs, &chosen.newest().past(), options)?;
+        }
+        crate::engine::slot::break_files::add(
+            &azs,
+            chosen.survey.geometry.volume,
+            crate::states::HistoryBreak::Rewind,
+        )?;
     }
     let aside = |slot| {
         let path = azs.slot(slot);

@@ -16,6 +16,7 @@ pub(crate) mod az_files;
 pub(crate) mod backup_files;
 pub(crate) mod blank;
 mod boxed_answer;
+pub(crate) mod break_files;
 pub(crate) mod cold;
 pub(crate) mod condition_files;
 pub(crate) mod earlier_writes;

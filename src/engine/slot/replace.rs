@@ -140,6 +140,7 @@ impl Replacement {
             sync_dir(above).map_err(io_at(above))?;
         }
         backup_files::carry_over(place, &self.target).map_err(io_at(&self.target))?;
+        super::break_files::carry_over(place, &self.target).map_err(io_at(&self.target))?;
         condition_files::carry_over(place, &self.target).map_err(io_at(&self.target))?;
         if link.is_symlink() {
             // A replacement that was cut short has left it.
