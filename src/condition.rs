@@ -145,6 +145,10 @@ table! {
         "remove the cause, or set `readers` to 0; `quorate serve` tries again by itself";
     FailOverBlocked, "fail_over_blocked", Warning, "a second `quorate serve` could not start the server after a fail-over",
         "remove the cause; the process checks again by itself";
+    PeersStale, "peers_stale", Warning, "standbys, subscribers or subscriptions of the database have not followed its rewind",
+        "make them anew, or remove them from the setting `stale-peers`";
+    FilesOutside, "files_outside", Warning, "the database has data outside of the volume, which no copy, rewind or backup covers",
+        "move that data into the server's directory";
 }
 
 impl ConditionKind {

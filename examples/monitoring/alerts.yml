@@ -196,6 +196,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "A second quorate serve could not start the server. Remove the cause that quorate cluster status names."}
+      - alert: QuoratePeersStale
+        expr: quorate_condition{name="peers_stale"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Standbys or subscribers of the database have not followed its rewind. Make them anew."}
+      - alert: QuorateFilesOutside
+        expr: quorate_condition{name="files_outside"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The database has data outside of the volume. Move it into the server's directory."}
       - alert: QuorateMountNearlyFull
         expr: quorate_condition{name="mount_nearly_full"} == 1
         for: 10m

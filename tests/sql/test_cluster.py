@@ -328,6 +328,14 @@ class Life(ClusterCase):
         second.replicas(1)
         self.assertEqual(second.sql("SELECT n, pg_is_in_recovery() FROM t", reader=True), "1|t")
         run(*as_user, "cluster", "restart", volume)
+
+        run(*as_user, "fork", volume, "trial")
+        on_fork = self.command(volume, "postgres", "--fork", "trial", "--port", free_port())
+        fork = self.spawn(volume, "postgres", [*as_user, *on_fork[1:]])
+        fork.next_role()
+        reach_origin = f"COPY t TO PROGRAM 'cat && pg_isready -h 127.0.0.1 -p {second.port()}'"
+        second.sql(reach_origin)
+        self.assertIn("exit code 2", fork.sql(reach_origin, status=3))
         self.stop(second)
         self.assertNotIn(str(Path(second.facts["data"]).parents[1]), Path(f"/proc/{holder.pid}/mounts").read_text())
         self.assertFalse(Path(second.facts["data"]).parents[1].exists())

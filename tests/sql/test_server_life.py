@@ -188,7 +188,7 @@ class Life(Case):
             until(lambda copy=copy: "waiting for WAL" in copy.log())
             self.assertEqual(psql(copy, "TABLE t"), "42")
         self.assertEqual(psql(primary, senders), "")
-        self.assertIn("postgres/quorate.copy", clone.log())
+        self.assertIn("replaces-origin=on", clone.log())
         self.stop(clone)
         run(QUORATE, "rm", self.dir / "clone", "postgres/quorate.copy")
         clone = self.serve("postgres", self.dir / "clone")

@@ -156,8 +156,10 @@ class Servers(Case):
             mariadb(server, f"CREATE OR REPLACE TABLE d.t(n int) ENGINE={engine} DATA DIRECTORY='{outside}'")
             run(QUORATE, "snapshot", volume, engine)
             self.assertIn("outside of the clone", refusal(volume, "--at", engine))
+        self.assertIn("outside-files", run(QUORATE, "clone", volume, self.dir / "clone", "--at", "MyISAM", status=1))
+        run(QUORATE, "settings", volume, "outside-files=ignore")
         run(QUORATE, "clone", volume, self.dir / "clone", "--at", "MyISAM")
-        self.assertIn("quorate.paths", refusal(self.dir / "clone"))
+        self.assertIn("replaces-origin=on", refusal(self.dir / "clone"))
 
     def test_mariadb_with_a_key(self):
         run(QUORATE, "key", "new", self.dir / "key")

@@ -13,6 +13,8 @@ pub mod driver;
 pub mod endpoint;
 pub mod endpoint_control;
 pub mod error;
+pub mod history;
+pub mod isolation;
 mod local_socket;
 pub mod login;
 mod replica;

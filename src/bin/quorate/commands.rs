@@ -18,4 +18,5 @@ pub mod server;
 pub mod settings;
 pub mod sqlite;
 pub mod tables;
+pub mod ties;
 pub mod token;

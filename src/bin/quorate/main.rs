@@ -20,6 +20,7 @@ mod memory;
 mod output;
 mod request_loop;
 mod secrets;
+mod server_files;
 mod signals;
 mod store;
 mod upkeep;
@@ -42,6 +43,10 @@ use std::process::ExitCode;
 const AUDIT: &str = "QUORATE_AUDIT_FILE";
 
 fn main() -> ExitCode {
+    #[cfg(feature = "mount")]
+    if std::env::args_os().nth(1).is_some_and(|word| word == cluster::isolation::network::HELPER_ARGUMENT) {
+        return cluster::isolation::network::run_helper().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     // Also for an error in the command line itself.
     let is_json = std::env::args_os().any(|arg| arg == "--json");
     if is_json {

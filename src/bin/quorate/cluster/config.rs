@@ -1,6 +1,8 @@
 //! What a command tells the cluster, and what the cluster asks of the command.
 
 use super::endpoint_control::EndpointStarter;
+use super::history::NoteStore;
+use super::isolation::Isolation;
 use super::login::password::Password;
 use super::login::served::Logins;
 use super::report::{ClusterStatus, StatusSource};
@@ -17,6 +19,10 @@ pub struct ClusterConfig {
     pub account: Account,
     pub role: ServerRole,
     pub access: ClientAccess,
+    pub isolation: Isolation,
+    /// The server of a copy is not isolated.
+    pub allows_network: bool,
+    pub notes: Box<dyn NoteStore>,
     pub owner: Box<dyn ClusterOwner>,
 }
 

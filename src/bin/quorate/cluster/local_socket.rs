@@ -3,8 +3,11 @@
 
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
-use std::io;
-use std::os::fd::AsRawFd;
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
@@ -51,4 +54,28 @@ pub fn peer(stream: &UnixStream) -> io::Result<libc::ucred> {
 /// Whether the other end is of this user, or of root.
 pub fn is_trusted(stream: &UnixStream) -> bool {
     peer(stream).is_ok_and(|peer| [0, rustix::process::geteuid().as_raw()].contains(&peer.uid))
+}
+
+/// Passes one or two sockets to the other end, and does not wait.
+pub fn send_sockets(stream: &UnixStream, sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut sent = SendAncillaryBuffer::new(&mut space);
+    sent.push(SendAncillaryMessage::ScmRights(sockets));
+    let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
+    rustix::io::retry_on_intr(|| rustix::net::sendmsg(stream, &[IoSlice::new(&[0])], &mut sent, flags))?;
+    Ok(())
+}
+
+/// There are none if the other end has hung up.
+pub fn receive_sockets(stream: &UnixStream) -> io::Result<Vec<OwnedFd>> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut received = RecvAncillaryBuffer::new(&mut space);
+    rustix::io::retry_on_intr(|| {
+        rustix::net::recvmsg(stream, &mut [IoSliceMut::new(&mut [0])], &mut received, RecvFlags::CMSG_CLOEXEC)
+    })?;
+    let sockets = received.drain().find_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(sockets) => Some(sockets.collect()),
+        _ => None,
+    });
+    Ok(sockets.unwrap_or_default())
 }

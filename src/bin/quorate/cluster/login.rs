@@ -1,13 +1,13 @@
 //! Passwords, host rules and tokens of the database servers.
 
 mod accounts;
-mod files;
+pub mod files;
 pub mod guard;
 mod hba;
 mod host_rules;
 mod issuing;
 mod ldap;
-mod mysql;
+pub mod mysql;
 pub mod password;
 mod postgres;
 pub mod served;

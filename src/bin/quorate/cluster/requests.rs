@@ -3,6 +3,7 @@
 use super::control::ANSWER_MAX;
 use super::driver::{ClusterChange, DriverMessage, DriverState};
 use super::error::ClusterError;
+use super::history::review;
 use super::login::served::Logins;
 use super::runner::RunningServer;
 use super::server::kinds::Engine;
@@ -59,6 +60,10 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
         }
         "candidate" => cluster.hear_candidate(request),
+        "peers" => {
+            let server = cluster.shared.server.lock().clone();
+            Ok(json!(server.map(|server| review::peers(&cluster.logins, &server.launch, &server.data)).transpose()?))
+        }
         "token" => cluster.token(request),
         other => Err(ClusterError::new(format!("`quorate serve` knows no request {other:?}: it runs another release"))),
     }

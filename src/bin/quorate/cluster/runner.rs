@@ -1,14 +1,17 @@
 //! The thread that does the slow work, one order after the other: it mounts, starts and stops the server, and
 //! rewinds. It is the server's parent, and lasts as long as the driver.
 
+mod preparation;
 mod term;
 
-pub use term::{RunningServer, reserve_port};
+pub use term::RunningServer;
 
 use super::config::{ClusterConfig, ServerChoice, StartPlan};
 use super::driver::DriverMessage;
 use super::endpoint_control::EndpointControl;
+use super::history::review;
 use super::report::StatusSource;
+use super::server::launch::ServerRole;
 use super::server::log::ServerLog;
 use super::spawn;
 use crate::cluster::error::ClusterError;
@@ -113,6 +116,8 @@ struct ServerRun {
     hurry_at: Option<Instant>,
     /// A reload was asked for while it could not be passed on.
     owes_reload: bool,
+    /// Dropping it ends the watch of its ties.
+    review: Option<Sender<()>>,
 }
 
 /// A choice of programs and options, until the server is ready and the choice is stored.
@@ -289,6 +294,7 @@ impl RunnerThread {
             is_stopping: false,
             hurry_at: None,
             owes_reload: false,
+            review: None,
         })
     }
 
@@ -329,9 +335,20 @@ impl RunnerThread {
         let Some(ended) = run.process.ended().transpose() else {
             let Some(server) = run.starting.take_if(|_| !run.is_stopping && run.process.is_ready()) else { return };
             run.log.server_is_ready();
+            if self.config.role == ServerRole::Own {
+                let review = review::watch(
+                    self.config.clone(),
+                    server.store.volume().clone(),
+                    server.launch.clone(),
+                    server.data.clone(),
+                );
+                run.review = review.inspect_err(|e| warn(e)).ok();
+            }
             if run.owes_reload {
                 self.reload();
             }
+            // A successor has added those of its origin.
+            self.choice.options.clone_from(&server.launch.options);
             let server = RunningServer { failed_change: self.end_trial(), ..server };
             self.term.iter().for_each(RunnerTerm::warn_if_open);
             return self.tell(RunnerEvent::Ready(Arc::new(server)));

@@ -197,6 +197,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
         protection.check_if(|| Ok(*adopt || *anew), "begin a new history in the bucket")?;
         protection.check_if(|| keeps_more(ctx, &bucket, *keep), "prune the backup to a shorter time")?;
     }
+    super::ties::check_outside(ctx, volume, None, "a backup")?;
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
     warn_before_shipping(ctx, volume, &bucket, *plain)?;
     let options = telling_of(ctx, *once, Some(volume.clone()));

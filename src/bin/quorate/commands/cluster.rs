@@ -84,6 +84,22 @@ pub fn rewind(ctx: &Context, path: &VolumePath, point: &Point, lsn: Lsn) -> Resu
     undo.map(Some)
 }
 
+/// The peers of the server, if a `serve` runs it now.
+#[cfg(feature = "serve")]
+pub fn peers(ctx: &Context, path: &VolumePath) -> Vec<String> {
+    // The rewind itself reports a `serve` that cannot be reached.
+    let Ok(Some(served)) = control::find(|| ctx.open_reader(path)) else { return Vec::new() };
+    let answer = served
+        .ask(json!({ "request": "peers" }))
+        .inspect_err(|e| warn(format!("the server's standbys are not known: {e}")));
+    answer.ok().and_then(|peers| serde_json::from_value(peers).ok()).unwrap_or_default()
+}
+
+#[cfg(not(feature = "serve"))]
+pub fn peers(_: &Context, _: &VolumePath) -> Vec<String> {
+    Vec::new()
+}
+
 /// The answer may come from another release, so nothing in it is taken for granted.
 #[cfg(feature = "serve")]
 fn lines(status: &Value) -> Vec<String> {

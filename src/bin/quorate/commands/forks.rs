@@ -57,6 +57,7 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
         return ctx.print(json!({ "removed": name }), format_args!("removed the fork {name}"));
     }
     let point = at.as_deref().map(|text| past_state::find(&reader, text)).transpose()?.map(|found| found.point);
+    super::ties::check_outside(ctx, path, at.as_deref(), "a fork")?;
     let fork = reader.create_fork(name, point, &ctx.options)?;
     let name = ctx.fork.as_ref().map_or_else(|| name.clone(), |parent| format!("{parent}/{name}"));
     ctx.print(facts(&fork), format_args!("forked the state at LSN {}; use it with --fork {name}", fork.lsn))

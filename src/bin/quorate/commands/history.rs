@@ -185,7 +185,12 @@ pub struct BacktrackArguments {
 /// `quorate backtrack`: goes back to a restore point, or with `dry_run` only prints where it would go.
 pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), CliError> {
     let BacktrackArguments { volume: ref path, ref to, dry_run } = *arguments;
+    super::ties::check_outside(ctx, path, Some(to), "a rewind")?;
+    let peers = super::ties::peers(ctx, path);
     if dry_run {
+        if !peers.is_empty() {
+            crate::context::note(format!("these would have to be made anew: {}", peers.join(", ")));
+        }
         let Found { moment, description, .. } = past_state::find(&ctx.open_state(path)?, to)?;
         return RestoreOutcome { lsn: moment.lsn.0, time: moment.time, clock: moment.clock, undo: None }
             .print(ctx, &description);
@@ -211,6 +216,7 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
         Ok((outcome(writer.backtrack(found.point)?), found.description))
     };
     let (outcome, description) = ctx.with_any_writer(path, here, there)?;
+    super::ties::record_stale(ctx, path, peers);
     outcome.print(ctx, &description)
 }
 

@@ -53,6 +53,7 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
 fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
     let mut health = reader.health();
     crate::commands::settings::add_conditions(ctx, path, &mut health);
+    super::ties::add_conditions(reader, &mut health);
     health
 }
 

@@ -13,7 +13,7 @@ mod start;
 #[cfg(feature = "serve")]
 mod status;
 
-use crate::commands::server::SecretArguments;
+use crate::commands::server::AccessArguments;
 use crate::help::examples;
 use crate::input::engine::Engine;
 use crate::input::parse;
@@ -67,7 +67,7 @@ pub struct ServeArguments {
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse::time)]
     silent_after: Duration,
     #[command(flatten)]
-    secrets: SecretArguments,
+    access: AccessArguments,
     #[command(flatten)]
     endpoints: EndpointArguments,
     /// More options for the server, such as `-- -c shared_buffers=4GB`. They are stored once it has started with them

@@ -28,13 +28,16 @@ pub enum ServerCommand {
 }
 
 #[derive(clap::Args)]
-pub struct SecretArguments {
+pub struct AccessArguments {
     /// A file with the superuser's password. The first run with it sets the password, and closes all open logins
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<std::path::PathBuf>,
     /// Environment variables to pass to the server, separated by commas. By default it gets only PATH, the locale and a few more
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse::variable)]
     pub env: Vec<String>,
+    /// Let the server of a past state, fork, clone or restored volume reach other servers. Its jobs may then change production
+    #[arg(long)]
+    pub allow_network: bool,
 }
 
 #[derive(clap::Args)]
@@ -58,7 +61,7 @@ pub struct ServerArguments {
     #[arg(long, value_name = "DIR")]
     bindir: Option<std::path::PathBuf>,
     #[command(flatten)]
-    secrets: SecretArguments,
+    access: AccessArguments,
     #[arg(long, value_name = "SIZE", value_parser = parse::size, help = CACHE)]
     cache: Option<u64>,
     /// More options for the server, such as `-- -c shared_buffers=4GB`

@@ -1,6 +1,8 @@
 //! The command `settings`, and the settings that live with a volume.
 
 mod copies;
+#[cfg(feature = "mount")]
+pub mod history_notes;
 mod record;
 #[cfg(feature = "mount")]
 #[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` changes them"))]
@@ -107,6 +109,9 @@ pub fn add_conditions(ctx: &Context, path: &VolumePath, health: &mut Health) {
         let cause = format!("the settings are missing or damaged on {lacking} of six slots");
         add_condition(health, ConditionKind::CopiesDamaged, cause, "run `quorate repair`");
     }
+    if let Some(cause) = crate::server_files::stale_peers_message(&settings.stale_peers()) {
+        add_condition(health, ConditionKind::PeersStale, cause, ConditionKind::PeersStale.action());
+    }
     let own = health.backup.as_ref().map(|backup| backup.bucket.as_str());
     let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
     if let Some(url) = settings.get(Setting::Backup).filter(|url| own != Some(url) && !is_standby) {
@@ -116,7 +121,7 @@ pub fn add_conditions(ctx: &Context, path: &VolumePath, health: &mut Health) {
     }
 }
 
-fn add_condition(health: &mut Health, kind: ConditionKind, cause: String, action: &str) {
+pub fn add_condition(health: &mut Health, kind: ConditionKind, cause: String, action: &str) {
     if health.condition(kind).is_none() {
         let mut condition = Condition::new(kind, cause);
         condition.action = action.into();

@@ -5,14 +5,13 @@ use crate::cluster::decisions::{ClusterEvent, ReplicaLoad};
 use crate::cluster::endpoint_control::ConnectionCounts;
 use crate::cluster::error::ClusterError;
 use crate::cluster::replica::{LiveReplica, ReplicaEvent, ReplicaOrder};
-use crate::cluster::runner::reserve_port;
+use crate::cluster::server::port::ReservedPort;
 use crate::context::{note, warn};
 use std::collections::BTreeMap;
-use std::os::fd::OwnedFd;
 
 pub struct KeptReplica {
     pub live: LiveReplica,
-    _port: OwnedFd,
+    _port: ReservedPort,
 }
 
 impl KeptReplica {
@@ -29,7 +28,8 @@ impl ClusterDriver {
         let start = || {
             let source = self.term.as_ref().and_then(|term| term.replica_source.as_ref());
             let source = source.ok_or_else(|| ClusterError::new("the writer does not run"))?;
-            let (port, reservation) = reserve_port()?;
+            let reservation = ReservedPort::any(&self.config.isolation)?;
+            let port = reservation.number;
             let order = ReplicaOrder { number: number.into(), port, readers_max: self.decisions.policy().readers.max };
             Ok::<_, ClusterError>(KeptReplica {
                 live: LiveReplica::start(source, order, tell.clone())?,

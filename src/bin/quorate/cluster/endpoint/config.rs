@@ -4,6 +4,7 @@ use super::authority::{self, AuthorityPlace};
 use super::certificate::ServerCertificate;
 use super::certificate_files::CertificateFiles;
 use crate::cluster::error::ClusterError;
+use crate::cluster::isolation::Isolation;
 use crate::cluster::server::kinds::Engine;
 use crate::context::warn;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -41,6 +42,8 @@ pub struct EndpointConfig {
     /// The user's certificate: its file, that of its key, and what they held at the start.
     given: Option<(PathBuf, PathBuf, ServerCertificate)>,
     names: Vec<String>,
+    /// That of the servers.
+    pub isolation: Isolation,
 }
 
 impl EndpointConfig {
@@ -62,6 +65,7 @@ impl EndpointConfig {
             login_timeout: arguments.login_timeout.unwrap_or(DEFAULT_LOGIN_TIMEOUT),
             hold_timeout: arguments.hold_timeout.unwrap_or(DEFAULT_HOLD_TIMEOUT),
             given,
+            isolation: Isolation::default(),
             names: arguments.tls_name.clone(),
         })
     }

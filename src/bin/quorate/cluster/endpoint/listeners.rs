@@ -8,14 +8,10 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::local_socket::{self, ACCEPT_PAUSE};
 use crate::context::warn;
 use rustix::event::{PollFd, PollFlags};
-use rustix::io::retry_on_intr;
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
-use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
+use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
 
 /// The clients that the kernel holds, unless `net.core.somaxconn` is lower.
@@ -83,16 +79,8 @@ fn fetch(name: &str) -> io::Result<(UnixListener, TcpListener)> {
     if !local_socket::is_trusted(&stream) {
         return Err(other_user());
     }
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-    let mut received = RecvAncillaryBuffer::new(&mut space);
-    retry_on_intr(|| {
-        rustix::net::recvmsg(&stream, &mut [IoSliceMut::new(&mut [0])], &mut received, RecvFlags::CMSG_CLOEXEC)
-    })?;
-    let sockets = received.drain().find_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(sockets) => <[OwnedFd; 2]>::try_from(sockets.collect::<Vec<_>>()).ok(),
-        _ => None,
-    });
-    let [source, listener] = sockets.ok_or_else(other_user)?;
+    let [source, listener] =
+        <[OwnedFd; 2]>::try_from(local_socket::receive_sockets(&stream)?).map_err(|_| other_user())?;
     Ok((source.into(), listener.into()))
 }
 
@@ -102,7 +90,7 @@ fn pass_on(source: &UnixListener, listener: &TcpListener) {
         let waited = rustix::event::poll(&mut [PollFd::new(source, PollFlags::IN)], None).map_err(io::Error::from);
         match waited.and_then(|_| source.accept()) {
             Ok((stream, _)) if local_socket::is_trusted(&stream) => {
-                let sent = send(&stream, source, listener);
+                let sent = local_socket::send_sockets(&stream, &[source.as_fd(), listener.as_fd()]);
                 sent.unwrap_or_else(|e| warn(format!("a standby has not got the listening socket: {e}")));
             }
             Ok(_) => (),
@@ -110,14 +98,4 @@ fn pass_on(source: &UnixListener, listener: &TcpListener) {
             Err(_) => std::thread::sleep(ACCEPT_PAUSE),
         }
     }
-}
-
-fn send(stream: &UnixStream, source: &UnixListener, listener: &TcpListener) -> io::Result<()> {
-    let sockets = [source.as_fd(), listener.as_fd()];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-    let mut sent = SendAncillaryBuffer::new(&mut space);
-    sent.push(SendAncillaryMessage::ScmRights(&sockets));
-    let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-    retry_on_intr(|| rustix::net::sendmsg(stream, &[IoSlice::new(&[0])], &mut sent, flags))?;
-    Ok(())
 }

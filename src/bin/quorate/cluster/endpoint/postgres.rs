@@ -190,8 +190,9 @@ async fn cancel(visit: &ClientVisit, packet: &[u8]) {
     for port in ports {
         let packet = packet.to_vec();
         let source = (visit.proxy.source)(visit.peer.ip());
+        let isolation = visit.proxy.config.isolation.clone();
         deliveries.spawn(timeout(REPLICA_PAUSE, async move {
-            let mut server = super::sockets::connect(source, port).await?;
+            let mut server = super::sockets::connect(&isolation, source, port).await?;
             send(&mut server, &packet).await?;
             // The server closes when it has acted. Until then the client must not send its next query.
             server.read(&mut [0]).await

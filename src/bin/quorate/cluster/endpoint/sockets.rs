@@ -1,5 +1,6 @@
 //! The options of sockets, and the copying of bytes between two of them.
 
+use crate::cluster::isolation::Isolation;
 use rustix::net::sockopt;
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
@@ -46,8 +47,10 @@ pub fn adopt(listener: std::net::TcpListener) -> io::Result<TcpListener> {
 }
 
 /// Connects to a server on 127.0.0.1.
-pub async fn connect(source: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
+pub async fn connect(isolation: &Isolation, source: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
+    let socket = std::net::TcpStream::from(isolation.socket()?);
+    socket.set_nonblocking(true)?;
+    let socket = TcpSocket::from_std_stream(socket);
     if source != Ipv4Addr::LOCALHOST {
         choose_port_late(&socket)?;
         socket.bind((source, 0).into())?;

@@ -55,7 +55,7 @@ impl ClientVisit {
 
     /// Connects from the address that the server's host rules expect for this client.
     pub async fn connect(&self, port: u16) -> io::Result<TcpStream> {
-        sockets::connect((self.proxy.source)(self.peer.ip()), port).await
+        sockets::connect(&self.proxy.config.isolation, (self.proxy.source)(self.peer.ip()), port).await
     }
 
     /// Waits for a step of the client's login.

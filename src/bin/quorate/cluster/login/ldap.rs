@@ -1,9 +1,10 @@
 //! Answers PostgreSQL's question whether a password is right. Of LDAP (RFC 4511) that takes only the simple bind.
 
 use crate::cluster::error::ClusterError;
+use crate::cluster::isolation::Isolation;
 use crate::request_loop::RequestLoop;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 const LDAP: RequestLoop = RequestLoop {
     name: "the port for tokens",
@@ -22,9 +23,14 @@ const SIMPLE_PASSWORD: u8 = 0x80;
 const INVALID_CREDENTIALS: u8 = 49;
 
 /// Listens on loopback as long as the process lives, and returns the port. `is_right` gets a user and a password.
-pub fn listen(is_right: impl Fn(&[u8], &[u8]) -> bool + Send + 'static) -> Result<u16, ClusterError> {
+pub fn listen(
+    isolation: &Isolation,
+    is_right: impl Fn(&[u8], &[u8]) -> bool + Send + 'static,
+) -> Result<u16, ClusterError> {
     let start = || {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let listener = TcpListener::from(isolation.socket()?);
+        rustix::net::bind(&listener, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
+        rustix::net::listen(&listener, libc::SOMAXCONN)?;
         listener.set_nonblocking(true)?;
         let port = listener.local_addr()?.port();
         // Without an answer the server refuses the login, and logs why.

@@ -1,18 +1,17 @@
 //! Sets up the logins of MariaDB and MySQL, and writes the file that they run before they take connections.
 
-use super::files::{private_directory, with_input, write_as};
+use super::files::{private_directory, write_as};
 use super::host_rules::ADMIN;
 use super::setup::LoginSetup;
 use crate::cluster::error::ClusterError;
-use crate::cluster::server::child::{output, output_unless};
+use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
-use crate::cluster::server::process::ServerProcess;
+use crate::cluster::server::offline::OfflineMysql;
 use crate::cluster::server::site::Site;
 use crate::context::note;
 use std::path::Path;
-use std::process::{Command, ExitStatus};
-use std::time::Duration;
+use std::process::Command;
 
 /// Statements that follow it are read and committed alike on every server, and stay out of its logs of queries.
 pub const SESSION: &str = "SET NAMES utf8mb4;\nSET sql_mode = '', autocommit = 1, sql_safe_updates = 0, sql_log_off = 1, \
@@ -20,8 +19,6 @@ pub const SESSION: &str = "SET NAMES utf8mb4;\nSET sql_mode = '', autocommit = 1
 /// The plugins that check new passwords.
 pub const PASSWORD_CHECKS: &str =
     "FROM information_schema.plugins WHERE plugin_type LIKE '%VALIDAT%' AND plugin_status = 'ACTIVE'";
-/// The pause between two questions whether the server has started or ended.
-const PAUSE: Duration = Duration::from_millis(20);
 
 /// A string in SQL, after [`SESSION`].
 pub fn literal(text: &str) -> String {
@@ -112,24 +109,8 @@ pub fn client(launch: &Launch, options_file: &Path) -> Result<Command, ClusterEr
 
 pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterError> {
     let engine = launch.kind.engine;
-    let socket = format!("--socket={}", private_directory(setup.site, &launch.account)?.join("setup.sock").display());
-    // Root may have a password that is not known here.
-    let mut private = launch.clone();
-    use_own_tmpdir(&mut private, setup.site)?;
-    private
-        .required
-        .extend(["--skip-networking", "--skip-grant-tables", "--init-file=/dev/null", &socket].map(String::from));
-    let mut process = private.prepare(setup.store, setup.site)?.start()?;
-    while !process.is_ready() {
-        if let Some(status) = pause(setup, &mut process)? {
-            return Err(ClusterError::new(format!("{} has ended with {status}: see its log above", launch.kind.name)));
-        }
-    }
-    let run = |sql: &str| {
-        let mut client = client(launch, Path::new("/dev/null"))?;
-        client.args(["--protocol=socket", &socket, "--user=root", "--batch", "--skip-column-names"]);
-        output_unless(with_input(&mut client, format!("{SESSION}{sql}").as_bytes())?, setup.is_stopped)
-    };
+    let server = OfflineMysql::start(launch, setup.store, setup.site, setup.is_stopped)?;
+    let run = |sql: &str| server.run(sql);
 
     // MariaDB's `invalid` stands for no password beside another method.
     let has_none = "SELECT COALESCE(authentication_string, '') IN ('', 'invalid') FROM mysql.user \
@@ -171,24 +152,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
     if !open.is_empty() {
         note(format!("these accounts have no password, and are locked: {}", open.replace('\n', ", ")));
     }
-
-    process.stop()?;
-    loop {
-        match pause(setup, &mut process)? {
-            Some(status) if status.success() => return Ok(()),
-            Some(status) => return Err(ClusterError::new(format!("{} has ended with {status}", launch.kind.name))),
-            None => (),
-        }
-    }
-}
-
-/// Waits a moment, and tells whether the server has ended.
-fn pause(setup: &LoginSetup<'_>, process: &mut ServerProcess) -> Result<Option<ExitStatus>, ClusterError> {
-    if (setup.is_stopped)() {
-        return Err(ClusterError::new("the command was stopped"));
-    }
-    std::thread::sleep(PAUSE);
-    process.ended()
+    server.stop()
 }
 
 /// A MariaDB that starts deletes the temporary files of all others in /tmp, and the procedure of a start would then fail.

@@ -1,22 +1,17 @@
 //! Sets up the logins of PostgreSQL, in its single-user mode.
 
-use super::files::{private_directory, read_as, with_input, write_as};
+use super::files::{private_directory, read_as, write_as};
 use super::hba;
 use super::password::hex;
 use super::setup::LoginSetup;
 use crate::cluster::error::ClusterError;
-use crate::cluster::server::child::{output, output_unless};
+use crate::cluster::server::child::output;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::site::Site;
-use crate::cluster::server::{options, records};
+use crate::cluster::server::{offline, options, records};
 use crate::context::note;
 use std::path::{Path, PathBuf};
 
-/// The first error ends the run, no user's function is found, and no log or statistic gets the text of a statement.
-const SINGLE_USER: &str = "--exit_on_error=on --default_transaction_read_only=off --synchronous_commit=local \
-    --password_encryption=scram-sha-256 --log_destination=stderr --log_statement=none --log_error_verbosity=terse \
-    --log_min_error_statement=panic --log_min_duration_statement=-1 --log_min_duration_sample=-1 \
-    --log_transaction_sample_rate=0 --log_checkpoints=off --pg_stat_statements.track=none --search_path=pg_catalog";
 /// It prints one line that holds `superuser=`, whether there is a password, and the name.
 const ASK: &str =
     "SELECT 'superuser=' || (rolpassword IS NOT NULL) || ' ' || rolname || '\t' FROM pg_authid WHERE oid = 10";
@@ -33,12 +28,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
         ));
     }
     let prepared = launch.prepare(setup.store, setup.site)?;
-    let run = |line: &str| {
-        prepared.clear()?;
-        let mut single = launch.account.command(launch.programs.server());
-        single.arg("--single").args(prepared.command().get_args()).args(SINGLE_USER.split(' ')).arg("postgres");
-        output_unless(with_input(&mut single, format!("{line}\n").as_bytes())?, setup.is_stopped)
-    };
+    let run = |line: &str| offline::single_user(&prepared, &[], line, setup.is_stopped);
     let answer = run(&format!("{ROLES}; {ASK}"))?;
     let row = answer.split_once("superuser=").and_then(|(_, rest)| rest.split('\t').next()?.split_once(' '));
     let (has_one, superuser) =

@@ -241,7 +241,7 @@ impl Logins {
         let has_ldap = || output(Command::new("grep").args(["-qF", "ldap_simple_bind"]).arg(launch.programs.server()));
         if self.0.token_port.get().is_none() && has_ldap().is_ok() {
             let directories = self.0.directories.clone();
-            let port = ldap::listen(move |user, token| {
+            let port = ldap::listen(&launch.isolation, move |user, token| {
                 signed::is_valid(&directories, user, token, Timestamp::now().as_second())
             })?;
             self.0.token_port.get_or_init(|| port);

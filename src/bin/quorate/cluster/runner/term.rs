@@ -2,42 +2,25 @@
 //! a start after a crash or a sleep finds all of them.
 
 use super::RunnerEvent;
-use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, ServerChoice};
+use super::preparation::{HeldPort, Preparation};
+use crate::cluster::config::{ClusterConfig, ServerChoice};
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::endpoint_control::EndpointControl;
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::setup::LoginSetup;
-use crate::cluster::replica;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::leftovers::fuse_mounts;
 use crate::cluster::server::process::Prepared;
 use crate::cluster::server::programs::Programs;
-use crate::cluster::server::records;
 use crate::cluster::server::site::Site;
 use crate::context::warn;
 use crossbeam_channel::Sender;
 use quorate::{Backtrack, MemberInfo, Store, View, Volume};
-use rustix::net::{AddressFamily, SocketFlags, SocketType};
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
-
-/// After a crash the server replays the log since its last checkpoint, while clients wait. These keep that log short.
-const POSTGRES_DEFAULTS: [&str; 4] = [
-    "--checkpoint_timeout=30s",
-    "--checkpoint_completion_target=0.5",
-    "--checkpoint_warning=0",
-    "--log_checkpoints=off",
-];
-/// Since PostgreSQL 14. The mount has all files in one order, so no file needs a flush of its own.
-const NO_FILE_SYNCS: &str = "--recovery_init_sync_method=syncfs";
-/// Otherwise the server would refuse clients while it recovers, and nobody would hear of the crash.
-const NO_OWN_RESTART: &str = "--restart_after_crash=off";
 
 /// The writer's server, for those who talk to it.
 #[derive(Clone)]
@@ -57,7 +40,7 @@ pub struct RunnerTerm {
     prepared: Option<(Prepared, RunningServer)>,
     site: Option<Site>,
     endpoints: Option<Arc<dyn EndpointControl>>,
-    port: Option<(u16, OwnedFd)>,
+    port: Option<HeldPort>,
     store: Option<Store>,
     pub volume: Volume,
     config: Arc<ClusterConfig>,
@@ -104,22 +87,13 @@ impl RunnerTerm {
         let config = self.config.clone();
         let store = self.store()?;
         let programs = Programs::choose(config.kind, choice.bindir.as_deref(), &store)?;
-        let mut launch = Launch::new(config.kind, config.account.clone(), programs, self.port()?, config.role);
+        self.port = None;
+        let mut launch = Launch::new(config.kind, config.account.clone(), programs, 0, config.role);
         launch.options = choice.options.clone();
+        launch.isolation = config.isolation.clone();
         launch.required.extend(self.endpoints.iter().flat_map(|endpoints| endpoints.server_options()));
         let site = self.mount(&store)?;
-        launch.create_files(site, is_stopped)?;
-        match &config.access {
-            ClientAccess::Direct { password, .. } => {
-                LoginSetup { store: &store, site, given: password.as_ref(), directories: &[], is_stopped }
-                    .run_if_asked(&mut launch)?;
-            }
-            ClientAccess::Endpoints(access) => {
-                add_cluster_options(&mut launch, access, &store)?;
-                access.logins.prepare(&mut launch, &store, site, is_stopped)?;
-                replica::record_writer_options(&launch, &site.data(config.kind));
-            }
-        }
+        let port = Preparation { config: &config, store: &store, site, is_stopped }.run(&mut launch)?;
         let prepared = launch.prepare(&store, site)?;
         let data = site.data(config.kind);
         let server = RunningServer {
@@ -130,15 +104,8 @@ impl RunnerTerm {
             pid: 0,
             failed_change: None,
         };
+        self.port = port;
         Ok(self.prepared.insert((prepared, server)).clone())
-    }
-
-    fn port(&mut self) -> Result<u16, ClusterError> {
-        if let ClientAccess::Direct { port, .. } = self.config.access {
-            return Ok(port);
-        }
-        let reserved = self.port.take().map_or_else(reserve_port, Ok)?;
-        Ok(self.port.insert(reserved).0)
     }
 
     /// Mounts the store, unless it is mounted. Somebody may have ended the last mount by force.
@@ -231,32 +198,4 @@ impl RunnerTerm {
             _ => unmounted,
         }
     }
-}
-
-/// Adds what a server needs for replicas and for short recoveries.
-fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Store) -> Result<(), ClusterError> {
-    launch.is_private = true;
-    // The number of replicas can rise at any time, and the server needs these options from its start.
-    let readers_max = usize::from(access.reader.is_some());
-    launch.defaults.extend(replica::writer_options(launch.kind.engine, &launch.options, readers_max));
-    if launch.kind.engine == Engine::Postgres {
-        let is_recent =
-            records::version(store, launch.kind)?.unwrap_or_default().parse().is_ok_and(|major: u32| major >= 14);
-        launch.defaults.extend(POSTGRES_DEFAULTS.into_iter().chain(is_recent.then_some(NO_FILE_SYNCS)).map(Into::into));
-        launch.required.push(NO_OWN_RESTART.into());
-    }
-    Ok(())
-}
-
-/// A free port on loopback. While the socket is open the kernel gives the port to nobody who does not ask for it by its
-/// number, so a server finds it free at each start.
-pub fn reserve_port() -> Result<(u16, OwnedFd), ClusterError> {
-    let reserve = || -> io::Result<(u16, OwnedFd)> {
-        let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-        rustix::net::bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
-        rustix::net::sockopt::set_socket_reuseaddr(&socket, true)?;
-        let socket = TcpListener::from(socket);
-        Ok((socket.local_addr()?.port(), socket.into()))
-    };
-    reserve().map_err(|e| ClusterError::new(format!("no port on 127.0.0.1 can be had for a server: {e}")))
 }

@@ -3,6 +3,7 @@
 use super::child::output;
 use super::environment;
 use crate::cluster::error::ClusterError;
+use crate::cluster::isolation::confinement::Confinement;
 use crate::context::warn;
 use crate::signals::tie_with;
 use rustix::process::{DumpableBehavior, Signal, getegid, geteuid, set_dumpable_behavior};
@@ -10,6 +11,9 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
+
+/// Distributions give this number to no group.
+const UNUSED_GROUP: u32 = 65_533;
 
 /// A user and its groups.
 #[derive(Clone)]
@@ -20,13 +24,20 @@ pub struct Account {
     groups: Option<Vec<u32>>,
     /// The variables that a child gets besides the usual ones.
     pub variables: Vec<String>,
+    confinement: Option<Confinement>,
 }
 
 impl Account {
     /// Root takes the account that is named, or else the server's usual one. Other users have only their own.
     pub fn choose(named: Option<&str>, usual: &str) -> Result<Account, ClusterError> {
         let me = geteuid();
-        let own = Account { uid: me.as_raw(), gid: getegid().as_raw(), groups: None, variables: Vec::new() };
+        let own = Account {
+            uid: me.as_raw(),
+            gid: getegid().as_raw(),
+            groups: None,
+            variables: Vec::new(),
+            confinement: None,
+        };
         if named.is_none() && !me.is_root() {
             return Ok(own);
         }
@@ -60,6 +71,12 @@ impl Account {
         Account { variables, ..self }
     }
 
+    /// For the server of a copy. With another first group it cannot look into the account's other processes, and so cannot reach
+    /// their files through /proc. For other users than root the user namespace does that.
+    pub fn confined(&self, confinement: Confinement) -> Account {
+        Account { confinement: Some(confinement), gid: UNUSED_GROUP, ..self.clone() }
+    }
+
     /// As `chown` takes it.
     pub fn owner(&self) -> String {
         format!("{}:{}", self.uid, self.gid)
@@ -75,6 +92,7 @@ impl Account {
     pub fn command_ended_by(&self, program: &Path, signal: Signal) -> Command {
         let mut command = Command::new(program);
         command.env_clear().envs(environment::passed(&self.variables, self.groups.is_none()));
+        self.confinement.iter().for_each(|confinement| confinement.apply(&mut command));
         // First, because a change of the user clears the signal.
         self.take_in(&mut command);
         tie_with(&mut command, signal).current_dir("/").stdin(Stdio::null());

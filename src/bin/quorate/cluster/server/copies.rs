@@ -6,7 +6,6 @@ use super::outside::{PathRecord, check_files, named_paths, stored_paths};
 use super::records::{self, COPY, stored};
 use super::site::Site;
 use crate::cluster::error::ClusterError;
-use crate::context::{note, warn};
 use quorate::Store;
 use std::ffi::OsString;
 
@@ -59,6 +58,28 @@ fn path_record(store: &Store, kind: &ServerKind) -> Result<PathRecord, ClusterEr
     Ok(PathRecord(String::from_utf8_lossy(&stored(store, kind, PathRecord::FILE)?.unwrap_or_default()).into()))
 }
 
+/// The identities of the volumes on which a server has run with these files.
+pub fn volumes(store: &Store, kind: &ServerKind) -> Result<Vec<String>, ClusterError> {
+    Ok(crate::server_files::volumes(&path_record(store, kind)?.0))
+}
+
+/// Makes the files this volume's own. The earlier volumes keep no path to themselves.
+pub fn take_over(launch: &Launch, store: &Store, site: &Site) -> Result<(), ClusterError> {
+    let data = site.data(launch.kind);
+    let earlier = PathRecord(volumes(store, launch.kind)?.iter().map(|volume| format!("{volume} \n")).collect());
+    let volume = store.volume().health().volume.to_string();
+    records::replace(&launch.account, &data.join(PathRecord::FILE), &earlier.with(&volume, &[]))?;
+    super::child::output(std::process::Command::new("rm").arg("-f").arg(data.join(COPY))).map(drop)
+}
+
+/// What the user does about a copy that is not meant to be one.
+pub fn remedy(store: &Store) -> String {
+    let fork = if store.volume().is_fork() { " --fork NAME" } else { "" };
+    format!(
+        "If this volume has replaced its origin, run `quorate settings VOLUME replaces-origin=on{fork}`, and start again"
+    )
+}
+
 /// Fails if the files are a copy, and the server would write where that of the origin does. Otherwise records where it
 /// writes. `setting` tells the value of a setting.
 pub fn keep_apart(
@@ -85,25 +106,9 @@ pub fn keep_apart(
     if is_temporary {
         return checked;
     }
-    let fork = if store.volume().is_fork() { " --fork NAME" } else { "" };
-    let remedy = |file| {
-        format!(
-            "If this volume has replaced its origin, run `quorate rm VOLUME {}/{file}{fork}` while no server runs",
-            kind.directory
-        )
-    };
-    checked.map_err(|e| ClusterError::new(format!("{}. {}", e.message, remedy(PathRecord::FILE))))?;
-    let apart = format!(
-        "the server's files come from another volume, so replication and subscriptions are off. {}",
-        remedy(COPY)
-    );
-    match origin {
-        FileOrigin::NewCopy => {
-            records::replace(account, &data.join(COPY), &volume)?;
-            warn(apart);
-        }
-        FileOrigin::Copy => note(apart),
-        FileOrigin::Itself | FileOrigin::Temporary => (),
+    checked.map_err(|e| ClusterError::new(format!("{e}. {}", remedy(store))))?;
+    if origin == FileOrigin::NewCopy {
+        records::replace(account, &data.join(COPY), &volume)?;
     }
     let new = record.with(&volume, &named);
     if new == record.0 { Ok(()) } else { records::replace(account, &data.join(PathRecord::FILE), &new) }

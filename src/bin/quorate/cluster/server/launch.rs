@@ -10,6 +10,7 @@ use super::settings::{DefaultsFile, warn_of_overruled};
 use super::site::Site;
 use super::{buffers, environment, leftovers, links, options, private, records, recovery_log};
 use crate::cluster::error::ClusterError;
+use crate::cluster::isolation::Isolation;
 use crate::context::{note, warn};
 use quorate::Store;
 use std::ffi::OsString;
@@ -38,6 +39,7 @@ pub struct Launch {
     pub role: ServerRole,
     /// Clients must reach it only through the endpoints.
     pub is_private: bool,
+    pub isolation: Isolation,
     /// The user's options.
     pub options: Vec<OsString>,
     /// Options of the form `--name=value`. The user's options and the server's stored settings outrank them.
@@ -50,7 +52,18 @@ impl Launch {
     /// Without any options.
     pub fn new(kind: &'static ServerKind, account: Account, programs: Programs, port: u16, role: ServerRole) -> Launch {
         let [defaults, required] = Default::default();
-        Launch { kind, account, programs, port, role, is_private: false, options: Vec::new(), defaults, required }
+        Launch {
+            kind,
+            account,
+            programs,
+            port,
+            role,
+            is_private: false,
+            isolation: Isolation::default(),
+            options: Vec::new(),
+            defaults,
+            required,
+        }
     }
 
     /// Gives the server's files to its account, if another one has the directory or a file directly in it.
@@ -102,8 +115,16 @@ impl Launch {
         let kind = self.kind;
         let data = site.data(kind);
         self.own_files(site)?;
-        links::follow_mount(self, site, &store.volume().health().volume.to_string())?;
         let origin = FileOrigin::of(store, kind, self.role)?;
+        // The log of a copy may create a tablespace again, by its origin's path. Only isolation makes that path its own. A replica
+        // starts from a checkpoint after that.
+        let is_replica = self.is_private && self.role != ServerRole::Own;
+        let takes_links = origin == FileOrigin::Itself
+            || self.isolation.network().is_some()
+            || is_replica && kind.engine == Engine::Postgres;
+        let mut volumes = if takes_links { copies::volumes(store, kind)? } else { Vec::new() };
+        volumes.push(store.volume().health().volume.to_string());
+        links::follow_mount(self, site, &volumes)?;
         let remembered = records::remembered_options(store, kind)?;
         let of_user = match origin {
             FileOrigin::Itself => self.options.clone(),
@@ -112,7 +133,8 @@ impl Launch {
         if self.is_private {
             private::check_options(kind.engine, &of_user)?;
         }
-        let place: Vec<String> = kinds::arguments(kind.options, &data, self.port).collect();
+        let place: Vec<String> =
+            kinds::arguments(kind.options, &site.lasting_path(kind.directory), self.port).collect();
         let mut defaults: Vec<String> = kinds::arguments(kind.defaults, &data, self.port).collect();
         defaults.extend(recovery_log::needed(store, kind, &of_user)?);
         defaults.extend(self.defaults.iter().cloned());
@@ -166,7 +188,7 @@ impl Launch {
 
         let to_remember = (self.role == ServerRole::Own).then(|| self.to_remember(&of_user, &remembered));
         let to_remember = to_remember.filter(|new| *new != remembered);
-        Prepared::new(self.clone(), store, data, arguments, to_remember, (file, tmpdir))
+        Prepared::new(self.clone(), store, site, arguments, to_remember, (file, tmpdir))
     }
 
     /// Moves the defaults of PostgreSQL into a file. `place` stands there, too, so that a stored value shows.

@@ -47,6 +47,14 @@ fn refusal(engine: Engine, mut name: &str) -> Option<&'static str> {
     refused.iter().find(|(names, _)| names.split(' ').any(is_meant)).map(|(_, why)| *why)
 }
 
+/// The name of an option that gives a server another address for TCP, if there is one.
+pub fn address_option(words: &[OsString]) -> Option<String> {
+    let is_address = |name: &String| {
+        name.starts_with("bind") || "listen-addresses port extra-port h i p P".split(' ').any(|known| known == name)
+    };
+    parse(words).into_iter().map(|option| option.name).find(is_address)
+}
+
 /// The options that follow the user's. The last one of a name counts, so no spelling that the check misses can move the address.
 /// The port stands twice, because an option without its value takes the next word for it.
 pub fn address_options(kind: &ServerKind, port: u16) -> Vec<String> {

@@ -4,8 +4,10 @@ use super::child::output;
 use super::launch::{Launch, TemporaryFiles};
 use super::leftovers::{self, end_servers};
 use super::settings::DefaultsFile;
-use super::{options, records};
+use super::site::{self, Site};
+use super::{copies, options, records};
 use crate::cluster::error::{ClusterError, at_path};
+use crate::cluster::isolation::confinement::{Confinement, VisibleFiles};
 use crate::context::warn;
 use parking_lot::Mutex;
 use quorate::Store;
@@ -24,6 +26,7 @@ struct ServerStart {
     launch: Launch,
     store: Store,
     data: PathBuf,
+    visible: VisibleFiles,
     arguments: Vec<OsString>,
     /// The program that succeeds once the server answers.
     ping: Option<PathBuf>,
@@ -37,18 +40,22 @@ impl Prepared {
     pub(super) fn new(
         launch: Launch,
         store: &Store,
-        data: PathBuf,
+        site: &Site,
         arguments: Vec<OsString>,
         to_remember: Option<Vec<OsString>>,
         (defaults, tmpdir): (Option<DefaultsFile>, Option<TemporaryFiles>),
     ) -> Result<Prepared, ClusterError> {
         let ping = launch.kind.ping.map(|program| launch.programs.path(program)).transpose()?;
         let to_remember = Mutex::new(to_remember);
+        let data = site.data(launch.kind);
+        let earlier_homes = copies::volumes(store, launch.kind)?.iter().map(|volume| site::home_of(volume)).collect();
+        let visible = VisibleFiles { arguments: arguments.clone(), home: site.home().into(), earlier_homes };
         let store = store.clone();
         Ok(Prepared(Arc::new(ServerStart {
             launch,
             store,
             data,
+            visible,
             arguments,
             ping,
             to_remember,
@@ -57,20 +64,31 @@ impl Prepared {
         })))
     }
 
-    /// The server's program with all of its options. It is ended when the thread that starts it ends.
-    pub fn command(&self) -> Command {
-        let Launch { kind, account, programs, .. } = &self.0.launch;
-        let mut command = account.command_ended_by(programs.server(), kind.abort);
-        command.args(&self.0.arguments);
+    /// The server's program with `first`, and then all of its options. It is ended when the thread that starts it ends.
+    pub fn command(&self, first: &[&str]) -> Command {
+        let Launch { kind, account, programs, isolation, .. } = &self.0.launch;
+        let confined =
+            isolation.network().map(|network| account.confined(Confinement::new(network.clone(), &self.0.visible)));
+        let mut command = confined.as_ref().unwrap_or(account).command_ended_by(programs.server(), kind.abort);
+        command.args(first).args(&self.0.arguments);
         command
     }
 
+    pub fn arguments(&self) -> &[OsString] {
+        &self.0.arguments
+    }
+
     /// Ends the sessions that a dead server has left on these files, and removes its lock files. In a copy they name the
-    /// origin's server.
+    /// origin's server. It fails if the next writer has ended this mount: the server's path then leads to that writer's files.
     pub fn clear(&self) -> Result<(), ClusterError> {
         end_servers(&self.0.data)?;
-        let locks = self.0.launch.kind.locks.iter().map(|lock| self.0.data.join(lock));
-        output(Command::new("rm").arg("-f").args(locks)).map(drop)
+        output(
+            Command::new("sh")
+                .args(["-c", r#"cd "$0" && rm -f "$@""#])
+                .arg(&self.0.data)
+                .args(self.0.launch.kind.locks),
+        )
+        .map(drop)
     }
 
     /// Starts the server. It is ended when this thread ends.
@@ -82,7 +100,7 @@ impl Prepared {
     pub fn start_with(&self, stderr: Stdio) -> Result<ServerProcess, ClusterError> {
         let old_lock = self.lock_file()?;
         self.clear()?;
-        let child = self.command().stderr(stderr).spawn().map_err(at_path(self.0.launch.programs.server()))?;
+        let child = self.command(&[]).stderr(stderr).spawn().map_err(at_path(self.0.launch.programs.server()))?;
         Ok(ServerProcess { prepared: self.clone(), child, old_lock, was_ready: false })
     }
 

@@ -14,6 +14,8 @@ use std::path::Path;
 pub const OPTIONS: &str = "quorate.options";
 /// The identity of a volume that is a copy, and whose server stays away from the origin's replication.
 pub const COPY: &str = "quorate.copy";
+/// The private port of the server behind the endpoints.
+pub const PORT: &str = "quorate.port";
 /// The most bytes of such a file that are read.
 const BYTES_MAX: u64 = 1 << 20;
 

@@ -10,12 +10,19 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
+/// It has nothing but what servers of quorate use, so a copy's server can be kept out of all of it.
+pub const OF_ROOT: &str = "/run/quorate";
 /// The path of a socket below a longer one would not fit into an address.
 const PARENT_BYTES_MAX: usize = 20;
 
 /// The runtime directory of this user, or /tmp if there is none that outlasts a logout.
 pub fn parent() -> PathBuf {
-    let named = if geteuid().is_root() { Some("/run".into()) } else { std::env::var_os("XDG_RUNTIME_DIR") };
+    if geteuid().is_root() {
+        // If it cannot be made, it is not usable.
+        let _ = std::fs::create_dir_all(OF_ROOT)
+            .and_then(|()| std::fs::set_permissions(OF_ROOT, Permissions::from_mode(0o755)));
+    }
+    let named = if geteuid().is_root() { Some(OF_ROOT.into()) } else { std::env::var_os("XDG_RUNTIME_DIR") };
     let lingers =
         || std::env::var_os("USER").is_some_and(|user| Path::new("/var/lib/systemd/linger").join(user).is_file());
     let is_usable = |path: &PathBuf| {

@@ -2,7 +2,7 @@
 
 use super::account::Account;
 use super::kinds::ServerKind;
-use super::leftovers::{end_mounts_of, fuse_mounts};
+use super::leftovers::{FuseMount, end_mounts_of, fuse_mounts};
 use super::runtime::{self, is_own};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::context::warn;
@@ -31,7 +31,7 @@ pub struct Site {
 }
 
 /// A mount point, in the directory of its volume. Each process has its own: one that was paused and fenced must not reach
-/// the files or the server of the next writer by their path.
+/// the files or the server of the next writer by their path. Only servers use the link, and the next writer kills them.
 struct MountPlace {
     home: PathBuf,
     at: PathBuf,
@@ -44,7 +44,7 @@ impl Site {
     pub fn mount(store: &Store, account: &Account) -> Result<Site, ClusterError> {
         sweep();
         end_mounts_of(store)?;
-        let place = MountPlace::take(&store.volume().health().volume.to_string())?;
+        let place = MountPlace::take(own_home(store)?)?;
         let mount = Mount::new(store, &place.at, |notice| {
             if let Notice::Failed(_) | Notice::NotCommitted(_) | Notice::PartOfPage = notice {
                 warn(notice);
@@ -59,6 +59,11 @@ impl Site {
     /// The mount point.
     pub fn files(&self) -> &Path {
         &self.place.at
+    }
+
+    /// The directory of the mount point, and of all that lies beside it.
+    pub fn home(&self) -> &Path {
+        &self.place.home
     }
 
     /// The directory of a server.
@@ -104,6 +109,23 @@ fn home_prefix() -> String {
     format!("quorate-{}-", geteuid().as_raw())
 }
 
+/// The directory for the mounts of the volume with this identity.
+pub fn home_of(volume: &str) -> PathBuf {
+    runtime::parent().join(home_prefix() + volume)
+}
+
+/// A copy of the volume's directories has the same identity. If that is mounted, the link must go on leading to it.
+fn own_home(store: &Store) -> Result<PathBuf, ClusterError> {
+    let volume = store.volume().health().volume;
+    let source = quorate::mount::source(store);
+    let usual = home_of(&volume.to_string());
+    let is_of_other = |mount: &FuseMount| {
+        mount.at.parent() == Some(&usual) && mount.source.starts_with("quorate-") && mount.source != source
+    };
+    let is_taken = fuse_mounts()?.iter().any(is_of_other);
+    Ok(if is_taken { home_of(&format!("{}-{volume}", &source[source.len() - 8..])) } else { usual })
+}
+
 fn make(directory: &Path) -> Result<(), ClusterError> {
     match fs::DirBuilder::new().mode(0o700).create(directory) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists => Ok(()),
@@ -112,8 +134,7 @@ fn make(directory: &Path) -> Result<(), ClusterError> {
 }
 
 impl MountPlace {
-    fn take(volume: &str) -> Result<MountPlace, ClusterError> {
-        let home = runtime::parent().join(home_prefix() + volume);
+    fn take(home: PathBuf) -> Result<MountPlace, ClusterError> {
         let mut locks = (0..TRIES_MAX).filter_map(|_| lock(&home).transpose());
         let not_own = || ClusterError::new(format!("{}: is not a directory of this user; remove it", home.display()));
         let lock = locks.next().ok_or_else(not_own)??;

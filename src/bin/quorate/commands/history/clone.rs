@@ -38,6 +38,7 @@ pub struct CloneArguments {
 
 pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     let CloneArguments { volume: origin, target, at } = arguments;
+    crate::commands::ties::check_outside(ctx, origin, at.as_deref(), "a clone")?;
     let lsn = Volume::in_new_directory(&target.0, || make_clone(ctx, origin, target, at.as_deref()))?.0;
     let health = Volume::open_read_only(target.0.clone(), &ctx.options)?.health();
     if health.whole() < health.slots.len() {

@@ -15,6 +15,7 @@ use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::private;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::{candidate, role, spawn, systemd};
+use crate::commands::settings::history_notes::NotesInSettings;
 use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{Context, note, warn};
 use crate::input::misnamed;
@@ -91,7 +92,10 @@ fn configure(
     let account = Account::choose(settings.get(Setting::User), kind.user)?.with_variables(settings.variables());
     let endpoint_config = EndpointConfig::new(&plan::endpoint_options(settings, &arguments.endpoints)?, engine)?;
     private::check_options(engine, &arguments.options)?;
-    let password = arguments.secrets.password_file.as_deref().map(Password::read).transpose()?;
+    let isolation = endpoint_config.isolation.clone();
+    let allows_network = settings.is_on(Setting::AllowNetwork);
+    let notes = Box::new(NotesInSettings { ctx: ctx.clone(), path: path.clone() });
+    let password = arguments.access.password_file.as_deref().map(Password::read).transpose()?;
     let logins = Logins::new(password, path.0.paths().to_vec(), engine)?;
 
     let address_of = |number: usize| passed.get(number).and_then(|listener| listener.local_addr().ok());
@@ -125,6 +129,9 @@ fn configure(
         kind,
         account,
         role: ServerRole::Own,
+        isolation,
+        allows_network,
+        notes,
         access: ClientAccess::Endpoints(Box::new(access)),
         owner: Box::new(owner.clone()),
     };

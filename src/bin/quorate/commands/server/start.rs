@@ -13,7 +13,8 @@ use crate::cluster::server::kinds::{MARIADB, POSTGRES, ServerKind};
 use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::{options, site};
-use crate::commands::settings::{self, Settings};
+use crate::commands::settings::history_notes::NotesInSettings;
+use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{self, Context, note, warn};
 use crate::memory;
 use crate::signals::stop_signals;
@@ -51,7 +52,7 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
 fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArguments) -> Result<ClusterConfig, CliError> {
     Programs::installed(kind, arguments.bindir.as_deref())?;
     let account = Account::choose(arguments.user.as_deref(), kind.user)?;
-    let password = arguments.secrets.password_file.as_deref().map(Password::read).transpose()?;
+    let password = arguments.access.password_file.as_deref().map(Password::read).transpose()?;
     let port = arguments.port.unwrap_or(kind.port);
     // The server of a killed command may still have the port.
     site::sweep();
@@ -64,12 +65,14 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
         _ => ServerRole::Own,
     };
     let stored = if role == ServerRole::Own { settings_of_serve(ctx, kind, arguments) } else { Settings::default() };
-    let account = account.with_variables([stored.variables(), arguments.secrets.env.clone()].concat());
+    let account = account.with_variables([stored.variables(), arguments.access.env.clone()].concat());
     let options = options::merged(&stored.server_choice().options, &arguments.options);
     let choice = ServerChoice { bindir: arguments.bindir.clone(), options };
     let owner = Box::new(SingleServer { ctx: ctx.clone(), kind, choice });
     let access = ClientAccess::Direct { port, password };
-    Ok(ClusterConfig { kind, account, role, access, owner })
+    let allows_network = arguments.access.allow_network || stored.is_on(Setting::AllowNetwork);
+    let notes = Box::new(NotesInSettings { ctx: ctx.clone(), path: arguments.volume.clone() });
+    Ok(ClusterConfig { isolation: Default::default(), allows_network, notes, kind, account, role, access, owner })
 }
 
 /// The server's files may need the options with which `serve` runs it.

@@ -4,14 +4,14 @@ use super::words::{join, split};
 use crate::cli_error::CliError;
 use crate::input::parse;
 use quorate::backup::Bucket;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The most bytes of a value.
 const VALUE_BYTES_MAX: usize = 1024;
-const OPTIONS_BYTES_MAX: usize = 16 << 10;
+const LIST_BYTES_MAX: usize = 16 << 10;
 const READERS_MAX: usize = 15;
 
 /// Checks a value, and returns the text to store.
@@ -53,6 +53,10 @@ table! {
     Env, "env", variables, "environment variables that the server gets, separated by commas";
     Bindir, "bindir", whole_path, "the directory of the server's programs";
     ServerOptions, "server-options", |text| join(&split(text)?), "the server's options, quoted as in a shell";
+    AllowNetwork, "allow-network", switch, "on: the server of a fork, clone or restored volume may reach other servers";
+    ReplacesOrigin, "replaces-origin", switch, "on: this copy takes over the archive, subscriptions and jobs of its origin";
+    OutsideFiles, "outside-files", |text| one_of(text, &["refuse", "ignore"]), "ignore: rewind, fork and back up without the server's data elsewhere";
+    StalePeers, "stale-peers", |text| Ok(text.into()), "standbys, slots and subscriptions that a rewind has cut off";
     Cache, "cache", |text| kept(text, parse::size), "the memory for the volume's cached pages in `serve`";
     TlsCert, "tls-cert", whole_path, "the file of the endpoints' certificate";
     TlsKey, "tls-key", whole_path, "the file of that certificate's private key";
@@ -75,11 +79,24 @@ impl Setting {
     /// Whether a running `serve` follows a change.
     pub fn is_live(self) -> bool {
         use Setting::{
-            Bindir, Connections, Engine, Env, Listen, Port, ReaderPort, ServerOptions, TlsCert, TlsKey, User,
+            AllowNetwork, Bindir, Connections, Engine, Env, Listen, Port, ReaderPort, ReplacesOrigin, ServerOptions,
+            TlsCert, TlsKey, User,
         };
         !matches!(
             self,
-            Engine | Listen | Port | ReaderPort | Connections | User | Env | Bindir | ServerOptions | TlsCert | TlsKey
+            Engine
+                | Listen
+                | Port
+                | ReaderPort
+                | Connections
+                | User
+                | Env
+                | Bindir
+                | ServerOptions
+                | AllowNetwork
+                | ReplacesOrigin
+                | TlsCert
+                | TlsKey
         )
     }
 }
@@ -96,7 +113,11 @@ impl Settings {
     pub fn set(&mut self, setting: Setting, text: &str) -> Result<(), CliError> {
         let (name, check, _) = setting.row();
         let value = check(text).map_err(|why| CliError::usage(format!("{name}: {why}")))?;
-        let most = if setting == Setting::ServerOptions { OPTIONS_BYTES_MAX } else { VALUE_BYTES_MAX };
+        let most = if matches!(setting, Setting::ServerOptions | Setting::StalePeers) {
+            LIST_BYTES_MAX
+        } else {
+            VALUE_BYTES_MAX
+        };
         if value.len() > most || value.contains(char::is_control) {
             return Err(CliError::usage(format!(
                 "{name}: a value has at most {most} bytes, and no control characters"
@@ -132,6 +153,30 @@ impl Settings {
     #[cfg(feature = "mount")]
     pub fn variables(&self) -> Vec<String> {
         self.get(Setting::Env).into_iter().flat_map(|names| names.split(',')).map(String::from).collect()
+    }
+
+    pub fn stale_peers(&self) -> BTreeSet<String> {
+        self.get(Setting::StalePeers)
+            .into_iter()
+            .flat_map(|names| names.split(','))
+            .map(|name| name.trim().into())
+            .collect()
+    }
+
+    /// Keeps as many as fit.
+    pub fn set_stale_peers(&mut self, peers: &BTreeSet<String>) -> Result<(), CliError> {
+        let mut len = 0;
+        let fits = |peer: &&str| {
+            len += peer.len() + 1;
+            len <= LIST_BYTES_MAX
+        };
+        self.unset(Setting::StalePeers);
+        let text = Vec::from_iter(peers.iter().map(String::as_str).take_while(fits)).join(",");
+        if text.is_empty() { Ok(()) } else { self.set(Setting::StalePeers, &text) }
+    }
+
+    pub fn ignores_outside_files(&self) -> bool {
+        self.get(Setting::OutsideFiles) == Some("ignore")
     }
 
     /// What a change to `new` does that deletion protection forbids.

@@ -1,0 +1,74 @@
+//! Watches what a running server is tied to: files outside of its volume, and peers that have to come back after a rewind.
+
+use crate::cluster::config::ClusterConfig;
+use crate::cluster::error::ClusterError;
+use crate::cluster::login::served::Logins;
+use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::launch::Launch;
+use crate::context::warn;
+use crate::server_files::{self, peer};
+use crossbeam_channel::{RecvTimeoutError, Sender};
+use quorate::{ConditionKind, ReadTxn, Volume};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// Those who follow the server now, and whom it follows. Its own replicas do not count.
+pub fn peers(logins: &Logins, launch: &Launch, data: &Path) -> Result<BTreeSet<String>, ClusterError> {
+    let query = match launch.kind.engine {
+        Engine::Postgres => {
+            "SELECT 'slot', slot_name FROM pg_replication_slots WHERE NOT temporary \
+             UNION SELECT 'standby', application_name FROM pg_stat_replication WHERE usename <> 'quorate_admin' AND state = 'streaming' \
+             UNION SELECT 'subscription', subname FROM pg_subscription WHERE subenabled"
+        }
+        Engine::Mariadb | Engine::Mysql => {
+            "SELECT 'replica', CONCAT(user, '@', REGEXP_REPLACE(host, ':[0-9]+$', '')) FROM information_schema.processlist \
+             WHERE command LIKE 'Binlog Dump%' AND user <> 'quorate_replica'"
+        }
+    };
+    let rows = logins.sql(launch, data, query)?;
+    Ok(rows.lines().filter_map(|row| row.split_once('\t')).map(|(kind, name)| peer(kind, name)).collect())
+}
+
+/// Watches until the result is dropped.
+pub fn watch(
+    config: Arc<ClusterConfig>,
+    volume: Volume,
+    launch: Launch,
+    data: PathBuf,
+) -> Result<Sender<()>, ClusterError> {
+    let (handle, dropped) = crossbeam_channel::bounded(0);
+    let forget_peers_that_are_back = move || {
+        let Some(access) = config.endpoints() else { return Ok(()) };
+        let stale = config.notes.read()?.stale_peers;
+        let back = if stale.is_empty() { stale } else { &peers(&access.logins, &launch, &data)? & &stale };
+        if back.is_empty() {
+            Ok(())
+        } else {
+            config.notes.change(&|notes| notes.stale_peers.retain(|peer| !back.contains(peer)))
+        }
+    };
+    crate::cluster::spawn("review", move || {
+        let mut told = None;
+        let mut waited = Err(RecvTimeoutError::Timeout);
+        while waited == Err(RecvTimeoutError::Timeout) {
+            // After a failure a condition stays as it is until the next turn. Others report a volume or server that is down.
+            if let Ok(outside) = ReadTxn::of(volume.view()).and_then(|state| server_files::outside(&state)) {
+                outside
+                    .iter()
+                    .filter(|_| outside != told)
+                    .for_each(|what| warn(format!("{what}, so no copy, rewind or backup covers it")));
+                volume.report(ConditionKind::FilesOutside, outside.clone());
+                told = outside;
+            }
+            waited = dropped.recv_timeout(PERIOD);
+            if waited == Err(RecvTimeoutError::Timeout) {
+                drop::<Result<(), ClusterError>>(forget_peers_that_are_back());
+            }
+        }
+    })?;
+    Ok(handle)
+}

@@ -1,0 +1,132 @@
+//! Begins a new history of PostgreSQL: a new timeline, as after its own recovery to a point in time, and no old slot.
+
+use super::{FoundHistory, NewHistory, NoteStore, ServerHistory};
+use crate::cluster::error::ClusterError;
+use crate::cluster::server::child::output;
+use crate::cluster::server::launch::Launch;
+use crate::cluster::server::site::Site;
+use crate::cluster::server::{offline, records};
+use crate::context::{note, warn};
+use crate::server_files::{self, peer};
+use quorate::Store;
+use std::path::Path;
+
+const SIGNAL: &str = "recovery.signal";
+/// The text of that file if it is not the user's.
+const OWN_SIGNAL: &str = "quorate\n";
+/// The recovery replays all log, whatever an earlier one has left in the settings.
+const TO_THE_END: &str = "--recovery_target= --recovery_target_lsn= --recovery_target_name= --recovery_target_time= \
+    --recovery_target_xid= --recovery_target_timeline=current --recovery_min_apply_delay=0 --recovery_end_command= \
+    --archive_cleanup_command= --hot_standby=off";
+/// Each value stands between its name with `=`, and a tab.
+const ASK: &str = "SELECT 'synchronous=' || current_setting('synchronous_standby_names') || '\t'; \
+    SELECT 'subscription=' || subname || '\t' FROM pg_subscription WHERE subenabled";
+/// The publisher has forgotten what it has sent, so the subscription would go on with a gap.
+const DISABLE: &str = "UPDATE pg_subscription SET subenabled = false WHERE subenabled";
+
+pub fn begin(
+    launch: &Launch,
+    (store, site): (&Store, &Site),
+    found: &FoundHistory,
+    notes: &dyn NoteStore,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<NewHistory, ClusterError> {
+    let stored = |file| records::stored(store, launch.kind, file);
+    if stored("standby.signal")?.is_some() || stored(SIGNAL)?.is_some_and(|text| text != OWN_SIGNAL.as_bytes()) {
+        // It follows the history of another server, and gets a timeline at its promotion.
+        return Ok(NewHistory::default());
+    }
+    let data = site.data(launch.kind);
+    let prepared = launch.prepare(store, site)?;
+    // Peers are noted before they are cut off, so that no kill loses their names.
+    let note_stale = |peers: Vec<String>| match peers.is_empty() || found.history.is_copy() {
+        true => Ok(()),
+        false => notes.change(&|notes| notes.stale_peers.extend(peers.clone())),
+    };
+    note_stale(server_files::slots(&store.read()?)?)?;
+    output(launch.account.command(Path::new("find")).arg(data.join("pg_replslot")).args([
+        "-mindepth",
+        "1",
+        "-delete",
+    ]))?;
+
+    let before = ControlData::read(launch, &data)?;
+    let mut options: Vec<String> = TO_THE_END.split(' ').map(String::from).collect();
+    if before.can_have_peers {
+        // The server takes the first timeline of which the archive has no history.
+        let taken = (before.timeline + gap(found)).max(found.notes.highest_beginning);
+        options.push(format!("--restore_command=f=%f; case $f in *.history) [ $((0x${{f%%.*}})) -gt {} ] && [ $((0x${{f%%.*}})) -le {taken} ] && : >%p;; *) false;; esac", before.timeline));
+        records::replace(&launch.account, &data.join(SIGNAL), OWN_SIGNAL)?;
+    }
+    let answer = offline::single_user(&prepared, &options, ASK, is_stopped)?;
+    let values = |name| answer.split(name).skip(1).filter_map(|rest| rest.split('\t').next());
+    let subscriptions: Vec<String> = values("subscription=").map(|name| peer("subscription", name)).collect();
+    match found.history {
+        _ if subscriptions.is_empty() => (),
+        ServerHistory::Rewound => {
+            note_stale(subscriptions)?;
+            offline::single_user(&prepared, &[], DISABLE, is_stopped)?;
+        }
+        ServerHistory::Successor { .. } => warn(format!(
+            "these go on without any changes that only the origin has got, so compare their tables: {}",
+            subscriptions.join(", ")
+        )),
+        _ => (),
+    }
+    let number = ControlData::read(launch, &data)?.timeline;
+    note(format!("PostgreSQL goes on with timeline {number}, and without its former replication slots"));
+    Ok(NewHistory {
+        number,
+        stale_peers: values("synchronous=").flat_map(standby_names).map(|name| peer("standby", name)).collect(),
+    })
+}
+
+/// The timelines that a restored volume leaves out. Its origin, or an earlier restore, may have archived the next ones. A promoted
+/// standby has the origin's last.
+fn gap(found: &FoundHistory) -> u64 {
+    let is_declared = found.notes.replaces_origin && matches!(found.history, ServerHistory::Successor { .. });
+    if is_declared { 16 + u64::from(jiff::Timestamp::now().subsec_microsecond().cast_unsigned() % 240) } else { 0 }
+}
+
+/// The names in `synchronous_standby_names`.
+fn standby_names(setting: &str) -> impl Iterator<Item = &str> {
+    let list = setting.split_once('(').map_or(setting, |(_, list)| list);
+    list.split([',', ')']).map(|name| name.trim().trim_matches('"')).filter(|name| !["", "*"].contains(name))
+}
+
+struct ControlData {
+    timeline: u64,
+    /// With `wal_level=minimal` nobody can follow, and there is no such recovery.
+    can_have_peers: bool,
+}
+
+impl ControlData {
+    fn read(launch: &Launch, data: &Path) -> Result<ControlData, ClusterError> {
+        let text =
+            output(launch.account.command(&launch.programs.path("pg_controldata")?).env("LC_ALL", "C").arg(data))?;
+        let value = |name| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+        // After a promotion the first checkpoint comes later.
+        let timelines = ["Latest checkpoint's TimeLineID:", "Min recovery ending loc's timeline:"]
+            .map(|name| value(name)?.parse().ok());
+        let timeline = timelines
+            .into_iter()
+            .flatten()
+            .max()
+            .ok_or_else(|| ClusterError::new("pg_controldata names no timeline"))?;
+        Ok(ControlData { timeline, can_have_peers: value("wal_level setting:") != Some("minimal") })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_form_of_the_setting_has_its_names() {
+        for (setting, names) in
+            [("", ""), ("*", ""), ("a, b", "a|b"), ("ANY 1 (a, \"b c\", *)", "a|b c"), ("2(a,b)", "a|b")]
+        {
+            assert_eq!(Vec::from_iter(standby_names(setting)).join("|"), names);
+        }
+    }
+}

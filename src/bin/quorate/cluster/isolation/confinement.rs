@@ -1,0 +1,94 @@
+//! Starts a server in the network of its copy, and in a mount namespace that hides other servers.
+
+use super::network::{OwnNetwork, unshare};
+use crate::cluster::server::runtime;
+use rustix::fs::Mode;
+use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind_recursive, mount_change};
+use std::ffi::{CString, OsString};
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+
+/// Where the servers of distributions have their sockets. These let a client in by its account alone.
+const OF_OTHER_SERVERS: [&str; 2] = ["/run/postgresql", "/run/mysqld"];
+
+/// What a server must still see.
+#[derive(Default)]
+pub struct VisibleFiles {
+    /// All directories that these name stay.
+    pub arguments: Vec<OsString>,
+    /// The directory of its mount.
+    pub home: PathBuf,
+    /// Those of the volumes from which its files come. They lead to its own, because its log may name paths in them.
+    pub earlier_homes: Vec<PathBuf>,
+}
+
+enum MountStep {
+    /// Puts an empty directory over this one. Relative paths then lead into the one below.
+    Cover(CString),
+    Bind {
+        from: CString,
+        to: CString,
+    },
+}
+
+#[derive(Clone)]
+pub struct Confinement {
+    network: Arc<OwnNetwork>,
+    steps: Arc<Vec<MountStep>>,
+}
+
+impl Confinement {
+    pub fn new(network: Arc<OwnNetwork>, visible: &VisibleFiles) -> Confinement {
+        // No path that comes from the system has a zero byte.
+        let text = |path: &Path| CString::new(path.as_os_str().as_encoded_bytes()).unwrap_or_default();
+        let is_named = |path: &Path| {
+            visible.arguments.iter().any(|word| word.to_string_lossy().contains(&*path.to_string_lossy()))
+        };
+        let others =
+            OF_OTHER_SERVERS.map(Path::new).into_iter().filter(|path| path.join(".").is_dir() && !is_named(path));
+        let mut steps: Vec<MountStep> = others.map(|path| MountStep::Cover(text(path))).collect();
+        let shared = Path::new(runtime::OF_ROOT);
+        let is_covered = visible.home.starts_with(shared);
+        if is_covered {
+            steps.push(MountStep::Cover(text(shared)));
+            let own = shared.read_dir().into_iter().flatten().flatten().filter(|entry| is_named(&entry.path()));
+            steps.extend(
+                own.map(|entry| MountStep::Bind { from: text(entry.file_name().as_ref()), to: text(&entry.path()) }),
+            );
+        }
+        let earlier = visible.earlier_homes.iter().filter(|home| !is_named(home) && (is_covered || home.is_dir()));
+        steps.extend(earlier.map(|home| MountStep::Bind { from: text(&visible.home), to: text(home) }));
+        Confinement { network, steps: steps.into() }
+    }
+
+    /// Call it before anything that takes the child's privileges away.
+    #[allow(unsafe_code, reason = "only the child itself can change its namespaces")]
+    pub fn apply(&self, command: &mut Command) {
+        let own = self.clone();
+        // SAFETY: `enter` only makes system calls, with strings that end in a zero byte already.
+        unsafe { command.pre_exec(move || own.enter()) };
+    }
+
+    fn enter(&self) -> io::Result<()> {
+        self.network.enter()?;
+        unshare(libc::CLONE_NEWNS)?;
+        mount_change(c"/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;
+        for step in self.steps.iter() {
+            match step {
+                MountStep::Cover(path) => {
+                    rustix::process::chdir(path.as_c_str())?;
+                    mount(c"tmpfs", path.as_c_str(), c"tmpfs", MountFlags::empty(), c"mode=755,size=64k")?;
+                }
+                MountStep::Bind { from, to } => {
+                    // If it is missing after this, the mount says so.
+                    let _ = rustix::fs::mkdir(to.as_c_str(), Mode::RWXU);
+                    mount_bind_recursive(from.as_c_str(), to.as_c_str())?;
+                }
+            }
+        }
+        Ok(rustix::process::chdir(c"/")?)
+    }
+}

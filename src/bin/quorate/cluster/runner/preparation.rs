@@ -1,0 +1,154 @@
+//! The steps between a mount and the start of its server: its files, its history, its network, its port and its logins.
+
+use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess};
+use crate::cluster::error::ClusterError;
+use crate::cluster::history::{FoundHistory, ServerHistory};
+use crate::cluster::isolation::forwarder::PortForwarder;
+use crate::cluster::login::setup::LoginSetup;
+use crate::cluster::replica;
+use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::launch::{Launch, ServerRole};
+use crate::cluster::server::port::ReservedPort;
+use crate::cluster::server::site::Site;
+use crate::cluster::server::{copies, options, private, records};
+use crate::context::{note, warn};
+use quorate::Store;
+
+/// After a crash the server replays the log since its last checkpoint, while clients wait. These keep that log short.
+const POSTGRES_DEFAULTS: [&str; 4] = [
+    "--checkpoint_timeout=30s",
+    "--checkpoint_completion_target=0.5",
+    "--checkpoint_warning=0",
+    "--log_checkpoints=off",
+];
+/// Since PostgreSQL 14. The mount has all files in one order, so no file needs a flush of its own.
+const NO_FILE_SYNCS: &str = "--recovery_init_sync_method=syncfs";
+/// Otherwise the server would refuse clients while it recovers, and nobody would hear of the crash.
+const NO_OWN_RESTART: &str = "--restart_after_crash=off";
+
+/// The reservation of the server's port, or the forwarder to it. It is only dropped.
+pub type HeldPort = Box<dyn Send>;
+
+pub struct Preparation<'a> {
+    pub config: &'a ClusterConfig,
+    pub store: &'a Store,
+    pub site: &'a Site,
+    /// The slow steps fail soon after it holds.
+    pub is_stopped: &'a dyn Fn() -> bool,
+}
+
+impl Preparation<'_> {
+    pub fn run(&self, launch: &mut Launch) -> Result<Option<HeldPort>, ClusterError> {
+        let Preparation { config, store, site, is_stopped } = *self;
+        launch.create_files(site, is_stopped)?;
+        launch.own_files(site)?;
+        let find = || FoundHistory::read(store, config.kind, config.notes.read()?);
+        let found = (config.role == ServerRole::Own).then(find).transpose()?;
+        let history = found.as_ref().map_or(ServerHistory::Copy { is_new: false }, |found| found.history);
+        if found.as_ref().is_some_and(|found| {
+            !found.notes.has_options
+                && (found.notes.replaces_origin || matches!(history, ServerHistory::Successor { .. }))
+        }) {
+            self.add_options_of_origin(launch)?;
+        }
+        self.choose_network(launch, history);
+        let port = self.choose_port(launch, history)?;
+        if let Some(access) = config.endpoints() {
+            add_cluster_options(launch, access, store)?;
+        }
+        if let Some(found) = found {
+            found.apply(launch, store, site, &*config.notes, is_stopped)?;
+        }
+        match &config.access {
+            ClientAccess::Direct { password, .. } => {
+                LoginSetup { store, site, given: password.as_ref(), directories: &[], is_stopped }
+                    .run_if_asked(launch)?;
+            }
+            ClientAccess::Endpoints(access) => {
+                access.logins.prepare(launch, store, site, is_stopped)?;
+                replica::record_writer_options(launch, &site.data(config.kind));
+            }
+        }
+        Ok(port)
+    }
+
+    /// A successor has the files of its origin, and not its settings. Addresses belong to the other machine.
+    fn add_options_of_origin(&self, launch: &mut Launch) -> Result<(), ClusterError> {
+        let remembered = options::parse(&records::remembered_options(self.store, launch.kind)?);
+        let allowed = remembered
+            .into_iter()
+            .map(|option| option.words)
+            .filter(|words| private::check_options(launch.kind.engine, words).is_ok());
+        launch.options = options::merged(&Vec::from_iter(allowed.flatten()), &launch.options);
+        Ok(())
+    }
+
+    fn choose_network(&self, launch: &Launch, history: ServerHistory) {
+        let isolation = &self.config.isolation;
+        let ServerHistory::Copy { is_new } = history else {
+            if isolation.network().is_some() {
+                warn("the server stays without a network until this command is started again");
+            }
+            return isolation.forgo();
+        };
+        let begun = match private::address_option(&launch.options) {
+            _ if self.config.allows_network => Err("allow-network is on".into()),
+            Some(name) if self.config.endpoints().is_none() => Err(format!("it has the option {name}")),
+            _ => isolation.begin(),
+        };
+        isolation.forgo();
+        let remedy = if self.config.role == ServerRole::Own {
+            format!(". {}", copies::remedy(self.store))
+        } else {
+            String::new()
+        };
+        let off = match launch.kind.engine {
+            Engine::Postgres => {
+                "Its replication is off, and no subscription runs without the option max_logical_replication_workers"
+            }
+            Engine::Mariadb | Engine::Mysql => "Its replication is off",
+        };
+        let isolated = format!(
+            "the server runs on a copy, so it reaches no other server unless you give --allow-network. {off}{remedy}"
+        );
+        match begun {
+            Ok(()) if is_new => warn(isolated),
+            Ok(()) => note(isolated),
+            Err(why) => warn(format!(
+                "the server runs on a copy, and is not isolated, because {why}: its jobs, foreign tables and DROP SUBSCRIPTION reach \
+                 the servers that they name. {off}{remedy}"
+            )),
+        }
+    }
+
+    fn choose_port(&self, launch: &mut Launch, history: ServerHistory) -> Result<Option<HeldPort>, ClusterError> {
+        let isolation = &self.config.isolation;
+        let is_isolated = isolation.network().is_some();
+        if let ClientAccess::Direct { port, .. } = self.config.access {
+            launch.port = port;
+            return Ok(if is_isolated { Some(Box::new(PortForwarder::start(isolation.clone(), port)?)) } else { None });
+        }
+        // In the machine's network the port is that of the copy's origin.
+        let port = match history.is_copy() && !is_isolated {
+            true => ReservedPort::any(isolation)?,
+            false => ReservedPort::lasting(launch, self.store, self.site)?,
+        };
+        launch.port = port.number;
+        Ok(Some(Box::new(port)))
+    }
+}
+
+/// Adds what a server needs for replicas and for short recoveries.
+fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Store) -> Result<(), ClusterError> {
+    launch.is_private = true;
+    // The number of replicas can rise at any time, and the server needs these options from its start.
+    let readers_max = usize::from(access.reader.is_some());
+    launch.defaults.extend(replica::writer_options(launch.kind.engine, &launch.options, readers_max));
+    if launch.kind.engine == Engine::Postgres {
+        let is_recent =
+            records::version(store, launch.kind)?.unwrap_or_default().parse().is_ok_and(|major: u32| major >= 14);
+        launch.defaults.extend(POSTGRES_DEFAULTS.into_iter().chain(is_recent.then_some(NO_FILE_SYNCS)).map(Into::into));
+        launch.required.push(NO_OWN_RESTART.into());
+    }
+    Ok(())
+}

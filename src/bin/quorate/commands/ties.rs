@@ -1,0 +1,55 @@
+//! What commands on a volume do about the ties of its database server.
+
+use crate::cli_error::CliError;
+use crate::commands::settings;
+use crate::context::{Context, warn};
+use crate::input::past_state;
+use crate::input::volume_path::VolumePath;
+use crate::server_files;
+use quorate::{ConditionKind, Health, ReadTxn, Reader, View};
+
+/// A state that holds no store, or cannot be read, has no server that could run. The command itself reports what it cannot read.
+fn outside(view: View) -> Option<String> {
+    ReadTxn::of(view).and_then(|state| server_files::outside(&state)).ok()?
+}
+
+/// Refuses `what`, such as "a rewind", if the server has data outside in the state `at`. Without one it is the newest.
+pub fn check_outside(ctx: &Context, path: &VolumePath, at: Option<&str>, what: &str) -> Result<(), CliError> {
+    let reader = ctx.reads_as_writer().then(|| ctx.open_reader(path).ok()).flatten();
+    let Some(found) = reader.as_ref().and_then(|reader| outside(past_state::view(reader, at).ok()?)) else {
+        return Ok(());
+    };
+    let why = format!("{found}, so {what} would leave a damaged database");
+    if settings::read(ctx, path)?.ignores_outside_files() {
+        warn(why);
+        return Ok(());
+    }
+    Err(CliError::new(format!(
+        "{why}: move that data into the server's directory, or set outside-files=ignore with `quorate settings`"
+    )))
+}
+
+pub fn add_conditions(reader: &Reader, health: &mut Health) {
+    if let Some(cause) = outside(reader.view()) {
+        settings::add_condition(health, ConditionKind::FilesOutside, cause, ConditionKind::FilesOutside.action());
+    }
+}
+
+/// Those whom a rewind would cut off. The server's next start adds those of the past state.
+pub fn peers(ctx: &Context, path: &VolumePath) -> Vec<String> {
+    let slots =
+        ctx.open_reader(path).ok().and_then(|reader| server_files::slots(&ReadTxn::of(reader.view()).ok()?).ok());
+    [slots.unwrap_or_default(), super::cluster::peers(ctx, path)].concat()
+}
+
+/// Call it after a rewind. The condition `peers_stale` then holds until they are back.
+pub fn record_stale(ctx: &Context, path: &VolumePath, peers: Vec<String>) {
+    let mut all = settings::read(ctx, path).map(|settings| settings.stale_peers()).unwrap_or_default();
+    all.extend(peers);
+    let Some(message) = server_files::stale_peers_message(&all) else { return };
+    warn(message);
+    if let Err(e) = settings::change(ctx, path, |settings| settings.set_stale_peers(&(&settings.stale_peers() | &all)))
+    {
+        warn(format!("no condition will name them: {}", e.message));
+    }
+}

@@ -1,0 +1,137 @@
+//! What the stored files of a database server say of its ties. It needs neither a mount nor a running server.
+
+use quorate::{ReadTxn, StoreError};
+use std::collections::BTreeSet;
+use std::io::Read;
+
+/// The options that move data, or a log that recovery needs.
+const DATA_OPTIONS: &str = "innodb-data-home-dir innodb-data-file-path innodb-undo-directory innodb-log-group-home-dir \
+    innodb-directories aria-log-dir-path log-bin";
+/// The endings of the files of MariaDB and MySQL that may be links.
+const TABLE_LINKS: [&str; 5] = [".isl", ".MYD", ".MYI", ".MAD", ".MAI"];
+const LINK_BYTES_MAX: u64 = 4096;
+const RECORD_BYTES_MAX: u64 = 1 << 20;
+
+/// Says which data of a server lies outside of the volume, if any does.
+pub fn outside(state: &ReadTxn) -> Result<Option<String>, StoreError> {
+    for server in ["postgres", "mariadb", "mysql"] {
+        let record = |name| text(state, &format!("{server}/{name}"), RECORD_BYTES_MAX).unwrap_or_default();
+        // Without this record the directory may be anything.
+        let volumes = volumes(&record("quorate.paths"));
+        if volumes.is_empty() {
+            continue;
+        }
+        let links =
+            links(state, server)?.into_iter().filter_map(|name| Some((text(state, &name, LINK_BYTES_MAX)?, name)));
+        let links = links.filter(|(target, _)| !target.contains('\0'));
+        let leaves =
+            |path: &str| path.starts_with('/') && volumes.iter().all(|volume| stored_name(path, volume).is_none());
+        if let Some((path, name)) = links.chain(data_options(&record("quorate.options"))).find(|(path, _)| leaves(path))
+        {
+            return Ok(Some(format!("{name} leads to {}, outside of the volume", path.trim_end())));
+        }
+    }
+    Ok(None)
+}
+
+/// The stored files that may be links to data.
+fn links(state: &ReadTxn, server: &str) -> Result<Vec<String>, StoreError> {
+    let below = |directory: &str| {
+        state.file_names(directory).map(|names| Vec::from_iter(names.iter().map(|name| format!("{directory}/{name}"))))
+    };
+    if server == "postgres" {
+        return Ok([below("postgres/pg_tblspc")?, vec!["postgres/pg_wal".into()]].concat());
+    }
+    let tables = below(server)?.iter().map(|database| below(database)).collect::<Result<Vec<_>, _>>()?;
+    Ok(tables.into_iter().flatten().filter(|name| TABLE_LINKS.iter().any(|ending| name.ends_with(ending))).collect())
+}
+
+/// Each path of such an option, with the option.
+fn data_options(words: &str) -> Vec<(String, String)> {
+    let options = words.split("\0--").filter_map(|option| option.trim_start_matches('-').split_once(['=', '\0']));
+    let named = options.filter(|(name, _)| {
+        DATA_OPTIONS.split(' ').any(|known| name.replace('_', "-").trim_start_matches("loose-") == known)
+    });
+    named
+        .flat_map(|(name, paths)| paths.split([';', '\0']).map(move |path| (path.into(), format!("the option {name}"))))
+        .collect()
+}
+
+/// None for a directory, and for a file that is missing or longer.
+fn text(state: &ReadTxn, name: &str, most: u64) -> Option<String> {
+    let mut bytes = Vec::new();
+    state.file(name).ok().filter(|file| file.len() <= most)?.read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into())
+}
+
+/// The identities of the volumes in the text of `quorate.paths`.
+pub fn volumes(record: &str) -> Vec<String> {
+    Vec::from_iter(record.lines().filter_map(|line| Some(line.split_once(' ')?.0.into())).collect::<BTreeSet<_>>())
+}
+
+/// The replication slots of PostgreSQL as peers, without those that its own tools make for a moment.
+pub fn slots(state: &ReadTxn) -> Result<Vec<String>, StoreError> {
+    let names = state.file_names("postgres/pg_replslot")?;
+    Ok(names
+        .iter()
+        .filter(|name| !name.starts_with("pg_basebackup_") && !name.ends_with(".tmp"))
+        .map(|name| peer("slot", name))
+        .collect())
+}
+
+/// The name of a peer in the setting `stale-peers`.
+pub fn peer(kind: &str, name: &str) -> String {
+    format!("{kind}:{}", name.replace(|c: char| c == ',' || c.is_control(), "_"))
+}
+
+pub fn stale_peers_message(peers: &BTreeSet<String>) -> Option<String> {
+    let names = Vec::from_iter(peers.iter().map(String::as_str)).join(", ");
+    (!peers.is_empty()).then(|| {
+        format!("the database has a new history, so replication has ended for these until they are made anew: {names}")
+    })
+}
+
+/// The name among the stored files, if the path leads through a mount point of this volume.
+pub fn stored_name<'a>(path: &'a str, volume: &str) -> Option<&'a str> {
+    let (_, rest) = path.split_once(&format!("-{volume}/files"))?;
+    rest.trim_start_matches(|c: char| c == '-' || c.is_ascii_digit()).strip_prefix('/')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_paths_through_a_mount_of_the_volume_are_stored_names() {
+        for (path, name) in [
+            ("/tmp/quorate-0-id/files/postgres/space", Some("postgres/space")),
+            ("/run/quorate-7-id/files-123/2027/a", Some("2027/a")),
+            ("/run/quorate-0-other/files/a", None),
+            ("/disk/of-id/filesystem/a", None),
+            ("../a", None),
+        ] {
+            assert_eq!(stored_name(path, "id"), name, "{path}");
+        }
+    }
+
+    #[test]
+    fn links_and_options_that_lead_outside_are_found() {
+        for (file, text, is_outside) in [
+            ("postgres/pg_tblspc/7", "/disk/space", true),
+            ("postgres/pg_tblspc/7", "/run/quorate-0-id/files/space", false),
+            ("postgres/pg_wal", "/disk/wal", true),
+            ("postgres/pg_wal/0001", "/disk/wal", false),
+            ("mariadb/d/t.isl", "/disk/d/t.ibd", true),
+            ("mariadb/d/t.MYD", "/a row\0", false),
+            ("mariadb/quorate.options", "--log-bin=bin\0--log-error=/l\0", false),
+            ("mysql/quorate.options", "--log-bin\0--innodb_undo_directory\0/disk\0", true),
+        ] {
+            let store = quorate::Store::temporary().unwrap();
+            crate::store::put(&store, file, text.as_bytes()).unwrap();
+            assert_eq!(outside(&store.read().unwrap()).unwrap(), None);
+            crate::store::put(&store, &format!("{}/quorate.paths", file.split('/').next().unwrap()), &b"id \n"[..])
+                .unwrap();
+            assert_eq!(outside(&store.read().unwrap()).unwrap().is_some(), is_outside, "{file}: {text}");
+        }
+    }
+}

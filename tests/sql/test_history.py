@@ -1,0 +1,217 @@
+"""A server knows what has happened to its files: a rewind, a copy, or the replacement of its volume."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from cluster import PASSWORD, ClusterCase
+from common import PATIENCE, QUORATE, free_port, run, until
+from test_changes import settings, tool
+from test_cluster import SMALL, conditions
+from test_server_life import BINDIR
+
+TIMELINE = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int"
+SLOTS = "SELECT slot_name FROM pg_replication_slots WHERE NOT temporary"
+
+
+def address(port):
+    return f"host=127.0.0.1 port={port} dbname=postgres user=postgres password=''{PASSWORD}''"
+
+
+def warnings(*arguments):
+    return subprocess.run([QUORATE, *arguments], capture_output=True, text=True, timeout=PATIENCE, check=True).stderr
+
+
+class HistoryCase(ClusterCase):
+    def other_volume(self, engine="postgres"):
+        run(QUORATE, "create", self.dir / "other")
+        return self.serve(str(self.dir / "other"), engine, *(SMALL if engine == "postgres" else ["--", "--server-id=77"]))
+
+    def open_directory(self, name):
+        (self.dir / name).mkdir()
+        run("chown", "postgres", self.dir / name)
+        return self.dir / name
+
+
+class Rewinds(HistoryCase):
+    def standby(self, serve, name, *more):
+        files = self.dir / name
+        run(*tool(serve, "pg_basebackup", "-R", "-N", "-cfast", "-D", files, *more), env=serve.environment)
+        run("chown", "-R", "postgres", files)
+        options = f"-p {free_port()} -k '' --cluster_name=far --wal_retrieve_retry_interval=200 --fsync=off"
+        run(BINDIR / "pg_ctl", "-D", files, "-l", files / "log", "-t", PATIENCE, "-o", options, "start", user="postgres")
+        self.addCleanup(run, BINDIR / "pg_ctl", "-D", files, "-mimmediate", "stop", user="postgres")
+        return (files / "log").read_text
+
+    def test_each_rewind_has_a_new_timeline_and_no_old_slot(self):
+        volume = self.served_volume()
+        serve = self.serve(volume, "postgres", *SMALL)
+        serve.sql("CREATE TABLE t AS SELECT 7; SELECT pg_create_physical_replication_slot('old', true)")
+        place = "SELECT current_setting('data_directory'), inet_server_port()"
+        first = serve.sql(place)
+        run(QUORATE, "snapshot", volume, "before")
+        serve.sql("DROP TABLE t; SELECT pg_create_physical_replication_slot('new', true)")
+        self.assertIn("slot:new, slot:old", warnings("backtrack", volume, "--to", "before"))
+        self.assertEqual(serve.sql(f"TABLE t; {SLOTS}; {TIMELINE}"), "7\n2")
+        self.stop(serve)
+        self.assertIn("slot:new, slot:old", conditions(volume)["peers_stale"])
+
+        run(QUORATE, "backtrack", volume, "--to", "before")
+        serve = self.serve(volume)
+        run(QUORATE, "cluster", "restart", volume)
+        self.assertEqual(serve.sql(f"{SLOTS}; {TIMELINE}; {place}"), f"3\n{first}")
+        run(QUORATE, "settings", volume, "stale-peers=")
+        until(lambda: "peers_stale" not in conditions(volume))
+
+    @pytest.mark.long
+    def test_a_standby_stops_at_a_rewind_and_a_new_one_ends_the_condition(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL, "--wal_keep_size=100")
+        log = self.standby(serve, "first")
+        run(QUORATE, "snapshot", serve.volume, "before")
+        serve.sql("CREATE TABLE t AS SELECT 7")
+        until(lambda: serve.sql("SELECT replay_lsn = pg_current_wal_lsn() FROM pg_stat_replication") == "t")
+        self.assertIn("standby:far", warnings("backtrack", serve.volume, "--to", "before"))
+        until(lambda: "forked off" in log(), log)
+        self.assertIn("standby:far", conditions(serve.volume)["peers_stale"])
+        self.standby(serve, "second")
+        until(lambda: "peers_stale" not in conditions(serve.volume))
+
+    def check_binary_log(self, engine, options, follow):
+        source = self.serve(self.served_volume(engine), engine, "--", "--log-bin=bin", *options)
+        replica = self.other_volume(engine)
+        run(QUORATE, "cluster", "restart", replica.volume, "--", "--server-id=77", *options)
+        replica.sql(follow(source) + "; START REPLICA")
+        source.sql("CREATE DATABASE d; CREATE TABLE d.t (n int); INSERT INTO d.t VALUES (1)")
+        run(QUORATE, "snapshot", source.volume, "before")
+        source.sql("INSERT INTO d.t VALUES (2); CREATE DATABASE last")
+        until(lambda: "last" in replica.sql("SHOW DATABASES"), replica.log)
+        replica.sql("STOP REPLICA")
+        run(QUORATE, "backtrack", source.volume, "--to", "before")
+        source.sql("".join(f"INSERT INTO d.t VALUES ({n});" for n in range(3, 9)))
+        replica.sql("START REPLICA")
+        until(lambda: "error 1236" in replica.sql("SHOW REPLICA STATUS"), replica.log)
+        self.assertEqual(replica.sql("SELECT n FROM d.t"), "1\n2")
+
+    @pytest.mark.long
+    def test_a_replica_of_mariadb_stops_at_a_rewind(self):
+        def follow(source):
+            login = f"master_host='127.0.0.1', master_port={source.port()}, master_user='root', master_password='{PASSWORD}'"
+            place = source.sql("SELECT @@gtid_binlog_pos")
+            return f"SET GLOBAL gtid_slave_pos = '{place}'; CHANGE MASTER TO {login}, master_use_gtid=slave_pos"
+
+        self.check_binary_log("mariadb", [], follow)
+
+    @pytest.mark.long
+    def test_a_replica_of_mysql_stops_at_a_rewind(self):
+        def follow(source):
+            login = f"source_host='127.0.0.1', source_port={source.port()}, source_user='root', source_password='{PASSWORD}'"
+            place = source.sql("FLUSH BINARY LOGS; SELECT @@gtid_executed")
+            return f"SET GLOBAL gtid_purged = '+{place}'; CHANGE REPLICATION SOURCE TO {login}, source_ssl=1, source_auto_position=1"
+
+        self.check_binary_log("mysql", ["--gtid-mode=ON", "--enforce-gtid-consistency"], follow)
+
+    @pytest.mark.long
+    def test_a_subscription_is_left_alone_by_a_fork_and_ends_at_a_rewind(self):
+        publisher = self.serve(self.served_volume(), "postgres", *SMALL, "--wal_level=logical")
+        publisher.sql("CREATE TABLE t AS SELECT 7 n; CREATE PUBLICATION p FOR TABLE t")
+        serve = self.other_volume()
+        serve.sql(f"CREATE TABLE t (n int); CREATE SUBSCRIPTION s CONNECTION '{address(publisher.port())}' PUBLICATION p")
+        until(lambda: serve.sql("SELECT srsubstate FROM pg_subscription_rel") == "r")
+        run(QUORATE, "snapshot", serve.volume, "before")
+        run(QUORATE, "fork", serve.volume, "trial")
+        fork = self.serve(serve.volume, "postgres", "--fork", "trial", "--port", free_port())
+        self.assertIn("could not connect", fork.sql("DROP SUBSCRIPTION s", status=3))
+        self.assertIn("subscription:s", warnings("backtrack", serve.volume, "--to", "before"))
+        self.assertEqual((serve.sql("SELECT subenabled FROM pg_subscription"), publisher.sql(SLOTS)), ("f", "s"))
+
+    @pytest.mark.long
+    def test_data_outside_of_the_volume_is_a_condition_and_stops_what_would_miss_it(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        volume = serve.volume
+        serve.sql(f"CREATE TABLESPACE far LOCATION '{self.open_directory('far')}'; CREATE TABLE t TABLESPACE far AS SELECT 7")
+        run(QUORATE, "snapshot", volume, "before")
+        self.assertIn(str(self.dir / "far"), conditions(volume)["files_outside"])
+        for command in (
+            ["backtrack", volume, "--to", "before"],
+            ["fork", volume, "trial"],
+            ["clone", volume, self.dir / "clone"],
+            ["backup", "run", volume, f"file://{self.dir}/bucket", "--once"],
+        ):
+            self.assertIn("outside of the volume", run(QUORATE, *command, status=1))
+        serve.sql("ALTER TABLE t SET TABLESPACE pg_default; DROP TABLESPACE far")
+        until(lambda: "files_outside" not in conditions(volume))
+        run(QUORATE, "fork", volume, "trial")
+        self.assertIn("outside of the volume", run(QUORATE, "backtrack", volume, "--to", "before", status=1))
+
+
+class Copies(HistoryCase):
+    def test_a_copy_reaches_only_itself_until_it_is_let_out(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        data, port = serve.sql("SHOW data_directory; SHOW port").split()
+        run("mkdir", f"{data}/space", user="postgres")
+        serve.sql(f"CREATE EXTENSION dblink; CREATE TABLESPACE space LOCATION '{data}/space'; CREATE TABLE t (n int) TABLESPACE space")
+        run(QUORATE, "fork", serve.volume, "trial")
+        on_fork = [serve.volume, "postgres", "--fork", "trial", "--port", free_port()]
+        fork = self.serve(*on_fork)
+
+        def insert(port):
+            return f"SELECT dblink_exec('{address(port)}', 'INSERT INTO t VALUES (7)')"
+
+        fork.sql(insert(port))
+        self.assertIn("could not establish connection", fork.sql(insert(serve.port()), status=3))
+        Path(data, "later").write_text("of production")
+        for file in f"{data}/later", f"/proc/{serve.facts['pid']}/cwd/later":
+            self.assertEqual(serve.sql(f"SELECT pg_read_file('{file}')"), "of production")
+            self.assertIn("could not open", fork.sql(f"SELECT pg_read_file('{file}')", status=3))
+        self.stop(serve)
+        serve = self.serve(serve.volume)
+        self.assertEqual((fork.sql("TABLE t"), serve.sql("TABLE t")), ("7", ""))
+        self.stop(fork)
+
+        fork = self.serve(*on_fork, "--allow-network")
+        self.assertIn("is not isolated", fork.log())
+        fork.sql(insert(serve.port()))
+        self.assertEqual(serve.sql("TABLE t"), "7")
+
+    @pytest.mark.long
+    def test_a_fork_has_replicas_tokens_and_a_candidate(self):
+        volume = self.served_volume()
+        run(QUORATE, "fork", volume, "trial")
+        on_fork = [volume, "postgres", "--fork", "trial", "--reader-port", free_port(), *SMALL]
+        for serve in self.serve(*on_fork), self.serve(*on_fork):
+            serve.sql("DROP USER IF EXISTS app; CREATE USER app IN ROLE quorate_token")
+            serve.connect(user="app", password=run(QUORATE, "token", volume, "--fork", "trial", "--user", "app")).close()
+            until(lambda serve=serve: serve.sql("SELECT pg_is_in_recovery()", reader=True) == "t", serve.log)
+            self.kill(serve)
+
+    @pytest.mark.long
+    def test_a_successor_keeps_its_archive_and_a_restore_only_if_it_says_so(self):
+        archive, bucket = self.open_directory("archive"), f"file://{self.dir}/bucket"
+        volume = self.served_volume()
+        serve = self.serve(volume, "postgres", *SMALL, "--archive_mode=on", f"--archive_command=mkdir {archive}/%f")
+        serve.sql("SELECT pg_create_physical_replication_slot('far', true)")
+        self.stop(serve)
+        run(QUORATE, "switch", volume, bucket)
+        promoted, restored = str(self.dir / "promoted"), str(self.dir / "restored")
+        run(QUORATE, "restore", bucket, restored)
+        run(QUORATE, "follow", promoted, "--from", bucket, "--once")
+        run(QUORATE, "promote", promoted)
+
+        def check_archive(serve):
+            file = serve.sql("CREATE TABLE t (); SELECT pg_walfile_name(pg_switch_wal())")
+            until((archive / file).exists, serve.log)
+            self.assertEqual(serve.sql("SELECT failed_count FROM pg_stat_archiver; SHOW max_logical_replication_workers"), "0\n4")
+
+        serve = self.serve(promoted)
+        self.assertEqual(serve.sql(f"{SLOTS}; {TIMELINE}"), "far\n1")
+        run(QUORATE, "cluster", "restart", promoted)
+        check_archive(serve)
+        self.stop(serve)
+
+        serve = self.serve(restored)
+        self.assertIn("replaces-origin=on", serve.log())
+        self.assertNotIn("mkdir", serve.sql("SHOW archive_command"))
+        self.stop(serve)
+        run(QUORATE, "settings", restored, "replaces-origin=on")
+        check_archive(self.serve(restored))
+        self.assertIn("archive_command", settings(restored)["server_options"])
