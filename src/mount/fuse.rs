@@ -2,11 +2,12 @@
 
 use crate::condition::panics;
 use crate::mount::error::{CallError, MountNotices, Notice};
-use crate::mount::file_system::{FileSystem, Inode, nanos};
+use crate::mount::file_system::{Inode, nanos};
 use crate::mount::kernel_cache::{Caller, DIRECT, KernelCache, kernel_is_coherent};
 use crate::mount::linger::Linger;
 use crate::mount::listeners::Listeners;
 use crate::mount::names::{NAME_MAX, Name};
+use crate::mount::overlay::FileOverlay;
 use crate::mount::positions::{END, FIRST, Positions, Resume};
 use crate::store::commit::is_full;
 use crate::store::error::StoreError;
@@ -33,7 +34,7 @@ const TTL: Duration = Duration::from_secs(1);
 
 /// The file system as the kernel sees it.
 pub(super) struct Fuse {
-    files: Arc<FileSystem>,
+    files: Arc<FileOverlay>,
     linger: Arc<Linger>,
     listeners: Arc<Listeners>,
     cache: Arc<KernelCache>,
@@ -120,7 +121,7 @@ macro_rules! answer {
 
 impl Fuse {
     pub fn new(
-        files: Arc<FileSystem>,
+        files: Arc<FileOverlay>,
         linger: Arc<Linger>,
         cache: Arc<KernelCache>,
         notices: Arc<MountNotices>,
@@ -410,14 +411,7 @@ impl fuser::Filesystem for Fuse {
     ) {
         let file = number(inode);
         let drops_privileges = how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID);
-        let write = |offset, bytes: &[u8]| {
-            // The kernel sends no fsync after a direct write. `O_SYNC` has this bit, too.
-            if flags.0 & libc::O_DSYNC == 0 {
-                return self.files.write(file, offset, bytes, drops_privileges);
-            }
-            self.files.write_now(file, offset, bytes, drops_privileges)?;
-            Ok(self.files.sync()?)
-        };
+        let write = |offset, bytes: &[u8]| self.files.write(file, offset, bytes, drops_privileges, flags.0);
         let call = || {
             // The kernel writes back what was changed through a shared mapping.
             if how.contains(WriteFlags::FUSE_WRITE_CACHE) {
@@ -474,7 +468,7 @@ impl fuser::Filesystem for Fuse {
     fn fsync(&self, _: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
         let call = || {
             self.check_pages(self.cache.sync_fails(number(inode), handle.0))?;
-            Ok(self.files.sync()?)
+            Ok(self.files.stored.sync()?)
         };
         answer!(self, reply, call());
     }
@@ -484,7 +478,7 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn syncfs(&self, _: &Request, _: INodeNo, reply: ReplyEmpty) {
-        answer!(self, reply, Ok(self.files.sync()?));
+        answer!(self, reply, Ok(self.files.stored.sync()?));
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
@@ -501,9 +495,9 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        let volume = self.files.store.volume();
+        let volume = self.files.stored.store.volume();
         let size = volume.page_size() as u32;
-        answer!(self, reply, Ok(self.files.quota.measure(volume)), room => {
+        answer!(self, reply, Ok(self.files.stored.quota.measure(volume)), room => {
             reply.statfs(room.pages, room.free, room.free, 0, 0, size, NAME_MAX as u32, size)
         });
     }
@@ -513,6 +507,7 @@ impl fuser::Filesystem for Fuse {
 mod tests {
     use super::*;
     use crate::condition::ConditionKind;
+    use crate::mount::file_system::FileSystem;
     use crate::options::Options;
     use crate::store::Store;
 
@@ -523,10 +518,10 @@ mod tests {
         }
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let store = Store::create(dir.path(), &Options::default()).unwrap();
-        let files = Arc::new(FileSystem::open(&store, "/mnt".as_ref()).unwrap());
+        let files = Arc::new(FileOverlay::new(FileSystem::open(&store, "/mnt".as_ref()).unwrap()));
         let fuse = Fuse::new(files, Arc::default(), Arc::default(), Arc::new(MountNotices::new(drop)));
         assert!(fuse.run::<()>(|| panic!("a seeded panic")).is_err_and(|errno| errno == Errno::EIO));
         assert!(store.volume().health().condition(ConditionKind::ThreadPanicked).is_some());
-        assert!(fuse.run(|| Ok(fuse.files.sync()?)).is_ok());
+        assert!(fuse.run(|| Ok(fuse.files.stored.sync()?)).is_ok());
     }
 }

@@ -22,11 +22,13 @@ mod linger;
 mod listeners;
 mod looked_up;
 mod names;
+mod overlay;
 mod positions;
 mod queue;
 mod queue_cost;
 mod quota;
 mod sequences;
+mod temporary;
 #[cfg(test)]
 mod tests;
 
@@ -36,16 +38,19 @@ use file_system::FileSystem;
 use fuser::{BackgroundSession, Config, MountOption, Session, SessionACL};
 use kernel_cache::{KernelCache, kernel_is_coherent};
 use linger::Linger;
+use overlay::FileOverlay;
 use queue::QueueThread;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use temporary::{TemporarySpace, TemporaryTree};
 
 #[cfg(all(test, feature = "sim"))]
 pub(crate) use error::CallError;
 pub use error::{MountError, Notice};
+pub use temporary::TEMPORARY_DIRECTORY;
 
 /// Threads that answer the kernel. An fsync keeps one until it returns.
 const THREADS: usize = 8;
@@ -57,7 +62,7 @@ pub struct Mount {
     session: BackgroundSession,
     /// It is dropped after the session, and commits the last writes.
     queue: Option<QueueThread>,
-    files: Arc<FileSystem>,
+    files: Arc<FileOverlay>,
     cache: Arc<KernelCache>,
     notices: Arc<MountNotices>,
     path: PathBuf,
@@ -78,9 +83,9 @@ impl Mount {
     ) -> Result<Mount, MountError> {
         let at = at.as_ref();
         let path = empty_directory(at).map_err(|source| MountError::Directory { path: at.into(), source })?;
-        let files = Arc::new(FileSystem::open(store, &path)?);
+        let files = Arc::new(FileOverlay::new(FileSystem::open(store, &path)?));
         // A mount that is full from its start says so before a write fails.
-        files.quota.measure(store.volume());
+        files.stored.quota.measure(store.volume());
         let mut config = Config::default();
         config.mount_options = vec![
             MountOption::FSName(source(store)),
@@ -115,7 +120,7 @@ impl Mount {
     /// [`MountError::Store`] if no thread can be started.
     pub fn queue_writes(mut self) -> Result<Mount, MountError> {
         if self.queue.is_none() {
-            self.queue = Some(QueueThread::start(&self.files, self.notices.clone())?);
+            self.queue = Some(QueueThread::start(&self.files.stored, self.notices.clone())?);
         }
         Ok(self)
     }
@@ -125,7 +130,23 @@ impl Mount {
     ///
     /// Call it before another process can reach the mount, because the kernel caches modes.
     pub fn keep_stored_files_private(&self) {
-        self.files.umask.store(0o077, std::sync::atomic::Ordering::Relaxed);
+        self.files.stored.umask.store(0o077, std::sync::atomic::Ordering::Relaxed);
+    }
+
+    /// Keeps the sorts and temporary tables of PostgreSQL, MariaDB and MySQL out of the store, and so out of its history and its
+    /// backup. The same holds for a new directory [`TEMPORARY_DIRECTORY`]. **All of these files end with the mount.**
+    ///
+    /// They have one copy, which is encrypted if the volume is. It takes space in `directory`, and on the volume's disks when
+    /// that is nearly full. Call it before another process can reach the mount; the first call decides.
+    ///
+    /// # Errors
+    /// The system gives no random bytes for a key.
+    pub fn keep_temporary_files_apart(&self, directory: impl Into<PathBuf>) -> io::Result<()> {
+        let health = self.files.stored.store.volume().health();
+        let directories = [directory.into()].into_iter().chain(health.azs.into_iter().map(|az| az.path));
+        let space = TemporarySpace::new(directories.collect(), health.sealing.is_some())?;
+        self.files.temporary.get_or_init(|| TemporaryTree::new(space));
+        Ok(())
     }
 
     /// Lets the kernel cache the tables and indexes that PostgreSQL opens from now on. `block_size` is the server's setting of
@@ -150,7 +171,7 @@ impl Mount {
     pub fn unmount(self) -> Result<(), MountError> {
         let ended = self.session.umount_and_join();
         drop(self.queue);
-        self.files.sync()?;
+        self.files.stored.sync()?;
         ended.map_err(|source| MountError::Unmount { path: self.path, source })
     }
 }

@@ -339,3 +339,43 @@ crate::bugs::noticed! {
     SyncUnawaited by each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all
     FailureForgotten by after_a_failed_commit_no_sync_succeeds
 }
+
+#[test]
+fn temporary_files_show_among_the_stored_ones_and_write_no_log() {
+    let (dir, store, files) = mounted(Options::default());
+    let files = FileOverlay::new(files);
+    files.temporary.get_or_init(|| TemporaryTree::new(TemporarySpace::new(vec![dir.path().into()], false).unwrap()));
+    let database = files.make((TOP, "5"), DIRECTORY, &[]).unwrap().number;
+    files.make((database, "t2"), FILE, &[]).unwrap();
+    let before = store.volume().newest().lsn();
+    let [first, _] = ["t1_1", "t3_1"].map(|name| files.make((database, name), FILE, b"row").unwrap().number);
+    files.allocate(first, 0, 4).unwrap();
+    assert_eq!(files.read(first, 1, 99).unwrap(), b"ow\0");
+    for (from, most, expected) in [("", 9, "t1_1 t2 t3_1"), ("", 1, "t1_1"), ("t1_1", 2, "t1_1 t2"), ("t3", 9, "t3_1")]
+    {
+        let mut names = Vec::new();
+        let add = |name: &str, _| {
+            names.push(name.to_owned());
+            names.len() < most
+        };
+        files.list((database, from), add).unwrap();
+        assert_eq!(names.join(" "), expected);
+    }
+    for (from, to) in [("t1_1", "lasting"), ("t1_1", "t2"), ("t2", "t1_1")] {
+        assert!(is_refused(files.rename((database, from), (database, to)), Errno::EXDEV));
+    }
+    files.rename((database, "t3_1"), (database, "t1_1")).unwrap();
+    assert_eq!(files.stat(first).unwrap().len, 4);
+    files.forget(first).unwrap();
+    assert!(!files.temporary.get().unwrap().has(first));
+    assert_eq!(store.volume().newest().lsn(), before);
+    files.stored.sync().unwrap();
+    let stored =
+        ["", "5", "5/t2", "none"].map(|directory| store.read().unwrap().file_names(directory).unwrap().join(" "));
+    assert_eq!(stored, ["5", "t2", "", ""]);
+
+    files.unlink((database, "t2")).unwrap();
+    assert!(is_refused(files.unlink((TOP, "5")), Errno::ENOTEMPTY));
+    files.unlink((database, "t1_1")).unwrap();
+    files.unlink((TOP, "5")).unwrap();
+}

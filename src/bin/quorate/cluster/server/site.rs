@@ -52,6 +52,8 @@ impl Site {
         });
         let mount = mount?.queue_writes()?;
         mount.keep_stored_files_private();
+        let for_sorts = std::env::var_os("TMPDIR").map_or_else(|| "/var/tmp".into(), PathBuf::from);
+        mount.keep_temporary_files_apart(&for_sorts).map_err(at_path(&for_sorts))?;
         runtime::admit(&place.lock, account).map_err(at_path(&place.home))?;
         Ok(Site { mount, place, temporary: Mutex::default() })
     }
@@ -101,6 +103,12 @@ impl Site {
 
     /// Unmounts, and waits until all that was written is durable.
     pub fn unmount(self) -> Result<(), ClusterError> {
+        // A shell in the server's directory must not hold up a rewind or a standby. Answered writes stay queued.
+        for mount in fuse_mounts()?.iter().filter(|mount| mount.at == self.place.at) {
+            mount.end(true)?;
+        }
+        // This ends it in the mount namespaces of copies, too. After a failure the drop tries again, and warns.
+        let _ = fs::remove_dir(&self.place.at);
         Ok(self.mount.unmount()?)
     }
 }
