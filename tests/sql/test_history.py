@@ -1,13 +1,19 @@
 """A server knows what has happened to its files: a rewind, a copy, or the replacement of its volume."""
 
+import json
+import os
+import shutil
 import subprocess
+from contextlib import closing
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from cluster import PASSWORD, ClusterCase
 from common import PATIENCE, QUORATE, free_port, run, until
 from test_changes import settings, tool
 from test_cluster import SMALL, conditions
+from test_replicas import ask
 from test_server_life import BINDIR
 
 TIMELINE = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int"
@@ -20,6 +26,11 @@ def address(port):
 
 def warnings(*arguments):
     return subprocess.run([QUORATE, *arguments], capture_output=True, text=True, timeout=PATIENCE, check=True).stderr
+
+
+def written(serve):
+    """The length of the volume's log."""
+    return json.loads(run(QUORATE, "--json", "info", serve.volume))["vdl"]
 
 
 class HistoryCase(ClusterCase):
@@ -180,7 +191,7 @@ class Copies(HistoryCase):
         on_fork = [volume, "postgres", "--fork", "trial", "--reader-port", free_port(), *SMALL]
         for serve in self.serve(*on_fork), self.serve(*on_fork):
             serve.sql("DROP USER IF EXISTS app; CREATE USER app IN ROLE quorate_token")
-            serve.connect(user="app", password=run(QUORATE, "token", volume, "--fork", "trial", "--user", "app")).close()
+            serve.connect(user="app", dbname="postgres", password=run(QUORATE, "token", volume, "--fork", "trial", "--user", "app")).close()
             until(lambda serve=serve: serve.sql("SELECT pg_is_in_recovery()", reader=True) == "t", serve.log)
             self.kill(serve)
 
@@ -191,11 +202,11 @@ class Copies(HistoryCase):
         serve = self.serve(volume, "postgres", *SMALL, "--archive_mode=on", f"--archive_command=mkdir {archive}/%f")
         serve.sql("SELECT pg_create_physical_replication_slot('far', true)")
         self.stop(serve)
-        run(QUORATE, "switch", volume, bucket)
+        end = json.loads(run(QUORATE, "--json", "switch", volume, bucket))["switched"]
         promoted, restored = str(self.dir / "promoted"), str(self.dir / "restored")
         run(QUORATE, "restore", bucket, restored)
         run(QUORATE, "follow", promoted, "--from", bucket, "--once")
-        run(QUORATE, "promote", promoted)
+        run(QUORATE, "promote", promoted, "--end", end)
 
         def check_archive(serve):
             file = serve.sql("CREATE TABLE t (); SELECT pg_walfile_name(pg_switch_wal())")
@@ -215,3 +226,41 @@ class Copies(HistoryCase):
         run(QUORATE, "settings", restored, "replaces-origin=on")
         check_archive(self.serve(restored))
         self.assertIn("archive_command", settings(restored)["server_options"])
+
+
+class TemporaryFiles(HistoryCase):
+    def test_sorts_and_temporary_tables_take_no_history_and_leave_room_on_a_small_disk(self):
+        small = self.disk("small", 100, "ext4")
+        serve = self.serve(self.served_volume(), "postgres", *SMALL, env=os.environ | {"TMPDIR": str(small)})
+        free, before = shutil.disk_usage(small).free, written(serve)
+        rows = "SELECT n, repeat(md5(n::text), 30) AS text FROM generate_series(1, 60000) n"
+        with closing(serve.connect()) as session:
+            report = "SELECT count(*) FROM (TABLE t ORDER BY text OFFSET 0) sorted WHERE text = repeat(md5(n::text), 30)"
+            self.assertEqual(ask(session, f"CREATE TEMPORARY TABLE t AS {rows}; {report}"), 60000)
+            self.assertLess(shutil.disk_usage(small).free, free - (40 << 20))
+        self.assertLess(written(serve) - before, 5 << 20)
+        until(lambda: shutil.disk_usage(small).free > free - (1 << 20))
+
+    def check_encrypted(self, engine, statement):
+        run(QUORATE, "key", "new", self.dir / "key")
+        self.enterContext(mock.patch.dict(os.environ, QUORATE_KEY_FILE=str(self.dir / "key")))
+        serve = self.other_volume(engine)
+        with subprocess.Popen(serve.client(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=serve.environment, text=True) as session:
+            print(f"CREATE DATABASE d; {statement}; SELECT count(*) FROM t;", file=session.stdin, flush=True)
+            self.assertEqual(session.stdout.readline(), "3000\n")
+            [file] = run("find", f"/proc/{serve.pid}/fd", "-ignore_readdir_race", "-lname", "/tmp/#*").split()
+            self.assertGreater(os.stat(file).st_size, 1 << 20)
+            self.assertFalse(b"a secret" in Path(file).read_bytes())
+        return serve
+
+    @pytest.mark.long
+    def test_those_of_postgres_are_encrypted(self):
+        rows = "SELECT repeat('a secret', 100) FROM generate_series(1, 3000)"
+        self.check_encrypted("postgres", f"SET temp_buffers = 100; CREATE TEMPORARY TABLE t AS {rows}")
+
+    @pytest.mark.long
+    def test_those_of_mariadb_are_encrypted(self):
+        rows = "SELECT repeat('a secret', 100) s FROM seq_1_to_3000"
+        serve = self.check_encrypted("mariadb", f"USE d; CREATE TEMPORARY TABLE t ENGINE=MyISAM AS {rows}; ALTER TABLE t ORDER BY s")
+        self.assertIn("quorate.tmp", serve.sql(f"USE d; CREATE TABLE t AS {rows}; CREATE INDEX i ON t (s(700)); SELECT @@tmpdir"))
+        self.assertNotRegex(run(QUORATE, "ls", serve.volume), r"ibtmp1|quorate\.tmp")

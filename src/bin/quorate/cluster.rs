@@ -14,6 +14,7 @@ pub mod endpoint;
 pub mod endpoint_control;
 pub mod error;
 pub mod history;
+pub mod import;
 pub mod isolation;
 mod local_socket;
 pub mod login;
@@ -24,6 +25,7 @@ pub mod role;
 mod runner;
 pub mod server;
 pub mod systemd;
+mod upgrade;
 
 use error::ClusterError;
 use std::thread::JoinHandle;

@@ -22,6 +22,8 @@ pub struct ClusterConfig {
     pub isolation: Isolation,
     /// The server of a copy is not isolated.
     pub allows_network: bool,
+    /// That of new files.
+    pub locale: Option<String>,
     pub notes: Box<dyn NoteStore>,
     pub owner: Box<dyn ClusterOwner>,
 }

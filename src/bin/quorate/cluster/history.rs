@@ -11,13 +11,14 @@ use super::error::ClusterError;
 use super::server::copies::{self, FileOrigin};
 use super::server::kinds::{Engine, ServerKind};
 use super::server::launch::{Launch, ServerRole};
-use super::server::records;
 use super::server::site::Site;
+use super::server::{options, records};
 use crate::context::warn;
 use crate::server_files;
 use decision::{HistoryFacts, LastStart};
 use quorate::Store;
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 
 /// The [`LastStart`], in the server's directory.
 const RECORD: &str = "quorate.history";
@@ -83,6 +84,22 @@ impl FoundHistory {
         Ok(FoundHistory { history, notes, last, now })
     }
 
+    fn was_copy(&self) -> bool {
+        self.last.as_ref().is_some_and(|last| last.is_copy)
+    }
+
+    /// The options that a successor takes over. It has the files of its origin, and not its settings.
+    pub fn inherited_options(&self, store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
+        let is_successor = matches!(self.history, ServerHistory::Successor { .. });
+        if is_successor && self.was_copy() {
+            Ok(options::merged(&records::origin_options(store, kind)?, &records::remembered_options(store, kind)?))
+        } else if !self.notes.has_options && (is_successor || self.notes.replaces_origin) {
+            records::remembered_options(store, kind)
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
     /// Does what the history calls for, before the server has a port. The record comes last, so after a kill all is done again.
     pub fn apply(
         &self,
@@ -111,6 +128,9 @@ impl FoundHistory {
         let is_successor = matches!(self.history, ServerHistory::Successor { .. });
         if is_successor {
             copies::take_over(launch, store, site)?;
+        } else if self.history.is_copy() && !self.was_copy() {
+            let of_origin = records::remembered_options(store, launch.kind)?;
+            records::remember_origin_options(&launch.account, &site.data(launch.kind), &of_origin)?;
         }
         let highest = self.notes.highest_beginning;
         let new = match launch.kind.engine {

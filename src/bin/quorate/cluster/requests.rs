@@ -7,7 +7,9 @@ use super::history::review;
 use super::login::served::Logins;
 use super::runner::RunningServer;
 use super::server::kinds::Engine;
+use super::server::programs::Programs;
 use super::server::{private, records};
+use super::upgrade::{self, UpgradeOrder};
 use crossbeam_channel::Sender;
 use jiff::Timestamp;
 use quorate::{Lsn, Point, Volume};
@@ -59,6 +61,8 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
             // The view keeps the state while the servers stop.
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
         }
+        "check_upgrade" => Ok(json!({ "version": cluster.upgrade_target(request)?.major_version() })),
+        "upgrade" => cluster.upgrade(request),
         "candidate" => cluster.hear_candidate(request),
         "peers" => {
             let server = cluster.shared.server.lock().clone();
@@ -90,6 +94,20 @@ impl ClusterAccess {
         let Some(server) = self.shared.server.lock().clone() else { return Ok(Value::Null) };
         let version = records::version(&server.store, server.launch.kind)?;
         Ok(json!({ "version": version, "data": server.lasting_path.to_str(), "uid": server.launch.account.uid }))
+    }
+
+    fn upgrade_target(&self, request: &Value) -> Result<Programs, ClusterError> {
+        upgrade::target(&self.awake()?.0, request["bindir"].as_str().map(AsRef::as_ref))
+    }
+
+    fn upgrade(&self, request: &Value) -> Result<Value, ClusterError> {
+        let snapshot = format!("before-upgrade-{}", Timestamp::now().strftime("%Y%m%d-%H%M%S"));
+        self.change(ClusterChange::Upgrade(UpgradeOrder {
+            programs: self.upgrade_target(request)?,
+            snapshot: snapshot.clone(),
+        }))?;
+        let (server, _awake) = self.awake()?;
+        Ok(json!({ "snapshot": snapshot, "warnings": upgrade::follow_up(&self.logins, &server) }))
     }
 
     fn token(&self, request: &Value) -> Result<Value, ClusterError> {

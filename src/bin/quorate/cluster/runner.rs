@@ -14,6 +14,7 @@ use super::report::StatusSource;
 use super::server::launch::ServerRole;
 use super::server::log::ServerLog;
 use super::spawn;
+use super::upgrade::UpgradeOrder;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::process::ServerProcess;
 use crate::context::{note, warn};
@@ -40,6 +41,8 @@ pub enum RunnerOrder {
     Take(Volume, StatusSource),
     /// The next start chooses the programs again, and has these options in the place of the stored ones.
     Choose(Option<Vec<OsString>>),
+    /// The next start takes the files to a new major version first.
+    Upgrade(UpgradeOrder),
     Start,
     /// A child has ended.
     Check,
@@ -80,6 +83,7 @@ impl ServerRunner {
                 config,
                 choice: ServerChoice::default(),
                 trial: None,
+                upgrade: None,
                 driver,
                 is_stopped,
                 term: None,
@@ -137,6 +141,8 @@ struct RunnerThread {
     services: Option<Box<dyn Send>>,
     choice: ServerChoice,
     trial: Option<ChoiceTrial>,
+    /// That of the next start, with the choice that runs the old files.
+    upgrade: Option<(UpgradeOrder, ServerChoice)>,
 }
 
 impl RunnerThread {
@@ -179,6 +185,12 @@ impl RunnerThread {
                 self.choose(options);
                 self.reload();
             }
+            RunnerOrder::Upgrade(order) => {
+                let former = self.choice.clone();
+                self.choose(None);
+                self.trial.iter_mut().for_each(|trial| trial.plan.fallback = Some(former.clone()));
+                self.upgrade = Some((order, former));
+            }
             RunnerOrder::Start => self.start(),
             RunnerOrder::Check => (),
             RunnerOrder::Stop => self.stop(),
@@ -186,6 +198,12 @@ impl RunnerThread {
             RunnerOrder::Reload => self.reload(),
             RunnerOrder::Rewind(view) => {
                 let rewound = self.term().and_then(|term| term.rewind(view));
+                let choice = self.choice.clone();
+                // A state before an upgrade needs other programs.
+                if self.term().is_ok_and(|term| term.only_usual_programs_fit(&choice)) {
+                    self.choose(Some(choice.options));
+                    self.choice.bindir = None;
+                }
                 self.tell(RunnerEvent::Rewound(rewound));
             }
             RunnerOrder::HandOver => self.term.iter().for_each(|t| hand_over(&t.volume, "the server fails here")),
@@ -280,9 +298,15 @@ impl RunnerThread {
         let choice = self.choice.clone();
         let driver = self.driver.clone();
         let flag = self.is_stopped.clone();
+        let is_stopped = &|| flag.load(Ordering::SeqCst);
+        let upgrade = self.upgrade.take();
         let term = self.term()?;
         term.listen(&driver)?;
-        let (prepared, mut server) = term.prepare(&choice, &|| flag.load(Ordering::SeqCst))?;
+        match upgrade {
+            Some((order, former)) => term.upgrade(&order, &former, is_stopped)?,
+            None => term.end_upgrade(),
+        }
+        let (prepared, mut server) = term.prepare(&choice, is_stopped)?;
         let (log, stderr) = ServerLog::new()?;
         let process = prepared.start_with(stderr.into())?;
         server.pid = process.pid();
@@ -301,8 +325,9 @@ impl RunnerThread {
     /// The cause may lie in what was prepared, and the user may mend it meanwhile.
     fn failed_to_start(&mut self, e: ClusterError) {
         self.term.iter_mut().for_each(RunnerTerm::forget_preparation);
+        let was_upgrade = self.term.as_mut().is_some_and(RunnerTerm::give_upgrade_up);
         if let Some(trial) = &mut self.trial
-            && let Some(fallback) = trial.plan.fallback.take_if(|fallback| *fallback != self.choice)
+            && let Some(fallback) = trial.plan.fallback.take_if(|fallback| was_upgrade || *fallback != self.choice)
         {
             warn(
                 trial
@@ -350,6 +375,7 @@ impl RunnerThread {
             // A successor has added those of its origin.
             self.choice.options.clone_from(&server.launch.options);
             let server = RunningServer { failed_change: self.end_trial(), ..server };
+            self.term.iter_mut().for_each(RunnerTerm::end_upgrade);
             self.term.iter().for_each(RunnerTerm::warn_if_open);
             return self.tell(RunnerEvent::Ready(Arc::new(server)));
         };

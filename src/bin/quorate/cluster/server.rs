@@ -21,5 +21,5 @@ pub mod records;
 pub mod recovery_log;
 pub mod runtime;
 pub mod session;
-mod settings;
+pub mod settings;
 pub mod site;

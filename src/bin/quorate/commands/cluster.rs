@@ -1,10 +1,14 @@
 //! The command `cluster`, which asks a running `serve`. A build without the feature `serve` has only its help.
 
+#[cfg(feature = "serve")]
+mod moving;
+
 use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
+use std::path::PathBuf;
 #[cfg(feature = "serve")]
 use {
     super::settings::Settings,
@@ -17,7 +21,7 @@ use {
     std::time::Duration,
 };
 
-/// Show or restart the servers of a running `serve`
+/// Show, restart, upgrade or import a database of `serve`
 #[derive(clap::Subcommand)]
 #[command(after_help = examples(&["quorate cluster status db", "quorate cluster restart db"]))]
 pub enum ClusterCommand {
@@ -39,6 +43,37 @@ pub enum ClusterCommand {
         #[arg(last = true, value_name = "SERVER_OPTIONS")]
         options: Vec<String>,
     },
+    /// Upgrade PostgreSQL to a new major version
+    ///
+    /// New connections wait, and no table is copied. If the upgrade fails, the old version runs again.
+    /// If it works, a snapshot has the state before it.
+    #[command(after_help = examples(&["quorate cluster upgrade db"]))]
+    Upgrade {
+        #[arg(help = VOLUME)]
+        volume: VolumePath,
+        /// The directory of the new programs [default: the newest that are installed]
+        #[arg(long, value_name = "DIR")]
+        bindir: Option<PathBuf>,
+    },
+    Import(ImportDatabaseArguments),
+}
+
+/// Copy an existing database into a new volume
+///
+/// A running PostgreSQL is copied and then followed. The command ends once you have stopped that server cleanly.
+#[derive(clap::Args)]
+#[command(after_help = examples(&["quorate cluster import db /var/lib/postgresql/15/main", "quorate cluster import db postgresql://postgres@127.0.0.1:5432"]))]
+pub struct ImportDatabaseArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+    /// The directory of a stopped PostgreSQL, MariaDB or MySQL, or the connection string of a running PostgreSQL
+    source: PathBuf,
+    /// The account as which root reads the source, and runs the server [default: postgres, or mysql]
+    #[arg(long)]
+    user: Option<String>,
+    /// The directory of the server's programs [default: the first in PATH that fits the files, else the distribution's]
+    #[arg(long, value_name = "DIR")]
+    bindir: Option<PathBuf>,
 }
 
 #[cfg(not(feature = "serve"))]
@@ -49,6 +84,8 @@ pub fn run(_: &Context, _: ClusterCommand) -> Result<(), CliError> {
 #[cfg(feature = "serve")]
 pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
     let (volume, request) = match command {
+        ClusterCommand::Import(arguments) => return moving::import(ctx, &arguments),
+        ClusterCommand::Upgrade { volume, bindir } => return moving::upgrade(ctx, &volume, bindir.as_deref()),
         ClusterCommand::Status { volume } => (volume, json!({ "request": "status" })),
         ClusterCommand::Restart { volume, options } => {
             // They will be stored, so what cannot be is refused before the server stops.
@@ -58,13 +95,18 @@ pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
             (volume, json!({ "request": "restart", "options": options, "removes_options": removes_options }))
         }
     };
-    let served = control::find(|| ctx.open_reader(&volume))?.ok_or_else(|| {
+    let status = ask(ctx, &volume, request)?;
+    let lines = lines(&status);
+    ctx.print_lines(status, lines)
+}
+
+#[cfg(feature = "serve")]
+fn ask(ctx: &Context, volume: &VolumePath, request: Value) -> Result<Value, CliError> {
+    let served = control::find(|| ctx.open_reader(volume))?.ok_or_else(|| {
         let name = volume.to_argument();
         CliError::new(format!("{}: no `quorate serve` writes the volume; start one, or see its log", name.display()))
     })?;
-    let status = served.ask(request)?;
-    let lines = lines(&status);
-    ctx.print_lines(status, lines)
+    Ok(served.ask(request)?)
 }
 
 /// Has the `serve` that writes the volume stop its servers, go back, and start them again. Returns the LSN that undoes it,

@@ -38,6 +38,9 @@ pub struct AccessArguments {
     /// Let the server of a past state, fork, clone or restored volume reach other servers. Its jobs may then change production
     #[arg(long)]
     pub allow_network: bool,
+    /// The locale with which PostgreSQL's files are created, such as en_US.UTF-8, or de-DE-x-icu for ICU [default: C.UTF-8]
+    #[arg(long, value_name = "NAME")]
+    pub locale: Option<String>,
 }
 
 #[derive(clap::Args)]

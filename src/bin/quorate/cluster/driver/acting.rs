@@ -114,9 +114,9 @@ impl ClusterDriver {
     fn start_server(&mut self) {
         self.status.wakes += u64::from(self.status.server == ServerState::Asleep);
         if let Some(change) = &mut self.change
-            && let ChangeStage::Asked(ClusterChange::Restart(options)) = &mut change.stage
+            && let Some(order) = change.restart_order()
         {
-            self.runner.order(RunnerOrder::Choose(std::mem::take(options)));
+            self.runner.order(order);
             change.stage = ChangeStage::Restarting;
         }
         self.runner.order(RunnerOrder::Start);

@@ -1,6 +1,8 @@
-//! A restart or a rewind that a command has asked for, from the request to its answer. There is one at a time.
+//! A restart, upgrade or rewind that a command has asked for, from the request to its answer. There is one at a time.
 
 use crate::cluster::error::ClusterError;
+use crate::cluster::runner::RunnerOrder;
+use crate::cluster::upgrade::UpgradeOrder;
 use crossbeam_channel::Sender;
 use quorate::{Lsn, View};
 use serde_json::{Value, json};
@@ -9,6 +11,7 @@ use std::ffi::OsString;
 pub enum ClusterChange {
     /// Without options the server gets the stored ones.
     Restart(Option<Vec<OsString>>),
+    Upgrade(UpgradeOrder),
     Rewind(View),
 }
 
@@ -29,6 +32,15 @@ pub struct PendingChange {
 }
 
 impl PendingChange {
+    /// What the runner must hear before it starts the server again.
+    pub fn restart_order(&self) -> Option<RunnerOrder> {
+        match &self.stage {
+            ChangeStage::Asked(ClusterChange::Restart(options)) => Some(RunnerOrder::Choose(options.clone())),
+            ChangeStage::Asked(ClusterChange::Upgrade(order)) => Some(RunnerOrder::Upgrade(order.clone())),
+            _ => None,
+        }
+    }
+
     /// Whether the next start of the server, or its failure, ends the change.
     pub fn awaits_start(&self) -> bool {
         matches!(self.stage, ChangeStage::Restarting | ChangeStage::Rewound(_))

@@ -1,9 +1,12 @@
 //! Starts a server in the network of its copy, and in a mount namespace that hides other servers.
 
 use super::network::{OwnNetwork, unshare};
+use crate::cluster::server::leftovers::fuse_mounts;
 use crate::cluster::server::runtime;
 use rustix::fs::Mode;
-use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind_recursive, mount_change};
+use rustix::mount::{
+    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind_recursive, mount_change, unmount,
+};
 use std::ffi::{CString, OsString};
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -26,6 +29,8 @@ pub struct VisibleFiles {
 }
 
 enum MountStep {
+    /// Takes the mount of another volume away, which could not end while it is here.
+    Detach(CString),
     /// Puts an empty directory over this one. Relative paths then lead into the one below.
     Cover(CString),
     Bind {
@@ -50,6 +55,11 @@ impl Confinement {
         let others =
             OF_OTHER_SERVERS.map(Path::new).into_iter().filter(|path| path.join(".").is_dir() && !is_named(path));
         let mut steps: Vec<MountStep> = others.map(|path| MountStep::Cover(text(path))).collect();
+        let foreign = fuse_mounts()
+            .into_iter()
+            .flatten()
+            .filter(|mount| mount.source.starts_with("quorate-") && !mount.at.starts_with(&visible.home));
+        steps.extend(foreign.map(|mount| MountStep::Detach(text(&mount.at))));
         let shared = Path::new(runtime::OF_ROOT);
         let is_covered = visible.home.starts_with(shared);
         if is_covered {
@@ -78,6 +88,8 @@ impl Confinement {
         mount_change(c"/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;
         for step in self.steps.iter() {
             match step {
+                // It may be gone, and only root may do this.
+                MountStep::Detach(path) => _ = unmount(path.as_c_str(), UnmountFlags::DETACH),
                 MountStep::Cover(path) => {
                     rustix::process::chdir(path.as_c_str())?;
                     mount(c"tmpfs", path.as_c_str(), c"tmpfs", MountFlags::empty(), c"mode=755,size=64k")?;

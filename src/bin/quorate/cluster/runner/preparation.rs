@@ -40,16 +40,15 @@ pub struct Preparation<'a> {
 impl Preparation<'_> {
     pub fn run(&self, launch: &mut Launch) -> Result<Option<HeldPort>, ClusterError> {
         let Preparation { config, store, site, is_stopped } = *self;
-        launch.create_files(site, is_stopped)?;
+        if !launch.create_files(site, config.locale.as_deref(), is_stopped)? && config.locale.is_some() {
+            note("the server's files exist, so --locale changes nothing; CREATE DATABASE takes a locale, too");
+        }
         launch.own_files(site)?;
         let find = || FoundHistory::read(store, config.kind, config.notes.read()?);
         let found = (config.role == ServerRole::Own).then(find).transpose()?;
         let history = found.as_ref().map_or(ServerHistory::Copy { is_new: false }, |found| found.history);
-        if found.as_ref().is_some_and(|found| {
-            !found.notes.has_options
-                && (found.notes.replaces_origin || matches!(history, ServerHistory::Successor { .. }))
-        }) {
-            self.add_options_of_origin(launch)?;
+        if let Some(found) = &found {
+            add_options_of_origin(launch, &found.inherited_options(store, config.kind)?);
         }
         self.choose_network(launch, history);
         let port = self.choose_port(launch, history)?;
@@ -72,25 +71,14 @@ impl Preparation<'_> {
         Ok(port)
     }
 
-    /// A successor has the files of its origin, and not its settings. Addresses belong to the other machine.
-    fn add_options_of_origin(&self, launch: &mut Launch) -> Result<(), ClusterError> {
-        let remembered = options::parse(&records::remembered_options(self.store, launch.kind)?);
-        let allowed = remembered
-            .into_iter()
-            .map(|option| option.words)
-            .filter(|words| private::check_options(launch.kind.engine, words).is_ok());
-        launch.options = options::merged(&Vec::from_iter(allowed.flatten()), &launch.options);
-        Ok(())
-    }
-
     fn choose_network(&self, launch: &Launch, history: ServerHistory) {
         let isolation = &self.config.isolation;
-        let ServerHistory::Copy { is_new } = history else {
+        if !history.is_copy() {
             if isolation.network().is_some() {
                 warn("the server stays without a network until this command is started again");
             }
             return isolation.forgo();
-        };
+        }
         let begun = match private::address_option(&launch.options) {
             _ if self.config.allows_network => Err("allow-network is on".into()),
             Some(name) if self.config.endpoints().is_none() => Err(format!("it has the option {name}")),
@@ -112,7 +100,7 @@ impl Preparation<'_> {
             "the server runs on a copy, so it reaches no other server unless you give --allow-network. {off}{remedy}"
         );
         match begun {
-            Ok(()) if is_new => warn(isolated),
+            Ok(()) if self.config.role == ServerRole::Own => warn(isolated),
             Ok(()) => note(isolated),
             Err(why) => warn(format!(
                 "the server runs on a copy, and is not isolated, because {why}: its jobs, foreign tables and DROP SUBSCRIPTION reach \
@@ -151,4 +139,11 @@ fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Sto
         launch.required.push(NO_OWN_RESTART.into());
     }
     Ok(())
+}
+
+/// Addresses belong to the origin's machine.
+fn add_options_of_origin(launch: &mut Launch, words: &[std::ffi::OsString]) {
+    let all = options::parse(words).into_iter().map(|option| option.words);
+    let allowed = all.filter(|words| private::check_options(launch.kind.engine, words).is_ok());
+    launch.options = options::merged(&Vec::from_iter(allowed.flatten()), &launch.options);
 }

@@ -15,6 +15,7 @@ use crate::cluster::server::leftovers::fuse_mounts;
 use crate::cluster::server::process::Prepared;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::site::Site;
+use crate::cluster::upgrade::{self, MajorUpgrade, UpgradeOrder};
 use crate::context::warn;
 use crossbeam_channel::Sender;
 use quorate::{Backtrack, MemberInfo, Store, View, Volume};
@@ -42,6 +43,8 @@ pub struct RunnerTerm {
     endpoints: Option<Arc<dyn EndpointControl>>,
     port: Option<HeldPort>,
     store: Option<Store>,
+    /// The snapshot before an upgrade whose server is not ready yet.
+    upgrade: Option<String>,
     pub volume: Volume,
     config: Arc<ClusterConfig>,
 }
@@ -51,7 +54,16 @@ impl RunnerTerm {
         if config.role == ServerRole::Own {
             crate::output::copies::warn_of_missing(&volume.health());
         }
-        RunnerTerm { prepared: None, site: None, endpoints: None, port: None, store: None, volume, config }
+        RunnerTerm {
+            prepared: None,
+            site: None,
+            endpoints: None,
+            port: None,
+            store: None,
+            upgrade: None,
+            volume,
+            config,
+        }
     }
 
     fn store(&mut self) -> Result<Store, ClusterError> {
@@ -86,6 +98,9 @@ impl RunnerTerm {
         }
         let config = self.config.clone();
         let store = self.store()?;
+        if self.upgrade.is_none() && upgrade::is_unsettled(&store)? {
+            upgrade::settle(self.mount(&store)?, &config.account)?;
+        }
         let programs = Programs::choose(config.kind, choice.bindir.as_deref(), &store)?;
         self.port = None;
         let mut launch = Launch::new(config.kind, config.account.clone(), programs, 0, config.role);
@@ -106,6 +121,47 @@ impl RunnerTerm {
         };
         self.port = port;
         Ok(self.prepared.insert((prepared, server)).clone())
+    }
+
+    /// Upgrades the files of the stopped server. `former` runs the old ones.
+    pub fn upgrade(
+        &mut self,
+        order: &UpgradeOrder,
+        former: &ServerChoice,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<(), ClusterError> {
+        let (prepared, old) = self.prepare(former, is_stopped)?;
+        self.prepared = None;
+        self.volume.snapshot(&order.snapshot)?;
+        self.upgrade = Some(order.snapshot.clone());
+        MajorUpgrade {
+            old: &old,
+            prepared: &prepared,
+            programs: &order.programs,
+            site: self.mount(&old.store)?,
+            is_stopped,
+        }
+        .run()
+    }
+
+    /// From now on the files of an upgrade count. What cannot be removed now is at the next preparation.
+    pub fn end_upgrade(&mut self) {
+        if let (Some(_), Some(site)) = (self.upgrade.take(), &self.site) {
+            upgrade::settle(site, &self.config.account).unwrap_or_else(warn);
+        }
+    }
+
+    /// Returns whether there was an upgrade. The next preparation brings the old files back.
+    pub fn give_upgrade_up(&mut self) -> bool {
+        let (Some(snapshot), Some(site)) = (self.upgrade.take(), &self.site) else { return false };
+        upgrade::give_up(site).and_then(|()| Ok(self.volume.delete_snapshot(&snapshot)?)).unwrap_or_else(warn);
+        true
+    }
+
+    pub fn only_usual_programs_fit(&mut self, choice: &ServerChoice) -> bool {
+        let kind = self.config.kind;
+        let mut fit = |bindir| self.store().and_then(|store| Programs::choose(kind, bindir, &store)).is_ok();
+        choice.bindir.is_some() && !fit(choice.bindir.as_deref()) && fit(None)
     }
 
     /// Mounts the store, unless it is mounted. Somebody may have ended the last mount by force.
@@ -131,10 +187,6 @@ impl RunnerTerm {
     fn unmount(&mut self) -> Result<(), ClusterError> {
         self.prepared = None;
         let Some(site) = self.site.take() else { return Ok(()) };
-        // A shell in the server's directory must not hold up a rewind or a standby. Answered writes stay queued.
-        for mount in fuse_mounts()?.iter().filter(|mount| mount.at == site.files()) {
-            mount.end(false)?;
-        }
         site.unmount()
     }
 

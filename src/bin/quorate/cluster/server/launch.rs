@@ -78,7 +78,12 @@ impl Launch {
 
     /// Creates the server's files unless they are there, and returns whether it did. They get their name last, so a kill
     /// leaves nothing half. It fails soon after `is_stopped` holds.
-    pub fn create_files(&self, site: &Site, is_stopped: &dyn Fn() -> bool) -> Result<bool, ClusterError> {
+    pub fn create_files(
+        &self,
+        site: &Site,
+        locale: Option<&str>,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<bool, ClusterError> {
         if output(Command::new("stat").arg(site.data(self.kind))).is_ok() {
             return Ok(false);
         }
@@ -88,6 +93,9 @@ impl Launch {
                 "this state has no files of {}: name a later one, or run the command without --at and --replica first",
                 kind.name
             )));
+        }
+        if locale.is_some() && kind.engine != Engine::Postgres {
+            return Err(ClusterError::usage("--locale is for PostgreSQL: write `-- --collation-server=NAME`"));
         }
         let data = site.data(kind);
         let new = data.with_extension("unfinished");
@@ -99,6 +107,10 @@ impl Launch {
         // MariaDB's script would look for a server by itself.
         create.env("MYSQLD_BOOTSTRAP", self.programs.server());
         create.args(kinds::arguments(kind.create.1, &new, self.port)).args(options::of_creation(&self.options));
+        match locale.and_then(|name| name.strip_suffix("-x-icu")) {
+            Some(name) => create.args(["--locale-provider=icu", "--icu-locale", name]),
+            None => create.args(locale.map(|name| format!("--locale={name}"))),
+        };
         let created = output_unless(&mut create, is_stopped);
         leftovers::end_servers(&new)?;
         created?;
@@ -180,7 +192,13 @@ impl Launch {
             arguments.extend(private::address_options(kind, self.port).into_iter().map(OsString::from));
         }
         arguments.extend(origin.options_after(kind).map(OsString::from));
-        let tmpdir = (self.role != ServerRole::Own && kind.sweeps_tmpdir)
+        let hides_sorts = kind.engine != Engine::Postgres
+            && store.volume().health().sealing.is_some()
+            && options::value_of(&of_user, "tmpdir").is_none();
+        if hides_sorts {
+            arguments.push(format!("--tmpdir={}", self.tmpdir_in_mount(site)?.display()).into());
+        }
+        let tmpdir = (self.role != ServerRole::Own && kind.sweeps_tmpdir && !hides_sorts)
             .then(|| self.own_tmpdir(store, site, &of_user))
             .transpose()?;
         arguments.extend(tmpdir.iter().map(|own| format!("--tmpdir={}", own.0.display()).into()));
@@ -218,6 +236,13 @@ impl Launch {
             note(format!("the server last ran with the options {}, and now runs without them", missing.join(", ")));
         }
         new
+    }
+
+    /// A directory whose files the mount encrypts, and does not store.
+    fn tmpdir_in_mount(&self, site: &Site) -> Result<PathBuf, ClusterError> {
+        let path = site.files().join(quorate::mount::TEMPORARY_DIRECTORY);
+        output(Command::new("install").args(["-d", "-m700", "-o", &self.account.uid.to_string()]).arg(&path))?;
+        Ok(path)
     }
 
     /// A new directory in the one that the user has named for temporary files. Otherwise it lies in that of the mount,

@@ -1,5 +1,6 @@
 //! Starts a server, tells when it is ready, and ends it.
 
+use super::account::Account;
 use super::child::output;
 use super::launch::{Launch, TemporaryFiles};
 use super::leftovers::{self, end_servers};
@@ -66,12 +67,19 @@ impl Prepared {
 
     /// The server's program with `first`, and then all of its options. It is ended when the thread that starts it ends.
     pub fn command(&self, first: &[&str]) -> Command {
-        let Launch { kind, account, programs, isolation, .. } = &self.0.launch;
-        let confined =
-            isolation.network().map(|network| account.confined(Confinement::new(network.clone(), &self.0.visible)));
-        let mut command = confined.as_ref().unwrap_or(account).command_ended_by(programs.server(), kind.abort);
+        let Launch { kind, programs, .. } = &self.0.launch;
+        let mut command = self.account().command_ended_by(programs.server(), kind.abort);
         command.args(first).args(&self.0.arguments);
         command
+    }
+
+    /// The account for programs that run the server. On a copy it isolates them.
+    pub fn account(&self) -> Account {
+        let Launch { account, isolation, .. } = &self.0.launch;
+        isolation.network().map_or_else(
+            || account.clone(),
+            |network| account.confined(Confinement::new(network.clone(), &self.0.visible)),
+        )
     }
 
     pub fn arguments(&self) -> &[OsString] {
@@ -183,13 +191,10 @@ impl ServerProcess {
     /// Lets a PostgreSQL that is stopping wait no longer for others. It would until each consumer and its archive have all of its
     /// log. They get the rest after the next start. Returns whether it has ended the server, whose files are clean then.
     pub fn hurry(&mut self) -> Result<bool, ClusterError> {
-        /// The place of the state in `pg_control`, and its value after the last checkpoint.
-        const STATE: std::ops::Range<usize> = 16..20;
-        const SHUT_DOWN: [[u8; 4]; 2] = [1_u32.to_le_bytes(), 1_u32.to_be_bytes()];
         let ServerStart { store, launch, data, .. } = &*self.prepared.0;
         let Some(control) = records::stored(store, launch.kind, "global/pg_control")? else { return Ok(false) };
         leftovers::end_wal_senders(data);
-        let is_clean = SHUT_DOWN.iter().any(|state| control.get(STATE) == Some(state));
+        let is_clean = is_shut_down(&control);
         if is_clean {
             self.abort()?;
         }
@@ -231,6 +236,14 @@ impl ServerProcess {
         let sent = kill_process(Pid::from_child(&self.child), signal);
         sent.map_err(|e| ClusterError::new(format!("cannot send a signal to {name}: {e}")))
     }
+}
+
+/// Whether the bytes of `pg_control` tell of a clean stop.
+pub fn is_shut_down(control: &[u8]) -> bool {
+    /// The place of the state in `pg_control`, and its value after the last checkpoint.
+    const STATE: std::ops::Range<usize> = 16..20;
+    const SHUT_DOWN: [[u8; 4]; 2] = [1_u32.to_le_bytes(), 1_u32.to_be_bytes()];
+    SHUT_DOWN.iter().any(|state| control.get(STATE) == Some(state))
 }
 
 impl Drop for ServerProcess {

@@ -67,6 +67,19 @@ impl Programs {
         Ok(servers.into_iter().map(|server| Programs { kind, server, is_named: bindir.is_some() }).collect())
     }
 
+    /// That of PostgreSQL, or 0 if the server does not tell it.
+    pub fn major_version(&self) -> u32 {
+        output(Command::new(&self.server).arg("--version"))
+            .ok()
+            .and_then(|text| major_of(&text)?.parse().ok())
+            .unwrap_or(0)
+    }
+
+    /// Where the server really lies. PATH may have links to only some programs.
+    pub fn directory(&self) -> Result<PathBuf, ClusterError> {
+        Ok(self.server.canonicalize().map_err(at_path(&self.server))?.with_file_name(""))
+    }
+
     pub fn server(&self) -> &Path {
         &self.server
     }
@@ -112,14 +125,16 @@ fn not_found(kind: &ServerKind, program: &str, named: Option<&Path>) -> ClusterE
     })
 }
 
+fn major_of(version: &str) -> Option<&str> {
+    version.split_once("(PostgreSQL) ")?.1.split(|c: char| !c.is_ascii_digit()).next()
+}
+
 /// Whether a server that prints `version` can run files of the major version `needed`.
 fn fits(engine: Engine, needed: Option<&str>, version: &str) -> bool {
     match engine {
         Engine::Postgres => {
-            let number = version.split_once("(PostgreSQL) ").map(|(_, rest)| rest);
-            let major = number.and_then(|number| number.split(|c: char| !c.is_ascii_digit()).next());
             // A build under another name gets its chance, and refuses the files itself.
-            needed.zip(major).is_none_or(|(needed, major)| needed == major)
+            needed.zip(major_of(version)).is_none_or(|(needed, major)| needed == major)
         }
         Engine::Mariadb => true,
         // MariaDB installs a link of that name.

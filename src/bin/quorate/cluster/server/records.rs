@@ -12,6 +12,8 @@ use std::path::Path;
 
 /// The options with which the server last became ready. A zero byte ends each.
 pub const OPTIONS: &str = "quorate.options";
+/// The same of a copy's origin, for the day on which the copy replaces it.
+const ORIGIN_OPTIONS: &str = "quorate.origin";
 /// The identity of a volume that is a copy, and whose server stays away from the origin's replication.
 pub const COPY: &str = "quorate.copy";
 /// The private port of the server behind the endpoints.
@@ -37,7 +39,19 @@ pub fn version(store: &Store, kind: &ServerKind) -> Result<Option<String>, Clust
 }
 
 pub fn remembered_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
-    let bytes = stored(store, kind, OPTIONS)?.unwrap_or_default();
+    options_in(store, kind, OPTIONS)
+}
+
+pub fn origin_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
+    options_in(store, kind, ORIGIN_OPTIONS)
+}
+
+pub fn remember_origin_options(account: &Account, data: &Path, options: &[OsString]) -> Result<(), ClusterError> {
+    write(account, &data.join(ORIGIN_OPTIONS), r"%s\0", options)
+}
+
+fn options_in(store: &Store, kind: &ServerKind, file: &str) -> Result<Vec<OsString>, ClusterError> {
+    let bytes = stored(store, kind, file)?.unwrap_or_default();
     let words = bytes.split_inclusive(|byte| *byte == 0).filter_map(|word| word.strip_suffix(&[0]));
     Ok(words.map(|word| OsStr::from_bytes(word).into()).collect())
 }

@@ -44,11 +44,19 @@ impl DefaultsFile {
     }
 }
 
-fn text(defaults: &[ServerOption], own: &Path) -> String {
-    let quoted = |value: &str| format!("'{}'", value.replace('\\', r"\\").replace('\'', "''").replace('\n', r"\n"));
+fn quoted(value: &str) -> String {
+    format!("'{}'", value.replace('\\', r"\\").replace('\'', "''").replace('\n', r"\n"))
+}
+
+/// Options as the lines of a configuration file.
+pub fn lines(options: &[ServerOption]) -> String {
     let line = |option: &ServerOption| format!("{} = {}\n", option.name.replace('-', "_"), quoted(&option.value));
+    options.iter().map(line).collect()
+}
+
+fn text(defaults: &[ServerOption], own: &Path) -> String {
     let head = "# quorate writes this file anew at each start. Put your settings into the file that it includes.\n";
-    format!("{head}{}include {}\n", defaults.iter().map(line).collect::<String>(), quoted(&own.to_string_lossy()))
+    format!("{head}{}include {}\n", lines(defaults), quoted(&own.to_string_lossy()))
 }
 
 /// Warns of each of `forced` for which the server's files have another value. `stored` tells the value without them.

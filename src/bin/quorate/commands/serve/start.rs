@@ -130,6 +130,7 @@ fn configure(
         account,
         role: ServerRole::Own,
         isolation,
+        locale: arguments.access.locale.clone(),
         allows_network,
         notes,
         access: ClientAccess::Endpoints(Box::new(access)),

@@ -72,7 +72,17 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
     let access = ClientAccess::Direct { port, password };
     let allows_network = arguments.access.allow_network || stored.is_on(Setting::AllowNetwork);
     let notes = Box::new(NotesInSettings { ctx: ctx.clone(), path: arguments.volume.clone() });
-    Ok(ClusterConfig { isolation: Default::default(), allows_network, notes, kind, account, role, access, owner })
+    Ok(ClusterConfig {
+        isolation: Default::default(),
+        allows_network,
+        locale: arguments.access.locale.clone(),
+        notes,
+        kind,
+        account,
+        role,
+        access,
+        owner,
+    })
 }
 
 /// The server's files may need the options with which `serve` runs it.

@@ -1,0 +1,138 @@
+//! Takes an existing database into a volume. The source is only read. The files get their name last, so a kill leaves nothing half.
+
+mod directory;
+mod running;
+
+use super::error::ClusterError;
+use super::server::account::Account;
+use super::server::child::{output, output_unless};
+use super::server::kinds::{Engine, MARIADB, MYSQL, POSTGRES, ServerKind};
+use super::server::site::Site;
+use crate::context::{note, warn};
+use quorate::Store;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const UNFINISHED: &str = "quorate.import";
+/// It has a directory for each tablespace.
+const TABLESPACES: &str = "quorate.tablespaces";
+/// The settings that tie PostgreSQL to its old place.
+const OF_OLD_PLACE: &str =
+    "config_file|data_directory|hba_file|ident_file|external_pid_file|port|listen_addresses|unix_socket_directories";
+
+pub enum ImportSource {
+    /// That of a server that is stopped.
+    Directory(PathBuf, &'static ServerKind),
+    /// The connection string of a PostgreSQL.
+    Running(String),
+}
+
+impl ImportSource {
+    pub fn parse(text: &Path) -> Result<ImportSource, ClusterError> {
+        let has = |name| text.join(name).exists();
+        let words = text.to_string_lossy();
+        let kind = match words.split_once("://") {
+            _ if has("PG_VERSION") || has("postgresql.conf") => &POSTGRES,
+            _ if has("mysql.ibd") => &MYSQL,
+            _ if has("aria_log_control") && has("ibdata1") => &MARIADB,
+            Some(("postgres" | "postgresql", _)) => return Ok(ImportSource::Running(words.into())),
+            None if words.contains('=') && !text.exists() => return Ok(ImportSource::Running(words.into())),
+            Some(_) => {
+                return Err(ClusterError::usage(
+                    "only PostgreSQL can be imported while it runs: stop the server, and name its data directory",
+                ));
+            }
+            None => {
+                let why =
+                    text.read_dir().map_or_else(|e| e.to_string(), |_| "has no files of a database server".into());
+                return Err(ClusterError::usage(format!(
+                    "{words}: {why}; name a data directory, or postgresql://USER@HOST:PORT"
+                )));
+            }
+        };
+        Ok(ImportSource::Directory(text.canonicalize().map_err(super::error::at_path(text))?, kind))
+    }
+
+    pub fn kind(&self) -> &'static ServerKind {
+        match self {
+            ImportSource::Directory(_, kind) => kind,
+            ImportSource::Running(_) => &POSTGRES,
+        }
+    }
+}
+
+pub struct DatabaseImport<'a> {
+    pub store: &'a Store,
+    pub site: &'a Site,
+    pub account: &'a Account,
+    pub bindir: Option<&'a Path>,
+    pub is_stopped: &'a dyn Fn() -> bool,
+}
+
+impl DatabaseImport<'_> {
+    pub fn run(&self, source: &ImportSource) -> Result<(), ClusterError> {
+        let names = self.store.read()?.file_names("")?;
+        if let Some(kind) =
+            [&POSTGRES, &MARIADB, &MYSQL].into_iter().find(|kind| names.iter().any(|name| name == kind.directory))
+        {
+            return Err(ClusterError::new(format!(
+                "the volume has files of {} already: import into a new volume",
+                kind.name
+            )));
+        }
+        let clear = || output(Command::new("rm").arg("-rf").args([self.data(), self.tablespaces()])).map(drop);
+        clear()?;
+        if let Err(e) = self.copy(source) {
+            super::server::leftovers::end_servers(&self.data()).and_then(|()| clear()).unwrap_or_else(warn);
+            let why = if (self.is_stopped)() { "the command was stopped" } else { &e.message };
+            return Err(ClusterError::new(format!("nothing is imported, and the source is as it was: {why}")));
+        }
+        output(Command::new("mv").arg("-T").arg(self.data()).arg(self.site.data(source.kind()))).map(drop)
+    }
+
+    fn copy(&self, source: &ImportSource) -> Result<(), ClusterError> {
+        output(
+            Command::new("install")
+                .args(["-d", "-m700", "-o", &self.account.uid.to_string()])
+                .args([self.data(), self.tablespaces()]),
+        )?;
+        note(format!("copying the files of {}", source.kind().name));
+        match source {
+            ImportSource::Directory(path, kind) if kind.engine == Engine::Postgres => {
+                directory::copy_postgres(self, path)?
+            }
+            ImportSource::Directory(path, kind) => directory::copy_mysql(self, path, kind)?,
+            ImportSource::Running(address) => running::copy_and_follow(self, address)?,
+        }
+        // The source may come from another volume.
+        self.in_data(
+            "rm -f quorate.copy quorate.history quorate.logins quorate.options quorate.paths quorate.port",
+            "",
+        )?;
+        output(Command::new("rmdir").arg("--ignore-fail-on-non-empty").arg(self.tablespaces())).map(drop)
+    }
+
+    fn data(&self) -> PathBuf {
+        self.site.files().join(UNFINISHED)
+    }
+
+    fn tablespaces(&self) -> PathBuf {
+        self.site.lasting_path(TABLESPACES)
+    }
+
+    /// Runs a script as the server's account in the new directory, with this input.
+    fn in_data(&self, script: &str, input: &str) -> Result<String, ClusterError> {
+        let mut shell = self.account.command(Path::new("sh"));
+        shell.arg("-ec").arg(format!("umask 077; cd \"$0\"; {script}")).arg(self.data());
+        output_unless(super::login::files::with_input(&mut shell, input.as_bytes())?, self.is_stopped)
+    }
+
+    /// Turns the settings that name the old place into comments.
+    fn untie_settings(&self) -> Result<(), ClusterError> {
+        self.in_data(
+            &format!(r"find . -type f -name '*.conf' -exec sed -Ei 's/^\s*({OF_OLD_PLACE})\b/#&/I' {{}} +"),
+            "",
+        )
+        .map(drop)
+    }
+}

@@ -1,0 +1,230 @@
+//! Copies a running PostgreSQL, and follows it as a standby until its user stops it. All slots on it are temporary, so a kill here
+//! does not make its log grow.
+
+use super::DatabaseImport;
+use crate::cluster::error::{ClusterError, at_path};
+use crate::cluster::login::files::{private_directory, write_as};
+use crate::cluster::server::child::output_unless;
+use crate::cluster::server::kinds::POSTGRES;
+use crate::cluster::server::programs::Programs;
+use crate::context::{note, warn};
+use rustix::process::{Pid, kill_process};
+use std::io::Write;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+const PAUSE: Duration = Duration::from_millis(500);
+/// The source must stay down for this time, so that a restart is not taken for its end.
+const DOWN_MIN: Duration = Duration::from_secs(3);
+/// The import fails if the standby neither streams nor replays for this time.
+const STALL_MAX: Duration = Duration::from_secs(120);
+const PSQL: [&str; 3] = ["-XAqtw", "-vON_ERROR_STOP=1", "-d"];
+
+const SETTINGS: &str = r"SELECT format('%s = ''%s''', name, replace(replace(setting, E'\\', E'\\\\'), '''', '''''')) FROM (
+    SELECT name, setting FROM pg_file_settings WHERE applied OR error IS NOT NULL AND name IN (SELECT name FROM pg_settings WHERE pending_restart)
+    UNION ALL SELECT name, reset_val FROM pg_settings WHERE source = 'command line') all_settings";
+/// The place of the replay, and one word. Only the checkpoint of a shutdown names no active transaction. Its record is the last if
+/// the replay is no further beyond its beginning than the record and the header of a page take.
+const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn() || ' ' || coalesce(
+    (SELECT CASE WHEN latest_end_lsn - pg_last_wal_replay_lsn() < 1 << 24 THEN 'current' ELSE 'behind' END
+        FROM pg_stat_wal_receiver WHERE status = 'streaming'),
+    (SELECT 'complete' FROM pg_control_checkpoint() WHERE checkpoint_lsn = redo_lsn AND oldest_active_xid = '0'
+        AND greatest(pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn()) - checkpoint_lsn <= 192), 'cut')";
+
+type QueryRows = Result<String, ClusterError>;
+
+/// Dropping it kills the process.
+struct OwnedChild(Child);
+
+impl Drop for OwnedChild {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+struct RunningSource<'a> {
+    import: &'a DatabaseImport<'a>,
+    programs: Programs,
+    address: &'a str,
+}
+
+pub fn copy_and_follow(import: &DatabaseImport<'_>, address: &str) -> Result<(), ClusterError> {
+    let mut source =
+        RunningSource { import, programs: Programs::for_version(&POSTGRES, import.bindir, None)?, address };
+    let version = source.ask("SELECT current_setting('server_version_num')::int / 10000 WHERE current_setting('is_superuser')::bool AND NOT pg_is_in_recovery()")?;
+    if version.parse::<u32>().unwrap_or(0) < 13 {
+        return Err(ClusterError::new(
+            "this needs a superuser on a primary of PostgreSQL 13 or later; otherwise use its directory, or pg_dump",
+        ));
+    }
+    source.programs = Programs::for_version(&POSTGRES, import.bindir, Some(&version))?;
+    let slot = source.keep_log()?;
+    source.copy()?;
+    source.warn_of_losses()?;
+    source.follow(slot)?;
+    import.in_data("rm standby.signal", "").map(drop)
+}
+
+impl RunningSource<'_> {
+    /// A program that has the user's variables for a connection.
+    fn program(&self, name: &str) -> Result<Command, ClusterError> {
+        let mut command = self.import.account.command_ended_by(&self.programs.path(name)?, POSTGRES.abort);
+        command
+            .env("PGCONNECT_TIMEOUT", "10")
+            .envs(std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")));
+        Ok(command)
+    }
+
+    fn ask(&self, query: &str) -> Result<String, ClusterError> {
+        output_unless(
+            self.program("psql")?.args(PSQL).args([self.address, "-c", "SET search_path = pg_catalog", "-c", query]),
+            self.import.is_stopped,
+        )
+    }
+
+    /// The source keeps its log until the result is dropped.
+    fn keep_log(&self) -> Result<OwnedChild, ClusterError> {
+        let failed = || at_path("psql".as_ref());
+        let session =
+            self.program("psql")?.args(PSQL).arg(self.address).stdin(Stdio::piped()).stdout(Stdio::null()).spawn();
+        let mut session = OwnedChild(session.map_err(failed())?);
+        let create =
+            b"SELECT pg_create_physical_replication_slot('quorate_import_' || pg_backend_pid(), true, true);\n";
+        session.0.stdin.iter_mut().try_for_each(|input| input.write_all(create)).map_err(failed())?;
+        Ok(session)
+    }
+
+    fn copy(&self) -> Result<(), ClusterError> {
+        let import = self.import;
+        let mut backup = self.program("pg_basebackup")?;
+        backup
+            .args(["-w", "--no-sync", "--no-manifest", "--checkpoint=fast", "-d", self.address, "-D"])
+            .arg(import.data());
+        let places = self.ask(
+            "SELECT oid, pg_tablespace_location(oid) FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%'",
+        )?;
+        for (oid, place) in places.lines().filter_map(|row| row.split_once('|')) {
+            backup.arg(format!("-T{}={}", place.replace('=', r"\="), import.tablespaces().join(oid).display()));
+        }
+        output_unless(&mut backup, import.is_stopped)?;
+        // These files may lie outside of the data directory, and on another machine.
+        let contents = |setting| format!("SELECT pg_read_file(current_setting('{setting}'))");
+        for (name, query) in [
+            ("postgresql.conf", SETTINGS.into()),
+            ("pg_hba.conf", contents("hba_file")),
+            ("pg_ident.conf", contents("ident_file")),
+        ] {
+            import.in_data(&format!("cat >{name}"), &(self.ask(&query)? + "\n"))?;
+        }
+        import.in_data(": >postgresql.auto.conf; : >standby.signal", "")?;
+        import.untie_settings()
+    }
+
+    fn warn_of_losses(&self) -> Result<(), ClusterError> {
+        let remedy = "to keep them, end this command, stop the server, and import its directory";
+        if !self.import.in_data("find -L base pg_tblspc -name '*_init' -print -quit", "")?.is_empty() {
+            warn(format!("the rows of unlogged tables are not copied from a running server: {remedy}"));
+        }
+        let slots = self.ask("SELECT string_agg(slot_name, ', ') FROM pg_replication_slots WHERE NOT temporary")?;
+        if !slots.is_empty() {
+            warn(format!("the replication slots {slots} are not copied from a running server: {remedy}"));
+        }
+        Ok(())
+    }
+
+    /// Starts a server that only this account reaches. Returns it with its client.
+    fn start_standby(&self) -> Result<(OwnedChild, impl Fn(&str) -> QueryRows), ClusterError> {
+        const OPTIONS: &str = "--listen_addresses= --port=5432 --ssl=off --hot_standby=on --archive_mode=off --logging_collector=off \
+            --primary_slot_name= --wal_receiver_create_temp_slot=on --wal_retrieve_retry_interval=2s --recovery_min_apply_delay=0 \
+            --restore_command= --archive_cleanup_command= --shared_buffers=128MB --huge_pages=off --log_min_messages=fatal \
+            --cluster_name=quorate_import";
+        let DatabaseImport { site, account, is_stopped, .. } = *self.import;
+        let user = self.ask("SELECT session_user")?;
+        let private = private_directory(site, account)?;
+        let rules = private.join("pg_hba.conf");
+        write_as(account, &rules, "277", b"local all all trust\n")?;
+        let mut server = self.program(POSTGRES.server)?;
+        server.arg("-D").arg(self.import.data()).arg("-k").arg(&private).args(OPTIONS.split(' '));
+        server.args([format!("--hba_file={}", rules.display()), format!("--primary_conninfo={}", self.address)]);
+        let server = OwnedChild(server.spawn().map_err(at_path(self.programs.server()))?);
+        let psql = self.programs.path("psql")?;
+        Ok((server, move |query: &str| {
+            output_unless(
+                account
+                    .command(&psql)
+                    .args(PSQL)
+                    .args(["template1", "-p5432", "-U", &user, "-c", query, "-h"])
+                    .arg(&private),
+                is_stopped,
+            )
+        }))
+    }
+
+    fn follow(&self, slot: OwnedChild) -> Result<(), ClusterError> {
+        let (mut server, ask) = self.start_standby()?;
+        let mut slot = Some(slot);
+        let mut last = (String::new(), Instant::now());
+        let mut seen_up = Instant::now();
+        loop {
+            if self.pause(&mut server)?.is_some() {
+                return Err(ClusterError::new("PostgreSQL does not run on the copy: see its log above"));
+            }
+            // It refuses clients until it has replayed the log of the copy's own time.
+            if last.0.is_empty()
+                && !self.import.in_data("grep -s '^ready' postmaster.pid || true", "")?.starts_with("ready")
+            {
+                continue;
+            }
+            let progress = ask(PROGRESS)?;
+            let state = progress.rsplit(' ').next().unwrap_or_default();
+            let streams = matches!(state, "current" | "behind");
+            if streams || self.answers()? {
+                seen_up = Instant::now();
+            }
+            match state {
+                "current" if slot.take().is_some() => {
+                    note("the copy is current. Stop the old server cleanly now, and the import ends")
+                }
+                "complete" if seen_up.elapsed() >= DOWN_MIN => break,
+                // Only then does the standby show the last checkpoint that it has replayed.
+                "cut" => _ = ask("CHECKPOINT")?,
+                _ => (),
+            }
+            if streams || progress != last.0 {
+                last = (progress, Instant::now());
+            } else if last.1.elapsed() > STALL_MAX {
+                return Err(ClusterError::new(
+                    "the old server sends no log, and has not ended it with a clean stop, so commits may be missing: start it, and try again",
+                ));
+            }
+        }
+        kill_process(Pid::from_child(&server.0), POSTGRES.stop)
+            .map_err(|e| ClusterError::new(format!("cannot stop the standby: {e}")))?;
+        loop {
+            if let Some(is_clean) = self.pause(&mut server)? {
+                return if is_clean {
+                    Ok(())
+                } else {
+                    Err(ClusterError::new("the standby has not stopped cleanly: see its log above"))
+                };
+            }
+        }
+    }
+
+    /// Whether the source runs, even if it refuses clients.
+    fn answers(&self) -> Result<bool, ClusterError> {
+        const NO_ANSWER: i32 = 2;
+        let status = self.program("pg_isready")?.args(["-q", "-d", self.address]).status();
+        Ok(status.map_err(at_path("pg_isready".as_ref()))?.code() != Some(NO_ANSWER))
+    }
+
+    /// Waits a moment. If the server has ended, it tells whether that went well.
+    fn pause(&self, server: &mut OwnedChild) -> Result<Option<bool>, ClusterError> {
+        std::thread::sleep(PAUSE);
+        if (self.import.is_stopped)() {
+            return Err(ClusterError::new("the command was stopped"));
+        }
+        Ok(server.0.try_wait().map_err(at_path(self.programs.server()))?.map(|status| status.success()))
+    }
+}

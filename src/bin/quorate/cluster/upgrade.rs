@@ -1,0 +1,227 @@
+//! Takes PostgreSQL's files to a new major version, with `pg_upgrade --link`.
+//!
+//! The new files grow in `postgres.next`, and share the tables with the old ones, which stay good until the new server is ready.
+//! Two renames exchange the directories. After a kill before the second the upgrade is undone, and otherwise it is finished.
+
+use super::error::ClusterError;
+use super::login::files::{private_directory, write_as};
+use super::login::served::Logins;
+use super::runner::RunningServer;
+use super::server::account::Account;
+use super::server::child::{output, output_unless};
+use super::server::kinds::{Engine, POSTGRES};
+use super::server::process::Prepared;
+use super::server::programs::Programs;
+use super::server::site::Site;
+use super::server::{leftovers, offline};
+use crate::context::note;
+use crate::server_files;
+use quorate::Store;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const NEW: &str = "postgres.next";
+const OLD: &str = "postgres.previous";
+/// This file exists while those directories are the upgrade's.
+const MARK: &str = "quorate.upgrade";
+const ANALYZE_MAX: Duration = Duration::from_secs(50);
+
+/// The options of `initdb` that must be as they were, with a tab before each.
+const ASK: &str = "SELECT format('initdb\t--username=%s\t--encoding=%s\t--lc-collate=%s\t--lc-ctype=%s\t--wal-segsize=%s\t--%sdata-checksums\t', \
+    session_user, pg_encoding_to_char(encoding), datcollate, datctype, pg_size_bytes(current_setting('wal_segment_size')) >> 20, \
+    CASE current_setting('data_checksums') WHEN 'off' THEN 'no-' END) FROM pg_database WHERE datname = 'template0'";
+/// Links all that is not PostgreSQL's own into the new directory: settings, keys, logs, tablespaces and quorate's records.
+const CARRY_OVER: &str = r#"cd postgres
+    for name in * .[!.]*; do case $name in
+        pg_*.*) cp -alf -- "$name" "../$NEW" ;;
+        PG_VERSION | base | global | postmaster.* | backup_label.old) ;;
+        pg_*) [ -e "../$NEW/$name" ] || cp -al -- "$name" "../$NEW" ;;
+        *) [ ! -e "$name" ] || cp -alf -- "$name" "../$NEW" ;;
+    esac; done"#;
+/// Gives the old files their names back, unless the new ones have their place.
+const SETTLE: &str = r#"[ -e postgres ] || mv -T "$OLD" postgres
+    control=postgres/global/pg_control
+    [ -e $control ] || mv -T $control.old $control"#;
+/// Removes the files of the other version from each tablespace. It follows no link, because those of a copy lead to its origin.
+const SWEEP_TABLESPACES: &str = r#"read -r version <postgres/PG_VERSION
+    for link in postgres/pg_tblspc/*; do
+        target=$(readlink "$link") || continue
+        for part in "./${target#/*/quorate-*/files*/}"/PG_*_*; do case ${part##*/} in PG_"$version"_*) ;; *) rm -rf "$part" ;; esac; done
+    done"#;
+/// What `pg_upgrade` has written into files about its failure.
+const DETAILS: &str = r#"find "$NEW/pg_upgrade_output.d" -name '*.txt' -exec head -n 20 {} + \
+    -o -name '*.log' -exec grep -hE -m 5 'FATAL|ERROR|unrecognized|invalid' {} + || true"#;
+
+fn run_script(mut shell: Command, site: &Site, script: &str) -> Result<String, ClusterError> {
+    output(
+        shell
+            .envs([("NEW", NEW), ("OLD", OLD), ("MARK", MARK)])
+            .arg("-ec")
+            .arg(format!("cd \"$0\"\n{script}"))
+            .arg(site.files()),
+    )
+}
+
+/// The programs to which the server can be upgraded: those in `bindir`, or the newest.
+pub fn target(server: &RunningServer, bindir: Option<&Path>) -> Result<Programs, ClusterError> {
+    if server.launch.kind.engine != Engine::Postgres {
+        return Err(ClusterError::new(
+            "this is for PostgreSQL; for MariaDB and MySQL take a snapshot, change the setting bindir, and run `quorate cluster restart`",
+        ));
+    }
+    if let Some(what) = server_files::outside(&server.store.read()?)? {
+        return Err(ClusterError::new(format!(
+            "{what}, so an upgrade could not be undone: move that data into the server's directory"
+        )));
+    }
+    let present = server.launch.programs.major_version();
+    let newest = Programs::installed(&POSTGRES, bindir)?.into_iter().rev().max_by_key(Programs::major_version);
+    let newer = newest.filter(|newest| newest.major_version() > present).ok_or_else(|| {
+        ClusterError::new(format!(
+            "no PostgreSQL after {present} was found: install one, or name its directory with --bindir"
+        ))
+    })?;
+    newer.path("pg_upgrade")?;
+    let mut read_settings = server.launch.account.command(newer.server());
+    read_settings.arg("-D").arg(&server.data).args(&server.launch.options).args(["-C", "port"]);
+    output(&mut read_settings)
+        .map_err(|e| ClusterError::new(format!("the new version refuses these settings, so remove them first: {e}")))?;
+    Ok(newer)
+}
+
+pub fn is_unsettled(store: &Store) -> Result<bool, ClusterError> {
+    Ok(store.read()?.file_names("")?.iter().any(|name| name == MARK))
+}
+
+/// Ends an upgrade that has worked, has failed or was cut short.
+pub fn settle(site: &Site, account: &Account) -> Result<(), ClusterError> {
+    run_script(Command::new("sh"), site, SETTLE)?;
+    run_script(account.command(Path::new("sh")), site, SWEEP_TABLESPACES)?;
+    run_script(Command::new("sh"), site, r#"[ ! -e "$MARK" ] || rm -rf "$NEW" "$OLD" "$MARK"; sync ."#).map(drop)
+}
+
+/// Gives the new files up. Their server must not have become ready. Call [`settle`] next.
+pub fn give_up(site: &Site) -> Result<(), ClusterError> {
+    leftovers::end_servers(site.files())?;
+    run_script(
+        Command::new("sh"),
+        site,
+        r#"[ ! -e "$MARK" ] || [ ! -e "$OLD" ] || [ ! -e postgres ] || mv -T postgres "$NEW""#,
+    )
+    .map(drop)
+}
+
+/// What a command has asked for.
+#[derive(Clone)]
+pub struct UpgradeOrder {
+    pub programs: Programs,
+    /// The snapshot that gets the state before.
+    pub snapshot: String,
+}
+
+/// One upgrade of a server that has stopped.
+pub struct MajorUpgrade<'a> {
+    pub old: &'a RunningServer,
+    pub prepared: &'a Prepared,
+    pub programs: &'a Programs,
+    pub site: &'a Site,
+    pub is_stopped: &'a dyn Fn() -> bool,
+}
+
+impl MajorUpgrade<'_> {
+    /// Puts the new files in the place of the old ones.
+    pub fn run(&self) -> Result<(), ClusterError> {
+        let account = &self.old.launch.account;
+        let as_server = |script| run_script(account.command(Path::new("sh")), self.site, script);
+        note(format!("upgrading to PostgreSQL {}", self.programs.major_version()));
+        // The first `mkdir` fails if a user has such a directory.
+        let begin =
+            format!(r#"mkdir "$OLD" "$NEW"; rmdir "$OLD"; : >"$MARK"; chown {} "$NEW"; sync ."#, account.owner());
+        run_script(Command::new("sh"), self.site, &begin)?;
+        let options = self.creation_options()?;
+        self.create_files(&options)?;
+        as_server(CARRY_OVER)?;
+        self.convert(options.first()).map_err(|e| {
+            let said =
+                e.message.lines().filter(|line| !line.is_empty() && !line.ends_with(" ok") && !line.starts_with("---"));
+            let said = said.filter(|line| !line.contains("pg_ctl")).collect::<Vec<_>>().join(" ");
+            let details = as_server(DETAILS).unwrap_or_else(|e| e.message);
+            ClusterError::new(format!("pg_upgrade has failed: {details} ({})", said.trim_start_matches("env failed: ")))
+        })?;
+        // A tablespace in the old directory has new files now.
+        as_server(CARRY_OVER)?;
+        run_script(Command::new("sh"), self.site, r#"mv -T postgres "$OLD"; mv -T "$NEW" postgres; sync ."#).map(drop)
+    }
+
+    /// The first one names the superuser.
+    fn creation_options(&self) -> Result<Vec<String>, ClusterError> {
+        let answer = offline::single_user(self.prepared, &[], ASK, self.is_stopped)?;
+        let options = answer.split('\t').skip_while(|word| !word.ends_with("initdb")).skip(1).take(6);
+        // Before that version it is the default, and has no option.
+        let options = options.filter(|option| *option != "--no-data-checksums" || self.programs.major_version() >= 18);
+        Ok(options.map(String::from).collect())
+    }
+
+    fn create_files(&self, options: &[String]) -> Result<(), ClusterError> {
+        let mut initdb = self.prepared.account().command(&self.programs.path("initdb")?);
+        initdb.args(["--no-sync", "--auth=reject", "--locale=C"]).args(options).arg(self.site.files().join(NEW));
+        output_unless(&mut initdb, self.is_stopped).map(drop)
+    }
+
+    fn convert(&self, superuser: Option<&String>) -> Result<(), ClusterError> {
+        let launch = &self.old.launch;
+        let private = private_directory(self.site, &launch.account)?;
+        let rules = private.join("upgrade_hba.conf");
+        write_as(&launch.account, &rules, "277", b"local all all trust\n")?;
+        let of_user: Vec<_> = launch.options.iter().map(|word| word.to_string_lossy()).collect();
+        let of_user =
+            shlex::try_join(of_user.iter().map(AsRef::as_ref)).map_err(|e| ClusterError::new(e.to_string()))?;
+        let mut command = self.prepared.account().command(Path::new("env"));
+        command.arg("-C").arg(&private).arg(self.programs.path("pg_upgrade")?).arg("--link").args(superuser);
+        for (side, programs, data, more) in [
+            ("old", &launch.programs, self.old.data.clone(), ""),
+            ("new", self.programs, self.site.files().join(NEW), "--archive_mode=off"),
+        ] {
+            let [data, rules] = [&data, &rules].map(|path| path.display());
+            command.arg(format!("--{side}-bindir")).arg(programs.directory()?);
+            command.arg(format!("--{side}-datadir={data}"));
+            // A shell reads them twice, the first time within double quotes.
+            let options = format!(
+                "{of_user} --data_directory={data} --hba_file={rules} --ssl=off --logging_collector=off {more}"
+            );
+            let escaped =
+                ["\\", "\"", "$", "`"].iter().fold(options, |text, sign| text.replace(sign, &format!("\\{sign}")));
+            command.arg(format!("--{side}-options={escaped}"));
+        }
+        output_unless(&mut command, self.is_stopped).map(drop)
+    }
+}
+
+/// What the user has to do after an upgrade.
+pub fn follow_up(logins: &Logins, server: &RunningServer) -> Vec<String> {
+    const ARCHIVE: &str = "SELECT 'the archive gets the log of a new server now: give it a new directory, and take a new base backup' \
+        WHERE current_setting('archive_mode') <> 'off';";
+    /// Since PostgreSQL 15.
+    const COLLATIONS: &str = "SELECT format('the new programs may sort text differently: run REINDEX DATABASE %1$I, and then \
+        ALTER DATABASE %1$I REFRESH COLLATION VERSION', datname) FROM pg_database WHERE datcollversion <> pg_database_collation_actual_version(oid);";
+    let queries = [ARCHIVE, if server.launch.programs.major_version() >= 15 { COLLATIONS } else { "" }].concat();
+    let steps = logins
+        .sql(&server.launch, &server.data, &queries)
+        .unwrap_or_else(|e| format!("the collations are not checked: {e}"));
+    let statistics = analyze(logins, server)
+        .map_err(|e| format!("queries may be slow until you run `vacuumdb --all --analyze-only`: {e}"));
+    steps.lines().map(String::from).chain(statistics.err()).collect()
+}
+
+/// Gives the planner the statistics that the upgrade has not kept, rough ones first.
+fn analyze(logins: &Logins, server: &RunningServer) -> Result<(), ClusterError> {
+    let launch = &server.launch;
+    let mut vacuumdb = launch.account.command(&launch.programs.path("vacuumdb")?);
+    vacuumdb
+        .args(["--all", "--analyze-in-stages", "--maintenance-db"])
+        .arg(logins.conninfo(launch.port)? + " dbname=postgres");
+    vacuumdb.args((launch.programs.major_version() >= 18).then_some("--missing-stats-only"));
+    let end = Instant::now() + ANALYZE_MAX;
+    output_unless(&mut vacuumdb, &|| Instant::now() > end).map(drop)
+}

@@ -1,0 +1,201 @@
+"""A database moves into a volume, and up to a new major version."""
+
+import json
+import os
+import subprocess
+import threading
+from contextlib import closing, suppress
+from pathlib import Path
+
+import psycopg2
+import pytest
+from cluster import PASSWORD
+from common import MYSQL, PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
+from test_changes import settings
+from test_cluster import SMALL, conditions
+from test_history import HistoryCase
+from test_server_life import BINDIR
+
+
+class Imports(HistoryCase):
+    def old_postgres(self):
+        """A server in Debian's layout, with its log and a tablespace elsewhere. Returns a session."""
+        self.data, self.etc, log, space = map(self.open_directory, ["data", "etc", "log", "space"])
+        self.port = free_port()
+        run(BINDIR / "initdb", "-N", "-EUTF8", "-Ascram-sha-256", "--pwfile", self.readable_password(), "-X", log, self.data, user="postgres")
+        for name in "postgresql.conf", "pg_hba.conf", "pg_ident.conf":
+            (self.data / name).rename(self.etc / name)
+        lines = f"data_directory = '{self.data}'\nhba_file = '{self.etc}/pg_hba.conf'\nport = {self.port}\ninclude_dir 'conf.d'\n"
+        (self.etc / "postgresql.conf").write_text(lines)
+        (self.open_directory("etc/conf.d") / "own.conf").write_text("work_mem = 7MB\napp.name = 'it''s'\n")
+        self.control("start", "-o", f"-k '' -c max_connections=123 -c config_file={self.etc}/postgresql.conf")
+        self.addCleanup(lambda: (self.data / "postmaster.pid").exists() and self.control("stop"))
+        session = self.enterContext(closing(psycopg2.connect(host="127.0.0.1", port=self.port, user="postgres", password=PASSWORD)))
+        session.autocommit = True
+        session.cursor().execute(f"CREATE TABLESPACE space LOCATION '{space}'")
+        session.cursor().execute("CREATE TABLE t TABLESPACE space AS SELECT 0 n; CREATE UNLOGGED TABLE u AS SELECT 7")
+        return session
+
+    def readable_password(self):
+        (self.dir / "open.txt").write_text(PASSWORD)
+        return self.dir / "open.txt"
+
+    def control(self, *more):
+        run(BINDIR / "pg_ctl", "-D", self.etc, "-l", self.dir / "log/text", "-t", PATIENCE, *more, user="postgres")
+
+    def serve_import(self, volume):
+        run("rm", "-r", self.data, self.etc, self.dir / "log", self.dir / "space")
+        serve = self.serve(volume, password=False)
+        self.assertEqual(serve.sql("SHOW work_mem; SHOW max_connections; SHOW app.name"), "7MB\n123\nit's")
+        self.assertNotIn("files_outside", conditions(volume))
+        return serve
+
+    def follow(self, volume):
+        command = [QUORATE, "cluster", "import", volume, f"postgresql://postgres@127.0.0.1:{self.port}"]
+        importer = self.spawn(volume, "postgres", command, env=os.environ | {"PGPASSWORD": PASSWORD})
+        importer.logged("Stop the old server")
+        return importer
+
+    def test_a_stopped_postgres(self):
+        self.old_postgres()
+        volume = self.volume()
+        self.assertIn("its server runs", run(QUORATE, "cluster", "import", volume, self.etc, status=1))
+        self.assertIn("name a data directory", run(QUORATE, "cluster", "import", volume, self.dir, status=2))
+        self.control("stop")
+        run(QUORATE, "cluster", "import", volume, self.data)
+        self.assertIn("already", run(QUORATE, "cluster", "import", volume, self.data, status=1))
+        self.assertEqual(self.serve_import(volume).sql("TABLE t; TABLE u"), "0\n7")
+
+    @pytest.mark.long
+    def test_a_running_postgres_loses_no_commit_and_keeps_nothing_of_a_killed_import(self):
+        cursor, volume, acknowledged = self.old_postgres().cursor(), self.volume(), [0]
+        self.kill(self.follow(volume))
+        until(lambda: cursor.execute("TABLE pg_replication_slots") or not cursor.rowcount)
+
+        def write():
+            with suppress(psycopg2.Error):
+                while True:
+                    cursor.execute("INSERT INTO t SELECT %s FROM pg_sleep(0.01)", [len(acknowledged)])
+                    acknowledged.append(len(acknowledged))
+
+        writer = threading.Thread(target=write, daemon=True)
+        writer.start()
+        importer = self.follow(volume)
+        self.assertIn("unlogged tables", importer.log())
+        self.control("stop")
+        writer.join(PATIENCE)
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        count = f"SELECT count(*), pg_is_in_recovery() FROM t WHERE n <= {acknowledged[-1]}"
+        self.assertEqual(self.serve_import(volume).sql(count), f"{len(acknowledged)}|f")
+
+    @pytest.mark.long
+    def test_a_crash_of_the_old_server_is_not_taken_for_its_end(self):
+        session = self.old_postgres()
+        importer = self.follow(self.volume())
+        session.cursor().execute("CHECKPOINT")
+        self.control("stop", "-mimmediate")
+        self.assertEqual(importer.wait(120 + PATIENCE), 1)
+        self.assertIn("commits may be missing", importer.log())
+
+    def check_mysql(self, engine, create, server, client, *more):
+        data = self.dir / "data"
+        common = ["--no-defaults", "--user=mysql", f"--datadir={data}"]
+        run(create[0], *common, *create[1:])
+        old = self.spawn("", engine, [server, *common, "--skip-networking", "--loose-mysqlx=0", "--socket=s", f"--log-bin={data}/bin"])
+        old.logged("ready for connections")
+        run(client, "--no-defaults", f"--socket={data}/s", "-e", "CREATE DATABASE d; CREATE TABLE d.t AS SELECT 7")
+        volume = self.volume()
+        self.assertIn("its server runs", run(QUORATE, "cluster", "import", volume, data, *more, status=1))
+        self.stop(old)
+        run(QUORATE, "cluster", "import", volume, data, *more)
+        serve = self.serve(volume, engine, "--", "--log-bin=bin")
+        self.assertEqual(serve.sql("SELECT * FROM d.t"), "7")
+        serve.sql("PURGE BINARY LOGS TO 'bin.000002'")
+        self.assertTrue((data / "bin.000001").exists())
+
+    @pytest.mark.long
+    def test_a_stopped_mariadb(self):
+        self.check_mysql("mariadb", ["mariadb-install-db"], "/usr/sbin/mariadbd", "mariadb")
+
+    @pytest.mark.long
+    def test_a_stopped_mysql(self):
+        self.check_mysql("mysql", [MYSQL / "mysqld", "--initialize-insecure"], MYSQL / "mysqld", MYSQL / "mysql", "--bindir", MYSQL)
+
+
+class Upgrades(HistoryCase):
+    def upgrade(self, serve, *more):
+        return [QUORATE, "--json", "cluster", "upgrade", serve.volume, "--bindir", POSTGRES_18, *more]
+
+    def fill(self, serve):
+        place = serve.sql("SHOW data_directory") + "/space"
+        run("mkdir", place, user="postgres")
+        serve.sql(f"CREATE TABLESPACE space LOCATION '{place}'; CREATE TABLE t TABLESPACE space AS SELECT 7")
+        return serve.sql("SHOW server_version")[:2]
+
+    def check(self, serve, version):
+        self.assertEqual(serve.sql("SELECT left(current_setting('server_version'), 2); TABLE t"), f"{version}\n7")
+        data = Path(serve.facts["data"])
+        self.assertEqual(sorted(os.listdir(data.parent)), ["postgres", "serve-ca.crt"])
+        self.assertEqual([name[:5] for name in os.listdir(data / "space")], [f"PG_{version}"])
+
+    def test_one_without_a_newer_version_is_refused_and_the_locale_can_be_chosen(self):
+        serve = self.serve(self.volume(), "postgres", "--locale", "de-x-icu", *SMALL)
+        self.assertIn("no PostgreSQL after", run(QUORATE, "cluster", "upgrade", serve.volume, "--bindir", BINDIR, status=1))
+        self.assertEqual((serve.sql("SELECT 'ä' < 'B'"), serve.status()["server_pid"]), ("t", serve.facts["pid"]))
+
+    @pytest.mark.long
+    def test_one_that_fails_is_undone_and_one_that_works_can_be_rewound(self):
+        serve = self.serve(self.served_volume(), "postgres", "--reader-port", free_port(), *SMALL, "--cluster_name=it's \"$a\" name")
+        old, before = self.fill(serve), settings(serve.volume)
+        serve.sql("ALTER SYSTEM SET work_mem = '7MB'; SELECT pg_create_physical_replication_slot('far')")
+        # The last one fails only when the new server starts for good.
+        for cause, remedy, message in [
+            ("CREATE TABLE blocks (f regproc)", "DROP TABLE blocks", "public.blocks.f"),
+            ("ALTER SYSTEM SET vacuum_defer_cleanup_age = 1", "ALTER SYSTEM RESET vacuum_defer_cleanup_age", "vacuum_defer_cleanup_age"),
+            (None, "", "nonsense"),
+        ]:
+            if cause:
+                serve.sql(cause)
+            else:
+                run(QUORATE, "settings", serve.volume, "server-options=--nonsense=1")
+            self.assertIn(message, run(*self.upgrade(serve), status=1))
+            self.check(serve, old)
+            self.assertEqual((settings(serve.volume), serve.sql(remedy)), (before, ""))
+
+        serve.sql("CREATE DATABASE german TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE de COLLATION_VERSION '1'")
+        serve.replicas(1)
+        with closing(serve.connect(reader=True)) as reader:
+            done = subprocess.run(self.upgrade(serve), capture_output=True, text=True, timeout=PATIENCE, check=False)
+            self.assertIn("REINDEX DATABASE german", done.stderr)
+            self.assertRaises(psycopg2.Error, reader.cursor().execute, "SELECT 1")
+        snapshot = json.loads(done.stdout)["snapshot"]
+        self.check(serve, "18")
+        self.assertEqual(serve.sql("SHOW work_mem; DELETE FROM t"), "7MB")
+        self.assertIn("slot:far", conditions(serve.volume)["peers_stale"])
+        until(lambda: serve.sql("SELECT pg_is_in_recovery(), version()", reader=True).startswith("t|PostgreSQL 18"), serve.log)
+        run(QUORATE, "backtrack", serve.volume, "--to", snapshot)
+        self.check(serve, old)
+
+    @pytest.mark.long
+    def test_a_kill_leaves_one_whole_version_and_a_fork_is_upgraded_alone(self):
+        volume = self.served_volume()
+        serve = self.serve(volume, "postgres", *SMALL)
+        old = self.fill(serve)
+        run(QUORATE, "fork", volume, "trial")
+        fork = self.serve(volume, "postgres", "--fork", "trial", "--port", free_port())
+        run(*self.upgrade(serve, "--fork", "trial"))
+        self.check(fork, "18")
+        self.check(serve, old)
+        self.stop(fork)
+        for file in "postgres.next/postmaster.opts", "postgres/global/pg_control.old", "postgres.previous/base":
+            candidate = self.serve(volume)
+            with subprocess.Popen(self.upgrade(serve)) as command:
+                path = Path(serve.facts["data"]).parent / file
+                until(lambda path=path, command=command: path.exists() or command.poll() is not None)
+                self.kill(serve)
+            serve = candidate
+            self.assertEqual(serve.next_role(), "writer")
+            version = serve.sql("SHOW server_version")[:2]
+            self.check(serve, version)
+            if version != old:
+                break
