@@ -3,8 +3,11 @@
 //! `sessions` has the clients, `steps` the faults and operations that only a cluster has, and `checks` its part of the laws.
 
 mod checks;
+#[cfg(feature = "serve")]
+mod peers;
 mod sessions;
 mod steps;
+mod ties;
 
 use super::grounds::Grounds;
 use super::plan::{BackupPlace, name_of};
@@ -39,6 +42,10 @@ pub struct TortureCluster {
     password: String,
     password_file: PathBuf,
     pub traffic: Mutex<ClusterTraffic>,
+    /// The value that the last restart has given to an option.
+    option: Mutex<Option<u64>>,
+    #[cfg(feature = "serve")]
+    peers: Mutex<Option<peers::OutsidePeers>>,
 }
 
 /// Fails unless this machine can run a cluster. From now on the processes that a child leaves become children of this one.
@@ -100,6 +107,9 @@ impl TortureCluster {
             password,
             password_file,
             traffic: Mutex::default(),
+            option: Mutex::default(),
+            #[cfg(feature = "serve")]
+            peers: Mutex::default(),
         }))
     }
 
@@ -107,12 +117,22 @@ impl TortureCluster {
     pub fn serve(&self, command: &mut Command, volume: &OsStr, port: Option<u16>) {
         command.arg("serve").arg(volume).args(["--engine", &name_of(&self.engine)]);
         command.args(port.map(|port| format!("--port={port}"))).arg("--password-file").arg(&self.password_file);
-        // Small buffers and logs are reused often, and copies of them are made soon.
-        command.arg("--").args(match self.engine {
-            Engine::Postgres => &["--shared_buffers=32MB"][..],
+        command.arg("--").args(self.server_options());
+    }
+
+    fn end_clients(&self) {
+        self.traffic.lock().end();
+        #[cfg(feature = "serve")]
+        self.peers.lock().take();
+    }
+
+    /// Small buffers and logs are reused often, and copies of them are made soon.
+    fn server_options(&self) -> &[&str] {
+        match self.engine {
+            Engine::Postgres => &["--shared_buffers=32MB", "--wal_level=logical"],
             Engine::Mariadb => &["--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M"],
             Engine::Mysql => &["--innodb-buffer-pool-size=32M", "--innodb-redo-log-capacity=16M"],
-        });
+        }
     }
 }
 
@@ -137,7 +157,8 @@ impl TortureRound<'_> {
         self.bring_up();
         self.persist("the first start of the cluster", |round| {
             round.check_first_start()?;
-            round.query(cluster, cluster.writer_port, sessions::TABLES)
+            let more = if cluster.engine == Engine::Postgres { ties::OBJECTS } else { "" };
+            round.query(cluster, cluster.writer_port, &[sessions::TABLES, more].concat())
         })?;
         let log = self.crew.launch.log("clients")?;
         let started = sessions::start(cluster, &self.board, log, self.random.next());

@@ -60,7 +60,7 @@ impl TortureRound<'_> {
             Operation::BackupAnew => self.back_up_once(true),
             Operation::Switch => self.switch(),
             Operation::Promote => self.promote_after_disaster(),
-            Operation::Restart => self.insist(&["cluster".into(), "restart".into(), self.volume()]).map(drop),
+            Operation::Restart => self.change_options(),
             Operation::Upgrade => self.upgrade(),
             Operation::Readers => self.change_readers(),
             Operation::Sleep => self.sleep(),

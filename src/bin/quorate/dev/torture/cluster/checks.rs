@@ -96,6 +96,7 @@ impl TortureRound<'_> {
             None => Ok(round.lists_at(cluster, cluster.copy_port)?.map(Ok)),
         })?;
         if lists.is_ok() {
+            self.run_job_of_copy(cluster, AUDITOR)?;
             rustix::process::kill_process(Pid::from_child(&serve.0), Signal::TERM).map_err(CliError::new)?;
         }
         self.persist("the end of a copy's `serve`", |_| {
@@ -141,7 +142,9 @@ impl TortureRound<'_> {
             .values_mut()
             .for_each(|process| process.has_endpoints |= serves.contains(&process.child.0.id()));
         Ok(match sessions::answer_of(&self.query(cluster, cluster.reader_port, READ_END)?) {
-            NodeAnswer::Done { seen, .. } if seen[0].1.len >= end.len && seen[0].1.id >= self.first_id => None,
+            NodeAnswer::Done { seen, .. } if seen[0].1.len >= end.len && seen[0].1.id >= self.first_id => {
+                self.check_ties(cluster, end)?.err()
+            }
             NodeAnswer::Done { .. } => Some("the reader endpoint shows an old state".into()),
             other => Some(format!("the reader endpoint cannot be read: {}", other.failure())),
         })
@@ -159,7 +162,7 @@ impl TortureRound<'_> {
     }
 
     pub fn end_cluster_clients(&mut self, cluster: &TortureCluster) -> Result<(), Halt> {
-        cluster.traffic.lock().end();
+        cluster.end_clients();
         let is_quiet = || if cluster.traffic.lock().sessions == 0 { Ok(()) } else { Err("one is open".into()) };
         self.persist("the end of the clients' sessions", |_| Ok(is_quiet()))
     }
@@ -182,7 +185,7 @@ impl TortureRound<'_> {
 
     /// Asks the processes of a round that has failed to end. Those that do not are killed with the round.
     pub fn abandon_cluster(&mut self, cluster: &TortureCluster) {
-        cluster.traffic.lock().end();
+        cluster.end_clients();
         for duty in self.crew.duties.clone() {
             // The round's own failure is the one to report.
             let _ = [Signal::TERM, Signal::CONT].map(|signal| self.crew.signal(duty, signal));
