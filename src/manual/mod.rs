@@ -37,6 +37,8 @@ modules! {
     disks
     servers
     cluster
+    moving
+    server_history
     endpoints
     replicas
     logins
