@@ -95,6 +95,8 @@ pub enum ClusterEvent {
     Demoted,
     Stop,
     Restart,
+    /// A restart after which no former replica can follow.
+    Upgrade,
     Rewind,
     /// The server's settings have changed, which replicas do not get.
     Reloaded,
@@ -175,6 +177,7 @@ struct StopReasons {
     exit: bool,
     rewind: bool,
     restart: bool,
+    upgrade: bool,
     sleep: bool,
 }
 
@@ -184,7 +187,7 @@ impl StopReasons {
     }
 
     fn end_replicas(self) -> bool {
-        self.leave() || self.rewind || self.sleep
+        self.leave() || self.rewind || self.upgrade || self.sleep
     }
 
     fn any(self) -> bool {
@@ -211,6 +214,8 @@ pub struct Decisions {
     /// The time from which the server's silence counts as trouble.
     silent_at: Option<Duration>,
     is_silent: bool,
+    /// The server has failed for lack of space since it was last ready.
+    has_lacked_space: bool,
     replicas: ReplicaPlanner,
     routes: ClusterRoutes,
 }
@@ -230,6 +235,7 @@ impl Decisions {
             is_kept_awake: false,
             silent_at: None,
             is_silent: false,
+            has_lacked_space: false,
             replicas: ReplicaPlanner::default(),
             routes: ClusterRoutes::default(),
         }
@@ -243,6 +249,7 @@ impl Decisions {
     pub fn step(&mut self, now: Duration, event: ClusterEvent, load: &ClusterLoad) -> Vec<ClusterAction> {
         let mut actions = Vec::new();
         self.watch_silence(now, event, load, &mut actions);
+        self.has_lacked_space |= load.lacks_space;
         self.take_in(now, event, &mut actions);
         self.watch_idleness(now, load, &mut actions);
         while let Some(next) = self.advance(now, &mut actions) {
@@ -330,6 +337,7 @@ impl Decisions {
             }
             ClusterEvent::Stop => self.reasons.exit = true,
             ClusterEvent::Restart => self.reasons.restart = true,
+            ClusterEvent::Upgrade => self.reasons = StopReasons { restart: true, upgrade: true, ..self.reasons },
             ClusterEvent::Rewind => self.reasons.rewind = true,
             ClusterEvent::Reloaded => self.replicas.renew_all(),
             ClusterEvent::Policy(policy) => self.policy = policy,
@@ -339,6 +347,9 @@ impl Decisions {
                 self.idle_since = None;
                 // The server may have other programs or options now, or may have lost log that they have.
                 self.replicas.renew_all();
+                if std::mem::take(&mut self.has_lacked_space) {
+                    self.replicas.leave_space(now);
+                }
             }
             // It was told to stop meanwhile.
             ClusterEvent::ServerReady => (),

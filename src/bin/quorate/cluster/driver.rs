@@ -356,7 +356,8 @@ impl ClusterDriver {
 
     fn begin_change(&mut self, change: ClusterChange, reply: ChangeReply) -> ClusterEvent {
         let event = match change {
-            ClusterChange::Restart(_) | ClusterChange::Upgrade(_) => ClusterEvent::Restart,
+            ClusterChange::Upgrade(_) => ClusterEvent::Upgrade,
+            ClusterChange::Restart(_) => ClusterEvent::Restart,
             ClusterChange::Rewind(_) => ClusterEvent::Rewind,
         };
         let pending = PendingChange { stage: ChangeStage::Asked(change), reply };

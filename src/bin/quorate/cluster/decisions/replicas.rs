@@ -93,6 +93,12 @@ impl ReplicaPlanner {
         self.next_start = Duration::ZERO;
     }
 
+    /// The checkpoint and the files of a new replica would stop the writer again, before anybody could free space.
+    pub fn leave_space(&mut self, now: Duration) {
+        self.next_start = now + STEADY;
+        self.is_failing = true;
+    }
+
     pub fn ready(&mut self, number: u32) {
         if let Some(replica) = self.all.get_mut(&number).filter(|replica| replica.state == ReplicaState::Starting) {
             replica.state = ReplicaState::Serving;
@@ -130,7 +136,8 @@ impl ReplicaPlanner {
                     let limit = LAGGING_MAX.max(policy.reader_lag.saturating_mul(2));
                     mode == ReplicaMode::Scale && measured.lag.is_some_and(|lag| lag > limit)
                 }
-                ReplicaState::Starting => self.wanted == 0,
+                // An old one may wait for log that is gone, and its successor for it.
+                ReplicaState::Starting => self.wanted == 0 || replica.is_old,
                 _ => false,
             };
             if must_stop {

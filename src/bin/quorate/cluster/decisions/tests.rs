@@ -342,7 +342,18 @@ fn replicas_give_their_space_to_a_writer_that_lacks_it() {
     table.load.lacks_space = true;
     table.rows(&[(1, ServerEnded, &[hold(), FAILED, StartServer, StopReplica(1)]), (2, ended(1), &[])]);
     table.load.lacks_space = false;
-    table.rows(&[(3, ServerReady, &[open(&[]), StartReplica(2)])]);
+    table.rows(&[(3, ServerReady, &[open(&[])])]).waits_until(Some(30_003));
+    table.rows(&[(30_003, Look, &[StartReplica(2)])]);
+}
+
+#[test]
+fn no_replica_outlasts_an_upgrade() {
+    Table::running(policy(1, 1, None)).rows(&[
+        (0, super::ClusterEvent::Upgrade, &[hold()]),
+        (200, Look, &[StopServer, StopReplica(1)]),
+        (201, ServerEnded, &[]),
+        (202, ended(1), &[StartServer]),
+    ]);
 }
 
 #[test]
