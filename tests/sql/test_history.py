@@ -57,12 +57,12 @@ class Rewinds(HistoryCase):
     def test_each_rewind_has_a_new_timeline_and_no_old_slot(self):
         volume = self.served_volume()
         serve = self.serve(volume, "postgres", *SMALL)
-        serve.sql("CREATE TABLE t AS SELECT 7; SELECT pg_create_physical_replication_slot('old', true)")
+        serve.sql("CREATE TABLE t AS SELECT 7; CREATE UNLOGGED TABLE u (); SELECT pg_create_physical_replication_slot('old', true)")
         place = "SELECT current_setting('data_directory'), inet_server_port()"
         first = serve.sql(place)
         run(QUORATE, "snapshot", volume, "before")
         serve.sql("DROP TABLE t; SELECT pg_create_physical_replication_slot('new', true)")
-        self.assertIn("slot:new, slot:old", warnings("backtrack", volume, "--to", "before"))
+        self.assertRegex(warnings("backtrack", volume, "--to", "before"), "(?s)unlogged tables.*slot:new, slot:old")
         self.assertEqual(serve.sql(f"TABLE t; {SLOTS}; {TIMELINE}"), "7\n2")
         self.stop(serve)
         self.assertIn("slot:new, slot:old", conditions(volume)["peers_stale"])

@@ -79,6 +79,30 @@ pub fn slots(state: &ReadTxn) -> Result<Vec<String>, StoreError> {
         .collect())
 }
 
+/// Whether the bytes of `pg_control` tell of a clean stop.
+pub fn is_shut_down(control: &[u8]) -> bool {
+    /// The place of the state in `pg_control`, and its value after the last checkpoint.
+    const STATE: std::ops::Range<usize> = 16..20;
+    const SHUT_DOWN: [[u8; 4]; 2] = [1_u32.to_le_bytes(), 1_u32.to_be_bytes()];
+    SHUT_DOWN.iter().any(|state| control.get(STATE) == Some(state))
+}
+
+/// Whether PostgreSQL empties unlogged tables when it starts on this state. Those in other tablespaces are not seen.
+pub fn loses_unlogged_rows(state: &ReadTxn) -> Result<bool, StoreError> {
+    let mut control = [0; 20];
+    if !state.file("postgres/global/pg_control").is_ok_and(|mut file| file.read_exact(&mut control).is_ok())
+        || is_shut_down(&control)
+    {
+        return Ok(false);
+    }
+    for database in state.file_names("postgres/base")? {
+        if state.file_names(&format!("postgres/base/{database}"))?.iter().any(|name| name.ends_with("_init")) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The name of a peer in the setting `stale-peers`.
 pub fn peer(kind: &str, name: &str) -> String {
     format!("{kind}:{}", name.replace(|c: char| c == ',' || c.is_control(), "_"))

@@ -186,6 +186,7 @@ pub struct BacktrackArguments {
 pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), CliError> {
     let BacktrackArguments { volume: ref path, ref to, dry_run } = *arguments;
     super::ties::check_outside(ctx, path, Some(to), "a rewind")?;
+    super::ties::warn_of_unlogged(ctx, path, to);
     let peers = super::ties::peers(ctx, path);
     if dry_run {
         if !peers.is_empty() {

@@ -29,6 +29,16 @@ pub fn check_outside(ctx: &Context, path: &VolumePath, at: Option<&str>, what: &
     )))
 }
 
+/// The rewind itself reports a state that cannot be read.
+pub fn warn_of_unlogged(ctx: &Context, path: &VolumePath, to: &str) {
+    let loses = |reader: Reader| {
+        server_files::loses_unlogged_rows(&ReadTxn::of(past_state::view(&reader, Some(to)).ok()?).ok()?).ok()
+    };
+    if ctx.open_reader(path).ok().and_then(loses) == Some(true) {
+        warn("PostgreSQL recovers that state as after a crash, which empties its unlogged tables");
+    }
+}
+
 pub fn add_conditions(reader: &Reader, health: &mut Health) {
     if let Some(cause) = outside(reader.view()) {
         settings::add_condition(health, ConditionKind::FilesOutside, cause, ConditionKind::FilesOutside.action());

@@ -5,8 +5,9 @@ use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::child::{output, output_unless};
 use crate::cluster::server::kinds::{POSTGRES, ServerKind};
 use crate::cluster::server::programs::Programs;
-use crate::cluster::server::{options, process, settings};
+use crate::cluster::server::{options, settings};
 use crate::context::warn;
+use crate::server_files::is_shut_down;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -40,7 +41,7 @@ pub fn copy_postgres(import: &DatabaseImport<'_>, named: &Path) -> Result<(), Cl
     let version = String::from_utf8_lossy(&read("PG_VERSION")?).trim().to_owned();
     let programs = Programs::for_version(&POSTGRES, import.bindir, Some(&version))?;
     let control = read("global/pg_control")?;
-    let check_stopped = || match process::is_shut_down(&control)
+    let check_stopped = || match is_shut_down(&control)
         && !data.join("postmaster.pid").exists()
         && read("global/pg_control")? == control
     {

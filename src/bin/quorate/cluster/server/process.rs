@@ -10,6 +10,7 @@ use super::{copies, options, records};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::isolation::confinement::{Confinement, VisibleFiles};
 use crate::context::warn;
+use crate::server_files::is_shut_down;
 use parking_lot::Mutex;
 use quorate::Store;
 use rustix::process::{Pid, Signal, kill_process};
@@ -236,14 +237,6 @@ impl ServerProcess {
         let sent = kill_process(Pid::from_child(&self.child), signal);
         sent.map_err(|e| ClusterError::new(format!("cannot send a signal to {name}: {e}")))
     }
-}
-
-/// Whether the bytes of `pg_control` tell of a clean stop.
-pub fn is_shut_down(control: &[u8]) -> bool {
-    /// The place of the state in `pg_control`, and its value after the last checkpoint.
-    const STATE: std::ops::Range<usize> = 16..20;
-    const SHUT_DOWN: [[u8; 4]; 2] = [1_u32.to_le_bytes(), 1_u32.to_be_bytes()];
-    SHUT_DOWN.iter().any(|state| control.get(STATE) == Some(state))
 }
 
 impl Drop for ServerProcess {
