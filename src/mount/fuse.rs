@@ -217,6 +217,18 @@ impl Fuse {
         Ok(())
     }
 
+    /// Small files are exempt, because the statements that free space create some.
+    fn check_reserve(&self, file: u64, offset: u64, len: u64) -> Result<(), CallError> {
+        let stored = &self.files.stored;
+        let end = offset.saturating_add(len);
+        if end <= 1 << 20 || !stored.quota.keeps_reserve.load(Ordering::Relaxed) || !self.cache.is_relation(file) {
+            return Ok(());
+        }
+        // The store takes the number of a temporary table for that of a directory. Its errors show in the call itself.
+        let grows = || stored.stat(file).is_ok_and(|inode| end > inode.len && !inode.attributes.is_directory());
+        stored.quota.admit_to_table(&stored.store, len, grows)
+    }
+
     /// Fails if the part of a page is lost.
     fn check_pages(&self, is_lost: bool) -> Result<(), CallError> {
         if is_lost {
@@ -411,7 +423,10 @@ impl fuser::Filesystem for Fuse {
     ) {
         let file = number(inode);
         let drops_privileges = how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID);
-        let write = |offset, bytes: &[u8]| self.files.write(file, offset, bytes, drops_privileges, flags.0);
+        let write = |offset, bytes: &[u8]| {
+            self.check_reserve(file, offset, bytes.len() as u64)?;
+            self.files.write(file, offset, bytes, drops_privileges, flags.0)
+        };
         let call = || {
             // The kernel writes back what was changed through a shared mapping.
             if how.contains(WriteFlags::FUSE_WRITE_CACHE) {
@@ -438,7 +453,8 @@ impl fuser::Filesystem for Fuse {
         if mode != 0 {
             return reply.error(Errno::EOPNOTSUPP);
         }
-        answer!(self, reply, self.files.allocate(number(inode), at, len));
+        let file = number(inode);
+        answer!(self, reply, self.check_reserve(file, at, len).and_then(|()| self.files.allocate(file, at, len)));
     }
 
     fn flush(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: LockOwner, reply: ReplyEmpty) {

@@ -133,6 +133,10 @@ impl KernelCache {
         };
     }
 
+    pub fn is_relation(&self, number: u64) -> bool {
+        self.0.lock().names.get(&number) == Some(&PostgresName::Relation)
+    }
+
     /// The kernel has dropped an inode, and its cache with it.
     pub fn forget(&self, number: u64) {
         let mut all = self.0.lock();

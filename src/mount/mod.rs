@@ -164,6 +164,12 @@ impl Mount {
         can_cache
     }
 
+    /// While this is on, the tables of PostgreSQL cannot grow into the last 64 MiB of the mount, or its last eighth if that is less.
+    /// A statement then fails, while a full log would stop the server. Switch it off for a recovery, which may need that room.
+    pub fn reserve_room_for_wal(&self, is_on: bool) {
+        self.files.stored.quota.keeps_reserve.store(is_on, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Unmounts, and waits until all that was written is durable.
     ///
     /// # Errors

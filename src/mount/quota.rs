@@ -18,7 +18,7 @@ use fuser::Errno;
 use parking_lot::Mutex;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Bytes of one copy that are left to checkpoints and to the volume's reserve.
@@ -39,6 +39,10 @@ pub(super) struct Quota {
     watch: Arc<RoomWatch>,
     /// New pages that need no measurement.
     granted: AtomicU64,
+    /// See [`super::Mount::reserve_room_for_wal`].
+    pub keeps_reserve: AtomicBool,
+    /// The bytes that tables may write without a measurement.
+    granted_to_tables: AtomicU64,
     /// From the first lack of room on a thread measures, because room may return without a call to the mount. The sender
     /// wakes it, and the receiver tells of its end.
     thread: Mutex<Option<(Sender<()>, Receiver<()>)>>,
@@ -145,7 +149,7 @@ impl Quota {
             Arc::new(RoomWatch { at_open: state.state().own_page_count()? as i64 - gained, wanted: Mutex::new(0) });
         // Simulated disks cannot be measured.
         let granted = AtomicU64::new(if volume.is_driven() { u64::MAX } else { 0 });
-        Ok(Quota { watch, granted, thread: Mutex::new(None) })
+        Ok(Quota { watch, granted, keeps_reserve: false.into(), granted_to_tables: 0.into(), thread: Mutex::new(None) })
     }
 
     /// Measures, and reports the mount's condition.
@@ -196,11 +200,31 @@ impl Quota {
         if self.take(pages) {
             return Ok(());
         }
+        self.granted.store(self.room_beyond(store, |_| pages)?.min(MEASURED_EVERY), Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Fails with `ENOSPC` if a table of PostgreSQL would grow into the reserve by a write of these bytes.
+    pub fn admit_to_table(&self, store: &Store, bytes: u64, grows: impl FnOnce() -> bool) -> Result<(), CallError> {
+        let take = |left: u64| left.checked_sub(bytes);
+        if self.granted_to_tables.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() || !grows() {
+            return Ok(());
+        }
+        let page = store.volume().page_size() as u64;
+        let left = self.room_beyond(store, |all| (all / 8).min(WANTED_MAX / page) + bytes.div_ceil(page))?;
+        // The server's log and its replicas grow with the tables.
+        self.granted_to_tables.store((left / 4).min(MEASURED_EVERY) * page, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The free pages beyond those that are needed, or `ENOSPC`. `needed` gets the pages of the whole mount.
+    fn room_beyond(&self, store: &Store, needed: impl Fn(u64) -> u64) -> Result<u64, CallError> {
         loop {
             let steps = store.inner.freeing.steps();
-            if let Some(left) = self.measure(store.volume()).free.checked_sub(pages) {
-                self.granted.store(left.min(MEASURED_EVERY), Ordering::Relaxed);
-                return Ok(());
+            let capacity = self.measure(store.volume());
+            let pages = needed(capacity.pages);
+            if let Some(left) = capacity.free.checked_sub(pages) {
+                return Ok(left);
             }
             // Removed files may still have pages.
             if !store.inner.free_some()? && store.inner.freeing.steps() == steps {

@@ -105,6 +105,15 @@ class Changes(ClusterCase):
         self.assertEqual(serve.sql("TABLE t"), "7")
         self.assertNotIn("was killed", serve.log())
 
+    @pytest.mark.long
+    def test_a_forgotten_slot_can_be_dropped_when_it_has_filled_the_disks(self):
+        serve = self.serve(self.served_volume(parent=self.disk("disk", 1500, "ext4")), "postgres", *SMALL)
+        serve.sql("SELECT pg_create_physical_replication_slot('forgotten', true); CREATE TABLE t (text text)")
+        fill = "TRUNCATE t; INSERT INTO t SELECT repeat('x', 1000) FROM generate_series(1, 4000);"
+        self.assertIn("could not extend", serve.sql(fill * 100, status=3))
+        serve.sql(f"SELECT pg_drop_replication_slot('forgotten'); CHECKPOINT; {fill}")
+        self.assertEqual(serve.status()["crashes"], 0)
+
     def test_a_subscriber_stays_awake(self):
         serve = self.serve(self.served_volume(), "postgres", "--sleep-after", "1s", *SMALL)
         source = f"'host=127.0.0.1 port={free_port()}' PUBLICATION p WITH (connect = false)"

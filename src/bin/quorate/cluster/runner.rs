@@ -301,6 +301,7 @@ impl RunnerThread {
         let is_stopped = &|| flag.load(Ordering::SeqCst);
         let upgrade = self.upgrade.take();
         let term = self.term()?;
+        term.reserve_room_for_wal(false);
         term.listen(&driver)?;
         match upgrade {
             Some((order, former)) => term.upgrade(&order, &former, is_stopped)?,
@@ -375,8 +376,11 @@ impl RunnerThread {
             // A successor has added those of its origin.
             self.choice.options.clone_from(&server.launch.options);
             let server = RunningServer { failed_change: self.end_trial(), ..server };
-            self.term.iter_mut().for_each(RunnerTerm::end_upgrade);
-            self.term.iter().for_each(RunnerTerm::warn_if_open);
+            if let Some(term) = &mut self.term {
+                term.end_upgrade();
+                term.reserve_room_for_wal(true);
+                term.warn_if_open();
+            }
             return self.tell(RunnerEvent::Ready(Arc::new(server)));
         };
         let Some(ServerRun { process, log, starting, is_stopping, .. }) = self.run.take() else { return };

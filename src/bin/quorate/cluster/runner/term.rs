@@ -190,6 +190,11 @@ impl RunnerTerm {
         site.unmount()
     }
 
+    /// Without endpoints the server recovers unnoticed, so it gets no reserve.
+    pub fn reserve_room_for_wal(&self, is_on: bool) {
+        self.site.iter().for_each(|site| site.reserve_room_for_wal(is_on && self.config.endpoints().is_some()));
+    }
+
     pub fn reload_logins(&self) {
         if let (Some((_, server)), Some(site), Some(access)) = (&self.prepared, &self.site, self.config.endpoints()) {
             access.logins.reload(&server.launch, site).unwrap_or_else(warn);

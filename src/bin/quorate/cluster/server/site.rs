@@ -101,6 +101,11 @@ impl Site {
         self.mount.cache_postgres(block_size)
     }
 
+    /// See [`Mount::reserve_room_for_wal`].
+    pub fn reserve_room_for_wal(&self, is_on: bool) {
+        self.mount.reserve_room_for_wal(is_on);
+    }
+
     /// Unmounts, and waits until all that was written is durable.
     pub fn unmount(self) -> Result<(), ClusterError> {
         // A shell in the server's directory must not hold up a rewind or a standby. Answered writes stay queued.
