@@ -139,6 +139,7 @@ class Access(ClusterCase):
         self.assertIn("no password supplied", ask("postgres", 9999, ""))
         self.assertNotIn("can log in without", past.log())
 
+    @pytest.mark.long
     def test_mariadb(self):
         self.check("mariadb")
 
@@ -152,6 +153,7 @@ class Access(ClusterCase):
         serve.sql("RENAME USER job0@'127.%' TO job0")
         self.assertEqual(ask("mysql", serve.port(), "job", user="job0", host=REMOTE), "1")
 
+    @pytest.mark.long
     def test_a_client_that_has_vanished_loses_its_locks(self):
         self.isolate()
         keepalive = [f"--tcp_keepalives_{name}=1" for name in ("idle", "interval", "count")]

@@ -46,6 +46,7 @@ class Changes(ClusterCase):
         run(QUORATE, "cluster", "restart", volume, "--")
         self.assertEqual((second.sql("SHOW wal_level"), settings(volume)["server_options"]), ("replica", None))
 
+    @pytest.mark.long
     def test_a_candidate_reports_what_would_stop_it(self):
         volume = self.served_volume()
         first = self.serve(volume, "postgres", *SMALL)
@@ -91,6 +92,7 @@ class Changes(ClusterCase):
     def test_mysql_takes_a_renewed_certificate(self):
         self.check_renewal("mysql")
 
+    @pytest.mark.long
     def test_a_consumer_and_an_archive_that_hang_leave_a_restart_clean(self):
         options = ["--wal_level=logical", "--wal_sender_timeout=0", "--archive_mode=on", "--archive_command=sleep 1000"]
         serve = self.serve(self.served_volume(), "postgres", *SMALL, *options)
@@ -107,7 +109,7 @@ class Changes(ClusterCase):
 
     @pytest.mark.long
     def test_a_forgotten_slot_can_be_dropped_when_it_has_filled_the_disks(self):
-        serve = self.serve(self.served_volume(parent=self.disk("disk", 1500, "ext4")), "postgres", *SMALL)
+        serve = self.serve(self.served_volume(parent=self.disk("disk", 1500, "ext4")), "postgres", *SMALL, "--wal_keep_size=0")
         serve.sql("SELECT pg_create_physical_replication_slot('forgotten', true); CREATE TABLE t (text text)")
         fill = "TRUNCATE t; INSERT INTO t SELECT repeat('x', 1000) FROM generate_series(1, 4000);"
         self.assertIn("could not extend", serve.sql(fill * 100, status=3))
@@ -123,6 +125,7 @@ class Changes(ClusterCase):
         serve.sql("ALTER SUBSCRIPTION s DISABLE")
         serve.status_when(lambda now: now["server"] == "asleep")
 
+    @pytest.mark.long
     def test_readers_leave_the_writer_and_dumps_work_beside_replicas(self):
         serve = self.serve(self.served_volume(), "postgres", "--reader-port", free_port(), "--readers", 0, *SMALL)
         serve.sql("CREATE TABLE a AS SELECT 1; CREATE TABLE b AS SELECT 2")
