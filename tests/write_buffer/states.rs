@@ -132,6 +132,10 @@ fn the_view_that_reads_share_is_no_open_view() {
     let read = store.read().unwrap();
     until(|| store.volume().health().views == 1);
     drop(read);
-    assert_eq!(last_of(&store.read().unwrap()), 0);
-    assert_eq!(store.volume().health().views, 0);
+    let leaves_no_view = |_| {
+        assert_eq!(last_of(&store.read().unwrap()), 0);
+        store.volume().health().views == 0
+    };
+    // The thread that frees pages after an open takes a view, too. A single count may come just after the shared view's end.
+    until(|| (0..100).all(leaves_no_view));
 }
