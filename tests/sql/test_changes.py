@@ -182,6 +182,9 @@ class Changes(ClusterCase):
         for disk in disks:
             disk.mkdir()
         moved = ",".join(map(str, disks))
+        (disks[0] / "passwords.txt").touch()
+        self.assertIn("is not empty", run(QUORATE, "move", volume, moved, status=1))
+        (disks[0] / "passwords.txt").unlink()
         run(QUORATE, "move", volume, moved)
         shutil.rmtree(disks[0])
         os.mkdir(disks[0])
