@@ -149,6 +149,18 @@ class Rewinds(HistoryCase):
             ["backup", "run", volume, f"file://{self.dir}/bucket", "--once"],
         ):
             self.assertIn("outside of the volume", run(QUORATE, *command, status=1))
+        bucket, restored = f"file://{self.dir}/bucket", self.dir / "restored"
+        run(QUORATE, "settings", volume, "outside-files=ignore")
+        run(QUORATE, "backup", "run", volume, bucket, "--once")
+        for command in "drill", "status":
+            self.assertIn("lacks a part", warnings("backup", command, volume))
+        run(QUORATE, "settings", volume, "outside-files=")
+        for named in bucket, volume:
+            self.assertIn("lacks a part", run(QUORATE, "backup", "drill", named, status=1))
+        run(QUORATE, "restore", bucket, restored, "--wait")
+        run(QUORATE, "settings", restored, "replaces-origin=on")
+        self.assertIn("could damage", run(*self.command(restored), status=1))
+
         serve.sql("ALTER TABLE t SET TABLESPACE pg_default; DROP TABLESPACE far")
         until(lambda: "files_outside" not in conditions(volume))
         run(QUORATE, "fork", volume, "trial")

@@ -119,9 +119,10 @@ impl FoundHistory {
                 .is_some_and(|last| (&last.volume, last.last_break) == (&self.now.volume, self.now.last_break));
             return if is_recorded { Ok(()) } else { write(&self.now) };
         }
-        if self.history == ServerHistory::Rewound {
+        if let ServerHistory::Rewound | ServerHistory::Successor { is_complete: false } = self.history {
             self.check_outside(store)?;
-        } else if self.last.is_none() {
+        }
+        if self.history != ServerHistory::Rewound && self.last.is_none() {
             // The next steps change what else shows that the files come from another volume.
             write(&LastStart { volume: "unknown".into(), is_copy: false, ..self.now.clone() })?;
         }
@@ -152,8 +153,8 @@ impl FoundHistory {
     fn check_outside(&self, store: &Store) -> Result<(), ClusterError> {
         match server_files::outside(&store.read()?)?.filter(|_| !self.notes.ignores_outside_files) {
             Some(what) => Err(ClusterError::new(format!(
-                "the volume was rewound, but {what}, and the server would damage that data: undo the rewind or put those files \
-                 back, and then set outside-files=ignore with `quorate settings`"
+                "the volume was rewound, restored or promoted, but {what}, and the server could damage that data: make sure that \
+                 those files are from the same moment, and then set outside-files=ignore with `quorate settings`"
             ))),
             None => Ok(()),
         }

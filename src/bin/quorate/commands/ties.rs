@@ -9,7 +9,7 @@ use crate::server_files;
 use quorate::{ConditionKind, Health, ReadTxn, Reader, View};
 
 /// A state that holds no store, or cannot be read, has no server that could run. The command itself reports what it cannot read.
-fn outside(view: View) -> Option<String> {
+pub fn outside(view: View) -> Option<String> {
     ReadTxn::of(view).and_then(|state| server_files::outside(&state)).ok()?
 }
 
@@ -26,6 +26,19 @@ pub fn check_outside(ctx: &Context, path: &VolumePath, at: Option<&str>, what: &
     }
     Err(CliError::new(format!(
         "{why}: move that data into the server's directory, or set outside-files=ignore with `quorate settings`"
+    )))
+}
+
+/// Fails a restore test if the server has data outside in this state of a backup. A bucket alone has no setting that allows that.
+pub fn check_backup(ctx: &Context, named: &VolumePath, state: View) -> Result<(), CliError> {
+    let Some(found) = outside(state) else { return Ok(()) };
+    let why = format!("{found}, so the backup lacks a part of the database");
+    if named.url().is_none() && settings::read(ctx, named)?.ignores_outside_files() {
+        warn(why);
+        return Ok(());
+    }
+    Err(CliError::new(format!(
+        "{why}: move that data into the server's directory, or set outside-files=ignore and name the volume"
     )))
 }
 

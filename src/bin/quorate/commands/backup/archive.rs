@@ -4,6 +4,7 @@ use super::{URL, bucket, no_backup};
 use crate::cli_error::CliError;
 use crate::commands::info::print_labelled;
 use crate::commands::repair::cold::finish_coding;
+use crate::commands::ties;
 use crate::context::{Context, close, note, warn};
 use crate::help::examples;
 use crate::input::restore_point;
@@ -211,6 +212,9 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
         named.record(ctx, &failed, record_verify);
         return failed;
     }
+    if let Some(outside) = reader.as_ref().and_then(|reader| ties::outside(reader.view())) {
+        warn(format!("{outside}, so the backup lacks a part of the database"));
+    }
     let (status, own) = (archive.status()?, reader.and_then(|reader| reader.health().backup));
     if ctx.json {
         let state = |state: Moment| json!({ "lsn": state.lsn.0, "time": render::rfc3339(state.time) });
@@ -293,6 +297,8 @@ fn compare_pages(ctx: &Context, named: &Named, must_compare: bool) -> Result<(),
             None
         }
     };
+    // The drill reports a state that cannot be read.
+    archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, &named.target, state))?;
     let Drilled { pages, no_proof, .. } = archive.drill_report(own.as_ref())?;
     if let Some(refusal) = &no_proof {
         note(format!("the drill has passed, but `backup status` will not show it: {refusal}"));
