@@ -1,4 +1,4 @@
-//! What the stored files of a database server say of its ties. It needs neither a mount nor a running server.
+//! Reads a database server's slots and outside paths from its stored files. It needs neither a mount nor a running server.
 
 use quorate::{ReadTxn, StoreError};
 use std::collections::BTreeSet;
@@ -79,7 +79,7 @@ pub fn slots(state: &ReadTxn) -> Result<Vec<String>, StoreError> {
         .collect())
 }
 
-/// Whether the bytes of `pg_control` tell of a clean stop.
+/// Whether the bytes of `pg_control` record a clean stop.
 pub fn is_shut_down(control: &[u8]) -> bool {
     /// The place of the state in `pg_control`, and its value after the last checkpoint.
     const STATE: std::ops::Range<usize> = 16..20;

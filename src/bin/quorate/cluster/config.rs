@@ -1,4 +1,4 @@
-//! What a command tells the cluster, and what the cluster asks of the command.
+//! The cluster's configuration, and its calls to the command that runs it.
 
 use super::endpoint_control::EndpointStarter;
 use super::history::NoteStore;
@@ -13,7 +13,7 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// What stays the same while the process runs.
+/// The settings that stay the same while the process runs.
 pub struct ClusterConfig {
     pub kind: &'static ServerKind,
     pub account: Account,
@@ -71,7 +71,7 @@ pub trait ClusterOwner: Send + Sync {
     }
 }
 
-/// What a restart of the server can change.
+/// The programs and options, which a restart of the server can change.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct ServerChoice {
     pub bindir: Option<PathBuf>,
@@ -81,9 +81,9 @@ pub struct ServerChoice {
 #[derive(Clone, Default)]
 pub struct StartPlan {
     pub wanted: ServerChoice,
-    /// What the server gets if it does not start with that: the choice with which it last did.
+    /// The last choice that worked. The server gets it if it does not start with the wanted one.
     pub fallback: Option<ServerChoice>,
-    /// What the volume's settings said. If they say something else later, the user has changed them meanwhile.
+    /// The choice in the volume's settings. If they say something else later, the user has changed them meanwhile.
     pub stored: ServerChoice,
 }
 

@@ -44,7 +44,7 @@ pub struct RoutedPorts {
     pub awaits_replica: bool,
 }
 
-/// What the proxy tells its owner, on the proxy's thread.
+/// The events that the proxy reports to its owner, on the proxy's thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndpointEvent {
     /// A connection is held. This comes once, and again only after a call of [`EndpointControl::counts`].

@@ -23,7 +23,7 @@ use std::ffi::OsString;
 /// The [`LastStart`], in the server's directory.
 const RECORD: &str = "quorate.history";
 
-/// What is known of the server beyond its files. A rewind leaves it as it is, and a copy begins without it.
+/// Facts about the server that lie outside of its files. A rewind keeps them, and a copy begins without them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct HistoryNotes {
     pub replaces_origin: bool,

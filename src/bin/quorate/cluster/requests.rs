@@ -22,7 +22,7 @@ use std::time::Duration;
 const WAKE_MAX: Duration = Duration::from_secs(60);
 const TOKEN_SECONDS_MAX: u64 = 15 * 60;
 
-/// What requests can reach.
+/// The parts of the cluster that requests can reach.
 pub struct ClusterAccess {
     pub engine: Engine,
     pub logins: Logins,

@@ -58,7 +58,7 @@ pub enum RunnerOrder {
 pub enum RunnerEvent {
     Listening(Arc<dyn EndpointControl>),
     Ready(Arc<RunningServer>),
-    /// An error tells of a start or a shutdown that has failed, or of an end that nobody has asked for.
+    /// An error reports a start or a shutdown that has failed, or an end that nobody has asked for.
     Ended(Result<(), ClusterError>),
     Reloaded,
     Rewound(Result<Backtrack, ClusterError>),
@@ -113,7 +113,7 @@ struct ServerRun {
     process: ServerProcess,
     log: ServerLog,
     begun: Instant,
-    /// What the driver gets once the server is ready.
+    /// The server, which the driver gets once it is ready.
     starting: Option<RunningServer>,
     is_stopping: bool,
     /// When its stop is next hurried.

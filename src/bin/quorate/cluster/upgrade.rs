@@ -49,7 +49,7 @@ const SWEEP_TABLESPACES: &str = r#"read -r version <postgres/PG_VERSION
         target=$(readlink "$link") || continue
         for part in "./${target#/*/quorate-*/files*/}"/PG_*_*; do case ${part##*/} in PG_"$version"_*) ;; *) rm -rf "$part" ;; esac; done
     done"#;
-/// What `pg_upgrade` has written into files about its failure.
+/// Prints the details that `pg_upgrade` has written into files about its failure.
 const DETAILS: &str = r#"find "$NEW/pg_upgrade_output.d" -name '*.txt' -exec head -n 20 {} + \
     -o -name '*.log' -exec grep -hE -m 5 'FATAL|ERROR|unrecognized|invalid' {} + || true"#;
 
@@ -112,7 +112,7 @@ pub fn give_up(site: &Site) -> Result<(), ClusterError> {
     .map(drop)
 }
 
-/// What a command has asked for.
+/// An upgrade that a command has asked for.
 #[derive(Clone)]
 pub struct UpgradeOrder {
     pub programs: Programs,
@@ -198,7 +198,7 @@ impl MajorUpgrade<'_> {
     }
 }
 
-/// What the user has to do after an upgrade.
+/// The steps that are left to the user after an upgrade.
 pub fn follow_up(logins: &Logins, server: &RunningServer) -> Vec<String> {
     const ARCHIVE: &str = "SELECT 'the archive gets the log of a new server now: give it a new directory, and take a new base backup' \
         WHERE current_setting('archive_mode') <> 'off';";

@@ -1,4 +1,4 @@
-//! What commands on a volume do about the ties of its database server.
+//! The checks and warnings of commands about a database server's peers and outside files.
 
 use crate::cli_error::CliError;
 use crate::commands::settings;

@@ -32,7 +32,7 @@ pub struct PendingChange {
 }
 
 impl PendingChange {
-    /// What the runner must hear before it starts the server again.
+    /// The order that the runner needs before it starts the server again.
     pub fn restart_order(&self) -> Option<RunnerOrder> {
         match &self.stage {
             ChangeStage::Asked(ClusterChange::Restart(options)) => Some(RunnerOrder::Choose(options.clone())),

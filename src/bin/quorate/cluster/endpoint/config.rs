@@ -22,7 +22,7 @@ const DESCRIPTORS_PER_CONNECTION: u64 = 4;
 /// The address from which clients beyond loopback reach MariaDB.
 const PROXY_NETWORK: &str = "127.64.0.1/32";
 
-/// What the user has chosen.
+/// The user's options for the endpoints.
 #[derive(Clone, Default)]
 pub struct EndpointOptions {
     pub max_connections: Option<u32>,

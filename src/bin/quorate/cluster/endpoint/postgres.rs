@@ -113,7 +113,7 @@ async fn read_opening(client: &mut TcpStream) -> Result<ClientOpening, LoginRefu
 /// Leaves the client's hello in the socket. A server cannot check it, because it gets an `SSLRequest` first.
 async fn check_direct_tls(client: &TcpStream) -> Result<(), LoginRefusal> {
     let mut hello = vec![0; HELLO_MAX];
-    // The socket stays readable, so no event tells of more bytes.
+    // The socket stays readable, so no event reports more bytes.
     let mut pause = Duration::from_millis(1);
     loop {
         let len = client.peek(&mut hello).await?;

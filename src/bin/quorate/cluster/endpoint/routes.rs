@@ -60,7 +60,7 @@ struct Visitor {
     preference: RoutePreference,
 }
 
-/// What a connection of the reader endpoint prefers.
+/// The server that a connection of the reader endpoint prefers.
 #[derive(Default)]
 pub struct RoutePreference {
     /// Up to this time it waits for a replica that starts, and does not go to the writer.

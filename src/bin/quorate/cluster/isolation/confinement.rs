@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// Where the servers of distributions have their sockets. These let a client in by its account alone.
 const OF_OTHER_SERVERS: [&str; 2] = ["/run/postgresql", "/run/mysqld"];
 
-/// What a server must still see.
+/// The files that a server must still see.
 #[derive(Default)]
 pub struct VisibleFiles {
     /// All directories that these name stay.

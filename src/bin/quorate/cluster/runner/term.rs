@@ -1,4 +1,4 @@
-//! What the runner has while this process writes the volume in one epoch. Each part is made when a start first needs it, so
+//! The runner's state while this process writes the volume in one epoch. Each part is made when a start first needs it, so
 //! a start after a crash or a sleep finds all of them.
 
 use super::RunnerEvent;

@@ -72,7 +72,7 @@ pub fn take_over(launch: &Launch, store: &Store, site: &Site) -> Result<(), Clus
     super::child::output(std::process::Command::new("rm").arg("-f").arg(data.join(COPY))).map(drop)
 }
 
-/// What the user does about a copy that is not meant to be one.
+/// The advice for a copy that is not meant to be one.
 pub fn remedy(store: &Store) -> String {
     let fork = if store.volume().is_fork() { " --fork NAME" } else { "" };
     format!(

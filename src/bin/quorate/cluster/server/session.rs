@@ -60,7 +60,7 @@ pub struct ClientSession {
     output: ChildStdout,
     /// It does not block.
     errors: ChildStderr,
-    /// What the client has printed there since the last question began.
+    /// The text that the client has printed there since the last question began.
     said: Vec<u8>,
 }
 

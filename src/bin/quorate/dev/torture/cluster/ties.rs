@@ -1,4 +1,4 @@
-//! What a server must keep through all faults: its options, and the private port that its jobs have stored.
+//! Checks that through all faults a server keeps its options, and the private port that its jobs have stored.
 
 use super::TortureCluster;
 use crate::dev::torture::lists::ListEnd;
