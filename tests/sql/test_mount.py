@@ -339,7 +339,7 @@ class Mount(Case):
             heirs.append(self.start("run", volume, "--silent-after", "1m", "--mount", self.dir / name, "--", "sh", "-c", script))
         until((self.dir / "a.ran").exists)
         self.kill(heirs[0])
-        run("umount", "--lazy", self.dir / "a")
         until((self.dir / "b.ran").exists)
+        self.assertNotIn(f" {self.dir / 'a'} ", Path("/proc/self/mounts").read_text())
         self.assertEqual((self.dir / "b/log").read_text(), "a\nb\n")
         self.stop(heirs[1])
