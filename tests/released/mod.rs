@@ -15,6 +15,8 @@ mod data;
 #[cfg(feature = "full")]
 mod fork_window;
 #[cfg(feature = "full")]
+mod format_4;
+#[cfg(feature = "full")]
 mod killed;
 
 #[test]

@@ -1,0 +1,25 @@
+//! Volumes with what format 4 adds: breaks in their history, and a server's settings. `tests/vectors/format_4/write.sh` has
+//! stored them.
+
+use super::data::{Stored, vectors};
+use quorate::{HistoryBreak, Keys, Options, Volume};
+
+#[test]
+fn stored_volumes_keep_their_breaks_and_settings() {
+    for archive in ["breaks-plain.tar.gz", "breaks-encrypted.tar.gz"] {
+        let stored = Stored::extract(&vectors().join("format_4").join(archive));
+        let options = stored.key().into_iter().fold(Options::default(), |options, key| options.keys(Keys::file(key)));
+        for (name, kind) in [
+            ("rewound", HistoryBreak::Rewind),
+            ("promoted", HistoryBreak::Promotion),
+            ("switched", HistoryBreak::Switch),
+        ] {
+            assert_eq!(stored.ok(&["get", name, "notes", "key"]), "kept");
+            let volume = Volume::open(stored.0.path().join(name), &options).unwrap();
+            assert_eq!(Vec::from_iter(volume.history_breaks().into_iter().map(|(_, kind)| kind)), [kind]);
+            volume.close().unwrap();
+        }
+        let settings: serde_json::Value = serde_json::from_str(&stored.ok(&["settings", "rewound", "--json"])).unwrap();
+        assert_eq!([&settings["server_options"], &settings["stale_peers"]], ["-c 'cluster_name=a b'", "slot:far"]);
+    }
+}
