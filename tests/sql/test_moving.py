@@ -97,29 +97,69 @@ class Imports(HistoryCase):
         self.assertEqual(importer.wait(120 + PATIENCE), 1)
         self.assertIn("commits may be missing", importer.log())
 
-    def check_mysql(self, engine, create, server, client, *more):
-        data = self.dir / "data"
+    def old_mysql(self, engine):
+        """Creates the files of a server. Returns a function that starts it, its client, and the arguments of an import."""
+        data, is_mariadb = self.dir / "data", engine == "mariadb"
+        server = "/usr/sbin/mariadbd" if is_mariadb else MYSQL / "mysqld"
         common = ["--no-defaults", "--user=mysql", f"--datadir={data}"]
-        run(create[0], *common, *create[1:])
-        old = self.spawn("", engine, [server, *common, "--skip-networking", "--loose-mysqlx=0", "--socket=s", f"--log-bin={data}/bin"])
-        old.logged("ready for connections")
-        run(client, "--no-defaults", f"--socket={data}/s", "-e", "CREATE DATABASE d; CREATE TABLE d.t AS SELECT 7")
-        volume = self.volume()
-        self.assertIn("its server runs", run(QUORATE, "cluster", "import", volume, data, *more, status=1))
+        run(*(["mariadb-install-db", *common] if is_mariadb else [server, *common, "--initialize-insecure"]))
+
+        def start():
+            old = self.spawn("", engine, [server, *common, "--skip-networking", "--loose-mysqlx=0", "--socket=s", f"--log-bin={data}/bin"])
+            old.logged("ready for connections")
+            return old
+
+        client = ["mariadb" if is_mariadb else MYSQL / "mysql", "--no-defaults", f"--socket={data}/s", "-e"]
+        return start, client, [data] if is_mariadb else [data, "--bindir", MYSQL]
+
+    def check_stopped(self, engine):
+        start, client, source = self.old_mysql(engine)
+        old, volume = start(), self.volume()
+        run(*client, "CREATE DATABASE d; CREATE TABLE d.t AS SELECT 7")
         self.stop(old)
-        run(QUORATE, "cluster", "import", volume, data, *more)
+        run(QUORATE, "cluster", "import", volume, *source)
         serve = self.serve(volume, engine, "--", "--log-bin=bin")
         self.assertEqual(serve.sql("SELECT * FROM d.t"), "7")
         serve.sql("PURGE BINARY LOGS TO 'bin.000002'")
-        self.assertTrue((data / "bin.000001").exists())
+        self.assertTrue((source[0] / "bin.000001").exists())
+
+    def check_running(self, engine):
+        start, client, source = self.old_mysql(engine)
+        old, volume = start(), self.volume()
+        run(*client, "CREATE DATABASE d; CREATE TABLE d.t AS SELECT 1 n; CREATE TABLE d.gone (n INT); CREATE TABLE d.a AS SELECT 7")
+
+        def follow():
+            importer = self.spawn(volume, engine, [QUORATE, "cluster", "import", volume, *source])
+            importer.logged("Stop the old server")
+            return importer
+
+        self.kill(follow())
+        importer = follow()
+        run(*client, "INSERT INTO d.t VALUES (2); DROP TABLE d.gone; RENAME TABLE d.a TO d.b")
+        self.kill(old)
+        importer.logged("has crashed")
+        old = start()
+        run(*client, "INSERT INTO d.t VALUES (4); CREATE TABLE d.last (n INT) ENGINE MyISAM; INSERT INTO d.last VALUES (8)")
+        self.stop(old)
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        rows = self.serve(volume, engine).sql("SELECT SUM(n) FROM d.t; SELECT * FROM d.b, d.last; SHOW TABLES IN d")
+        self.assertEqual(rows.split(), ["7", "7", "8", "b", "last", "t"])
 
     @pytest.mark.long
     def test_a_stopped_mariadb(self):
-        self.check_mysql("mariadb", ["mariadb-install-db"], "/usr/sbin/mariadbd", "mariadb")
+        self.check_stopped("mariadb")
 
     @pytest.mark.long
     def test_a_stopped_mysql(self):
-        self.check_mysql("mysql", [MYSQL / "mysqld", "--initialize-insecure"], MYSQL / "mysqld", MYSQL / "mysql", "--bindir", MYSQL)
+        self.check_stopped("mysql")
+
+    @pytest.mark.long
+    def test_a_running_mariadb_loses_no_commit_and_its_crash_is_not_its_end(self):
+        self.check_running("mariadb")
+
+    @pytest.mark.long
+    def test_a_running_mysql_loses_no_commit_and_its_crash_is_not_its_end(self):
+        self.check_running("mysql")
 
 
 class Upgrades(HistoryCase):

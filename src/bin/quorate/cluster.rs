@@ -30,6 +30,15 @@ mod upgrade;
 use error::ClusterError;
 use std::thread::JoinHandle;
 
+/// The work of a helper process, if the command has started itself as one with this first argument.
+pub fn helper(argument: &std::ffi::OsStr) -> Option<fn() -> std::io::Result<()>> {
+    match argument.to_str()? {
+        isolation::network::HELPER_ARGUMENT => Some(isolation::network::run_helper),
+        import::copier::COPIER_ARGUMENT => Some(import::copier::run_copier),
+        _ => None,
+    }
+}
+
 pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, ClusterError> {
     let thread = std::thread::Builder::new().name(name.into()).spawn(work);
     thread.map_err(|e| ClusterError::new(format!("cannot start a thread: {e}; raise `ulimit -u`")))

@@ -44,8 +44,8 @@ const AUDIT: &str = "QUORATE_AUDIT_FILE";
 
 fn main() -> ExitCode {
     #[cfg(feature = "mount")]
-    if std::env::args_os().nth(1).is_some_and(|word| word == cluster::isolation::network::HELPER_ARGUMENT) {
-        return cluster::isolation::network::run_helper().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    if let Some(helper) = std::env::args_os().nth(1).and_then(|word| cluster::helper(&word)) {
+        return helper().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     // Also for an error in the command line itself.
     let is_json = std::env::args_os().any(|arg| arg == "--json");

@@ -1,7 +1,10 @@
 //! Takes an existing database into a volume. The source is only read. The files get their name last, so a kill leaves nothing half.
 
-mod directory;
-mod running;
+pub mod copier;
+mod copy;
+mod mysql;
+mod running_postgres;
+mod stopped_postgres;
 
 use super::error::ClusterError;
 use super::server::account::Account;
@@ -11,7 +14,8 @@ use super::server::site::Site;
 use crate::context::{note, warn};
 use quorate::Store;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command};
+use std::time::Duration;
 
 const UNFINISHED: &str = "quorate.import";
 /// It has a directory for each tablespace.
@@ -19,9 +23,21 @@ const TABLESPACES: &str = "quorate.tablespaces";
 /// The settings that tie PostgreSQL to its old place.
 const OF_OLD_PLACE: &str =
     "config_file|data_directory|hba_file|ident_file|external_pid_file|port|listen_addresses|unix_socket_directories";
+/// The source must stay down for this time, so that a restart is not taken for its end.
+const DOWN_MIN: Duration = Duration::from_secs(3);
+
+/// Dropping it kills the process.
+struct OwnedChild(Child);
+
+impl Drop for OwnedChild {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
 
 pub enum ImportSource {
-    /// That of a server that is stopped.
+    /// That of a stopped PostgreSQL, or of a MariaDB or MySQL that may run.
     Directory(PathBuf, &'static ServerKind),
     /// The connection string of a PostgreSQL.
     Running(String),
@@ -39,7 +55,7 @@ impl ImportSource {
             None if words.contains('=') && !text.exists() => return Ok(ImportSource::Running(words.into())),
             Some(_) => {
                 return Err(ClusterError::usage(
-                    "only PostgreSQL can be imported while it runs: stop the server, and name its data directory",
+                    "only PostgreSQL is imported through a connection: name the server's data directory",
                 ));
             }
             None => {
@@ -99,10 +115,10 @@ impl DatabaseImport<'_> {
         note(format!("copying the files of {}", source.kind().name));
         match source {
             ImportSource::Directory(path, kind) if kind.engine == Engine::Postgres => {
-                directory::copy_postgres(self, path)?
+                stopped_postgres::copy(self, path)?
             }
-            ImportSource::Directory(path, kind) => directory::copy_mysql(self, path, kind)?,
-            ImportSource::Running(address) => running::copy_and_follow(self, address)?,
+            ImportSource::Directory(path, kind) => mysql::copy(self, path, kind)?,
+            ImportSource::Running(address) => running_postgres::copy_and_follow(self, address)?,
         }
         // The source may come from another volume.
         self.in_data(

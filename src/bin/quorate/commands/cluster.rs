@@ -60,13 +60,13 @@ pub enum ClusterCommand {
 
 /// Copy an existing database into a new volume
 ///
-/// A running PostgreSQL is copied and then followed. The command ends once you have stopped that server cleanly.
+/// A running server is copied and then followed. The command ends once you have stopped that server cleanly.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate cluster import db /var/lib/postgresql/15/main", "quorate cluster import db postgresql://postgres@127.0.0.1:5432"]))]
 pub struct ImportDatabaseArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The directory of a stopped PostgreSQL, MariaDB or MySQL, or the connection string of a running PostgreSQL
+    /// The directory of MariaDB, MySQL or a stopped PostgreSQL, or the connection string of a running PostgreSQL
     source: PathBuf,
     /// The account as which root reads the source, and runs the server [default: postgres, or mysql]
     #[arg(long)]

@@ -1,41 +1,19 @@
-//! Copies the directory of a stopped server, with all that its links lead to.
+//! Copies the directory of a stopped PostgreSQL, with all that its links lead to.
 
 use super::DatabaseImport;
+use super::copier::Copier;
+use super::copy::CopyPass;
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::child::{output, output_unless};
-use crate::cluster::server::kinds::{POSTGRES, ServerKind};
+use crate::cluster::server::kinds::POSTGRES;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::{options, settings};
-use crate::context::warn;
 use crate::server_files::is_shut_down;
-use rustix::fs::{FlockOperation, fcntl_lock};
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-
-impl DatabaseImport<'_> {
-    /// The server's account copies, so that no link in its directory gives it a file of root.
-    fn copy_files(&self, from: &Path, to: &Path) -> Result<(), ClusterError> {
-        let script = r#"umask 077; mkdir -p "$1"; find "$0/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name pg_tblspc ! -xtype s \
-            ! -name '*.pid' ! -xtype l \( -readable -o ! -user root -o -type d \) -exec cp -rL -t "$1" {} +"#;
-        let copied = output_unless(
-            self.account.command(Path::new("sh")).args(["-ec", script]).args([from, to]),
-            self.is_stopped,
-        );
-        copied.map(drop).map_err(|e| {
-            ClusterError::new(format!(
-                "{e}; the volume needs room, and the account in --user must be able to read all files"
-            ))
-        })
-    }
-}
-
-fn still_runs(data: &Path, other_way: &str) -> ClusterError {
-    ClusterError::new(format!("{}: its server runs, or was not stopped cleanly; stop it{other_way}", data.display()))
-}
 
 /// `named` has the data, or only the configuration files as on Debian.
-pub fn copy_postgres(import: &DatabaseImport<'_>, named: &Path) -> Result<(), ClusterError> {
+pub fn copy(import: &DatabaseImport<'_>, named: &Path) -> Result<(), ClusterError> {
     let data = if named.join("PG_VERSION").exists() { named.into() } else { data_directory(named)? };
     let read = |name| fs::read(data.join(name)).map_err(at_path(&data.join(name)));
     let version = String::from_utf8_lossy(&read("PG_VERSION")?).trim().to_owned();
@@ -46,10 +24,11 @@ pub fn copy_postgres(import: &DatabaseImport<'_>, named: &Path) -> Result<(), Cl
         && read("global/pg_control")? == control
     {
         true => Ok(()),
-        false => Err(still_runs(
-            &data,
-            ", or name a running one as postgresql://USER@HOST:PORT. A standby must be promoted first",
-        )),
+        false => Err(ClusterError::new(format!(
+            "{}: its server runs, or was not stopped cleanly; stop it, or name a running one as postgresql://USER@HOST:PORT. \
+             A standby must be promoted first",
+            data.display()
+        ))),
     };
     check_stopped()?;
 
@@ -73,7 +52,7 @@ pub fn copy_postgres(import: &DatabaseImport<'_>, named: &Path) -> Result<(), Cl
     given
         .retain(|option| option.name.len() > 1 && option.name != "config-file" && !data.join("quorate.paths").exists());
 
-    import.copy_files(&data, &import.data())?;
+    Copier::start(import.account, &data, &import.data())?.pass(CopyPass::Last, import.is_stopped)?;
     copy_tablespaces(import, &data, &version)?;
     let copy = |from: &Path, name| {
         output(import.account.command(Path::new("cp")).arg("-rLfT").arg(from).arg(import.data().join(name)))
@@ -117,38 +96,4 @@ fn copy_tablespaces(import: &DatabaseImport<'_>, data: &Path, version: &str) -> 
     let mut shell = import.account.command(Path::new("sh"));
     shell.args(["-ec", script]).arg(data).arg(version).args([import.data(), import.tablespaces()]);
     output_unless(&mut shell, import.is_stopped).map(drop)
-}
-
-pub fn copy_mysql(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind) -> Result<(), ClusterError> {
-    let programs = Programs::for_version(kind, import.bindir, None)?;
-    // The server locks these files, so it cannot start during the copy.
-    let locks: Vec<File> =
-        ["ibdata1", "aria_log_control"].iter().filter_map(|name| File::open(data.join(name)).ok()).collect();
-    locks
-        .iter()
-        .try_for_each(|file| fcntl_lock(file, FlockOperation::NonBlockingLockShared))
-        .map_err(|_| still_runs(data, ""))?;
-    let link = output(Command::new("find").arg("-L").arg(data).args(["-name", "*.isl", "-print", "-quit"]))?;
-    if !link.is_empty() {
-        return Err(ClusterError::new(format!(
-            "{link}: the table has a DATA DIRECTORY; move it into the data directory first"
-        )));
-    }
-    if !["ib_logfile0", "#innodb_redo"].iter().any(|log| data.join(log).exists()) {
-        return Err(ClusterError::new(format!(
-            "{}: has no redo log; move it there from innodb_log_group_home_dir first",
-            data.display()
-        )));
-    }
-    import.copy_files(data, &import.data())?;
-    // The list of binary logs may name the old directory, from which the server would delete them.
-    import.in_data(r"find . -maxdepth 1 -type f -name '*.index' -exec sed -i 's|^.*/|./|' {} +", "")?;
-    let defaults = output(Command::new(programs.server()).arg("--print-defaults"))?;
-    let words: Vec<&str> = defaults.split_whitespace().filter(|word| word.starts_with("--")).collect();
-    let names = Vec::from_iter(options::parse(&words).into_iter().map(|option| option.name)).join(", ");
-    let here = if names.is_empty() { names } else { format!(". Those of this machine set {names}") };
-    warn(format!(
-        "the server will read no option file: give `quorate serve` the options that it needs after `--`{here}"
-    ));
-    Ok(())
 }

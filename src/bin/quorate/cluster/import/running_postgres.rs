@@ -1,7 +1,7 @@
 //! Copies a running PostgreSQL, and follows it as a standby until its user stops it. All slots on it are temporary, so a kill here
 //! does not make its log grow.
 
-use super::DatabaseImport;
+use super::{DOWN_MIN, DatabaseImport, OwnedChild};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::login::files::{private_directory, write_as};
 use crate::cluster::server::child::output_unless;
@@ -10,12 +10,10 @@ use crate::cluster::server::programs::Programs;
 use crate::context::{note, warn};
 use rustix::process::{Pid, kill_process};
 use std::io::Write;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_millis(500);
-/// The source must stay down for this time, so that a restart is not taken for its end.
-const DOWN_MIN: Duration = Duration::from_secs(3);
 /// The import fails if the standby neither streams nor replays for this time.
 const STALL_MAX: Duration = Duration::from_secs(120);
 const PSQL: [&str; 3] = ["-XAqtw", "-vON_ERROR_STOP=1", "-d"];
@@ -32,16 +30,6 @@ const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn() || ' ' || coalesce(
         AND greatest(pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn()) - checkpoint_lsn <= 192), 'cut')";
 
 type QueryRows = Result<String, ClusterError>;
-
-/// Dropping it kills the process.
-struct OwnedChild(Child);
-
-impl Drop for OwnedChild {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
 
 struct RunningSource<'a> {
     import: &'a DatabaseImport<'a>,

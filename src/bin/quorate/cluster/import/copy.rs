@@ -1,0 +1,303 @@
+//! Copies a directory, with all that its links lead to. Each further pass writes only the blocks that have changed.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File, Metadata};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+const BLOCK_BYTES: usize = 64 << 10;
+static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+/// A file's times are trusted if it had not changed for so many seconds when it was read. They are coarse, a write sets them
+/// before it ends, and a mapped page sets them only once between two write-backs.
+const SETTLED_SECONDS: i64 = 120;
+/// The server may map these for as long as it runs, so their times are never trusted.
+const MAPPED: [&str; 2] = ["ib_logfile0", "tc.log"];
+/// Left out at the top, as are files that end in `.pid`.
+const LEFT_OUT: [&str; 3] = ["lost+found", "pg_tblspc", "ibtmp1"];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CopyPass {
+    /// The source is being changed. The copy need not be consistent.
+    Live,
+    /// The source is at rest. The copy equals it afterwards.
+    Last,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", path.display())]
+pub struct CopyError {
+    path: PathBuf,
+    source: io::Error,
+}
+
+fn at(path: &Path) -> impl Fn(io::Error) -> CopyError + '_ {
+    move |source| CopyError { path: path.into(), source }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct SourceVersion {
+    inode: (u64, u64),
+    len: u64,
+    changed: (i64, i64),
+}
+
+impl SourceVersion {
+    fn of(found: &Metadata) -> SourceVersion {
+        SourceVersion {
+            inode: (found.dev(), found.ino()),
+            len: found.len(),
+            changed: (found.ctime(), found.ctime_nsec()),
+        }
+    }
+}
+
+#[derive(Default)]
+struct CopiedFile {
+    /// The copy is right for as long as the source has this version.
+    settled: Option<SourceVersion>,
+    /// One for each block of the copy: 128 KiB of memory for a GiB.
+    hashes: Vec<u64>,
+}
+
+enum CopiedEntry {
+    File(CopiedFile),
+    Directory(CopiedEntries),
+}
+
+type CopiedEntries = BTreeMap<OsString, CopiedEntry>;
+
+pub struct DirectoryCopy {
+    from: PathBuf,
+    to: PathBuf,
+    entries: CopiedEntries,
+    /// Its key is random, so no row can be made to look like another.
+    hasher: RandomState,
+}
+
+impl DirectoryCopy {
+    /// `to` must be an empty directory that nothing else changes.
+    pub fn new(from: PathBuf, to: PathBuf) -> DirectoryCopy {
+        DirectoryCopy { from, to, entries: CopiedEntries::new(), hasher: RandomState::new() }
+    }
+
+    /// `now` is in seconds since 1970. After an error the copy is of no use.
+    pub fn pass(&mut self, pass: CopyPass, now: i64) -> Result<(), CopyError> {
+        let mut walk = CopyWalk { pass, now, hasher: &self.hasher, above: Vec::new(), block: Vec::new() };
+        let top = fs::metadata(&self.from).map_err(at(&self.from))?;
+        walk.directory(&self.from, &top, &self.to, &mut self.entries)
+    }
+}
+
+struct CopyWalk<'a> {
+    pass: CopyPass,
+    now: i64,
+    hasher: &'a RandomState,
+    /// The directories that lead to the present one.
+    above: Vec<(u64, u64)>,
+    block: Vec<u8>,
+}
+
+impl CopyWalk<'_> {
+    fn directory(
+        &mut self,
+        from: &Path,
+        found: &Metadata,
+        to: &Path,
+        entries: &mut CopiedEntries,
+    ) -> Result<(), CopyError> {
+        let inode = SourceVersion::of(found).inode;
+        if self.above.contains(&inode) {
+            return Err(at(from)(io::Error::other("the link leads to a directory above it")));
+        }
+        let present = self.list(from)?;
+        // What is gone is removed first, so that a renamed table does not take its space twice.
+        let is_gone = |name: &OsString, entry: &mut CopiedEntry| {
+            present.get(name).is_none_or(|now| now.is_dir() != matches!(entry, CopiedEntry::Directory(_)))
+        };
+        for (name, entry) in entries.extract_if(.., is_gone) {
+            let path = to.join(name);
+            match entry {
+                CopiedEntry::File(_) => fs::remove_file(&path).map_err(at(&path))?,
+                CopiedEntry::Directory(_) => fs::remove_dir_all(&path).map_err(at(&path))?,
+            }
+        }
+        self.above.push(inode);
+        for (name, found) in present {
+            let source = from.join(&name);
+            let target = to.join(&name);
+            let entry = entries.remove(&name).map_or_else(|| create(&target, &found), Ok)?;
+            match entries.entry(name).or_insert(entry) {
+                CopiedEntry::File(copied) => self.file(&source, &target, copied)?,
+                CopiedEntry::Directory(below) => self.directory(&source, &found, &target, below)?,
+            }
+        }
+        self.above.pop();
+        Ok(())
+    }
+
+    /// The files and directories that are to be copied.
+    fn list(&self, directory: &Path) -> Result<BTreeMap<OsString, Metadata>, CopyError> {
+        let is_top = self.above.is_empty();
+        let mut present = BTreeMap::new();
+        for entry in self.unless_gone(directory.read_dir()).map_err(at(directory))?.into_iter().flatten() {
+            let name = entry.map_err(at(directory))?.file_name();
+            let path = directory.join(&name);
+            if is_top && (LEFT_OUT.iter().any(|other| name == *other) || path.extension() == Some("pid".as_ref())) {
+                continue;
+            }
+            let found = match fs::metadata(&path) {
+                // A link to a socket or a certificate. The names of databases and of logs' directories have no dot.
+                Err(e) if e.kind() == ErrorKind::NotFound && is_top && path.extension().is_some() => continue,
+                found => self.unless_gone(found).map_err(at(&path))?,
+            };
+            // Packages keep notes there that the server cannot read.
+            let is_of_package = |found: &Metadata| is_top && found.uid() == 0 && File::open(&path).is_err();
+            let found = found.filter(|found| found.is_dir() || found.is_file() && !is_of_package(found));
+            present.extend(found.map(|found| (name, found)));
+        }
+        Ok(present)
+    }
+
+    fn file(&mut self, from: &Path, to: &Path, copied: &mut CopiedFile) -> Result<(), CopyError> {
+        let Some(source) = self.unless_gone(File::open(from)).map_err(at(from))? else { return Ok(()) };
+        // NFS fetches the times at an open.
+        let version = SourceVersion::of(&source.metadata().map_err(at(from))?);
+        if copied.settled == Some(version) {
+            return Ok(());
+        }
+        let target = File::options().write(true).open(to).map_err(at(to))?;
+        // A file that grows does not prolong the pass.
+        let mut source = source.take(version.len);
+        let mut len = 0;
+        for index in 0.. {
+            self.block.clear();
+            (&mut source).take(BLOCK_BYTES as u64).read_to_end(&mut self.block).map_err(at(from))?;
+            if self.block.is_empty() {
+                copied.hashes.truncate(index);
+                break;
+            }
+            if self.has_changed(index, &mut copied.hashes) {
+                target.write_all_at(&self.block, len).map_err(at(to))?;
+            }
+            len += self.block.len() as u64;
+            if self.block.len() < BLOCK_BYTES {
+                copied.hashes.truncate(index + 1);
+                break;
+            }
+        }
+        target.set_len(len).map_err(at(to))?;
+        let is_settled =
+            self.now - version.changed.0 >= SETTLED_SECONDS && !MAPPED.iter().any(|name| from.ends_with(name));
+        copied.settled = is_settled.then_some(version);
+        Ok(())
+    }
+
+    /// Whether the block differs from that of the copy, which has zeros beyond its end. Records its hash.
+    fn has_changed(&self, index: usize, hashes: &mut Vec<u64>) -> bool {
+        let hash = || self.hasher.hash_one(&self.block);
+        if let Some(known) = hashes.get_mut(index) {
+            return std::mem::replace(known, hash()) != *known;
+        }
+        hashes.extend((self.pass == CopyPass::Live).then(hash));
+        self.block != ZEROS[..self.block.len()]
+    }
+
+    /// A running server removes files at any time.
+    fn unless_gone<T>(&self, result: io::Result<T>) -> io::Result<Option<T>> {
+        match result {
+            Err(e) if e.kind() == ErrorKind::NotFound && self.pass == CopyPass::Live => Ok(None),
+            result => result.map(Some),
+        }
+    }
+}
+
+fn create(path: &Path, like: &Metadata) -> Result<CopiedEntry, CopyError> {
+    if like.is_dir() {
+        DirBuilder::new().mode(0o700).create(path).map_err(at(path))?;
+        return Ok(CopiedEntry::Directory(CopiedEntries::new()));
+    }
+    File::options().write(true).create_new(true).mode(0o600 | like.mode() & 0o100).open(path).map_err(at(path))?;
+    Ok(CopiedEntry::File(CopiedFile::default()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::os::unix::fs::symlink;
+
+    /// A time at which all files count as settled.
+    const LATER: i64 = 1 << 40;
+
+    fn directories() -> (tempfile::TempDir, PathBuf, PathBuf) {
+        let temp = tempfile::tempdir().unwrap();
+        let [from, to] = ["from", "to"].map(|name| temp.path().join(name));
+        [&from, &to].into_iter().for_each(|path| fs::create_dir(path).unwrap());
+        (temp, from, to)
+    }
+
+    fn is_equal(from: &Path, to: &Path) -> bool {
+        std::process::Command::new("diff").arg("-rq").args([from, to]).status().unwrap().success()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(16))]
+        #[test]
+        fn the_last_pass_leaves_an_equal_copy(steps in prop::collection::vec((0..7, 0..3, 0..6_u64, 0..2_u8), 0..30)) {
+            let (_temp, from, to) = directories();
+            let mut copy = DirectoryCopy::new(from.clone(), to.clone());
+            for (action, name, halves, byte) in steps {
+                let path = from.join(["a", "b", "a/c"][name as usize]);
+                let open = || File::options().write(true).create(true).truncate(false).open(&path);
+                let place = halves * BLOCK_BYTES as u64 / 2;
+                // A step that does not fit the kind of its name changes nothing.
+                let _ = match action {
+                    0 | 1 => open().and_then(|file| file.write_all_at(&[byte; 9], place)),
+                    2 => open().and_then(|file| file.set_len(place)),
+                    3 => fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)),
+                    4 => fs::rename(&path, from.join("b")).or_else(|_| fs::create_dir(&path)),
+                    _ => copy.pass(CopyPass::Live, 0).map_err(|e| panic!("{e}")),
+                };
+            }
+            copy.pass(CopyPass::Last, 0).unwrap();
+            prop_assert!(is_equal(&from, &to));
+        }
+    }
+
+    #[test]
+    fn a_pass_writes_only_changed_blocks_and_reads_no_settled_file() {
+        let (_temp, from, to) = directories();
+        let names = ["changed", "settled", "ib_logfile0"];
+        names.iter().for_each(|name| fs::write(from.join(name), [1; 2 * BLOCK_BYTES]).unwrap());
+        let mut copy = DirectoryCopy::new(from.clone(), to.clone());
+        copy.pass(CopyPass::Live, LATER).unwrap();
+        let is_settled = |name: &str| matches!(&copy.entries[&OsString::from(name)], CopiedEntry::File(file) if file.settled.is_some());
+        assert_eq!(names.map(is_settled), [true, true, false]);
+
+        // The marks stay where nothing is written. A pass that looks at a file cuts off the longer one.
+        fs::write(to.join("changed"), [9; 2 * BLOCK_BYTES]).unwrap();
+        fs::write(to.join("settled"), [9; 3 * BLOCK_BYTES]).unwrap();
+        fs::write(from.join("changed"), [1; BLOCK_BYTES + 1]).unwrap();
+        copy.pass(CopyPass::Last, LATER).unwrap();
+        assert!(fs::read(to.join("changed")).unwrap() == [&[9; BLOCK_BYTES][..], &[1]].concat());
+        assert_eq!(fs::metadata(to.join("settled")).unwrap().len(), 3 * BLOCK_BYTES as u64);
+    }
+
+    #[test]
+    fn a_link_to_missing_data_or_in_a_circle_is_an_error() {
+        for (name, target, error) in
+            [("mysql.sock", "gone", None), ("shop", "gone", Some("No such file")), ("loop", ".", Some("above it"))]
+        {
+            let (_temp, from, to) = directories();
+            symlink(target, from.join(name)).unwrap();
+            match (DirectoryCopy::new(from, to).pass(CopyPass::Last, 0), error) {
+                (Ok(()), None) => (),
+                (Err(e), Some(text)) => assert!(e.to_string().contains(text) && e.path.ends_with(name), "{e}"),
+                (result, _) => panic!("{name}: {result:?}"),
+            }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Copies the directory of MariaDB or MySQL. While its server runs, passes over the directory keep the copy close to it. Only the
+//! last pass, on the stopped server, makes the copy consistent.
+
+use super::copier::Copier;
+use super::copy::CopyPass;
+use super::{DOWN_MIN, DatabaseImport};
+use crate::cluster::error::{ClusterError, at_path};
+use crate::cluster::server::child::output;
+use crate::cluster::server::kinds::ServerKind;
+use crate::cluster::server::options;
+use crate::cluster::server::programs::Programs;
+use crate::context::{note, warn};
+use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::process::{Flock, FlockType, fcntl_getlk};
+use std::fs::File;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const TURN: Duration = Duration::from_millis(100);
+/// The pause after a pass is as long as the pass, and at least this.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+
+/// The files that a running server locks.
+struct ServerLocks<'a> {
+    data: &'a Path,
+    files: Vec<File>,
+}
+
+impl<'a> ServerLocks<'a> {
+    fn open(data: &'a Path) -> Result<ServerLocks<'a>, ClusterError> {
+        let mut files = Vec::new();
+        for path in ["ibdata1", "aria_log_control", "mysql.ibd"].map(|name| data.join(name)) {
+            match File::open(&path) {
+                Err(e) if e.kind() == ErrorKind::NotFound => (),
+                opened => files.push(opened.map_err(at_path(&path))?),
+            }
+        }
+        Ok(ServerLocks { data, files })
+    }
+
+    fn is_running(&self) -> Result<bool, ClusterError> {
+        let holders = self.files.iter().map(|file| fcntl_getlk(file, &Flock::from(FlockType::ReadLock)));
+        let holders: Vec<_> = holders.collect::<Result<_, _>>().map_err(|e| at_path(self.data)(e.into()))?;
+        Ok(holders.iter().any(Option::is_some))
+    }
+
+    /// A clean stop removes the file of temporary tables.
+    fn has_crashed(&self) -> bool {
+        self.data.join("ibtmp1").exists()
+    }
+
+    /// No server can start until this is dropped.
+    fn keep_server_out(&self) -> Result<(), ClusterError> {
+        self.files.iter().try_for_each(|file| fcntl_lock(file, FlockOperation::NonBlockingLockShared)).map_err(|e| {
+            ClusterError::new(format!("{}: cannot be locked: {e}; keep its server stopped", self.data.display()))
+        })
+    }
+}
+
+pub fn copy(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind) -> Result<(), ClusterError> {
+    let programs = Programs::for_version(kind, import.bindir, None)?;
+    let locks = ServerLocks::open(data)?;
+    warn_of_option_files(&programs)?;
+    let mut copier = Copier::start(import.account, data, &import.data())?;
+    if locks.is_running()? {
+        check_complete(data)?;
+        follow(&mut copier, &locks, import.is_stopped)?;
+    }
+    locks.keep_server_out()?;
+    check_complete(data)?;
+    copier.pass(CopyPass::Last, import.is_stopped)?;
+    // The list of binary logs may name the old directory, from which the server would delete them.
+    import.in_data(r"find . -maxdepth 1 -type f -name '*.index' -exec sed -i 's|^.*/|./|' {} +", "").map(drop)
+}
+
+/// Returns once the server has stopped cleanly, and has stayed down.
+fn follow(copier: &mut Copier, locks: &ServerLocks<'_>, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
+    copier.pass(CopyPass::Live, is_stopped)?;
+    let mut next_pass = Instant::now();
+    let mut seen_up = Instant::now();
+    let mut has_invited = false;
+    let mut has_warned = false;
+    while !is_stopped() {
+        if locks.is_running()? {
+            if Instant::now() >= next_pass {
+                let begun = Instant::now();
+                copier.pass(CopyPass::Live, is_stopped)?;
+                next_pass = Instant::now() + begun.elapsed().max(PAUSE_MIN);
+                if !std::mem::replace(&mut has_invited, true) {
+                    let seconds = (DOWN_MIN + begun.elapsed()).as_secs() + 1;
+                    note(format!(
+                        "the copy is current. Stop the old server cleanly now, and the import ends about {seconds} s later"
+                    ));
+                }
+            }
+            seen_up = Instant::now();
+            has_warned = false;
+        } else if seen_up.elapsed() >= DOWN_MIN {
+            if !locks.has_crashed() {
+                return Ok(());
+            }
+            // Its supervisor may be about to start it again.
+            if !std::mem::replace(&mut has_warned, true) {
+                warn("the old server has crashed, so the import goes on: start it, and stop it cleanly");
+            }
+        }
+        std::thread::sleep(TURN);
+    }
+    Err(ClusterError::new("the command was stopped"))
+}
+
+/// Fails if a table or the redo log lies elsewhere.
+fn check_complete(data: &Path) -> Result<(), ClusterError> {
+    let search = ["-ignore_readdir_race", "-name", "lost+found", "-prune", "-o", "-name", "*.isl", "-print", "-quit"];
+    let link = output(Command::new("find").arg("-L").arg(data).args(search))?;
+    if !link.is_empty() {
+        return Err(ClusterError::new(format!(
+            "{link}: the table has a DATA DIRECTORY; move it into the data directory first"
+        )));
+    }
+    if !["ib_logfile0", "#innodb_redo"].iter().any(|log| data.join(log).exists()) {
+        return Err(ClusterError::new(format!(
+            "{}: has no redo log; move it there from innodb_log_group_home_dir first",
+            data.display()
+        )));
+    }
+    Ok(())
+}
+
+fn warn_of_option_files(programs: &Programs) -> Result<(), ClusterError> {
+    let defaults = output(Command::new(programs.server()).arg("--print-defaults"))?;
+    let words: Vec<&str> = defaults.split_whitespace().filter(|word| word.starts_with("--")).collect();
+    let names = Vec::from_iter(options::parse(&words).into_iter().map(|option| option.name)).join(", ");
+    let here = if names.is_empty() { names } else { format!(". Those of this machine set {names}") };
+    warn(format!(
+        "the server will read no option file: give `quorate serve` the options that it needs after `--`{here}"
+    ));
+    Ok(())
+}
