@@ -152,7 +152,6 @@ class Changes(ClusterCase):
     @pytest.mark.long
     def test_a_base_backup_follows_on_plain_files(self):
         serve = self.serve(self.served_volume(), "postgres", *SMALL)
-        serve.sql("ALTER SYSTEM SET full_page_writes = on; SELECT pg_reload_conf()")
         files, port = self.dir / "standby", free_port()
         run(*tool(serve, "pg_basebackup", "-R", "-C", "-Sfar", "-cfast", "-D", files), env=serve.environment)
         run("chown", "-R", "postgres", files)
@@ -160,6 +159,10 @@ class Changes(ClusterCase):
         self.addCleanup(run, BINDIR / "pg_ctl", "-D", files, "-mimmediate", "stop", user="postgres")
         serve.sql("CREATE TABLE t AS SELECT 7")
         until(lambda: run(*serve.client(), f"-p{port}", "-c", "SELECT to_regclass('t')", env=serve.environment) == "t")
+        serve.logged("full_page_writes is on")
+        until(lambda: serve.sql("SHOW full_page_writes") == "on")
+        run(QUORATE, "cluster", "restart", serve.volume)
+        self.assertEqual(serve.sql("SHOW full_page_writes"), "on")
 
     @pytest.mark.long
     def test_readers_of_mariadb_leave_the_writer_and_have_temporary_tables(self):

@@ -362,13 +362,7 @@ impl RunnerThread {
             let Some(server) = run.starting.take_if(|_| !run.is_stopping && run.process.is_ready()) else { return };
             run.log.server_is_ready();
             if self.config.role == ServerRole::Own {
-                let review = review::watch(
-                    self.config.clone(),
-                    server.store.volume().clone(),
-                    server.launch.clone(),
-                    server.data.clone(),
-                );
-                run.review = review.inspect_err(|e| warn(e)).ok();
+                run.review = review::watch(self.config.clone(), &server).inspect_err(|e| warn(e)).ok();
             }
             if run.owes_reload {
                 self.reload();

@@ -13,6 +13,7 @@ pub mod log;
 pub mod offline;
 pub mod options;
 pub mod outside;
+pub mod page_writes;
 pub mod port;
 pub mod private;
 pub mod process;

@@ -1,16 +1,18 @@
-//! Watches what a running server is tied to: files outside of its volume, and peers that have to come back after a rewind.
+//! Watches what a running server is tied to: files outside of its volume, standbys, and peers that have to come back after a rewind.
 
 use crate::cluster::config::ClusterConfig;
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::served::Logins;
+use crate::cluster::runner::RunningServer;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
+use crate::cluster::server::page_writes;
 use crate::context::warn;
 use crate::server_files::{self, peer};
 use crossbeam_channel::{RecvTimeoutError, Sender};
-use quorate::{ConditionKind, ReadTxn, Volume};
+use quorate::{ConditionKind, ReadTxn};
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,17 +36,16 @@ pub fn peers(logins: &Logins, launch: &Launch, data: &Path) -> Result<BTreeSet<S
 }
 
 /// Watches until the result is dropped.
-pub fn watch(
-    config: Arc<ClusterConfig>,
-    volume: Volume,
-    launch: Launch,
-    data: PathBuf,
-) -> Result<Sender<()>, ClusterError> {
+pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sender<()>, ClusterError> {
+    let volume = server.store.volume().clone();
+    let launch = server.launch.clone();
+    let data = server.data.clone();
+    let pid = server.pid;
     let (handle, dropped) = crossbeam_channel::bounded(0);
-    let forget_peers_that_are_back = move || {
+    let forget_peers_that_are_back = move |launch: &Launch, data: &Path| {
         let Some(access) = config.endpoints() else { return Ok(()) };
         let stale = config.notes.read()?.stale_peers;
-        let back = if stale.is_empty() { stale } else { &peers(&access.logins, &launch, &data)? & &stale };
+        let back = if stale.is_empty() { stale } else { &peers(&access.logins, launch, data)? & &stale };
         if back.is_empty() {
             Ok(())
         } else {
@@ -66,7 +67,9 @@ pub fn watch(
             }
             waited = dropped.recv_timeout(PERIOD);
             if waited == Err(RecvTimeoutError::Timeout) {
-                drop::<Result<(), ClusterError>>(forget_peers_that_are_back());
+                drop::<Result<(), ClusterError>>(forget_peers_that_are_back(&launch, &data));
+                page_writes::protect_standbys(&launch, &volume, &data, pid)
+                    .unwrap_or_else(|e| warn(format!("cannot switch full_page_writes on for a standby: {e}")));
             }
         }
     })?;

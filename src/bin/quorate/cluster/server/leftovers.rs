@@ -91,13 +91,22 @@ pub fn end_servers(below: &Path) -> Result<(), ClusterError> {
 /// Asks the processes that send the log of the PostgreSQL in this directory to end.
 pub fn end_wal_senders(data: &Path) {
     for (pid, _) in servers(data) {
-        if fs::read(format!("/proc/{pid}/cmdline"))
-            .is_ok_and(|title| String::from_utf8_lossy(&title).contains(": walsender "))
-        {
+        if title(pid).is_some_and(|title| title.contains(": walsender ")) {
             // It may have ended by itself.
             let _ = kill_process(pid, Signal::TERM);
         }
     }
+}
+
+/// What `ps` shows for each child of a process.
+pub fn titles_of_children(pid: u32) -> Vec<String> {
+    let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+    children.split_whitespace().filter_map(title).collect()
+}
+
+/// None if the process has ended.
+fn title(pid: impl std::fmt::Display) -> Option<String> {
+    Some(String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/cmdline")).ok()?).into())
 }
 
 fn kill_servers(below: &Path) -> Vec<(Pid, PathBuf)> {

@@ -1,0 +1,80 @@
+//! Switches full page writes on when PostgreSQL's log leaves the volume. The mount tears no page, but the file system of a standby
+//! can, and a standby replays the log as the primary has written it.
+
+use super::child::output;
+use super::kinds::Engine;
+use super::launch::Launch;
+use super::{leftovers, options};
+use crate::cluster::error::ClusterError;
+use crate::context::note;
+use crate::server_files;
+use quorate::{ReadTxn, Volume};
+use rustix::process::{Pid, Signal, kill_process};
+use std::path::Path;
+
+const SETTING: &str = "full_page_writes";
+/// The file of `ALTER SYSTEM`. If such a statement overwrites the new line, the next call adds it again.
+const ALTERED: &str = "postgresql.auto.conf";
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Leaves the setting as it is if the user has chosen a value. It opens no session, so it can be called often.
+pub fn protect_standbys(launch: &Launch, volume: &Volume, data: &Path, server: u32) -> Result<(), ClusterError> {
+    if launch.kind.engine != Engine::Postgres || options::value_of(&launch.options, "full-page-writes").is_some() {
+        return Ok(());
+    }
+    if !log_is_streamed(&leftovers::titles_of_children(server)) {
+        return Ok(());
+    }
+    let state = ReadTxn::of(volume.view())?;
+    let text = |file| server_files::text(&state, &format!("postgres/{file}"), FILE_BYTES_MAX);
+    if ["postgresql.conf", ALTERED].into_iter().filter_map(text).any(|text| is_set_in(&text)) {
+        return Ok(());
+    }
+    let append = format!(r#"printf "\n{SETTING} = 'on'\n" >>"$0" && sync "$0""#);
+    output(launch.account.command(Path::new("sh")).args(["-c", &append]).arg(data.join(ALTERED)))?;
+    // A server that has ended reads the file at its next start.
+    Pid::from_raw(server as i32).into_iter().for_each(|pid| _ = kill_process(pid, Signal::HUP));
+    note(format!(
+        "{SETTING} is on from now, because a standby or an archiver streams the log, and its file system may tear pages. \
+         If it cannot, run ALTER SYSTEM SET {SETTING} = off"
+    ));
+    Ok(())
+}
+
+fn is_set_in(configuration: &str) -> bool {
+    let names = configuration.lines().filter_map(|line| line.trim_start().split(['=', ' ', '\t']).next());
+    names.into_iter().any(|name| name.eq_ignore_ascii_case(SETTING))
+}
+
+/// Only physical replication has the title `streaming`. A base backup streams, too, and forces full page writes meanwhile.
+fn log_is_streamed(titles: &[String]) -> bool {
+    let senders = || titles.iter().filter_map(|title| Some(title.split_once(": walsender ")?.1));
+    let is_backup = |sender: &str| sender.contains(" sending backup ") || sender.contains(" BASE_BACKUP");
+    let is_outside = |sender: &str| sender.contains(" streaming ") && !sender.starts_with("quorate_admin ");
+    senders().any(is_outside) && !senders().any(is_backup)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_physical_stream_to_another_server_counts() {
+        let standby = "postgres: main: walsender far 127.0.0.1(40000) streaming 0/3000148";
+        for (titles, is_streamed) in [
+            (&["postgres: checkpointer", standby][..], true),
+            (&["postgres: walsender quorate_admin [local] streaming 0/3000148"], false),
+            (&["postgres: walsender app shop 127.0.0.1(40000) START_REPLICATION"], false),
+            (&["postgres: app streaming 127.0.0.1(40000) idle"], false),
+            (&[standby, "postgres: walsender far 127.0.0.1(40001) sending backup \"nightly\""], false),
+        ] {
+            assert_eq!(log_is_streamed(&Vec::from_iter(titles.iter().map(|title| title.to_string()))), is_streamed);
+        }
+    }
+
+    #[test]
+    fn a_comment_is_not_a_choice() {
+        assert!(!is_set_in("#full_page_writes = on\nfull_page_writes_too = on"));
+        assert!(is_set_in("a = 1\n  Full_Page_Writes=off"));
+    }
+}
