@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import socket
 import subprocess
 from contextlib import closing
 from pathlib import Path
@@ -147,16 +148,24 @@ class Rewinds(HistoryCase):
             ["fork", volume, "trial"],
             ["clone", volume, self.dir / "clone"],
             ["backup", "run", volume, f"file://{self.dir}/bucket", "--once"],
+            ["settings", volume, f"backup=file://{self.dir}/bucket"],
         ):
             self.assertIn("outside of the volume", run(QUORATE, *command, status=1))
         bucket, restored = f"file://{self.dir}/bucket", self.dir / "restored"
-        run(QUORATE, "settings", volume, "outside-files=ignore")
+        self.stop(serve)
+        run(QUORATE, "settings", volume, "outside-files=ignore", f"backup={bucket}")
+        run(QUORATE, "settings", volume, "outside-files=")
+        serve = self.serve(volume)
+        serve.logged("so a backup would leave a damaged database")
+        self.assertIn("backup_stopped", conditions(volume))
+        run(QUORATE, "settings", volume, "outside-files=ignore", "backup=")
         run(QUORATE, "backup", "run", volume, bucket, "--once")
-        for command in "drill", "status":
+        for command in "drill", "verify", "status":
             self.assertIn("lacks a part", warnings("backup", command, volume))
         run(QUORATE, "settings", volume, "outside-files=")
         for named in bucket, volume:
-            self.assertIn("lacks a part", run(QUORATE, "backup", "drill", named, status=1))
+            for command in "drill", "verify":
+                self.assertIn("lacks a part", run(QUORATE, "backup", command, named, status=1))
         run(QUORATE, "restore", bucket, restored, "--wait")
         run(QUORATE, "settings", restored, "replaces-origin=on")
         self.assertIn("could damage", run(*self.command(restored), status=1))
@@ -175,7 +184,11 @@ class Copies(HistoryCase):
         serve.sql(f"CREATE EXTENSION dblink; CREATE TABLESPACE space LOCATION '{data}/space'; CREATE TABLE t (n int) TABLESPACE space")
         run(QUORATE, "fork", serve.volume, "trial")
         on_fork = [serve.volume, "postgres", "--fork", "trial", "--port", free_port()]
+        other = self.enterContext(socket.create_server(str(self.dir / ".s.PGSQL.5432"), family=socket.AF_UNIX))
+        os.chmod(other.getsockname(), 0o777)
         fork = self.serve(*on_fork)
+        through_socket = f"SELECT dblink_connect('host={self.dir} port=5432 connect_timeout=5')"
+        self.assertIn("Connection refused", fork.sql(through_socket, status=3))
 
         def insert(port):
             return f"SELECT dblink_exec('{address(port)}', 'INSERT INTO t VALUES (7)')"

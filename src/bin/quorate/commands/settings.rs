@@ -52,6 +52,11 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     let changes = changes.iter().map(|text| split(text)).collect::<Result<Vec<_>, _>>()?;
     let named: Vec<Setting> = changes.iter().map(|(setting, _)| *setting).collect();
     let health = health(ctx, path)?;
+    if changes.iter().any(|(setting, text)| *setting == Setting::Backup && !text.is_empty())
+        && !changes.contains(&(Setting::OutsideFiles, "ignore"))
+    {
+        super::ties::check_outside(ctx, path, None, "a backup")?;
+    }
     let settings = change(ctx, path, |settings| {
         let before = settings.clone();
         for (setting, text) in &changes {

@@ -5,7 +5,7 @@ use crate::cluster::server::leftovers::fuse_mounts;
 use crate::cluster::server::runtime;
 use rustix::fs::Mode;
 use rustix::mount::{
-    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind_recursive, mount_change, unmount,
+    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind, mount_bind_recursive, mount_change, unmount,
 };
 use std::ffi::{CString, OsString};
 use std::io;
@@ -33,6 +33,8 @@ enum MountStep {
     Detach(CString),
     /// Puts an empty directory over this one. Relative paths then lead into the one below.
     Cover(CString),
+    /// Puts a file that takes no connection over a socket.
+    Hide(CString),
     Bind {
         from: CString,
         to: CString,
@@ -55,10 +57,9 @@ impl Confinement {
         let others =
             OF_OTHER_SERVERS.map(Path::new).into_iter().filter(|path| path.join(".").is_dir() && !is_named(path));
         let mut steps: Vec<MountStep> = others.map(|path| MountStep::Cover(text(path))).collect();
-        let foreign = fuse_mounts()
-            .into_iter()
-            .flatten()
-            .filter(|mount| mount.source.starts_with("quorate-") && !mount.at.starts_with(&visible.home));
+        let mut mounts = fuse_mounts().unwrap_or_default();
+        mounts.retain(|mount| mount.source.starts_with("quorate-"));
+        let foreign = mounts.iter().filter(|mount| !mount.at.starts_with(&visible.home));
         steps.extend(foreign.map(|mount| MountStep::Detach(text(&mount.at))));
         let shared = Path::new(runtime::OF_ROOT);
         let is_covered = visible.home.starts_with(shared);
@@ -71,6 +72,13 @@ impl Confinement {
         }
         let earlier = visible.earlier_homes.iter().filter(|home| !is_named(home) && (is_covered || home.is_dir()));
         steps.extend(earlier.map(|home| MountStep::Bind { from: text(&visible.home), to: text(home) }));
+        let sockets = std::fs::read("/proc/self/net/unix").unwrap_or_default();
+        let sockets = String::from_utf8_lossy(&sockets);
+        // A look into the mount of a volume would wait for its process.
+        let is_in_mount = |socket: &Path| mounts.iter().any(|mount| socket.starts_with(&mount.at));
+        let others =
+            database_sockets(&sockets).filter(|socket| !socket.starts_with(&visible.home) && !is_in_mount(socket));
+        steps.extend(others.map(|socket| MountStep::Hide(text(socket))));
         Confinement { network, steps: steps.into() }
     }
 
@@ -94,6 +102,8 @@ impl Confinement {
                     rustix::process::chdir(path.as_c_str())?;
                     mount(c"tmpfs", path.as_c_str(), c"tmpfs", MountFlags::empty(), c"mode=755,size=64k")?;
                 }
+                // It may be gone, or lie below what an earlier step has covered.
+                MountStep::Hide(path) => _ = mount_bind(c"/dev/null", path.as_c_str()),
                 MountStep::Bind { from, to } => {
                     // If it is missing after this, the mount says so.
                     let _ = rustix::fs::mkdir(to.as_c_str(), Mode::RWXU);
@@ -102,5 +112,35 @@ impl Confinement {
             }
         }
         Ok(rustix::process::chdir(c"/")?)
+    }
+}
+
+/// The sockets in the kernel's table on which a database server or a pooler listens. Those that are built from source use /tmp.
+fn database_sockets(table: &str) -> impl Iterator<Item = &Path> {
+    const LISTENS: &str = "00010000";
+    let listening = table.lines().filter(|line| line.split(' ').nth(3) == Some(LISTENS));
+    let paths = listening.filter_map(|line| Some(&line[line.find(" /")? + 1..]));
+    let is_of_database = |path: &&str| {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        [".s.PGSQL.", "mysql", "mariadb"].iter().any(|begin| name.starts_with(begin))
+    };
+    paths.filter(is_of_database).map(Path::new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_sockets_on_which_databases_listen_are_hidden() {
+        let table = "0: 00000002 00000000 00010000 0001 01  71 /tmp/.s.PGSQL.5432
+0: 00000003 00000000 00000000 0001 03 172 /tmp/.s.PGSQL.5433
+0: 00000002 00000000 00010000 0001 01 173 /var/lib/my sql/mysql.sock
+0: 00000002 00000000 00010000 0001 01 174 mariadb.sock
+0: 00000002 00000000 00010000 0001 01 175 /run/systemd/journal/stdout";
+        assert_eq!(
+            Vec::from_iter(database_sockets(table)),
+            ["/tmp/.s.PGSQL.5432", "/var/lib/my sql/mysql.sock"].map(Path::new)
+        );
     }
 }

@@ -260,6 +260,7 @@ fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError
     check_volume(ctx, &archive, reader.as_ref())?;
     drop(reader);
     let checked = archive.verify(all)?;
+    archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, &named.target, state))?;
     let seen = ctx.audit.as_ref().map(|_| archive.status()).transpose()?.and_then(|status| status.audit);
     let lines = ctx.audit.as_ref().map(|audit| audit.verify(seen)).transpose().map_err(CliError::new)?;
     let trail =

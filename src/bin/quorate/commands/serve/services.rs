@@ -6,6 +6,7 @@ use crate::cluster::report::StatusSource;
 use crate::commands::backup;
 use crate::commands::processes::metrics::{self, Meter, Resource, http, page};
 use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
+use crate::commands::ties;
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::backup::Backup;
@@ -107,6 +108,10 @@ fn start_backup(ctx: &Context, path: &VolumePath, settings: &Settings) -> Option
         let plan = Backup::to(bucket.clone()).plain(is_plain);
         let plan = settings.time(Setting::BackupRpo).into_iter().fold(plan, Backup::rpo);
         let plan = settings.time(Setting::BackupKeep).into_iter().fold(plan, Backup::keep);
+        // One that has begun goes on, because a stop would cost the rest of the database its backup, too.
+        if ctx.open_reader(&path)?.health().backup.is_none_or(|own| own.bucket != bucket.name()) {
+            ties::check_outside(&ctx, &path, None, "a backup")?;
+        }
         backup::warn_before_shipping(&ctx, &path, &bucket, is_plain)?;
         let options = backup::telling_of(&ctx, false, Some(path.clone()));
         match quorate::backup::ship(path.0.clone(), &plan, &options, || is_stopped(stopped, Duration::ZERO)) {
