@@ -377,6 +377,13 @@ class Logins(ClusterCase):
         self.assertIn("cannot set up the logins", said)
         self.assertNotIn(PASSWORD, said)
 
+    @pytest.mark.long
+    def test_without_the_check_of_passwords_a_name_is_one_and_no_account_is_open(self):
+        serve = self.serve(self.served_volume("mariadb"), "mariadb", "--", "--loose-simple-password-check=OFF")
+        serve.sql("CREATE USER app IDENTIFIED BY 'app'; CREATE USER bare")
+        self.assertEqual(run(*serve.client(), "-uapp", "-e", "SELECT 7", env=os.environ | {"MYSQL_PWD": "app"}), "7")
+        self.assertIn("locked", run(*serve.client(), "-ubare", "-e", "SELECT 7", status=1))
+
     def test_bad_input_is_refused(self):
         volume = self.served_volume("mariadb")
         self.assertIn("skip-grant-tables", run(*self.command(volume, "mariadb", "--", "--skip_grant_tables"), status=2))
