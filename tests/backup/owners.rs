@@ -1,5 +1,6 @@
 //! Several processes and copies want one backup, and the store is slow, throttles and loses answers.
 
+use super::tap::{Answer, Request};
 use super::*;
 use quorate::WriteError;
 use quorate::sim::StoreFaults;
@@ -66,8 +67,29 @@ fn of_two_processes_that_back_up_one_volume_one_gives_way() {
     });
     results.sort_by_key(Result::is_ok);
     let [lost, won] = results;
-    assert!(matches!(remote(lost), RemoteError::Outbid { .. }) && won.is_ok(), "{won:?}");
+    let lost = remote(lost);
+    assert!(matches!(lost, RemoteError::Outbid { .. }) && won.is_ok(), "{lost:?} {won:?}");
     assert_eq!(number(&site.archive().view(None).unwrap()), last);
+}
+
+#[test]
+fn a_process_that_is_overtaken_after_its_claim_gives_way() {
+    let site = Site::new(29);
+    let volume = site.create_without_backup("a");
+    write(&volume, 7);
+    volume.close().unwrap();
+    let (at, rival, options) = (site.dir("a"), site.backup(), site.options());
+    let slow = tap::tap(&site.store, move |request, store| {
+        let answer = request.send(store)?;
+        if matches!((&request, &answer), (Request::Create(name, _), Answer::Created(true)) if name.starts_with("claim/"))
+        {
+            quorate::backup::ship(at.clone(), &rival, &options, || true).unwrap();
+        }
+        Ok(answer)
+    });
+    let lost = remote(site.ship("a", &Backup::to(slow).plain(true)));
+    assert!(matches!(lost, RemoteError::Outbid { term: 2, .. }), "{lost:?}");
+    assert_eq!(number(&site.archive().view(None).unwrap()), 7);
 }
 
 #[test]

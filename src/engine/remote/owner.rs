@@ -131,6 +131,10 @@ impl Claimed {
 
     /// Writes the line, and looks. Then it closes the term before, so that its standbys find this one.
     pub fn own(self, line: Line, before: Option<&RemoteLog>) -> Remote<Owner> {
+        // Since the claim another process may have written a whole term, and `line` then lists that one's log.
+        if before.is_some_and(|log| log.line.term > self.term) {
+            return Err(outbid(&self.calls, self.term + 1, read_claim(&self.calls, self.term + 1)?));
+        }
         let owner = Owner { calls: self.calls, line };
         owner.add(&numbered(LINES, self.term), &owner.line.encode()?)?;
         if let Some(before) = before {
