@@ -161,6 +161,7 @@ class Changes(ClusterCase):
         until(lambda: run(*serve.client(), f"-p{port}", "-c", "SELECT to_regclass('t')", env=serve.environment) == "t")
         serve.logged("full_page_writes is on")
         until(lambda: serve.sql("SHOW full_page_writes") == "on")
+        self.assertNotIn("unix_socket_directories", serve.log())
         run(QUORATE, "cluster", "restart", serve.volume)
         self.assertEqual(serve.sql("SHOW full_page_writes"), "on")
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import threading
 from contextlib import closing, suppress
@@ -97,11 +98,12 @@ class Imports(HistoryCase):
         self.assertEqual(importer.wait(120 + PATIENCE), 1)
         self.assertIn("commits may be missing", importer.log())
 
-    def old_mysql(self, engine):
+    def old_mysql(self, engine, *options):
         """Creates the files of a server. Returns a function that starts it, its client, and the arguments of an import."""
         data, is_mariadb = self.dir / "data", engine == "mariadb"
         server = "/usr/sbin/mariadbd" if is_mariadb else MYSQL / "mysqld"
-        common = ["--no-defaults", "--user=mysql", f"--datadir={data}"]
+        (self.dir / "my.cnf").write_text("\n".join(["[mysqld]", *(option.removeprefix("--") for option in options), ""]))
+        common = [f"--defaults-file={self.dir}/my.cnf", "--user=mysql", f"--datadir={data}"]
         run(*(["mariadb-install-db", *common] if is_mariadb else [server, *common, "--initialize-insecure"]))
 
         def start():
@@ -124,9 +126,9 @@ class Imports(HistoryCase):
         self.assertTrue((source[0] / "bin.000001").exists())
 
     def check_running(self, engine):
-        start, client, source = self.old_mysql(engine)
+        start, client, source = self.old_mysql(engine, "--lower-case-table-names=1", "--innodb-page-size=8k")
         old, volume = start(), self.volume()
-        run(*client, "CREATE DATABASE d; CREATE TABLE d.t AS SELECT 1 n; CREATE TABLE d.gone (n INT); CREATE TABLE d.a AS SELECT 7")
+        run(*client, "CREATE DATABASE d; CREATE TABLE d.T AS SELECT 1 n; CREATE TABLE d.gone (n INT); CREATE TABLE d.a AS SELECT 7")
 
         def follow():
             importer = self.spawn(volume, engine, [QUORATE, "cluster", "import", volume, *source])
@@ -134,6 +136,7 @@ class Imports(HistoryCase):
             return importer
 
         self.kill(follow())
+        self.assertIn("was interrupted", run(*self.command(volume, engine), status=1))
         importer = follow()
         run(*client, "INSERT INTO d.t VALUES (2); DROP TABLE d.gone; RENAME TABLE d.a TO d.b")
         self.kill(old)
@@ -142,8 +145,31 @@ class Imports(HistoryCase):
         run(*client, "INSERT INTO d.t VALUES (4); CREATE TABLE d.last (n INT) ENGINE MyISAM; INSERT INTO d.last VALUES (8)")
         self.stop(old)
         self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
-        rows = self.serve(volume, engine).sql("SELECT SUM(n) FROM d.t; SELECT * FROM d.b, d.last; SHOW TABLES IN d")
+        serve = self.serve(volume, engine)
+        rows = serve.sql("SELECT SUM(n) FROM d.T; SELECT * FROM d.b, d.last; SHOW TABLES IN d")
         self.assertEqual(rows.split(), ["7", "7", "8", "b", "last", "t"])
+        self.assertEqual(serve.sql("SELECT @@event_scheduler"), "OFF" if engine == "mariadb" else "ON")
+
+    def check_data_elsewhere(self, engine, *options):
+        far, volume = self.open_directory("far"), self.volume()
+        for directory in far, self.open_directory("far/undo"):
+            shutil.chown(directory, "mysql")
+        start, client, source = self.old_mysql(engine, f"--innodb-undo-directory={far}/undo", *options)
+        old = start()
+        run(*client, f"CREATE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}'")
+        self.assertIn("innodb_undo_directory", run(QUORATE, "cluster", "import", volume, *source, status=1))
+        self.stop(old)
+        for undo in far.glob("undo/undo*"):
+            undo.rename(source[0] / undo.name)
+        self.assertRegex(run(QUORATE, "cluster", "import", volume, *source, status=1), r"d/t\.i.*outside of the data directory")
+
+    @pytest.mark.long
+    def test_a_mariadb_with_data_elsewhere_is_refused(self):
+        self.check_data_elsewhere("mariadb", "--innodb-undo-tablespaces=2")
+
+    @pytest.mark.long
+    def test_a_mysql_with_data_elsewhere_is_refused(self):
+        self.check_data_elsewhere("mysql", f"--innodb-directories={self.dir}/far")
 
     @pytest.mark.long
     def test_a_stopped_mariadb(self):

@@ -3,6 +3,8 @@
 pub mod copier;
 mod copy;
 mod mysql;
+mod mysql_files;
+mod mysql_options;
 mod running_postgres;
 mod stopped_postgres;
 
@@ -10,14 +12,15 @@ use super::error::ClusterError;
 use super::server::account::Account;
 use super::server::child::{output, output_unless};
 use super::server::kinds::{Engine, MARIADB, MYSQL, POSTGRES, ServerKind};
+use super::server::records::UNFINISHED_IMPORT;
 use super::server::site::Site;
 use crate::context::{note, warn};
 use quorate::Store;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
-const UNFINISHED: &str = "quorate.import";
 /// It has a directory for each tablespace.
 const TABLESPACES: &str = "quorate.tablespaces";
 /// The settings that tie PostgreSQL to its old place.
@@ -50,7 +53,7 @@ impl ImportSource {
         let kind = match words.split_once("://") {
             _ if has("PG_VERSION") || has("postgresql.conf") => &POSTGRES,
             _ if has("mysql.ibd") => &MYSQL,
-            _ if has("aria_log_control") && has("ibdata1") => &MARIADB,
+            _ if has("mysql/global_priv.frm") || has("aria_log_control") && has("mysql") => &MARIADB,
             Some(("postgres" | "postgresql", _)) => return Ok(ImportSource::Running(words.into())),
             None if words.contains('=') && !text.exists() => return Ok(ImportSource::Running(words.into())),
             Some(_) => {
@@ -83,6 +86,8 @@ pub struct DatabaseImport<'a> {
     pub account: &'a Account,
     pub bindir: Option<&'a Path>,
     pub is_stopped: &'a dyn Fn() -> bool,
+    /// It is called before the files get their name, so that no server starts on them without its options.
+    pub store_options: &'a dyn Fn(Vec<OsString>) -> Result<(), ClusterError>,
 }
 
 impl DatabaseImport<'_> {
@@ -98,26 +103,29 @@ impl DatabaseImport<'_> {
         }
         let clear = || output(Command::new("rm").arg("-rf").args([self.data(), self.tablespaces()])).map(drop);
         clear()?;
-        if let Err(e) = self.copy(source) {
+        let options = self.copy(source).map_err(|e| {
             super::server::leftovers::end_servers(&self.data()).and_then(|()| clear()).unwrap_or_else(warn);
             let why = if (self.is_stopped)() { "the command was stopped" } else { &e.message };
-            return Err(ClusterError::new(format!("nothing is imported, and the source is as it was: {why}")));
-        }
+            ClusterError::new(format!("nothing is imported, and the source is as it was: {why}"))
+        })?;
+        (self.store_options)(options)?;
         output(Command::new("mv").arg("-T").arg(self.data()).arg(self.site.data(source.kind()))).map(drop)
     }
 
-    fn copy(&self, source: &ImportSource) -> Result<(), ClusterError> {
+    /// Returns the options that the server needs. PostgreSQL has them in its files.
+    fn copy(&self, source: &ImportSource) -> Result<Vec<OsString>, ClusterError> {
         output(
             Command::new("install")
                 .args(["-d", "-m700", "-o", &self.account.uid.to_string()])
                 .args([self.data(), self.tablespaces()]),
         )?;
         note(format!("copying the files of {}", source.kind().name));
+        let mut options = Vec::new();
         match source {
             ImportSource::Directory(path, kind) if kind.engine == Engine::Postgres => {
                 stopped_postgres::copy(self, path)?
             }
-            ImportSource::Directory(path, kind) => mysql::copy(self, path, kind)?,
+            ImportSource::Directory(path, kind) => options = mysql::copy(self, path, kind)?,
             ImportSource::Running(address) => running_postgres::copy_and_follow(self, address)?,
         }
         // The source may come from another volume.
@@ -125,11 +133,12 @@ impl DatabaseImport<'_> {
             "rm -f quorate.copy quorate.history quorate.logins quorate.options quorate.paths quorate.port",
             "",
         )?;
-        output(Command::new("rmdir").arg("--ignore-fail-on-non-empty").arg(self.tablespaces())).map(drop)
+        output(Command::new("rmdir").arg("--ignore-fail-on-non-empty").arg(self.tablespaces()))?;
+        Ok(options)
     }
 
     fn data(&self) -> PathBuf {
-        self.site.files().join(UNFINISHED)
+        self.site.files().join(UNFINISHED_IMPORT)
     }
 
     fn tablespaces(&self) -> PathBuf {

@@ -3,19 +3,19 @@
 
 use super::copier::Copier;
 use super::copy::CopyPass;
+use super::mysql_files::check_complete;
+use super::mysql_options::take_over;
 use super::{DOWN_MIN, DatabaseImport};
 use crate::cluster::error::{ClusterError, at_path};
-use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::ServerKind;
-use crate::cluster::server::options;
 use crate::cluster::server::programs::Programs;
 use crate::context::{note, warn};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::process::{Flock, FlockType, fcntl_getlk};
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 const TURN: Duration = Duration::from_millis(100);
@@ -40,10 +40,10 @@ impl<'a> ServerLocks<'a> {
         Ok(ServerLocks { data, files })
     }
 
-    fn is_running(&self) -> Result<bool, ClusterError> {
-        let holders = self.files.iter().map(|file| fcntl_getlk(file, &Flock::from(FlockType::ReadLock)));
-        let holders: Vec<_> = holders.collect::<Result<_, _>>().map_err(|e| at_path(self.data)(e.into()))?;
-        Ok(holders.iter().any(Option::is_some))
+    /// The lock of a running server.
+    fn holder(&self) -> Result<Option<Flock>, ClusterError> {
+        let mut locks = self.files.iter().map(|file| fcntl_getlk(file, &Flock::from(FlockType::ReadLock)));
+        locks.find_map(Result::transpose).transpose().map_err(|e| at_path(self.data)(e.into()))
     }
 
     /// A clean stop removes the file of temporary tables.
@@ -59,20 +59,28 @@ impl<'a> ServerLocks<'a> {
     }
 }
 
-pub fn copy(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind) -> Result<(), ClusterError> {
+/// Returns the options for the new server.
+pub fn copy(
+    import: &DatabaseImport<'_>,
+    data: &Path,
+    kind: &'static ServerKind,
+) -> Result<Vec<OsString>, ClusterError> {
     let programs = Programs::for_version(kind, import.bindir, None)?;
     let locks = ServerLocks::open(data)?;
-    warn_of_option_files(&programs)?;
+    let server = locks.holder()?;
+    check_complete(data, kind.engine)?;
+    let options = take_over(import.account, &programs, kind.engine, data, server.and_then(|lock| lock.pid));
     let mut copier = Copier::start(import.account, data, &import.data())?;
-    if locks.is_running()? {
-        check_complete(data)?;
+    if server.is_some() {
         follow(&mut copier, &locks, import.is_stopped)?;
+        // A table may have been made meanwhile.
+        check_complete(data, kind.engine)?;
     }
     locks.keep_server_out()?;
-    check_complete(data)?;
     copier.pass(CopyPass::Last, import.is_stopped)?;
     // The list of binary logs may name the old directory, from which the server would delete them.
-    import.in_data(r"find . -maxdepth 1 -type f -name '*.index' -exec sed -i 's|^.*/|./|' {} +", "").map(drop)
+    import.in_data(r"find . -maxdepth 1 -type f -name '*.index' -exec sed -i 's|^.*/|./|' {} +", "")?;
+    Ok(options)
 }
 
 /// Returns once the server has stopped cleanly, and has stayed down.
@@ -83,7 +91,7 @@ fn follow(copier: &mut Copier, locks: &ServerLocks<'_>, is_stopped: &dyn Fn() ->
     let mut has_invited = false;
     let mut has_warned = false;
     while !is_stopped() {
-        if locks.is_running()? {
+        if locks.holder()?.is_some() {
             if Instant::now() >= next_pass {
                 let begun = Instant::now();
                 copier.pass(CopyPass::Live, is_stopped)?;
@@ -109,33 +117,4 @@ fn follow(copier: &mut Copier, locks: &ServerLocks<'_>, is_stopped: &dyn Fn() ->
         std::thread::sleep(TURN);
     }
     Err(ClusterError::new("the command was stopped"))
-}
-
-/// Fails if a table or the redo log lies elsewhere.
-fn check_complete(data: &Path) -> Result<(), ClusterError> {
-    let search = ["-ignore_readdir_race", "-name", "lost+found", "-prune", "-o", "-name", "*.isl", "-print", "-quit"];
-    let link = output(Command::new("find").arg("-L").arg(data).args(search))?;
-    if !link.is_empty() {
-        return Err(ClusterError::new(format!(
-            "{link}: the table has a DATA DIRECTORY; move it into the data directory first"
-        )));
-    }
-    if !["ib_logfile0", "#innodb_redo"].iter().any(|log| data.join(log).exists()) {
-        return Err(ClusterError::new(format!(
-            "{}: has no redo log; move it there from innodb_log_group_home_dir first",
-            data.display()
-        )));
-    }
-    Ok(())
-}
-
-fn warn_of_option_files(programs: &Programs) -> Result<(), ClusterError> {
-    let defaults = output(Command::new(programs.server()).arg("--print-defaults"))?;
-    let words: Vec<&str> = defaults.split_whitespace().filter(|word| word.starts_with("--")).collect();
-    let names = Vec::from_iter(options::parse(&words).into_iter().map(|option| option.name)).join(", ");
-    let here = if names.is_empty() { names } else { format!(". Those of this machine set {names}") };
-    warn(format!(
-        "the server will read no option file: give `quorate serve` the options that it needs after `--`{here}"
-    ));
-    Ok(())
 }

@@ -94,6 +94,11 @@ impl Launch {
                 kind.name
             )));
         }
+        if output(Command::new("stat").arg(site.files().join(records::UNFINISHED_IMPORT))).is_ok() {
+            return Err(ClusterError::new(
+                "an import into this volume was interrupted: run `quorate cluster import` again, or use a new volume",
+            ));
+        }
         if locale.is_some() && kind.engine != Engine::Postgres {
             return Err(ClusterError::usage("--locale is for PostgreSQL: write `-- --collation-server=NAME`"));
         }
@@ -223,7 +228,10 @@ impl Launch {
         // The server starts in the root directory.
         let named = options::value_of(of_user, "config-file").map(|file| Path::new("/").join(file));
         let own = named.unwrap_or_else(|| site.data(self.kind).join("postgresql.conf"));
-        let lines = [&place[2..], &std::mem::take(defaults)].concat();
+        let lines = Vec::from_iter([&place[2..], &std::mem::take(defaults)].concat().into_iter().map(OsString::from));
+        // A reload would report a line that an option overrules as a change that needs a restart.
+        let given = Vec::from_iter(of_user.iter().cloned().chain(self.required.iter().map(OsString::from)));
+        let lines = options::left_out(&lines, &given);
         DefaultsFile::write(site.beside("defaults.conf"), &lines, &own).map(Some)
     }
 

@@ -18,6 +18,8 @@ const ORIGIN_OPTIONS: &str = "quorate.origin";
 pub const COPY: &str = "quorate.copy";
 /// The private port of the server behind the endpoints.
 pub const PORT: &str = "quorate.port";
+/// The directory of an import, beside that of the server, until it is whole.
+pub const UNFINISHED_IMPORT: &str = "quorate.import";
 /// The most bytes of such a file that are read.
 const BYTES_MAX: u64 = 1 << 20;
 

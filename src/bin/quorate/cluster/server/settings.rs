@@ -3,7 +3,7 @@
 //! An option would outrank `postgresql.conf` and `ALTER SYSTEM`. A line in those files would follow a base backup to
 //! disks where it is not safe. So the defaults stand in a file beside the mount, which then includes the server's own.
 
-use super::options::{ServerOption, parse};
+use super::options::ServerOption;
 use crate::cluster::error::{ClusterError, at_path};
 use crate::context::warn;
 use std::fs::{self, Permissions};
@@ -18,9 +18,9 @@ pub struct DefaultsFile {
 }
 
 impl DefaultsFile {
-    /// Writes `defaults`, which are options, and then the line that includes `own`.
-    pub fn write(path: PathBuf, defaults: &[String], own: &Path) -> Result<DefaultsFile, ClusterError> {
-        let text = text(&parse(defaults), own);
+    /// Writes `defaults`, and then the line that includes `own`.
+    pub fn write(path: PathBuf, defaults: &[ServerOption], own: &Path) -> Result<DefaultsFile, ClusterError> {
+        let text = text(defaults, own);
         let new = path.with_added_extension("new");
         let written = fs::write(&new, &text).and_then(|()| fs::set_permissions(&new, Permissions::from_mode(0o644)));
         written.and_then(|()| fs::rename(&new, &path)).map_err(at_path(&path))?;
@@ -77,6 +77,7 @@ pub fn warn_of_overruled(forced: &[ServerOption], is_private: bool, stored: impl
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::server::options::parse;
 
     #[test]
     fn values_stay_text() {

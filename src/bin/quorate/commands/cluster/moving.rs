@@ -2,8 +2,11 @@
 
 use super::{ImportDatabaseArguments, ask};
 use crate::cli_error::CliError;
+use crate::cluster::config::ServerChoice;
+use crate::cluster::error::ClusterError;
 use crate::cluster::import::{DatabaseImport, ImportSource};
 use crate::cluster::server::account::Account;
+use crate::cluster::server::options::merged;
 use crate::cluster::server::site::Site;
 use crate::commands::settings::{self, Setting};
 use crate::commands::ties;
@@ -11,6 +14,7 @@ use crate::context::{self, Context, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::Store;
 use serde_json::json;
+use std::ffi::OsString;
 use std::path::Path;
 
 pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), CliError> {
@@ -24,18 +28,22 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
     let writer = ctx.open_writer(volume)?;
     let store = Store::over(writer.clone())?;
     let site = Site::mount(&store, &account)?;
-    let imported =
-        DatabaseImport { store: &store, site: &site, account: &account, bindir: bindir.as_deref(), is_stopped }
-            .run(&source);
+    let store_options = &|options: Vec<OsString>| {
+        let changed = settings::change(ctx, volume, |settings| {
+            let options = merged(&options, &settings.server_choice().options);
+            settings.set_server_choice(&ServerChoice { bindir: bindir.clone(), options })?;
+            user.iter().try_for_each(|user| settings.set(Setting::User, user))?;
+            settings.set(Setting::Engine, kind.directory)
+        });
+        changed.map(drop).map_err(|e| ClusterError::new(e.message))
+    };
+    let bindir = bindir.as_deref();
+    let imported = DatabaseImport { store: &store, site: &site, account: &account, bindir, is_stopped, store_options }
+        .run(&source);
     let imported = imported.and(site.unmount());
     drop(store);
     context::close(writer);
     imported?;
-    settings::change(ctx, volume, |settings| {
-        user.iter().try_for_each(|user| settings.set(Setting::User, user))?;
-        bindir.iter().try_for_each(|path| settings.set(Setting::Bindir, &path.to_string_lossy()))?;
-        settings.set(Setting::Engine, kind.directory)
-    })?;
     let text = format!(
         "{} is imported. Keep the old server stopped, and run `quorate serve {}`",
         kind.name,

@@ -1,0 +1,113 @@
+//! Finds out whether the directory of MariaDB or MySQL has all of its server's data. A server on an incomplete copy could take
+//! uncommitted changes for committed ones, or write the old server's files.
+
+use crate::cluster::error::{ClusterError, at_path};
+use crate::cluster::server::child::output;
+use crate::cluster::server::kinds::Engine;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// A multiple of each size of a page, so that no name lies in two chunks.
+const CHUNK_BYTES: u64 = 1 << 20;
+const PATH_BYTES_MAX: usize = 4096;
+
+pub fn check_complete(data: &Path, engine: Engine) -> Result<(), ClusterError> {
+    let require = |names: &[&str], what: &str, option: &str| match names.iter().any(|name| data.join(name).exists()) {
+        true => Ok(()),
+        false => Err(ClusterError::new(format!(
+            "{}: has no {what}; stop the server, move that there from its {option}, and remove this option",
+            data.display()
+        ))),
+    };
+    require(&["ibdata1"], "ibdata1", "innodb_data_home_dir")?;
+    require(&["ib_logfile0", "#innodb_redo"], "redo log", "innodb_log_group_home_dir")?;
+    let system = data.join("ibdata1");
+    if engine == Engine::Mysql || has_undo_tablespaces(&system).map_err(at_path(&system))? {
+        require(&["undo001", "undo_001"], "undo log", "innodb_undo_directory")?;
+    }
+    let outside = if engine == Engine::Mysql {
+        table_outside(data)?
+    } else {
+        require(&["aria_log_control"], "Aria log", "aria_log_dir_path")?;
+        let tests =
+            ["-ignore_readdir_race", "-name", "lost+found", "-prune", "-o", "-name", "*.isl", "-print", "-quit"];
+        Some(output(Command::new("find").arg("-L").arg(data).args(tests))?)
+            .filter(|link| !link.is_empty())
+            .map(Into::into)
+    };
+    outside.map_or(Ok(()), |file: PathBuf| {
+        Err(ClusterError::new(format!(
+            "{}: belongs to a table or tablespace outside of the data directory; move it in first",
+            file.display()
+        )))
+    })
+}
+
+/// Whether a rollback segment of MariaDB lies in another tablespace than this one.
+fn has_undo_tablespaces(system: &Path) -> io::Result<bool> {
+    const FLAGS_AT: u64 = 54;
+    /// The page of the transaction system, and the place of its 128 slots. Each has a tablespace and a page.
+    const SLOTS_AT: (u64, u64) = (5, 56);
+    let file = File::open(system)?;
+    let mut flags = [0; 4];
+    file.read_exact_at(&mut flags, FLAGS_AT)?;
+    let mut slots = [0; 128 * 8];
+    file.read_exact_at(&mut slots, SLOTS_AT.0 * page_size(u32::from_be_bytes(flags)) + SLOTS_AT.1)?;
+    let is_elsewhere = |slot: &[u8]| slot[..4] != [0; 4] && slot[4..] != [0xff; 4];
+    Ok(slots.chunks(8).any(is_elsewhere))
+}
+
+fn page_size(flags: u32) -> u64 {
+    const FULL_CRC32: u32 = 1 << 4;
+    match (if flags & FULL_CRC32 == 0 { flags >> 6 } else { flags }) & 0xf {
+        0 => 16 << 10,
+        shift => 512 << shift,
+    }
+}
+
+/// MySQL has the paths of its files only in its dictionary, as plain text. Removed rows stay there for a while, so a path counts
+/// only if its file exists.
+fn table_outside(data: &Path) -> Result<Option<PathBuf>, ClusterError> {
+    let dictionary = data.join("mysql.ibd");
+    let mut file = File::open(&dictionary).map_err(at_path(&dictionary))?;
+    let mut chunk = Vec::new();
+    while (&mut file).take(CHUNK_BYTES).read_to_end(&mut chunk).map_err(at_path(&dictionary))? > 0 {
+        let existing = |path: &Path| data.join(path).canonicalize().ok();
+        if let Some(outside) = possible_paths(&chunk).filter_map(existing).find(|path| !path.starts_with(data)) {
+            return Ok(Some(outside));
+        }
+        chunk.clear();
+    }
+    Ok(None)
+}
+
+/// All that may be the path of a tablespace beyond the data directory. Nothing marks where a path begins.
+fn possible_paths(bytes: &[u8]) -> impl Iterator<Item = &Path> {
+    let ends = bytes.windows(4).enumerate().filter(|(_, ending)| matches!(*ending, b".ibd" | b".ibu"));
+    ends.flat_map(|(at, _)| {
+        let before = &bytes[at.saturating_sub(PATH_BYTES_MAX)..at + 4];
+        let text = before.rsplit(u8::is_ascii_control).next().unwrap_or_default();
+        (0..text.len()).map(|from| &text[from..]).filter(|path| path.starts_with(b"/") || path.starts_with(b"../"))
+    })
+    .map(|path| Path::new(std::ffi::OsStr::from_bytes(path)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_ending_of_a_path_is_tried() {
+        let found = Vec::from_iter(possible_paths(b"/no\0x/a b/t.ibd\x01..\x02../u.ibu t.frm"));
+        assert_eq!(found, ["/a b/t.ibd", "/t.ibd", "../u.ibu", "/u.ibu"].map(Path::new));
+    }
+
+    #[test]
+    fn both_forms_of_the_flags_tell_the_size_of_a_page() {
+        assert_eq!([0, 0x21, 4 << 6, 0x15, 0x13, 0x17].map(page_size), [16, 16, 8, 16, 4, 64].map(|kib| kib << 10));
+    }
+}

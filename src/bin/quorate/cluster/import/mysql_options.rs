@@ -1,0 +1,133 @@
+//! Takes over the options of the old MariaDB or MySQL. On a volume these servers read no option file.
+
+use crate::cluster::error::ClusterError;
+use crate::cluster::server::account::Account;
+use crate::cluster::server::child::output;
+use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::options::{self, ServerOption};
+use crate::cluster::server::private;
+use crate::cluster::server::programs::Programs;
+use crate::context::{note, warn};
+use rustix::process::Pid;
+use std::ffi::OsString;
+use std::path::Path;
+
+/// Beginnings of the options that `serve` has its own way for, so that nobody misses them.
+const OF_OLD_PLACE: [&str; 17] = [
+    "user",
+    "u",
+    "basedir",
+    "plugin-dir",
+    "datadir",
+    "socket",
+    "pid-file",
+    "port",
+    "bind-address",
+    "daemonize",
+    "D",
+    "defaults-",
+    "no-defaults",
+    "skip-log-error",
+    "skip-networking",
+    "mysqlx",
+    "console",
+];
+/// Where the packages have the data.
+const USUAL_DIRECTORY: &str = "/var/lib/mysql";
+
+/// Returns the options that the new server gets, and names the others. `server` is the old server, if it runs.
+pub fn take_over(
+    account: &Account,
+    programs: &Programs,
+    engine: Engine,
+    data: &Path,
+    server: Option<Pid>,
+) -> Vec<OsString> {
+    let command_line = server.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok());
+    let given: Vec<&str> = command_line.iter().flat_map(|line| line.split_terminator('\0').skip(1)).collect();
+    let in_files = in_option_files(account, programs, engine, &given).inspect_err(|e| warn(e));
+    let mut words: Vec<&str> = in_files.iter().flat_map(|lines| lines.lines()).chain(given).collect();
+    let directory = options::value_of(&words, "datadir").unwrap_or(USUAL_DIRECTORY.into());
+    let are_its_own = command_line.is_some() || Path::new(&directory).canonicalize().is_ok_and(|path| path == data);
+    if !are_its_own {
+        words.clear();
+    }
+    if !are_its_own || in_files.is_err() {
+        warn("the old server's options are not known: give `quorate serve` those that it needs after `--`");
+    }
+    let (kept, missed) = choose(engine, options::parse(&words));
+    let names = |all: &[ServerOption]| Vec::from_iter(all.iter().map(|option| option.name.as_str())).join(", ");
+    if !kept.is_empty() {
+        note(format!("the setting server-options gets {}", names(&kept)));
+    }
+    if !missed.is_empty() {
+        warn(format!(
+            "these options are left out: {}. Give `quorate serve` those that it needs after `--`, but no file of the old server",
+            names(&missed)
+        ));
+    }
+    kept.into_iter().flat_map(|option| option.words).collect()
+}
+
+/// One option a line, from the files that a server with these arguments reads.
+fn in_option_files(
+    account: &Account,
+    programs: &Programs,
+    engine: Engine,
+    arguments: &[&str],
+) -> Result<String, ClusterError> {
+    if arguments.contains(&"--no-defaults") {
+        return Ok(String::new());
+    }
+    let files = arguments.iter().filter(|word| word.starts_with("--defaults-"));
+    let groups: &[&str] = if engine == Engine::Mysql { &["mysqld", "server"] } else { &["--mysqld"] };
+    output(account.command(&programs.path("my_print_defaults")?).args(files).args(groups))
+}
+
+/// The options that are kept, and those that the user may miss.
+fn choose(engine: Engine, mut old: Vec<ServerOption>) -> (Vec<ServerOption>, Vec<ServerOption>) {
+    let is_of_old_place =
+        |name: &str| OF_OLD_PLACE.iter().any(|other| name == *other || other.len() > 5 && name.starts_with(other));
+    old.retain(|option| !is_of_old_place(&option.name));
+    // It is on under `serve`, and events that have been dormant would run.
+    if engine == Engine::Mariadb && old.iter().all(|option| option.name != "event-scheduler") {
+        old.extend(options::parse(&["--event-scheduler=OFF"]));
+    }
+    old.into_iter().partition(|option| {
+        // Settings are not encrypted.
+        let is_secret = ["password", "filekey", "token"].iter().any(|ending| option.name.ends_with(ending));
+        !is_secret
+            && !option.name.starts_with("ssl")
+            && !options::inherited(&option.words, &[]).is_empty()
+            && private::check_options(engine, &option.words).is_ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_kept_unless_they_tie_the_server_to_its_old_place() {
+        for (engine, old, kept, missed) in [
+            (Engine::Mariadb, "--user=mysql --port=1 --userstat=1", "userstat event-scheduler", ""),
+            (Engine::Mariadb, "--event_scheduler=ON --log-bin=bin", "event-scheduler log-bin", ""),
+            (
+                Engine::Mysql,
+                "--lower_case_table_names=1 --daemonize --log-bin=/l/bin",
+                "lower-case-table-names",
+                "log-bin",
+            ),
+            (
+                Engine::Mysql,
+                "--ssl-key=k --report-password=a --skip-grant-tables",
+                "",
+                "ssl-key report-password skip-grant-tables",
+            ),
+        ] {
+            let chosen = choose(engine, options::parse(&Vec::from_iter(old.split(' '))));
+            let names = [chosen.0, chosen.1].map(|all| Vec::from_iter(all.into_iter().map(|one| one.name)).join(" "));
+            assert_eq!(names, [kept, missed], "{old}");
+        }
+    }
+}
