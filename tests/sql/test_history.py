@@ -175,6 +175,22 @@ class Rewinds(HistoryCase):
         run(QUORATE, "fork", volume, "trial")
         self.assertIn("outside of the volume", run(QUORATE, "backtrack", volume, "--to", "before", status=1))
 
+    @pytest.mark.long
+    def test_a_table_of_mysql_outside_is_not_forgotten_with_its_option(self):
+        far, volume = self.open_directory("far"), self.served_volume("mysql")
+        shutil.chown(far, "mysql")
+        serve = self.serve(volume, "mysql", "--", f"--innodb-directories={far}")
+        serve.sql(f"CREATE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}'")
+        run(QUORATE, "cluster", "restart", volume, "--")
+        self.assertIn("innodb-directories stays", serve.log())
+        self.assertIn("outside of the volume", run(QUORATE, "fork", volume, "trial", status=1))
+        run(QUORATE, "settings", volume, "outside-files=ignore")
+        run(QUORATE, "fork", volume, "trial")
+        self.assertIn("must not share", run(*self.command(volume, "mysql", "--fork", "trial", "--port", free_port()), status=1))
+        serve.sql("ALTER TABLE d.t TABLESPACE innodb_system")
+        run(QUORATE, "cluster", "restart", volume, "--")
+        until(lambda: "files_outside" not in conditions(volume))
+
 
 class Copies(HistoryCase):
     def test_a_copy_reaches_only_itself_until_it_is_let_out(self):

@@ -95,7 +95,7 @@ class Servers(Case):
         link = Path(server.facts["data"]) / "pg_tblspc/1"
         link.symlink_to(self.dir)
         psql(server, "INSERT INTO t(x) VALUES ('makes the link durable')")
-        self.assertIn("outside of the clone", run(QUORATE, "postgres", volume, "--replica", "--port", free_port(), status=1))
+        self.assertIn("must not share", run(QUORATE, "postgres", volume, "--replica", "--port", free_port(), status=1))
         link.unlink()
         self.assertEqual([path.name for path in disks[0].iterdir()], ["volume"])
 
@@ -155,7 +155,7 @@ class Servers(Case):
         for engine in ["MyISAM", "InnoDB"]:
             mariadb(server, f"CREATE OR REPLACE TABLE d.t(n int) ENGINE={engine} DATA DIRECTORY='{outside}'")
             run(QUORATE, "snapshot", volume, engine)
-            self.assertIn("outside of the clone", refusal(volume, "--at", engine))
+            self.assertIn("must not share", refusal(volume, "--at", engine))
         self.assertIn("outside-files", run(QUORATE, "clone", volume, self.dir / "clone", "--at", "MyISAM", status=1))
         run(QUORATE, "settings", volume, "outside-files=ignore")
         run(QUORATE, "clone", volume, self.dir / "clone", "--at", "MyISAM")

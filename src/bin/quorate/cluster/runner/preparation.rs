@@ -10,7 +10,7 @@ use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::port::ReservedPort;
 use crate::cluster::server::site::Site;
-use crate::cluster::server::{copies, options, private, records};
+use crate::cluster::server::{copies, options, outside, private, records};
 use crate::context::{note, warn};
 use quorate::Store;
 
@@ -49,6 +49,9 @@ impl Preparation<'_> {
         let history = found.as_ref().map_or(ServerHistory::Copy { is_new: false }, |found| found.history);
         if let Some(found) = &found {
             add_options_of_origin(launch, &found.inherited_options(store, config.kind)?);
+        }
+        if config.role == ServerRole::Own && history != (ServerHistory::Copy { is_new: true }) {
+            keep_options_with_data(launch, &records::remembered_options(store, config.kind)?);
         }
         self.choose_network(launch, history);
         let port = self.choose_port(launch, history)?;
@@ -139,6 +142,17 @@ fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Sto
         launch.required.push(NO_OWN_RESTART.into());
     }
     Ok(())
+}
+
+/// Only these options tell of the data that they name, to the condition `files_outside` and to copies.
+fn keep_options_with_data(launch: &mut Launch, remembered: &[std::ffi::OsString]) {
+    for option in outside::dropped_with_data(remembered, &launch.options) {
+        let (name, value) = (option.name, option.value);
+        warn(format!(
+            "the option {name} stays, because {value} still has data; if that is of another server, give `--{name}=`"
+        ));
+        launch.options.extend(option.words);
+    }
 }
 
 /// Addresses belong to the origin's machine.

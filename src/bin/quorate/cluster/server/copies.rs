@@ -2,7 +2,7 @@
 
 use super::kinds::ServerKind;
 use super::launch::{Launch, ServerRole};
-use super::outside::{PathRecord, check_files, named_paths, stored_paths};
+use super::outside::{PathRecord, check_files, dropped_with_data, named_paths, stored_paths};
 use super::records::{self, COPY, stored};
 use super::site::Site;
 use crate::cluster::error::ClusterError;
@@ -102,6 +102,13 @@ pub fn keep_apart(
     let mut checked = record.check_options(&volume, &named, is_temporary);
     if is_temporary || origin == FileOrigin::NewCopy || record.is_new_copy(&volume) {
         checked = checked.and_then(|()| check_files(site.files(), &data, keeps_logs));
+        if let Some(option) = dropped_with_data(&records::remembered_options(store, kind)?, options).first() {
+            checked = Err(ClusterError::new(format!(
+                "the origin has data outside of the volume, in its {} {}, which a copy or replica must not share; keep all \
+                 tables and logs in the volume",
+                option.name, option.value
+            )));
+        }
     }
     if is_temporary {
         return checked;

@@ -1,9 +1,9 @@
 //! Keeps a server on a clone away from files outside of its volume, which the origin's server may use.
 
 use super::child::output;
-use super::options::{ServerOption, parse};
+use super::options::{ServerOption, left_out, parse};
 use crate::cluster::error::ClusterError;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -16,6 +16,8 @@ const SHARED_OPTIONS: &str = "ssl plugin-dir plugin-load basedir init-file lc-me
 /// Options that name a file which a server writes, and which has none of its data.
 const OWN_OPTIONS: &str = "log-error general-log-file slow-query-log-file log-slow-query-file socket pid-file \
     log-directory external-pid-file";
+/// Options that name directories in which InnoDB may have tables or undo logs.
+const DATA_DIRECTORIES: [&str; 3] = ["innodb-directories", "innodb-undo-directory", "innodb-data-home-dir"];
 
 /// A path in a server's options that may lead out of its directory.
 #[derive(PartialEq, Eq, Debug)]
@@ -60,6 +62,21 @@ pub fn stored_paths(settings: &[(&str, Option<&str>)], value_of: impl Fn(&str) -
         is_outside.then(|| NamedPath { option: name.into(), path: Path::new(&value).components().collect() })
     };
     settings.iter().filter_map(place).collect()
+}
+
+/// The options of the last start that are not given again, although a directory that they name still has files of InnoDB. MySQL
+/// would go on using its tables there, and would begin an empty undo log.
+pub fn dropped_with_data(remembered: &[OsString], given: &[OsString]) -> Vec<ServerOption> {
+    let has_data = |named: &NamedPath| {
+        let tests = ["(", "-name", "*.ib[du]", "-o", "-name", "undo*001", ")", "-print", "-quit"];
+        // A directory that is gone has none.
+        named.path.is_absolute()
+            && output(Command::new("find").arg("-H").arg(&named.path).args(tests)).is_ok_and(|found| !found.is_empty())
+    };
+    let mut dropped = left_out(remembered, given);
+    dropped
+        .retain(|option| DATA_DIRECTORIES.contains(&&*option.name) && named_paths(&option.words).iter().any(has_data));
+    dropped
 }
 
 fn leaves(path: &Path) -> bool {
@@ -121,7 +138,7 @@ fn line_of(path: &Path) -> String {
 pub fn check_files(mount: &Path, data: &Path, reads_indexes: bool) -> Result<(), ClusterError> {
     let refuse = |file: &str| {
         Err(ClusterError::new(format!(
-            "{file}: leads to files outside of the clone; keep all tables and logs in the volume"
+            "{file}: leads to files outside of the volume, which a copy or replica must not share; keep all tables and logs in the volume"
         )))
     };
     let find = |below: &Path, tests: &str| output(Command::new("find").arg(below).args(tests.split(' ')));

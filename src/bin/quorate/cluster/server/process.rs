@@ -155,10 +155,16 @@ impl ServerProcess {
         let Some(ping) = ping else {
             return matches!(self.postgres_status().as_deref(), Some("ready" | "standby"));
         };
-        // It also succeeds if the login is refused.
+        // It also succeeds if the login is refused. The server logs the refusal with the user's name.
         let mut ping = launch.account.command(ping);
         let socket = data.join(options::value_of(arguments, "socket").unwrap_or_default());
-        ping.args(["--no-defaults", "--protocol=socket", "--connect-timeout=3", "--user=root", "--socket"]);
+        ping.args([
+            "--no-defaults",
+            "--protocol=socket",
+            "--connect-timeout=3",
+            "--user=quorate_readiness_check",
+            "--socket",
+        ]);
         output(ping.arg(socket).arg("ping")).is_ok()
     }
 
