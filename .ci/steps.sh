@@ -64,9 +64,9 @@ side_by_side() {
     for pid in "${pids[@]}"; do wait "$pid"; done
 }
 
-# A minute of the torture test with each of these lists of arguments, all at once.
+# short_torture MINUTES ARGUMENTS...: the torture test with each of these lists of arguments, all at once.
 short_torture() {
-    printf '%s\n' "$@" | .ci/in_memory xargs --max-procs=0 --max-lines=1 "$QUORATE" torture "$CARGO_TARGET_DIR/tmp" --minutes 1
+    printf '%s\n' "${@:2}" | .ci/in_memory xargs --max-procs=0 --max-lines=1 "$QUORATE" torture "$CARGO_TARGET_DIR/tmp" --minutes "$1"
 }
 
 # Prints the slowest tests that the logs of libtest, nextest and pytest name.

@@ -385,9 +385,18 @@ fn the_demo_shows_each_step() {
     assert!(out.contains("4 of 6 slots ok") && out.contains("{2, 3, 4}"), "{out}");
     assert!(out.contains("grown past its first protection group") && out.contains("PG 1  "), "{out}");
     assert!(out.contains("all whole and equal") && out.ends_with("Six healthy copies again.\n"), "{out}");
-    check_keys("demo", &ok(&["demo", text(dir.path()), text(&file), "--json"]));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "the demo left files");
     fails(&["demo", text(&dir.path().join("missing"))], 1, &["check the path"]);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn the_demo_keeps_its_keys() {
+    let dir = common::dir();
+    let file = dir.path().join("file");
+    std::fs::write(&file, bytes(100_000, 3)).unwrap();
+    check_keys("demo", &ok(&["demo", text(dir.path()), text(&file), "--json"]));
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "the demo left files");
 }
 
 #[test]

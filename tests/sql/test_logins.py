@@ -352,6 +352,7 @@ class Logins(ClusterCase):
         self.stop(server)
         self.assertIn("cannot match samenet", run(*self.command(volume), status=1))
 
+    @pytest.mark.long
     def test_secrets_beside_the_slots_let_a_lost_disk_be_repaired(self):
         disks = [self.dir / name for name in "abc"]
         for disk in disks:
@@ -370,6 +371,7 @@ class Logins(ClusterCase):
         (disks[0] / "volume/token.key").unlink()
         self.lets_in(self.serve(volume, password=False), token, user="app")
 
+    @pytest.mark.long
     def test_a_password_that_the_server_refuses_is_not_shown(self):
         volume = self.served_volume("mariadb")
         run(QUORATE, "rm", volume, "mariadb/quorate.logins")

@@ -227,6 +227,7 @@ class Postgres(ReplicaCase):
                 self.assertNotEqual(ask(first, "SHOW port"), ask(third, "SHOW port"))
         serve.replicas(1)
 
+    @pytest.mark.long
     def test_a_replica_stays_away_from_the_writers_files_and_peers(self):
         options = ["--archive_mode=always", "--archive_command=true", "--default_transaction_isolation=serializable"]
         serve = self.cluster("postgres", "--", *options)

@@ -24,6 +24,7 @@ class S3(StoreCase):
         self.variables = {**self.variables, "AWS_ENDPOINT": relay.endpoint}
         return relay
 
+    @pytest.mark.long
     def test_rights_to_read_are_enough_to_restore_verify_and_drill(self):
         volume = self.ship(self.url, "old", "new")
         reader = self.minio.user("reader", "GetObject", "ListBucket")
@@ -40,6 +41,7 @@ class S3(StoreCase):
         self.ship(self.url, "first", "old", "new", **writer)
         self.assertTrue(self.read_all(self.url, **writer))
 
+    @pytest.mark.long
     def test_a_bucket_with_object_lock_takes_uploads_and_each_has_a_checksum(self):
         self.minio.mc("mb", "--with-lock", "--region", Minio.REGION, "own/locked")
         self.minio.mc("retention", "set", "--default", "compliance", "1d", "own/locked")
