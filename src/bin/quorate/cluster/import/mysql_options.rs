@@ -32,6 +32,8 @@ const OF_OLD_PLACE: [&str; 17] = [
     "mysqlx",
     "console",
 ];
+/// Beginnings of the options that suit the old file system, or risk commits. On a volume a kill loses what is not flushed.
+const OF_OLD_DISKS: [&str; 4] = ["innodb-flush-", "innodb-doublewrite", "innodb-use-native-aio", "sync-binlog"];
 /// Where the packages have the data.
 const USUAL_DIRECTORY: &str = "/var/lib/mysql";
 
@@ -97,6 +99,7 @@ fn choose(engine: Engine, mut old: Vec<ServerOption>) -> (Vec<ServerOption>, Vec
         // Settings are not encrypted.
         let is_secret = ["password", "filekey", "token"].iter().any(|ending| option.name.ends_with(ending));
         !is_secret
+            && !OF_OLD_DISKS.iter().any(|begin| option.name.starts_with(begin))
             && !option.name.starts_with("ssl")
             && !options::inherited(&option.words, &[]).is_empty()
             && private::check_options(engine, &option.words).is_ok()
@@ -111,6 +114,7 @@ mod tests {
     fn options_are_kept_unless_they_tie_the_server_to_its_old_place() {
         for (engine, old, kept, missed) in [
             (Engine::Mariadb, "--user=mysql --port=1 --userstat=1", "userstat event-scheduler", ""),
+            (Engine::Mysql, "--sync_binlog=0 --innodb_flush_method=fsync", "", "sync-binlog innodb-flush-method"),
             (Engine::Mariadb, "--event_scheduler=ON --log-bin=bin", "event-scheduler log-bin", ""),
             (
                 Engine::Mysql,
