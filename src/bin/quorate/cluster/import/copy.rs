@@ -8,8 +8,10 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-const BLOCK_BYTES: usize = 64 << 10;
+/// A page of InnoDB.
+const BLOCK_BYTES: usize = 16 << 10;
 static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+const CHUNK_BYTES: usize = 64 * BLOCK_BYTES;
 /// A file's times are trusted if it had not changed for so many seconds when it was read. They are coarse, a write sets them
 /// before it ends, and a mapped page sets them only once between two write-backs.
 const SETTLED_SECONDS: i64 = 120;
@@ -58,7 +60,7 @@ impl SourceVersion {
 struct CopiedFile {
     /// The copy is right for as long as the source has this version.
     settled: Option<SourceVersion>,
-    /// One for each block of the copy: 128 KiB of memory for a GiB.
+    /// One for each block of the copy: 512 KiB of memory for a GiB.
     hashes: Vec<u64>,
 }
 
@@ -85,7 +87,7 @@ impl DirectoryCopy {
 
     /// `now` is in seconds since 1970. After an error the copy is of no use.
     pub fn pass(&mut self, pass: CopyPass, now: i64) -> Result<(), CopyError> {
-        let mut walk = CopyWalk { pass, now, hasher: &self.hasher, above: Vec::new(), block: Vec::new() };
+        let mut walk = CopyWalk { pass, now, hasher: &self.hasher, above: Vec::new(), chunk: Vec::new() };
         let top = fs::metadata(&self.from).map_err(at(&self.from))?;
         walk.directory(&self.from, &top, &self.to, &mut self.entries)
     }
@@ -97,7 +99,7 @@ struct CopyWalk<'a> {
     hasher: &'a RandomState,
     /// The directories that lead to the present one.
     above: Vec<(u64, u64)>,
-    block: Vec<u8>,
+    chunk: Vec<u8>,
 }
 
 impl CopyWalk<'_> {
@@ -172,22 +174,28 @@ impl CopyWalk<'_> {
         // A file that grows does not prolong the pass.
         let mut source = source.take(version.len);
         let mut len = 0;
-        for index in 0.. {
-            self.block.clear();
-            (&mut source).take(BLOCK_BYTES as u64).read_to_end(&mut self.block).map_err(at(from))?;
-            if self.block.is_empty() {
-                copied.hashes.truncate(index);
-                break;
+        loop {
+            self.chunk.clear();
+            (&mut source).take(CHUNK_BYTES as u64).read_to_end(&mut self.chunk).map_err(at(from))?;
+            let first = (len / BLOCK_BYTES as u64) as usize;
+            let blocks = self.chunk.chunks(BLOCK_BYTES).zip(first..);
+            let changed =
+                Vec::from_iter(blocks.map(|(block, index)| self.has_changed(block, index, &mut copied.hashes)));
+            // Neighbours are written at once.
+            let mut start = 0;
+            for run in changed.chunk_by(|a, b| a == b) {
+                let end = self.chunk.len().min(start + run.len() * BLOCK_BYTES);
+                if run[0] {
+                    target.write_all_at(&self.chunk[start..end], len + start as u64).map_err(at(to))?;
+                }
+                start = end;
             }
-            if self.has_changed(index, &mut copied.hashes) {
-                target.write_all_at(&self.block, len).map_err(at(to))?;
-            }
-            len += self.block.len() as u64;
-            if self.block.len() < BLOCK_BYTES {
-                copied.hashes.truncate(index + 1);
+            len += self.chunk.len() as u64;
+            if self.chunk.len() < CHUNK_BYTES {
                 break;
             }
         }
+        copied.hashes.truncate(len.div_ceil(BLOCK_BYTES as u64) as usize);
         target.set_len(len).map_err(at(to))?;
         let is_settled =
             self.now - version.changed.0 >= SETTLED_SECONDS && !MAPPED.iter().any(|name| from.ends_with(name));
@@ -196,13 +204,13 @@ impl CopyWalk<'_> {
     }
 
     /// Whether the block differs from that of the copy, which has zeros beyond its end. Records its hash.
-    fn has_changed(&self, index: usize, hashes: &mut Vec<u64>) -> bool {
-        let hash = || self.hasher.hash_one(&self.block);
+    fn has_changed(&self, block: &[u8], index: usize, hashes: &mut Vec<u64>) -> bool {
+        let hash = || self.hasher.hash_one(block);
         if let Some(known) = hashes.get_mut(index) {
             return std::mem::replace(known, hash()) != *known;
         }
         hashes.extend((self.pass == CopyPass::Live).then(hash));
-        self.block != ZEROS[..self.block.len()]
+        *block != ZEROS[..block.len()]
     }
 
     /// A running server removes files at any time.
@@ -246,7 +254,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(16))]
         #[test]
-        fn the_last_pass_leaves_an_equal_copy(steps in prop::collection::vec((0..7, 0..3, 0..6_u64, 0..2_u8), 0..30)) {
+        fn the_last_pass_leaves_an_equal_copy(steps in prop::collection::vec((0..7, 0..3, prop_oneof![0..4_u64, 126..130_u64], 0..2_u8), 0..30)) {
             let (_temp, from, to) = directories();
             let mut copy = DirectoryCopy::new(from.clone(), to.clone());
             for (action, name, halves, byte) in steps {
