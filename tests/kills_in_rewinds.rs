@@ -132,6 +132,8 @@ fn a_rewind_happens_as_a_whole_or_not_at_all() {
                 _ => (),
             }
         }
+        // A child that has sent nothing would leave the next one its seed, and so the name of its snapshot.
+        next += 1;
         hit += u64::from(lines.iter().rfind(|l| !l.is_empty()).is_some_and(|l| l.starts_with("goes")));
         let volume = Volume::open(dir.path(), &options()).unwrap();
         let found = number(&volume.view());
