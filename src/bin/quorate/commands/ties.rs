@@ -29,7 +29,8 @@ pub fn check_outside(ctx: &Context, path: &VolumePath, at: Option<&str>, what: &
     )))
 }
 
-/// Fails a restore test or a verification if the server has data outside in this state of a backup. A bucket alone has no setting that allows that.
+/// Fails a restore test or a verification if the server has data outside in this state of a backup. A bucket alone has no
+/// setting that allows that.
 pub fn check_backup(ctx: &Context, named: &VolumePath, state: View) -> Result<(), CliError> {
     let Some(found) = outside(state) else { return Ok(()) };
     let why = format!("{found}, so the backup lacks a part of the database");

@@ -115,7 +115,7 @@ impl CopyWalk<'_> {
             return Err(at(from)(io::Error::other("the link leads to a directory above it")));
         }
         let present = self.list(from)?;
-        // What is gone is removed first, so that a renamed table does not take its space twice.
+        // Deleted files are removed first, so that a renamed table does not take its space twice.
         let is_gone = |name: &OsString, entry: &mut CopiedEntry| {
             present.get(name).is_none_or(|now| now.is_dir() != matches!(entry, CopiedEntry::Directory(_)))
         };
@@ -150,13 +150,14 @@ impl CopyWalk<'_> {
             if is_top && (LEFT_OUT.iter().any(|other| name == *other) || path.extension() == Some("pid".as_ref())) {
                 continue;
             }
+            let may_lack = is_top && !path.extension().is_some_and(|ending| ending == "ibd" || ending == "ibu");
             let found = match fs::metadata(&path) {
                 // A link to a socket or a certificate. The names of databases and of logs' directories have no dot.
-                Err(e) if e.kind() == ErrorKind::NotFound && is_top && path.extension().is_some() => continue,
+                Err(e) if e.kind() == ErrorKind::NotFound && may_lack && path.extension().is_some() => continue,
                 found => self.unless_gone(found).map_err(at(&path))?,
             };
             // Packages keep notes there that the server cannot read.
-            let is_of_package = |found: &Metadata| is_top && found.uid() == 0 && File::open(&path).is_err();
+            let is_of_package = |found: &Metadata| may_lack && found.uid() == 0 && File::open(&path).is_err();
             let found = found.filter(|found| found.is_dir() || found.is_file() && !is_of_package(found));
             present.extend(found.map(|found| (name, found)));
         }
@@ -296,9 +297,12 @@ mod tests {
 
     #[test]
     fn a_link_to_missing_data_or_in_a_circle_is_an_error() {
-        for (name, target, error) in
-            [("mysql.sock", "gone", None), ("shop", "gone", Some("No such file")), ("loop", ".", Some("above it"))]
-        {
+        for (name, target, error) in [
+            ("mysql.sock", "gone", None),
+            ("shop", "gone", Some("No such file")),
+            ("space.ibd", "gone", Some("No such file")),
+            ("loop", ".", Some("above it")),
+        ] {
             let (_temp, from, to) = directories();
             symlink(target, from.join(name)).unwrap();
             match (DirectoryCopy::new(from, to).pass(CopyPass::Last, 0), error) {

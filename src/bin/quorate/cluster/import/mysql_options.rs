@@ -12,7 +12,7 @@ use rustix::process::Pid;
 use std::ffi::OsString;
 use std::path::Path;
 
-/// Beginnings of the options that `serve` has its own way for, so that nobody misses them.
+/// Options that `serve` replaces, and that are left out without a warning. A name of over five letters is also a prefix.
 const OF_OLD_PLACE: [&str; 17] = [
     "user",
     "u",

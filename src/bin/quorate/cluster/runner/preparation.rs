@@ -144,7 +144,7 @@ fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Sto
     Ok(())
 }
 
-/// Only these options tell of the data that they name, to the condition `files_outside` and to copies.
+/// Without these options neither the condition `files_outside` nor a copy would know that the data exists.
 fn keep_options_with_data(launch: &mut Launch, remembered: &[std::ffi::OsString]) {
     for option in outside::dropped_with_data(remembered, &launch.options) {
         let (name, value) = (option.name, option.value);

@@ -98,14 +98,13 @@ pub fn end_wal_senders(data: &Path) {
     }
 }
 
-/// What `ps` shows for each child of a process.
-pub fn titles_of_children(pid: u32) -> Vec<String> {
-    let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
-    children.split_whitespace().filter_map(title).collect()
+/// The titles that `ps` shows for the processes of the server in this directory.
+pub fn titles(data: &Path) -> Vec<String> {
+    servers(data).filter_map(|(pid, _)| title(pid)).collect()
 }
 
 /// None if the process has ended.
-fn title(pid: impl std::fmt::Display) -> Option<String> {
+fn title(pid: Pid) -> Option<String> {
     Some(String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/cmdline")).ok()?).into())
 }
 

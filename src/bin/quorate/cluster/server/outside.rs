@@ -69,9 +69,10 @@ pub fn stored_paths(settings: &[(&str, Option<&str>)], value_of: impl Fn(&str) -
 pub fn dropped_with_data(remembered: &[OsString], given: &[OsString]) -> Vec<ServerOption> {
     let has_data = |named: &NamedPath| {
         let tests = ["(", "-name", "*.ib[du]", "-o", "-name", "undo*001", ")", "-print", "-quit"];
-        // A directory that is gone has none.
-        named.path.is_absolute()
-            && output(Command::new("find").arg("-H").arg(&named.path).args(tests)).is_ok_and(|found| !found.is_empty())
+        // A directory that is gone has no data. One that cannot be searched may have some.
+        let exists = || output(Command::new("stat").arg(&named.path)).is_ok();
+        let search = || output(Command::new("find").arg("-H").arg(&named.path).args(tests));
+        named.path.is_absolute() && search().map_or_else(|_| exists(), |found| !found.is_empty())
     };
     let mut dropped = left_out(remembered, given);
     dropped

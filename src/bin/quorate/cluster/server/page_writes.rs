@@ -22,7 +22,7 @@ pub fn protect_standbys(launch: &Launch, volume: &Volume, data: &Path, server: u
     if launch.kind.engine != Engine::Postgres || options::value_of(&launch.options, "full-page-writes").is_some() {
         return Ok(());
     }
-    if !log_is_streamed(&leftovers::titles_of_children(server)) {
+    if !log_is_streamed(&leftovers::titles(data)) {
         return Ok(());
     }
     let state = ReadTxn::of(volume.view())?;
@@ -35,8 +35,8 @@ pub fn protect_standbys(launch: &Launch, volume: &Volume, data: &Path, server: u
     // A server that has ended reads the file at its next start.
     Pid::from_raw(server as i32).into_iter().for_each(|pid| _ = kill_process(pid, Signal::HUP));
     note(format!(
-        "{SETTING} is on from now, because a standby or an archiver streams the log, and its file system may tear pages. \
-         If it cannot, run ALTER SYSTEM SET {SETTING} = off"
+        "{SETTING} is on now, because a standby or an archiver streams the log, and its file system may tear pages. \
+         If that file system never does, run ALTER SYSTEM SET {SETTING} = off"
     ));
     Ok(())
 }
