@@ -1,6 +1,7 @@
 #![cfg_attr(all(doc, not(doctest)), doc = include_str!("manual/rustdoc_links.txt"))]
 #![doc = include_str!("manual/overview.md")]
-#![cfg_attr(quorate_loom, allow(dead_code, rustdoc::broken_intra_doc_links, reason = "only modelled code is compiled"))]
+// loom's models include their files by path: see tests/loom/main.rs.
+#![cfg(not(quorate_loom))]
 // Dead code is found by the build with all features.
 #![cfg_attr(
     not(all(feature = "io-uring", feature = "sim", feature = "sqlite", feature = "mount", feature = "backup")),
@@ -8,146 +9,121 @@
 )]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, reason = "a failing test shows the line"))]
 
-#[cfg(not(quorate_loom))]
-mod audit;
-#[cfg(all(feature = "backup", not(quorate_loom)))]
-pub mod backup;
-#[cfg(not(quorate_loom))]
-mod bucket;
-#[cfg(not(quorate_bugs))]
-mod bugs;
-#[cfg(quorate_bugs)]
-#[doc(hidden)]
-pub mod bugs;
-#[cfg(not(quorate_loom))]
-mod cold;
-#[cfg(not(quorate_loom))]
-mod condition;
-mod engine;
-#[cfg(not(quorate_loom))]
-mod error;
-#[cfg(not(quorate_loom))]
-mod error_kind;
-#[cfg(not(quorate_loom))]
-mod event;
-#[cfg(all(any(test, feature = "sim"), not(quorate_loom)))]
-pub mod explore;
-#[cfg(all(feature = "fuzzing", not(quorate_loom)))]
+// The modules, from the top down. Each imports only those below it, and tests/tidy/layers.rs checks that.
+
+// Tests of the library that other programs run.
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-#[cfg(not(quorate_loom))]
-mod health;
-#[cfg(not(quorate_loom))]
-mod keys;
-mod lsn;
-#[cfg(not(quorate_loom))]
-mod members;
-// Public for the command alone.
-#[cfg(not(quorate_loom))]
-#[doc(hidden)]
-pub mod memory;
-#[cfg(not(quorate_loom))]
-mod metrics;
-#[cfg(all(feature = "mount", not(quorate_loom)))]
-pub mod mount;
-#[cfg(not(quorate_loom))]
-mod options;
-#[cfg(not(quorate_loom))]
-mod page;
-#[cfg(not(quorate_loom))]
-mod placement;
-// Public for the command alone.
-#[cfg(not(quorate_loom))]
-#[doc(hidden)]
-pub mod printable;
-#[cfg(not(quorate_loom))]
-mod remote;
-#[cfg(not(quorate_loom))]
-mod secret;
-#[cfg(all(feature = "sim", not(quorate_loom)))]
+
+#[cfg(any(test, feature = "sim"))]
+pub mod explore;
+
+#[cfg(feature = "sim")]
 pub mod sim;
-#[cfg(all(feature = "spans", not(quorate_loom)))]
-#[doc(hidden)]
-pub mod spans;
-#[cfg(all(not(feature = "spans"), not(quorate_loom)))]
-mod spans;
-#[cfg(all(feature = "sqlite", not(quorate_loom)))]
+
+// The public interfaces.
+mod error_kind;
+
+#[cfg(feature = "mount")]
+pub mod mount;
+
+#[cfg(feature = "sqlite")]
 pub mod sqlite;
-#[cfg(not(quorate_loom))]
-mod states;
-#[cfg(not(quorate_loom))]
+
 mod store;
-mod sync;
-#[cfg(not(quorate_loom))]
-mod verification;
-#[cfg(not(quorate_loom))]
+
+#[cfg(feature = "backup")]
+pub mod backup;
+
 mod volume;
-#[cfg(all(test, not(quorate_loom)))]
-#[path = "../tests/common/waits.rs"]
-mod waits;
+
+// The log, its six copies, and its pages.
+mod engine;
+
+// Shared by the interfaces and the engine.
+mod config;
+
+mod bucket;
+
+mod health;
+
+mod error;
+
+mod base;
+
+#[cfg(any(doc, doctest))]
+pub mod manual;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 mod readme {}
 
-#[cfg(any(doc, doctest))]
-pub mod manual;
+#[cfg(test)]
+#[path = "../tests/common/waits.rs"]
+mod waits;
 
-pub use lsn::{EpochNumber, Lsn, PageId, Slot};
-
-// Only for the command.
-#[cfg(not(quorate_loom))]
-pub use crate::{
-    audit::Action,
-    cold::{Cold, ColdError, ColdHealth, FormSpace, SpaceUsage},
-    condition::{Condition, ConditionKind, Severity},
-    error::{
-        AskError, Branches, CloseError, CommitId, ForkError, HistoryError, OpenError, ReadError, ReplaceError,
-        SlotFault, SlotFaults, SuperFault, Undecodable, Unknown, WriteError,
-    },
-    error_kind::ErrorKind,
-    event::Event,
-    health::{Away, AzHealth, Gap, Health, HistoryHealth, Holder, Limit, RepairHealth, Rescue, SlotHealth, Space},
-    keys::{KeyError, KeyFault, KeyProvider, KeyUse, Keys, Sealing},
-    members::{FollowError, HandOverError, MemberHealth, MemberInfo, NotHere, Stuck, StuckKind, Via},
-    metrics::CommitTimes,
-    options::Options,
-    page::Page,
-    placement::Placement,
-    remote::{BackupHealth, RemoteError, Upstream},
-    secret::Secret,
-    states::{
-        Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, RestoredState, Snapshot, Unsettled,
-    },
-    store::Store,
-    store::counter::Countable,
-    store::error::StoreError,
-    store::file::{FileInfo, ReadFile, WriteFile},
-    store::file_handle::File,
-    store::member::StoreMember,
-    store::range::{Range, RangeKeys},
-    store::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo},
-    store::run::RunFuture,
-    store::since::{Change, Changes},
-    store::stats::TableStats,
-    store::stream::{StreamValue, ValueWriter},
-    store::types::{
-        AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, KeyRange, Table, Updatable, Value,
-    },
-    store::watch::{ChangeBatch, ChangedFuture, Watch},
-    store::write::{Extract, WriteTable, WriteTxn},
-    verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification},
-    volume::Volume,
-    volume::commit::Commit,
-    volume::history::{Point, RestorePoint},
-    volume::member::{Member, News},
-    volume::mtr::Mtr,
-    volume::reader::Reader,
-    volume::requests::RunningWriter,
-    volume::view::View,
+pub use crate::base::cold::Cold;
+pub use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot};
+pub use crate::base::page::Page;
+pub use crate::base::secret::Secret;
+pub use crate::base::states::{
+    Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, RestoredState, Snapshot, Unsettled,
 };
-#[cfg(all(feature = "cli", not(quorate_loom)))]
-#[doc(hidden)]
-pub use crate::{states::shift_wall_clock, store::types::named};
-#[cfg(all(feature = "serde", not(quorate_loom)))]
+pub use crate::config::keys::{KeyFault, KeyProvider, Keys};
+pub use crate::config::options::Options;
+pub use crate::config::placement::Placement;
+pub use crate::error::{
+    AskError, Branches, CloseError, ColdError, CommitId, ErrorKind, FollowError, ForkError, HandOverError,
+    HistoryError, KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck,
+    StuckKind, SuperFault, Undecodable, Unknown, WriteError,
+};
+pub use crate::health::commit_times::CommitTimes;
+pub use crate::health::condition::{Condition, ConditionKind, Severity};
+pub use crate::health::event::{Action, Event};
+pub use crate::health::members::{MemberHealth, MemberInfo, Via};
+pub use crate::health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification};
+pub use crate::health::{
+    Away, AzHealth, BackupHealth, ColdHealth, FormSpace, Gap, Health, HistoryHealth, Holder, KeyUse, Limit,
+    RepairHealth, Rescue, Sealing, SlotHealth, Space, SpaceUsage, Upstream,
+};
+pub use crate::store::Store;
+pub use crate::store::counter::Countable;
+pub use crate::store::error::StoreError;
+pub use crate::store::file::{FileInfo, ReadFile, WriteFile};
+pub use crate::store::file_handle::File;
+pub use crate::store::member::StoreMember;
+pub use crate::store::range::{Range, RangeKeys};
+pub use crate::store::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo};
+pub use crate::store::run::RunFuture;
+pub use crate::store::since::{Change, Changes};
+pub use crate::store::stats::TableStats;
+pub use crate::store::stream::{StreamValue, ValueWriter};
+pub use crate::store::types::{
+    AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, KeyRange, Table, Updatable, Value,
+};
+pub use crate::store::watch::{ChangeBatch, ChangedFuture, Watch};
+pub use crate::store::write::{Extract, WriteTable, WriteTxn};
+pub use crate::volume::Volume;
+pub use crate::volume::commit::Commit;
+pub use crate::volume::history::{Point, RestorePoint};
+pub use crate::volume::member::{Member, News};
+pub use crate::volume::mtr::Mtr;
+pub use crate::volume::reader::Reader;
+pub use crate::volume::requests::RunningWriter;
+pub use crate::volume::view::View;
+#[cfg(feature = "serde")]
 pub use store::types::serialized::{Json, Postcard};
+
+// Not a part of the API: only the command and this crate's tests use these.
+#[cfg(quorate_bugs)]
+#[doc(hidden)]
+pub use base::bugs;
+#[cfg(feature = "spans")]
+#[doc(hidden)]
+pub use base::spans;
+#[doc(hidden)]
+pub use base::{memory, printable};
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use {base::time::shift_wall_clock, store::types::named};

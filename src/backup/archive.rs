@@ -1,6 +1,10 @@
 //! A backup as a reader sees it: its states, and views of them.
 
+use crate::base::lsn::Lsn;
+use crate::base::states::{Moment, PastCheckpoint, Snapshot};
+use crate::base::time::{micros_of, utc};
 use crate::bucket::Bucket;
+use crate::config::options::Options;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{KEEP, Line};
@@ -11,12 +15,8 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::states::{OpenState, StoredState, StoredStates};
 use crate::engine::snapshots::find::FoundState;
 use crate::engine::snapshots::report;
-use crate::error::HistoryError;
-use crate::keys::Sealing;
-use crate::lsn::Lsn;
-use crate::options::Options;
-use crate::remote::RemoteError;
-use crate::states::{Moment, PastCheckpoint, Snapshot, micros_of, utc};
+use crate::error::{HistoryError, RemoteError};
+use crate::health::Sealing;
 use crate::volume::history::{Point, find_state};
 use crate::volume::view::View;
 use std::time::Duration;

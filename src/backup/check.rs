@@ -2,6 +2,9 @@
 
 use crate::backup::archive::Archive;
 use crate::backup::quick;
+use crate::base::lsn::Lsn;
+use crate::base::states::{Clock, Moment};
+use crate::base::time::time_of;
 use crate::engine::format::record::RecordKind;
 use crate::engine::format::sealed;
 use crate::engine::remote::log::{self, RemoteLog};
@@ -11,8 +14,6 @@ use crate::engine::shipping::drill::Drilled;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::states::{StoredState, each_commit};
 use crate::engine::shipping::{Outcome, drill, judge, wall_seconds};
-use crate::lsn::Lsn;
-use crate::states::{Clock, Moment, time_of};
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
 use std::time::SystemTime;

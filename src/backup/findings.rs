@@ -1,11 +1,11 @@
 //! Records in a volume how a drill or a check of its backup has ended, so that a failure stays a condition.
 
-use crate::condition::ConditionKind;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::slot::condition_files;
 use crate::engine::slot::placement::Azs;
-use crate::options::Options;
-use crate::placement::Placement;
+use crate::health::condition::ConditionKind;
 
 /// Records the result of [`Archive::drill`](super::Archive::drill) in the volume that the backup belongs to. A `failure`
 /// is the condition `drill_failed` until a later drill passes. A running backup records its own drills.

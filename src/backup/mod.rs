@@ -33,11 +33,11 @@ mod restore;
 mod standby;
 mod token;
 
-pub use crate::audit::Audit;
 pub use crate::bucket::{Bucket, ObjectStore};
+pub use crate::config::audit::Audit;
+pub use crate::config::backup::{Backup, Late};
 pub use crate::engine::shipping::drill::Drilled;
 pub use crate::engine::shipping::error::BackupError;
-pub use crate::remote::{Backup, Late};
 pub use archive::Archive;
 pub use check::{ArchiveStatus, Checked};
 pub use findings::{record_drill, record_verify};

@@ -1,6 +1,9 @@
 //! A backup from outside of the volume's writer: beside any process that has the volume open, or none.
 
-use crate::condition::ConditionKind;
+use crate::base::lsn::Lsn;
+use crate::config::backup::Backup;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::Membership;
 use crate::engine::shipping::Outcome;
@@ -11,10 +14,8 @@ use crate::engine::slot::backup_files;
 use crate::engine::slot::condition_files::{self, Armed};
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::locking::refusal;
-use crate::lsn::Lsn;
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::remote::{Backup, RemoteError};
+use crate::error::RemoteError;
+use crate::health::condition::ConditionKind;
 use crate::volume::Volume;
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};

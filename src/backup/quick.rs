@@ -1,9 +1,9 @@
 //! The quick check of a backup: the headers of many pieces at once, and a sample of whole ones.
 
 use crate::backup::check::{Checked, check_piece};
+use crate::base::lsn::Lsn;
 use crate::engine::remote::log::RemoteLog;
 use crate::engine::shipping::Outcome;
-use crate::lsn::Lsn;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

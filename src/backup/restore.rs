@@ -1,8 +1,10 @@
 //! Makes a new volume from a state in a bucket. Only the log since the state's checkpoint is fetched before it opens.
 
-use crate::audit::Action;
 use crate::backup::archive::{Archive, Way};
+use crate::base::lsn::{EpochNumber, Lsn};
 use crate::bucket::Bucket;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::seal::keyring::KeyList;
@@ -11,10 +13,9 @@ use crate::engine::shipping::mirror::{Mirror, Target};
 use crate::engine::slot::workers::start;
 use crate::engine::writer::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::open::{OpenVolume, new_directories, new_id};
-use crate::lsn::{EpochNumber, Lsn};
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::remote::{RemoteError, Upstream};
+use crate::error::RemoteError;
+use crate::health::Upstream;
+use crate::health::event::Action;
 use crate::volume::Volume;
 use crate::volume::history::Point;
 

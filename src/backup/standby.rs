@@ -1,10 +1,12 @@
 //! The public handle of a volume that follows a bucket, and its thread.
 
-use crate::audit::Action;
+use crate::base::lsn::Lsn;
+use crate::base::states::HistoryBreak;
+use crate::base::time::{NEVER, time_of};
 use crate::bucket::Bucket;
-use crate::condition::facts::Facts;
-use crate::condition::status::{ProcessStatus, STATUS};
-use crate::condition::{Condition, ConditionKind, ConditionList, panics};
+use crate::config::backup::Backup;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::disk::door::{self, Door};
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
@@ -12,12 +14,13 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::standby::Following;
 use crate::engine::writer::locking::OpenMode;
 use crate::engine::writer::open::OpenVolume;
-use crate::error::OpenError;
-use crate::lsn::Lsn;
-use crate::options::{NEVER, Options};
-use crate::placement::Placement;
-use crate::remote::{Backup, RemoteError, Upstream};
-use crate::states::{HistoryBreak, time_of};
+use crate::error::{OpenError, RemoteError};
+use crate::health::condition::{Condition, ConditionKind};
+use crate::health::condition_list::ConditionList;
+use crate::health::event::Action;
+use crate::health::facts::Facts;
+use crate::health::status::{ProcessStatus, STATUS};
+use crate::health::{Upstream, panics};
 use crate::volume::Volume;
 use crate::volume::requests::STOP_FOLLOWING;
 use parking_lot::{Condvar, Mutex};
@@ -95,7 +98,7 @@ impl SignalState {
         self.facts.is_held = !self.health.stopped;
         self.facts.standby_lag.0 = self.level_at.map_or(Duration::ZERO, |at| at.elapsed());
         self.facts
-            .conditions(crate::states::wall_now())
+            .conditions(crate::base::time::wall_now())
             .into_iter()
             .chain(panics::first())
             .chain(self.cold_stuck.clone())
@@ -275,7 +278,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             drop(door.1.take());
             door = (following.mirror.shown.number, open_door(&following, signal));
         }
-        let (begun, before) = (crate::states::wall_now(), following.mirror.end);
+        let (begun, before) = (crate::base::time::wall_now(), following.mirror.end);
         let is_due = std::mem::take(&mut signal.state.lock().is_woken) || Instant::now() >= poll_at;
         let mut step = || {
             if Instant::now() >= check_at || trouble.is_some() {

@@ -3,11 +3,14 @@
 //! A token is a header and restrictions. Its tag is the HMAC-SHA-256 of the header, and then of each restriction under the
 //! tag before. So a holder can add a restriction without the secret, and nobody can remove one.
 
-use crate::audit::{Action, Audit, hex};
+use crate::base::lsn::{Lsn, PageId};
+use crate::base::printable::hex;
+use crate::base::secret::Secret;
+use crate::base::time::{micros_of, time_of};
+use crate::config::audit::Audit;
 use crate::engine::remote::objects::put_numbers;
-use crate::lsn::{Lsn, PageId};
-use crate::secret::Secret;
-use crate::states::{micros_of, time_of};
+use crate::error::ErrorKind;
+use crate::health::event::Action;
 use bytes::Buf;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
@@ -109,6 +112,15 @@ pub enum TokenError {
     /// A limit was passed.
     #[error("{0}")]
     Limit(&'static str),
+}
+
+impl TokenError {
+    /// Always [`ErrorKind::Invalid`].
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Invalid | Self::Expired | Self::Revoked | Self::Denied | Self::Limit(_) => ErrorKind::Invalid,
+        }
+    }
 }
 
 /// A token as text: `to_string` and `parse`. Its `Debug` hides it.

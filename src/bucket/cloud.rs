@@ -8,7 +8,7 @@ mod settings;
 
 use crate::bucket::ObjectStore;
 use crate::bucket::trouble::trouble;
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
 use failure::FailedRequest;
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
@@ -95,7 +95,7 @@ fn start<S: object_store::ObjectStore + PaginatedListStore>(
         Ok(runtime) if send.send(Ok(runtime.handle().clone())).is_ok() => drop(runtime.block_on(stopped)),
         other => drop(send.send(other.map(|runtime| runtime.handle().clone()))),
     };
-    crate::condition::panics::spawn("quorate-bucket", None, run).map_err(failed)?;
+    crate::health::panics::spawn("quorate-bucket", None, run).map_err(failed)?;
     let runtime = started.recv().map_err(io::Error::other).flatten().map_err(failed)?;
     let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
     Ok(Arc::new(Cloud { store, vendor: settings.vendor, prefix, runtime, _stop }))

@@ -2,7 +2,7 @@
 
 use crate::bucket::stream::{StreamStore, excerpt};
 use crate::bucket::trouble::trouble;
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;

@@ -1,8 +1,8 @@
 //! An object store over a byte stream: the frames, and both ends.
 
+use crate::base::printable::printable;
 use crate::bucket::ObjectStore;
 use crate::bucket::trouble::{text_of, trouble};
-use crate::printable::printable;
 use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind, Read, Write};

@@ -5,48 +5,40 @@
 pub(crate) mod parent;
 mod usage;
 
-use crate::bugs::seeded_bug;
-use crate::condition::facts::Facts;
-use crate::condition::{ConditionKind, in_order, panics};
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
+use crate::base::states::Unsettled;
+use crate::base::time::micros_of;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::freed;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::disk::file::IoMeter;
-use crate::engine::disk::file_system;
-use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
+use crate::engine::disk::{Fleet, SlotDir, SlotDirs, file_system};
 use crate::engine::format::record;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::page::cache::{PageIndex, Pages};
 use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory, extent_count};
 use crate::engine::quorum::gaps::Gaps;
-use crate::engine::quorum::log_end;
-use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
+use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM, log_end};
 use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::complete_tail::flush_what_was_read;
 use crate::engine::recovery::missing::missing;
-use crate::engine::recovery::open::fence_check;
-use crate::engine::recovery::open::{Recovered, RecoveredState, recover};
+use crate::engine::recovery::open::{Recovered, RecoveredState, fence_check, recover};
 use crate::engine::recovery::redo::redo_map;
-use crate::engine::recovery::rescue;
 use crate::engine::recovery::unsettled::LastChanges;
-use crate::engine::recovery::verify;
-use crate::engine::slot::condition_files;
-use crate::engine::slot::locks;
+use crate::engine::recovery::{rescue, verify};
 use crate::engine::slot::placement::{Azs, az_health, cold_health, device_bytes};
-use crate::engine::slot::possible_gaps;
-use crate::engine::slot::superblock_io;
 use crate::engine::slot::workers::{Workers, start};
+use crate::engine::slot::{condition_files, locks, possible_gaps, superblock_io};
 use crate::engine::snapshots::find::StateFinder;
-use crate::engine::snapshots::report;
-use crate::engine::snapshots::unshipped;
+use crate::engine::snapshots::{report, unshipped};
 use crate::error::{HistoryError, OpenError, ReadError, ReplaceError, Unknown};
-use crate::health::{DURABILITY, Gap, Health, RepairHealth, Rescue, SlotHealth, Space};
-use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::states::Unsettled;
-use crate::states::micros_of;
-use crate::verification::{LogRecord, Verification};
+use crate::health::condition::{ConditionKind, in_order};
+use crate::health::facts::Facts;
+use crate::health::verification::{LogRecord, Verification};
+use crate::health::{DURABILITY, Gap, Health, RepairHealth, Rescue, SlotHealth, Space, panics};
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -567,7 +559,7 @@ impl ReadOnlyVolume {
             members: Vec::new(),
             commits: Default::default(),
             backup: real.and_then(|(_, azs)| azs.backup.fence.as_ref().or(azs.backup.note.as_ref())).map(|note| {
-                let (reader, now) = (&self.reads.pages.reader, micros_of(crate::states::wall_now()));
+                let (reader, now) = (&self.reads.pages.reader, micros_of(crate::base::time::wall_now()));
                 let lag = unshipped::age(reader, note, self.settled, now).unwrap_or_default();
                 unshipped::health(note, lag, &r.kept(), self.settled)
             }),
@@ -587,7 +579,7 @@ impl ReadOnlyVolume {
         let damage = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_DAMAGE));
         let findings = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_VERIFY));
         let recorded = damage.chain(findings).map(|condition| facts.with_fitting_action(condition));
-        let found = facts.conditions(crate::states::wall_now());
+        let found = facts.conditions(crate::base::time::wall_now());
         let found: Vec<_> = found.into_iter().chain(recorded).collect();
         let kept = azs.filter(|_| has_bucket && !facts.is_fenced).map(|azs| condition_files::read(&azs));
         health.conditions = in_order(found.into_iter().chain(kept.unwrap_or_default()).chain(panics::first()));
@@ -620,4 +612,4 @@ impl std::fmt::Debug for ReadOnlyVolume {
     }
 }
 
-const _: () = assert!(READ_QUORUM + WRITE_QUORUM > crate::lsn::SLOTS);
+const _: () = assert!(READ_QUORUM + WRITE_QUORUM > crate::base::lsn::SLOTS);

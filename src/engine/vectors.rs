@@ -3,7 +3,9 @@
 //! The files were worked out from the layout, field by field, and no tool rewrites them. If a test here fails, the
 //! format has changed.
 
-use crate::cold::Cold;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot};
+use crate::config::options::Window;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::page_table::{self, TableRoot};
@@ -11,17 +13,14 @@ use crate::engine::checkpoint::pending;
 use crate::engine::checkpoint::retention::{Pin, RestoreBase, RetainedRange, Retention};
 use crate::engine::format::chain_steps::ChainSteps;
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::group;
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
 use crate::engine::format::stripe::{BUFFER, STRIPE, StripeHeader};
 use crate::engine::format::superblock::{ColdSetting, Durability, Geometry, PLACE, ScrubMark, Superblock};
-use crate::engine::format::tail_file;
+use crate::engine::format::{group, tail_file};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::vote::Join;
 use crate::health::Gap;
-use crate::lsn::{Lsn, PageId, SLOTS, Slot};
-use crate::options::Window;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 

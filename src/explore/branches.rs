@@ -1,14 +1,14 @@
 //! Copies of slots that are put back, so that a volume has several histories. The rule of witnessing is restated here; the
 //! choice between histories is the engine's own function.
 
+use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
+use crate::config::options::EPOCHS_LISTED;
 use crate::engine::quorum::branches::{self, Testimony};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::testimony::{self, EpochEnds};
 use crate::explore::disk::{Disk, GroupState, OpenerId};
 use crate::explore::rules::{Rule, Setting};
 use crate::explore::state::{LoggedGroup, SearchState, SeenOutcome};
-use crate::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
-use crate::options::EPOCHS_LISTED;
 use std::collections::BTreeMap;
 
 /// Openings with the same count differ in their draws, of which there are so many.

@@ -1,11 +1,11 @@
 //! One slot in a state of the exploration: its files by their meaning, and not by their bytes.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::log_end::LogEnd;
 use crate::engine::quorum::vote::Join;
 use crate::explore::rules::{Rule, Setting};
 use crate::health::Gap;
-use crate::lsn::{Lsn, format};
 
 /// A group, by its index in [`World::groups`](super::state::World).
 pub type GroupId = u8;

@@ -1,12 +1,12 @@
 //! Faults: processes that die, power cuts, late writes, and slots that are replaced or damaged.
 
+use crate::base::lsn::Slot;
 use crate::engine::quorum::gaps::Gaps;
 use crate::explore::disk::{Disk, EpochFile, GroupState, LateWrite, TailFile};
 use crate::explore::opening::Upheld;
 use crate::explore::rules::Setting;
 use crate::explore::state::{ProcessState, SearchState};
 use crate::health::Away;
-use crate::lsn::Slot;
 
 impl SearchState {
     /// Ends a process. Its writes in flight may land later, if the bounds allow it.

@@ -1,5 +1,6 @@
 //! The files of a slot in the model as bytes, for the engine's functions that read a directory.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, format};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
@@ -11,7 +12,6 @@ use crate::engine::quorum::vote::Join;
 use crate::explore::disk::{Disk, EpochFile, GroupId, GroupState, LogCell};
 use crate::explore::state::{BLOCK, CPL, SharedState};
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, format};
 use std::io;
 use std::ops::Range;
 use uuid::Uuid;

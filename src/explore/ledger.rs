@@ -1,6 +1,8 @@
 //! The promises of the protocol page, checked in each step: what users and readers were told, and whether it still
 //! holds.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use crate::config::options::EPOCHS_LISTED;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::log_end;
@@ -10,8 +12,6 @@ use crate::explore::disk::OpenerId;
 use crate::explore::opening::Upheld;
 use crate::explore::rules::{Rule, Setting};
 use crate::explore::state::{OpenerFindings, SearchState, SeenOutcome, TrackedMtr};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crate::options::EPOCHS_LISTED;
 
 impl SearchState {
     /// Whether the MTR is in the log. A reader passes the end of the open epoch in `open_end`; for a writer its own

@@ -1,5 +1,6 @@
 //! The moves that are possible in a state, and how each changes it.
 
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::explore::disk::{Disk, EpochFile, GroupState, LateWrite};
@@ -9,7 +10,6 @@ use crate::explore::state::{OpeningProcess, Phase, ProcessState, SearchState, Wr
 use crate::explore::writing::MtrPart;
 use crate::explore::zeroing::ZeroedRange;
 use crate::health::Away;
-use crate::lsn::{SLOTS, Slot, SlotSet};
 use std::sync::Arc;
 
 /// One step of a process, or a fault. The first number is the process's index; a fault has a slot, and often the index

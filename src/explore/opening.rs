@@ -1,16 +1,15 @@
 //! The model of an open for writing: the engine's steps, one slot at a time, and its decisions by the engine's own
 //! functions.
 
-use crate::engine::quorum::WRITE_QUORUM;
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::quorum::cursors::FenceCheck;
-use crate::engine::quorum::log_end;
 use crate::engine::quorum::vote::{self, Join};
+use crate::engine::quorum::{WRITE_QUORUM, log_end};
 use crate::explore::disk::{EpochFile, GroupId, GroupState, LateWrite, OpenerId, TailFile};
 use crate::explore::rules::{Rule, Setting};
 use crate::explore::state::{
     BLOCK, OpenerFindings, OpenerState, OpeningProcess, Phase, ProcessState, SearchState, WritingProcess,
 };
-use crate::lsn::{Lsn, Slot, SlotSet};
 use std::sync::Arc;
 
 /// An error is a broken promise, in words.

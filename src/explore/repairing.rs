@@ -2,6 +2,7 @@
 //!
 //! The model has one list of gaps for each slot, which all superblocks share at once. It has no gaps of slots that rejoin.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::gaps::Gaps;
@@ -13,7 +14,6 @@ use crate::explore::opening::Upheld;
 use crate::explore::rules::Setting;
 use crate::explore::state::{OpenerFindings, ProcessState, SearchState, WritingProcess};
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 
 impl SearchState {
     /// The groups of the log below `end` that the slot's segments lack.

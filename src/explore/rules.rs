@@ -1,7 +1,7 @@
 //! How often each thing may happen in a search, and the protocol's rules that a test can break.
 
+use crate::base::lsn::{Lsn, format};
 use crate::explore::state::BLOCK;
-use crate::lsn::{Lsn, format};
 
 /// The events that may happen in a search, and how often.
 #[derive(Clone, Copy, Debug, Default)]

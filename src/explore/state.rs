@@ -1,11 +1,11 @@
 //! A state of the exploration: six slots, two processes at most, and what the outside was told.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::log_end::{FoundGroups, LogEnd};
 use crate::engine::quorum::vote::Join;
 use crate::explore::disk::{Disk, EpochFile, GroupId, OpenerId, SlotView};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 

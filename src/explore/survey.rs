@@ -1,13 +1,13 @@
 //! The model of what an open reads: the survey, the claims and the scan of the log's end. The decisions are the
 //! engine's own functions.
 
+use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory, reach};
 use crate::engine::quorum::log_end::{self, FoundGroups, GroupCopies, LogEnd};
 use crate::engine::quorum::vote::{self, Decision, SlotVote, Votes};
 use crate::explore::disk::{Disk, EpochFile, GroupId, GroupState, OpenerId};
 use crate::explore::rules::{Rule, Setting};
 use crate::explore::state::{BLOCK, OpenerFindings, SearchState, SharedState};
-use crate::lsn::{Lsn, Slot, SlotSet, format};
 
 impl Disk {
     /// The newest superblock that verifies.

@@ -1,10 +1,10 @@
 //! Describes a way through the states, one line for each move.
 
+use crate::base::lsn::{Slot, SlotSet};
 use crate::explore::moves::Move;
 use crate::explore::rules::Setting;
 use crate::explore::state::{Phase, ProcessState, SearchState};
 use crate::explore::writing::MtrPart;
-use crate::lsn::{Slot, SlotSet};
 
 /// The moves from the beginning on, one line each. Slots are A to F.
 pub fn tell(moves: &[Move], setting: &Setting) -> Vec<String> {

@@ -8,7 +8,7 @@ use super::state::SearchState;
 use super::tell::tell;
 use super::writing::MtrPart::Whole;
 use super::zeroing::ZeroedRange;
-use crate::lsn::{Slot, SlotSet};
+use crate::base::lsn::{Slot, SlotSet};
 
 fn set(names: &str) -> SlotSet {
     names.bytes().map(|b| Slot(b - b'A')).collect()
@@ -146,7 +146,7 @@ fn a_broken_rule_is_found() {
 #[cfg(quorate_bugs)]
 #[test]
 fn seeded_bugs_of_zeroing_are_found() {
-    use crate::bugs::{Bug, with};
+    use crate::base::bugs::{Bug, with};
     let scenarios = super::scenarios::all(Size::Small);
     for (bug, name, what) in [
         (Bug::WriteUnderZeroing, "zeroing and power cuts", "W"),

@@ -1,6 +1,7 @@
 //! The model of a writer: the engine's own [`QuorumState`](crate::engine::quorum::cursors::QuorumState), driven one
 //! completion at a time.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::epochs::EpochHistory;
@@ -15,7 +16,6 @@ use crate::explore::state::{
     WritingProcess,
 };
 use crate::health::{Away, Gap};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 
 /// A part of an MTR that is appended as a group of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -1,6 +1,7 @@
 //! Zeroing ahead of the log. The engine's own code decides whether a range may be zeroed. The zeros are a late write from
 //! their first moment on: they may land at any time, also after their writer's end.
 
+use crate::base::lsn::Slot;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{self, Job};
 use crate::explore::disk::{GroupState, LateWrite, ZerosInFlight};
@@ -9,7 +10,6 @@ use crate::explore::opening::Upheld;
 use crate::explore::rules::Setting;
 use crate::explore::state::{BLOCK, ProcessState, SearchState, WritingProcess};
 use crate::health::Gap;
-use crate::lsn::Slot;
 
 /// A range that a writer would like to zero.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

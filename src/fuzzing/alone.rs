@@ -2,6 +2,7 @@
 //! always take the same instructions.
 
 use super::memory::{MemoryDir, Slots};
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Durability, Geometry};
@@ -13,7 +14,6 @@ use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::engine::writer::Writer;
 use crate::engine::writer::clock::{Driver, VolumeClock};
 use crate::engine::writer::open::{OpenVolume, build};
-use crate::lsn::{Lsn, Slot};
 use crate::{Options, Volume};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,8 +1,8 @@
 //! Parts of the engine that `benches/` measures alone: encoding a record, and appending to the log's buffer.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
 use crate::engine::log::buffer::{LogBuffer, ReserveError};
-use crate::lsn::{Lsn, format};
 
 fn fields() -> RecordFields {
     RecordFields { kind: RecordKind::Image, page: 1, ..RecordFields::filler() }

@@ -1,9 +1,9 @@
 //! The target for all that comes from a bucket: names, claims, lines, pieces, and the frames of a byte stream.
 
 use crate::backup::{Archive, serve};
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::remote::objects::{CLAIMS, Claim, LINES, Line, PieceName, number_of, numbered};
 use crate::engine::remote::piece::{Piece, PieceHeader};
-use crate::lsn::{Lsn, PageId};
 use crate::sim::SimulatedStore;
 use bytes::Buf;
 use std::io::{self, Read, Write};

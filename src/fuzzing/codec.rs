@@ -1,17 +1,15 @@
 //! Targets for the decoders: arbitrary bytes, arbitrary bytes behind a right checksum, and encoded values.
 
 use super::fix_checksum;
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::page_table;
 use crate::engine::format::chain_steps::ChainSteps;
-use crate::engine::format::group;
 use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
 use crate::engine::format::superblock::{PLACE, Superblock};
-use crate::engine::format::tail_file;
-use crate::engine::format::{pack, sealed};
+use crate::engine::format::{group, pack, sealed, tail_file};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::seal::keyring::KeyList;
-use crate::lsn::{Lsn, PageId, format};
 use arbitrary::Unstructured;
 
 const SEED: u32 = 7;

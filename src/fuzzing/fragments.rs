@@ -1,8 +1,8 @@
 //! The targets `fragment_bytes` and `fragments`: any bytes as a fragment, and a small stripe through both codes.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot};
 use crate::engine::format::erasure_code::{CELL, ErasureCode};
 use crate::engine::format::stripe::{BUFFER, PAYLOAD, STRIPE, SizedHeader, StripeHeader};
-use crate::lsn::{Lsn, SLOTS, Slot};
 use arbitrary::Unstructured;
 use std::ops::Range;
 

@@ -4,8 +4,8 @@
 
 use super::alone::Alone;
 use super::{PAGE, options};
+use crate::base::lsn::PageId;
 use crate::engine::log::ring;
-use crate::lsn::PageId;
 use crate::store::buffer::journal::{Journal, JournalBatch, JournalEnd, JournalEntry, JournalKind, JournalSize};
 use crate::store::catalogue::Catalogue;
 use crate::store::draft;

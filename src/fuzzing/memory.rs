@@ -1,8 +1,8 @@
 //! Six slots in memory, so that opening a volume takes microseconds.
 
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
-use crate::lsn::{SLOTS, Slot, SlotSet};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;

@@ -33,16 +33,16 @@ use std::time::Duration;
 pub fn run(target: fn(&[u8]), data: &[u8]) {
     #[cfg(quorate_bugs)]
     if let Some(bug) = *NAMED_BUG {
-        return crate::bugs::with(bug, || target(data));
+        return crate::base::bugs::with(bug, || target(data));
     }
     target(data);
 }
 
 #[cfg(quorate_bugs)]
-static NAMED_BUG: std::sync::LazyLock<Option<crate::bugs::Bug>> = std::sync::LazyLock::new(|| {
+static NAMED_BUG: std::sync::LazyLock<Option<crate::base::bugs::Bug>> = std::sync::LazyLock::new(|| {
     let name = std::env::var("QUORATE_BUG").ok()?;
-    let bug = crate::bugs::Bug::ALL.iter().find(|bug| format!("{bug:?}") == name);
-    Some(*bug.unwrap_or_else(|| panic!("QUORATE_BUG is {name:?}, which is not a seeded bug: see src/bugs.rs")))
+    let bug = crate::base::bugs::Bug::ALL.iter().find(|bug| format!("{bug:?}") == name);
+    Some(*bug.unwrap_or_else(|| panic!("QUORATE_BUG is {name:?}, which is not a seeded bug: see src/base/bugs.rs")))
 });
 
 /// A directory in memory that is deleted when the value is dropped.

@@ -1,7 +1,7 @@
 //! The targets `tree`, `damaged_tree` and `wide_tree`: a script of changes to a tree over pages in memory, compared with
 //! a map. After damage to pages any result is right but a panic and an endless loop.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::node::{CellValue, key_max, near_max};
 use crate::store::pages::memory::MemoryPages;
 use crate::store::pages::{PagesMut, ReadPages};

@@ -1,6 +1,6 @@
 //! The calls that read and change the contents of files.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use crate::mount::error::CallError;
 use crate::mount::file_system::{FileSystem, WriteTimes};
 use crate::mount::queue::{Written, len_after};

@@ -1,6 +1,7 @@
 //! The errors of a mount and of calls on its files, and the notices for its operator.
 
-use crate::printable::PrintablePath;
+use crate::base::printable::PrintablePath;
+use crate::error::ErrorKind;
 use crate::store::error::StoreError;
 use fuser::Errno;
 use parking_lot::Mutex;
@@ -46,6 +47,18 @@ pub enum MountError {
         /// The reason.
         source: io::Error,
     },
+}
+
+impl MountError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Store(e) => e.kind(),
+            Self::Directory { source, .. } => ErrorKind::of(source),
+            Self::Mounted(_) => ErrorKind::Invalid,
+            Self::Fuse { .. } | Self::Unmount { .. } => ErrorKind::Unavailable,
+        }
+    }
 }
 
 /// The unmount is lazy, so "busy" comes only after the directory was detached.

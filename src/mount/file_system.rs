@@ -2,7 +2,7 @@
 //! write may wait in the queue, and all else is appended behind the queue before it returns. So a crash leaves a prefix of
 //! all calls.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use crate::mount::error::{CallError, MountError};
 use crate::mount::looked_up::LookedUp;
 use crate::mount::queue::{WriteQueue, Written, len_after};

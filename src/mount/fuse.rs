@@ -1,6 +1,6 @@
 //! Translates the kernel's requests into calls of the file system.
 
-use crate::condition::panics;
+use crate::health::panics;
 use crate::mount::error::{CallError, MountNotices, Notice};
 use crate::mount::file_system::{Inode, nanos};
 use crate::mount::kernel_cache::{Caller, DIRECT, KernelCache, kernel_is_coherent};
@@ -522,9 +522,9 @@ impl fuser::Filesystem for Fuse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::condition::ConditionKind;
+    use crate::config::options::Options;
+    use crate::health::condition::ConditionKind;
     use crate::mount::file_system::FileSystem;
-    use crate::options::Options;
     use crate::store::Store;
 
     #[test]

@@ -1,6 +1,6 @@
 //! Keeps the results of lookups until the log grows. While writes are queued, many calls in a row see the same state.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 use parking_lot::Mutex;
 
 /// The number of files whose results are kept.

@@ -3,9 +3,10 @@
 //! A write enters the queue only with allocated log that is set aside for it, and leaves it only when it is appended. So after
 //! an error nothing is lost: each later change and each fsync tries the commit again, and fails with it.
 
-use crate::condition::{ConditionKind, panics};
+use crate::base::lsn::Lsn;
 use crate::error::WriteError;
-use crate::lsn::Lsn;
+use crate::health::condition::ConditionKind;
+use crate::health::panics;
 use crate::mount::error::{MountNotices, Notice};
 use crate::mount::file_system::FileSystem;
 use crate::mount::queue_cost::{QueueCost, TouchedBlocks};

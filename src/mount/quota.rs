@@ -3,12 +3,12 @@
 //! In a log an overwrite takes new space, too. So pages may fill only a part of the disks, and a page counts whole even
 //! while it has only zeros.
 
-use crate::cold::Cold;
-use crate::condition::ConditionKind;
+use crate::base::cold::Cold;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::reserve::COLD_MAX;
+use crate::health::condition::ConditionKind;
 use crate::mount::error::CallError;
 use crate::store::Store;
 use crate::store::error::StoreError;
@@ -134,7 +134,7 @@ impl RoomWatch {
             pause = match woken.recv_timeout(pause) {
                 Ok(()) => MEASURE_AGAIN.0,
                 Err(RecvTimeoutError::Timeout) => {
-                    self.report(volume, &self.capacity(volume)).unwrap_or(crate::options::NEVER)
+                    self.report(volume, &self.capacity(volume)).unwrap_or(crate::base::time::NEVER)
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             };

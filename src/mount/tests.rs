@@ -4,8 +4,8 @@ mod queue_tests;
 
 use super::error::CallError;
 use super::*;
+use crate::config::options::Options;
 use crate::error::HistoryError;
-use crate::options::Options;
 use crate::store::error::StoreError;
 use crate::store::file::TOP;
 use crate::waits::until;
@@ -114,7 +114,7 @@ fn allocated_space_is_not_given_to_other_files() {
 
 #[test]
 fn a_full_mount_is_a_condition_until_there_is_room_again() {
-    use crate::condition::ConditionKind::{MountFull, MountNearlyFull};
+    use crate::health::condition::ConditionKind::{MountFull, MountNearlyFull};
     let (_dir, store, files) = mounted(Options::default().max_bytes(128 << 20));
     let holds = |kind| store.volume().health().condition(kind).is_some();
     let [a, b] = ["a", "b"].map(|name| files.make((TOP, name), FILE, &[]).unwrap().number);
@@ -281,7 +281,7 @@ fn a_queued_write_that_cannot_be_committed_is_told_and_fails_each_sync_until_it_
     let (_dir, store, files) = mounted(Options::default().stall_max(std::time::Duration::from_secs(2)));
     let files = Arc::new(files);
     let [a, b] = with_queue(&files);
-    let is_stuck = || store.volume().health().condition(crate::condition::ConditionKind::MountStuck).is_some();
+    let is_stuck = || store.volume().health().condition(crate::health::condition::ConditionKind::MountStuck).is_some();
     queue(&files, a, 0, b"kept");
     let in_the_way = store.write_exclusive().unwrap();
     let (tell, told) = crossbeam_channel::unbounded();
@@ -318,7 +318,7 @@ fn no_sync_succeeds_after_a_takeover_with_queued_writes() {
     let _other = crate::volume::Volume::take_over(dir.path(), &Options::default()).unwrap();
     until(|| store.volume().sync().wait().is_err());
     assert!(files.sync().is_err() && files.sync().is_err() && files.read(a, 0, 4).is_err());
-    assert!(store.volume().health().condition(crate::condition::ConditionKind::MountStuck).is_some());
+    assert!(store.volume().health().condition(crate::health::condition::ConditionKind::MountStuck).is_some());
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn a_write_without_space_is_refused_and_not_queued() {
     assert_eq!(stored(&store, "b").matches('x').count() as u64, answered);
 }
 
-crate::bugs::noticed! {
+crate::base::bugs::noticed! {
     WriteInParts by each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all
     LengthAhead by each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all
     SyncUnawaited by each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all

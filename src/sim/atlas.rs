@@ -4,7 +4,7 @@
 //! A slot is bad while it is unreachable, or damaged and not yet repaired. Kills and power cuts are not bounded here:
 //! they may hit all slots at once. The faults themselves are made elsewhere.
 
-use crate::lsn::{SLOTS, Slot, SlotSet};
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 
 /// Whether faults stay within the promise that six copies give.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,10 +1,10 @@
 //! The clients of a writer: they make, reserve and publish MTRs, read pages and take views. Each read is compared with
 //! the model.
 
+use crate::base::lsn::PageId;
 use crate::engine::disk;
 use crate::engine::writer::prepare::AppendError;
 use crate::error::{ReadError, WriteError};
-use crate::lsn::PageId;
 use crate::sim::dir::do_job;
 use crate::sim::model::{Effect, Image, ModelMtr, PageImages};
 use crate::sim::run::{EXTENT_EDGE, PAGE, Passed, ReservedMtr, Running, Sim};

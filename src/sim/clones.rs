@@ -1,6 +1,8 @@
 //! Clones by reflink: the segments of one slot after the other are shared while the run goes on. The clone then becomes
 //! a run of its own with faults of its own; its model knows the origin's MTRs.
 
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
+use crate::config::options::Window;
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Superblock;
@@ -11,8 +13,6 @@ use crate::engine::slot::superblock_io;
 use crate::engine::writer::reflink_clone::CloneBase;
 use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::tickets::CommitStatus;
-use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
-use crate::options::Window;
 use crate::sim::cold::SwapsHeld;
 use crate::sim::dir::SimDir;
 use crate::sim::invariants::Invariants;

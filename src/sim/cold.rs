@@ -1,13 +1,13 @@
 //! Runs with cold log in fragments. Each epoch after a kill begins in another stripe, so short runs have several. Writers
 //! change the form at any moment, and die in the middle of swaps.
 
-use crate::cold::Cold;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::Writer;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::sim::faults::Fault;
 use crate::sim::fragments::whole_fragment;
 use crate::sim::run::{PG, Passed, Sim};
@@ -179,7 +179,7 @@ mod tests {
     #[cfg(quorate_bugs)]
     #[test]
     fn the_check_at_each_punch_notices_a_seeded_bug() {
-        use crate::bugs::{Bug, with};
+        use crate::base::bugs::{Bug, with};
         let run = |seed| with(Bug::PunchBeforeFragment, || Simulation::new(seed).cold(true).run());
         let failure = (0..10).find_map(|seed| run(seed).err()).expect("the bug is noticed");
         assert!(failure.what.starts_with("K3"), "{}", failure.what);

@@ -1,6 +1,7 @@
 //! Implements the engine's disk interfaces on the simulated disks: a slot's directory, and the writer's disk. Calls may
 //! fail, and each is checked against the invariants.
 
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::disk::{SlotDir, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Geometry, PLACE, Superblock, SuperblockCopies};
@@ -10,7 +11,6 @@ use crate::engine::repair::copies::GroupCopy;
 use crate::engine::slot::frames;
 use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
-use crate::lsn::{Lsn, Slot, SlotSet};
 use crate::sim::faults::Fault;
 use crate::sim::file::{BLOCK, SimFile};
 use crate::sim::memo::GroupKey;

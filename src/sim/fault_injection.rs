@@ -1,9 +1,9 @@
 //! Injects the faults that are steps of their own: kills, power cuts and take-overs, slots that become unavailable,
 //! damage, and clock jumps. Faults of single calls are in `dir` and `in_flight`.
 
+use crate::base::lsn::{SLOTS, Slot};
 use crate::engine::format::file_name::FileName;
 use crate::engine::writer::close::Closing;
-use crate::lsn::{SLOTS, Slot};
 use crate::sim::faults::Fault;
 use crate::sim::file::SimFile;
 use crate::sim::run::{Passed, ReservedMtr, Sim};

@@ -1,9 +1,9 @@
 //! A simulated file. It knows which blocks are readable, and which of them a power cut may revert or ruin.
 
+use crate::base::lsn::format;
 use crate::engine::format::superblock::{PLACE, Superblock, SuperblockCopies};
 use crate::engine::format::tail_file::{Seeds, Stretches};
 use crate::error::SuperFault;
-use crate::lsn::format;
 use crate::sim::random::Random;
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell, RefCell};

@@ -1,11 +1,11 @@
 //! Tells what the slots' files would give of a stripe after a power cut. It uses the format, and nothing else of the engine.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::format::erasure_code::CELL;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::{BUFFER, STRIPE, StripeHeader};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::quorum::READ_QUORUM;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::sim::file::{BLOCK, BlockHash, block_hash};
 use crate::sim::world::Files;
 

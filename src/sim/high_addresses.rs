@@ -1,8 +1,8 @@
 //! Tests of logs that begin at high addresses, up to the last ones that there are.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::writer::prepare::AppendError;
 use crate::error::WriteError;
-use crate::lsn::{Lsn, format};
 use crate::sim::run::{HIGH_ADDRESSES, PG, Sim};
 use crate::sim::{Mode, Simulation};
 use crate::volume::mtr::Mtr;

@@ -21,7 +21,7 @@ fn a_run_has_the_same_hash_in_every_build() {
 #[cfg(quorate_bugs)]
 #[test]
 fn the_first_run_notices_the_seeded_bugs_of_empty_commits() {
-    use crate::bugs::{Bug, with};
+    use crate::base::bugs::{Bug, with};
     for bug in [Bug::EmptyUnfenced, Bug::EmptyByOldFence] {
         let failure = with(bug, || Simulation::new(0).run()).expect_err("the bug is noticed");
         assert!(failure.what.contains("I79"), "{bug:?}: {}", failure.what);

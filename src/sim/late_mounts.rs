@@ -1,9 +1,9 @@
 //! Disks that are mounted late: the volume is opened without them, and their mount points look like blank slots. Nothing
 //! may be made there, and the slots rejoin once their disks are mounted.
 
+use crate::base::lsn::{SLOTS, Slot};
 use crate::engine::disk::SlotSite;
 use crate::engine::quorum::mounts::SlotMount;
-use crate::lsn::{SLOTS, Slot};
 use crate::sim::faults::Fault;
 use crate::sim::run::Sim;
 use crate::sim::world::{Disks, SlotCondition};

@@ -4,11 +4,11 @@
 //! repaired until six copies are equal. Then the volume closes clean, and all of it happens once more. In each step a
 //! write may land, jobs are done and time passes.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::sim::dir::{SimDir, do_job};
 use crate::sim::faults::Fault;
 use crate::sim::fragments::whole_fragment;

@@ -1,8 +1,8 @@
 //! Files that vanish while no process has the volume open: somebody removes them, or the volume was copied without them.
 //! The next open must see it at once: from then on no scrub is needed to make the slot whole.
 
+use crate::base::lsn::{SLOTS, Slot};
 use crate::engine::format::file_name::FileName;
-use crate::lsn::{SLOTS, Slot};
 use crate::sim::faults::Fault;
 use crate::sim::run::Sim;
 

@@ -1,6 +1,7 @@
 //! A member as a client of simulated runs. Its laws: it never goes back, it shows exactly the whole MTRs below its
 //! address, and every later epoch has them. Within the promise it reaches the board's VDL, and never diverges.
 
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::follower::Follower;
 use crate::engine::log::board::Board;
@@ -9,9 +10,7 @@ use crate::engine::recovery::open::recover;
 use crate::engine::recovery::recover::Witness;
 use crate::engine::seal::vault::Vault;
 use crate::engine::writer::Writer;
-use crate::error::{CommitId, ReadError};
-use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet};
-use crate::members::FollowError;
+use crate::error::{CommitId, FollowError, ReadError};
 use crate::sim::model::{Model, PageImages};
 use crate::sim::openers::SimFleet;
 use crate::sim::run::{Passed, Sim};

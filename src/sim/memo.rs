@@ -1,7 +1,7 @@
 //! Remembers the results of checks on log groups. Six slots hold the same bytes and are read again and again, so a
 //! group whose blocks have known hashes is not checked twice.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 use crate::sim::file::{BLOCK, BlockHash, SimFile};
 use std::collections::BTreeMap;
 

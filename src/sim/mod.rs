@@ -64,6 +64,7 @@ mod standbys;
 mod transactions;
 mod world;
 
+use crate::error::ErrorKind;
 pub use atlas::Mode;
 pub use bucket::{SimulatedStore, StoreCalls, StoreFaults};
 pub use faults::Fault;
@@ -192,6 +193,13 @@ pub struct Failure {
     pub faults: u64,
     /// A line for each event, if [`Life::trace`] was set.
     pub trace: Vec<String>,
+}
+
+impl Failure {
+    /// Always [`ErrorKind::Other`].
+    pub fn kind(&self) -> ErrorKind {
+        ErrorKind::Other
+    }
 }
 
 /// Whether tests try all of their cases.

@@ -1,7 +1,7 @@
 //! The model that the engine is checked against: the MTRs with their outcomes, and the pages that they make.
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::lsn::{Lsn, PageId};
 use crate::sim::past_states::SnapshotRecord;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Processes that open the volume: for writing, during which they may die at any call, or for reading. Everything that
 //! they show is checked.
 
+use crate::base::lsn::{EpochNumber, Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::stripe::STRIPE;
@@ -22,7 +23,6 @@ use crate::engine::writer::clock::VolumeClock;
 use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::open::build;
 use crate::error::{OpenError, ReadError, SlotFaults};
-use crate::lsn::{EpochNumber, Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use crate::sim::dir::{SimDir, SimDisk, do_job};
 use crate::sim::faults::Fault;
 use crate::sim::model::{Effect, ModelMtr, PageImages};
@@ -277,7 +277,7 @@ impl Sim {
             let begun = Keyring::new(geometry.log, &user_key()).and_then(|ring| shared.keys.begin(&shared, &ring));
             begun.map_err(|e| format!("a change of keys: {e}"))?;
         } else if let Some(list) = shared.vault().list().filter(|list| list.newest_from() != Lsn::MAX) {
-            shared.cleaner.reseal_step(&shared, list.newest_from().floor(crate::lsn::format::FRAME));
+            shared.cleaner.reseal_step(&shared, list.newest_from().floor(crate::base::lsn::format::FRAME));
         }
         for page in 0..30 {
             let page = PageId(page);

@@ -1,11 +1,11 @@
 //! Snapshots, past states and rewinds. The model knows every state, and each that the volume shows must equal it.
 
+use crate::base::lsn::{Lsn, PageId};
+use crate::config::options::Window;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::writer::checkpoint::Checkpoint;
 use crate::engine::writer::rewind::{RetentionChange, Rewind};
 use crate::error::{HistoryError, ReadError};
-use crate::lsn::{Lsn, PageId};
-use crate::options::Window;
 use crate::sim::model::{Effect, Model, ModelMtr, PageImages};
 use crate::sim::run::{Passed, Running, Sim};
 use crate::volume::history::{Point, find_state};

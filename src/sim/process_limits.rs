@@ -1,6 +1,6 @@
 //! Simulates a process that runs out of file descriptors or threads. Its workers must wait, and no slot may drop out.
 
-use crate::lsn::SlotSet;
+use crate::base::lsn::SlotSet;
 use crate::sim::faults::Fault;
 use crate::sim::run::{Passed, Sim};
 use std::time::Duration;

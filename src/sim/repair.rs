@@ -1,9 +1,9 @@
 //! Requests scrubs, and compares the slots whenever the volume claims that everything is repaired.
 
+use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::engine::format::stripe::STRIPE;
-use crate::lsn::{Lsn, Slot, SlotSet, format};
 use crate::sim::fragments::whole_fragment;
 use crate::sim::memo::GroupKey;
 use crate::sim::run::{PG, Passed, Sim};

@@ -8,8 +8,8 @@
 //! show everything that the history in work has acknowledged. With more an open may be refused, or go on with another
 //! history; but what it shows is one history, and no mixture.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::sim::faults::Fault;
 use crate::sim::run::{Passed, Running, Sim};
 use crate::sim::world::{Files, SlotCondition};

@@ -1,6 +1,8 @@
 //! One simulated run: its state, and the choice of its next step. The steps are in `clients`, `openers`,
 //! `fault_injection`, `past_states` and `repair`; the end of the run, without faults, is in `liveness`.
 
+use crate::base::lsn::{Lsn, PageId, format};
+use crate::config::options::Options;
 use crate::engine::log::ring;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::recovery::open::Opened;
@@ -11,8 +13,6 @@ use crate::engine::writer::close::Closing;
 use crate::engine::writer::prepare::PreparedMtr;
 use crate::engine::writer::tickets::EndReason;
 use crate::error::OpenError;
-use crate::lsn::{Lsn, PageId, format};
-use crate::options::Options;
 use crate::sim::clones::Cloning;
 use crate::sim::dir::do_job;
 use crate::sim::faults::Fault;

@@ -2,7 +2,8 @@
 //! The bucket's log is freed, and is then replaced from the middle of a coded stripe on.
 
 use crate::backup::Backup;
-use crate::cold::Cold;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::{STRIPE, StripeHeader};
@@ -13,7 +14,6 @@ use crate::engine::recovery::redo::redo_map;
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::standby::Following;
-use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet};
 use crate::sim::dir::SimDir;
 use crate::sim::fragments::whole_fragment;
 use crate::sim::random::Random;
@@ -258,7 +258,7 @@ fn three_slots_of_a_standby_give_everything() {
     (0..seeds).for_each(run);
 }
 
-crate::bugs::noticed! {
+crate::base::bugs::noticed! {
     CodedByManifest by three_slots_of_a_standby_give_everything
     CutWithinStripe by three_slots_of_a_standby_give_everything
 }

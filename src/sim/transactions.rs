@@ -3,8 +3,8 @@
 
 mod footprint;
 
+use crate::base::lsn::Lsn;
 use crate::error::{HistoryError, ReadError, WriteError};
-use crate::lsn::Lsn;
 use crate::sim::run::Sim;
 use crate::sim::{Others, Stage};
 use crate::store::commit::journals::Admission;
@@ -968,7 +968,7 @@ fn tables_are_whole_after_rewinds_beneath_threads() {
 #[cfg(quorate_bugs)]
 #[test]
 fn simulated_transactions_notice_seeded_bugs() {
-    use crate::bugs::{Bug, with};
+    use crate::base::bugs::{Bug, with};
     let chosen = std::env::var("SIM_BUGS").ok();
     let is_chosen =
         |bug: &Bug| chosen.as_ref().is_none_or(|names| names.split(',').any(|name| name == format!("{bug:?}")));

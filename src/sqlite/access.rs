@@ -2,8 +2,8 @@
 //! of a member changes sides between two transactions. One of the extension also does so within a transaction that
 //! writes, if no writer takes what it sends.
 
+use crate::base::lsn::Lsn;
 use crate::error::CommitId;
-use crate::lsn::Lsn;
 use crate::sqlite::database::{Database, check_no_journal, hide_wal, says_wal, spoil_counter};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;

@@ -3,8 +3,8 @@
 //! A shared lock pins the newest durable state. Any higher lock makes the connection the only writer, if that state is
 //! still the database's newest one. Readers are never waited for. These are the rules of SQLite's WAL mode.
 
+use crate::base::lsn::Lsn;
 use crate::error::WriteError;
-use crate::lsn::Lsn;
 use crate::sqlite::attached;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::process::{locked, volumes};

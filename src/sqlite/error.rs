@@ -1,6 +1,8 @@
 //! The errors of the VFS, and their result codes.
 
+use crate::error::ErrorKind;
 use crate::error::OpenError;
+use crate::error::kind::of_own_call;
 use crate::store::commit::is_full;
 use crate::store::error::StoreError;
 use libsqlite3_sys as ffi;
@@ -84,6 +86,31 @@ pub enum SqliteError {
     /// The temporary file of a large transaction has failed.
     #[error("the temporary file of a large transaction: {0}; check the directory TMPDIR")]
     Temporary(#[from] std::io::Error),
+}
+
+impl SqliteError {
+    /// Tells a program what to do. After [`ErrorKind::Reopen`] open the connection again, too.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Store(e) => e.kind(),
+            Self::Temporary(e) => of_own_call(e),
+            Self::NotWriter => ErrorKind::NotWriter,
+            Self::StoreClosed | Self::Rewound | Self::Replaced => ErrorKind::Reopen,
+            Self::Writer { is_full: true, .. } => ErrorKind::Full,
+            Self::InDoubt(_) => ErrorKind::OutcomeUnknown,
+            Self::Register(_) | Self::Writer { .. } => ErrorKind::Unavailable,
+            Self::NoVolume
+            | Self::OtherVolume
+            | Self::MixedCommit(_)
+            | Self::NotAtomic
+            | Self::Switch(..)
+            | Self::Name
+            | Self::Journal(_)
+            | Self::Wal
+            | Self::NoLock
+            | Self::Aborted => ErrorKind::Invalid,
+        }
+    }
 }
 
 impl SqliteError {

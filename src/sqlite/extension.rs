@@ -1,15 +1,14 @@
 //! The loadable extension: its VFS opens the volume that each database's URI names.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
-use crate::options::Options;
-use crate::placement::Placement;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::host::SqliteApi;
-use crate::sqlite::ignored_uris;
 use crate::sqlite::process::{locked, volumes};
 use crate::sqlite::shared::{self, SharedConnection};
 use crate::sqlite::source::{Source, WeakSource};
-use crate::sqlite::vfs;
+use crate::sqlite::{ignored_uris, vfs};
 use crate::store::Store;
 use libsqlite3_sys as ffi;
 use std::ffi::{OsString, c_int, c_void};
@@ -66,7 +65,7 @@ pub fn register_by_uri(options: &Options) -> Result<&'static str, SqliteError> {
 /// Closes the volumes that no transaction uses. At an exit that leaves them clean. A child gets no lock and no sleeping thread.
 extern "C" fn close_unused() {
     // A panic must not reach the C library. It is recorded, and the next open recovers.
-    drop(crate::condition::panics::caught(shared::close_unused));
+    drop(crate::health::panics::caught(shared::close_unused));
 }
 
 /// The choices of a URI and of the environment with which a volume is opened.

@@ -1,8 +1,8 @@
 //! The SQLite that uses the VFS: the one that is linked, or the one that has loaded the extension.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
-use crate::condition::panics;
-use crate::printable::printable;
+use crate::base::printable::printable;
+use crate::health::panics;
 use crate::sqlite::error::SqliteError;
 use crate::store::error::StoreError;
 use libsqlite3_sys as ffi;

@@ -5,7 +5,7 @@
 //! connections that are open already. A check in `xOpen` would miss a name that has lost its first part to a `..`.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
-use crate::printable::printable;
+use crate::base::printable::printable;
 use crate::sqlite::host::SqliteApi;
 use libsqlite3_sys::{self as ffi, sqlite3_vfs};
 use std::ffi::{CStr, c_char, c_int};

@@ -3,8 +3,8 @@
 //! SQLite's shared cache takes two databases of one VFS for the same if their full names are equal. So the databases of
 //! the first volume that a process names keep their paths as names, and those of later ones get a prefix with a number.
 
+use crate::config::placement::Placement;
 use crate::error::ForkError;
-use crate::placement::Placement;
 use crate::sqlite::error::SqliteError;
 use crate::store::error::StoreError;
 use arc_swap::ArcSwapOption;

@@ -6,7 +6,7 @@
 use crate::engine::disk::connection::{Kind, peer, send};
 use crate::engine::disk::door::{self, TRANSACTION};
 use crate::engine::slot::lock_holder::is_stopped;
-use crate::members::NotHere;
+use crate::error::NotHere;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::{BYTES_MAX, SentMessage};
 use crate::sqlite::transaction::FileVersion;
@@ -42,7 +42,7 @@ pub(super) struct UnsentChanges {
 
 impl UnsentChanges {
     pub fn new(base: Option<&ReadFile>) -> UnsentChanges {
-        let spool = tempfile::spooled_tempfile(crate::memory::share(MEMORY_MAX, 16) as usize);
+        let spool = tempfile::spooled_tempfile(crate::base::memory::share(MEMORY_MAX, 16) as usize);
         let len = base.map_or(0, ReadFile::len);
         UnsentChanges { blocks: BTreeMap::new(), spool, spooled: 0, kept: len, len }
     }

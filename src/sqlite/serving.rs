@@ -2,11 +2,11 @@
 //! control socket, and a thread that acts as a connection of this process: it holds the database's write lock, and commits.
 //! It keeps the store open only from the first change to the end of the commit.
 
+use crate::base::lsn::Lsn;
+use crate::base::printable::printable;
 use crate::engine::disk::connection::peer;
 use crate::engine::disk::door::ON_TRANSACTION;
 use crate::engine::disk::limits::start_thread;
-use crate::lsn::Lsn;
-use crate::printable::printable;
 use crate::sqlite::database::{Database, ParkedLock};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;

@@ -5,11 +5,11 @@
 //! answers, its process becomes the writer. It asks the last one to close the volume, and takes it over if that is stopped.
 //! Without the turn the other has no commit of its own under way.
 
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::opener::Opener;
 use crate::error::OpenError;
-use crate::options::Options;
-use crate::placement::Placement;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::extension::OpenSettings;
 use crate::sqlite::lingering::LINGER;

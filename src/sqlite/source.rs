@@ -1,7 +1,7 @@
 //! The place of the databases that SQLite opens: a `Store`, or a `StoreMember` that shares one with other processes.
 
-use crate::options::Options;
-use crate::placement::Placement;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::sqlite::error::SqliteError;
 use crate::store::member::{JoinedStore, StoreMember};
 use crate::store::{Store, WeakStore};

@@ -2,7 +2,7 @@
 
 use super::transaction::{DatabaseFile, commit};
 use super::*;
-use crate::options::Options;
+use crate::config::options::Options;
 use proptest::prelude::*;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use std::time::Duration;
@@ -445,6 +445,6 @@ fn a_volume_that_lingers_is_closed_for_an_open_or_an_heir_of_the_same_process() 
 
     drop(share(&dir, true));
     let heir = Store::join(dir.path(), &Options::default().heir(0)).unwrap();
-    assert!(!matches!(heir.member().writer(), Err(crate::members::NotHere::Elsewhere { .. })));
+    assert!(!matches!(heir.member().writer(), Err(crate::error::NotHere::Elsewhere { .. })));
     heir.wait_writer(Duration::from_secs(60)).unwrap();
 }

@@ -1,6 +1,6 @@
 //! One state of a database's file, with the changes that become its next commit.
 
-use crate::lsn::{Lsn, PageId};
+use crate::base::lsn::{Lsn, PageId};
 use crate::store::Store;
 use crate::store::blocks::Blocks;
 use crate::store::catalogue::Catalogue;
@@ -170,7 +170,7 @@ impl Transaction {
 
     /// After an error the transaction must be rolled back.
     pub fn write_at(&mut self, file: &DatabaseFile, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
-        if self.changes.memory(self.state.page_size()) >= crate::memory::share(MEMORY_MAX as u64, 16) as isize {
+        if self.changes.memory(self.state.page_size()) >= crate::base::memory::share(MEMORY_MAX as u64, 16) as isize {
             self.changes.spill(|| {
                 let _trees = file.store.inner.lock_trees()?;
                 Draft::begin(&file.store.inner, file.catalogue, file.opened.again())

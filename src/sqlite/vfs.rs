@@ -3,14 +3,12 @@
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
 use crate::sqlite::access::Access;
-use crate::sqlite::attached;
 use crate::sqlite::error::SqliteError;
-use crate::sqlite::extension;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
-use crate::sqlite::names;
 use crate::sqlite::process::{locked, volumes};
 use crate::sqlite::source::{Source, WeakSource};
+use crate::sqlite::{attached, extension, names};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_vfs};
 use std::ffi::{CStr, c_char, c_int};
@@ -169,7 +167,9 @@ unsafe extern "C" fn open(
                 attached::begin(CStr::from_ptr(name).to_bytes());
                 SqliteFile::SuperJournal
             } else if flags & ffi::SQLITE_OPEN_MAIN_JOURNAL != 0 {
-                SqliteFile::Journal(tempfile::spooled_tempfile(crate::memory::share(JOURNAL_MAX as u64, 16) as usize))
+                SqliteFile::Journal(tempfile::spooled_tempfile(
+                    crate::base::memory::share(JOURNAL_MAX as u64, 16) as usize
+                ))
             } else {
                 return Err(SqliteError::Wal);
             };

@@ -1,6 +1,6 @@
 //! Puts the changes of a transaction into the newest trees. The caller holds the lock of the trees.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::blocks::Blocks;
 use crate::store::catalogue::{Catalogue, Part, TableEntry, TreeEntry};
 use crate::store::changes::TableChanges;

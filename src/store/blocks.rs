@@ -5,7 +5,7 @@
 //! length, and at level 0 it is the only block itself. Pages have no header, so a block that is cached is read without
 //! a copy.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::pages::{PagesMut, ReadPages};
 use bytes::Bytes;

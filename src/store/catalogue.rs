@@ -7,9 +7,9 @@ mod trees;
 
 pub(crate) use trees::TreeEntry;
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::PageId;
 use crate::error::{Undecodable, WriteError};
-use crate::lsn::PageId;
 use crate::store::blocks::{Blocks, Detached};
 use crate::store::draft;
 use crate::store::error::StoreError;

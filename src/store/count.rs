@@ -1,6 +1,6 @@
 //! Counts the entries of a table without reading it whole.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::buffer::merge::is_damage;
 use crate::store::catalogue::{Catalogue, Part, TreeEntry};
 use crate::store::changes::TableChanges;

@@ -3,7 +3,7 @@
 //! The pages are new, so nobody reads them before the commit, which is small: it changes the roots that lead to them.
 //! Until then they belong to an entry of the catalogue, so that they are freed if the process dies or the commit fails.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::Inner;
 use crate::store::blocks::Blocks;
 use crate::store::catalogue::{Catalogue, Part};

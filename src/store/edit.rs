@@ -1,10 +1,10 @@
 //! The pages that a commit changes. They are made in memory, and logged as one mini-transaction (MTR).
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
+use crate::base::page::Page;
 use crate::engine::writer::content::KnownPage;
 use crate::error::{ReadError, WriteError};
-use crate::lsn::{Lsn, PageId};
-use crate::page::Page;
 use crate::store::commit::conflicts::WrittenKeys;
 use crate::store::difference;
 use crate::store::error::StoreError;

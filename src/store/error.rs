@@ -1,7 +1,8 @@
 //! The errors of tables and files.
 
+use crate::base::lsn::{Lsn, PageId};
+use crate::error::ErrorKind;
 use crate::error::{CloseError, HistoryError, OpenError, ReadError, WriteError};
-use crate::lsn::{Lsn, PageId};
 use crate::store::types::{DecodeError, EncodeError};
 
 /// Why a call on a table or a file failed. [`kind`](StoreError::kind) tells a program what to do.
@@ -170,7 +171,7 @@ pub enum StoreError {
     /// An exclusive transaction has stayed open for [`Options::stall_max`](crate::Options::stall_max). Nothing was written.
     #[error(
         "an exclusive transaction has kept this one waiting for {}: commit or drop it first, or try again",
-        crate::printable::readable(*.waited)
+        crate::base::printable::readable(*.waited)
     )]
     Busy {
         /// The time for which nothing has moved.
@@ -191,10 +192,55 @@ pub enum StoreError {
     JournalLost(Box<StoreError>),
     /// This member is not the writer.
     #[error(transparent)]
-    NotHere(#[from] crate::members::NotHere),
+    NotHere(#[from] crate::error::NotHere),
     /// This member cannot show the state.
     #[error(transparent)]
-    Follow(#[from] crate::members::FollowError),
+    Follow(#[from] crate::error::FollowError),
+}
+
+impl StoreError {
+    /// Tells a program what to do. [`StoreError::Other`] has the kind that [`ErrorKind::of`] finds in it.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            // A table or file leads to this page.
+            Self::Read(ReadError::NoSuchPage(_)) | Self::Write(WriteError::NoSuchPage(_)) => ErrorKind::Damaged,
+            Self::Open(e) => e.kind(),
+            Self::Close(e) => e.kind(),
+            Self::Read(e) => e.kind(),
+            Self::Write(e) => e.kind(),
+            Self::History(e) => e.kind(),
+            Self::Fork(e) => e.kind(),
+            Self::Decode(e) => e.kind(),
+            Self::Encode(e) => e.kind(),
+            Self::NotHere(e) => e.kind(),
+            Self::Follow(e) => e.kind(),
+            Self::Other(e) => ErrorKind::of(&**e),
+            Self::Conflict => ErrorKind::Conflict,
+            Self::TooManyTables => ErrorKind::Full,
+            Self::Damaged { .. } | Self::Unreached(_) | Self::SameFile(_) | Self::JournalLost(_) => ErrorKind::Damaged,
+            Self::NoSuchTable(_) | Self::NoSuchFile(_) | Self::FileIsGone | Self::ChangesGone { .. } => {
+                ErrorKind::NotFound
+            }
+            Self::NoThread(_) => ErrorKind::Unavailable,
+            Self::Busy { .. } => ErrorKind::Retry,
+            Self::Overflow { .. }
+            | Self::OtherTypes { .. }
+            | Self::KeyTooLong { .. }
+            | Self::TooLong { .. }
+            | Self::NoMemory { .. }
+            | Self::TooLarge { .. }
+            | Self::ReadTooMuch { .. }
+            | Self::NoStore
+            | Self::TableIsOpen(_)
+            | Self::TableExists(_)
+            | Self::TableName(_)
+            | Self::FileIsOpen(_)
+            | Self::NotAFile(_)
+            | Self::DirectoryExists(_)
+            | Self::WithinItself(_)
+            | Self::Poisoned => ErrorKind::Invalid,
+        }
+    }
 }
 
 impl StoreError {

@@ -4,7 +4,7 @@
 //! directory, the other from a file's number to its contents, which are a value. A path is names with slashes between
 //! them, and a name is any text: so every text is a path, and comes back as it was.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::blocks::{Blocks, Detached, pages_of};
 use crate::store::catalogue::{Catalogue, Part, TableEntry};
 use crate::store::edit::Edit;

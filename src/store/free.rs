@@ -1,9 +1,9 @@
 //! Frees the parts of trees and block maps that nothing leads to any more, step by step in the background.
 
-use crate::bugs::seeded_bug;
-use crate::condition::ConditionKind;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::disk::limits::start_thread;
-use crate::lsn::{Lsn, PageId};
+use crate::health::condition::ConditionKind;
 use crate::store::Inner;
 use crate::store::buffer::merge::is_damage;
 use crate::store::catalogue::{Catalogue, Part};
@@ -323,8 +323,8 @@ impl Drop for Handles {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::config::options::Options;
     use crate::error::WriteError;
-    use crate::options::Options;
     use crate::store::Store;
     use crate::store::types::Table;
 

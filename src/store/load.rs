@@ -63,7 +63,7 @@ pub(crate) struct Loaded {
 impl<'d> Load<'d> {
     pub fn new(draft: &'d mut Draft, table: u32) -> Load<'d> {
         let (entries, done, unused) = (EntryBatch::default(), Vec::new(), Vec::new());
-        let sorted_max = crate::memory::share(SORTED_MAX as u64, 16) as usize;
+        let sorted_max = crate::base::memory::share(SORTED_MAX as u64, 16) as usize;
         Load { draft, table, entries, sorted_max, run: None, done, count: 0, unused, repeated: None }
     }
 

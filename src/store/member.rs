@@ -1,14 +1,13 @@
 //! Tables and files for a process that has joined a volume.
 
+use crate::base::lsn::Lsn;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::writer::pool::Pool;
-use crate::lsn::Lsn;
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::store::Store;
 use crate::store::error::StoreError;
 use crate::store::read::ReadTxn;
-use crate::store::run;
 use crate::store::watch::hub::WatchHub;
+use crate::store::{Store, run};
 use crate::volume::Volume;
 use crate::volume::member::Member;
 use parking_lot::Mutex;

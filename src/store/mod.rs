@@ -51,11 +51,11 @@ pub(crate) mod verify;
 pub(crate) mod watch;
 pub(crate) mod write;
 
+use crate::base::lsn::PageId;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::writer::pool::Pool;
 use crate::error::WriteError;
-use crate::lsn::PageId;
-use crate::options::Options;
-use crate::placement::Placement;
 use crate::store::buffer::merger::Merger;
 use crate::store::catalogue::Catalogue;
 use crate::store::commit::Committer;

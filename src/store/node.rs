@@ -17,7 +17,7 @@
 //! The log takes every byte that changes. So a change leaves in place what need not move, and a page is only written
 //! anew when an entry needs the holes.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -12,7 +12,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::Inner;
 use crate::store::blocks::{Blocks, read_blocks};
 use crate::store::catalogue::{Catalogue, Part, TableEntry};

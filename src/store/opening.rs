@@ -1,7 +1,7 @@
 //! The short ways to a store.
 
-use crate::options::Options;
-use crate::placement::Placement;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::store::Store;
 use crate::store::error::StoreError;
 use crate::store::member::StoreMember;

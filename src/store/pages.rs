@@ -1,7 +1,7 @@
 //! The pages that trees and files are made of, in one state of a volume.
 
+use crate::base::lsn::PageId;
 use crate::error::ReadError;
-use crate::lsn::PageId;
 use crate::store::error::StoreError;
 use bytes::Bytes;
 

@@ -1,6 +1,6 @@
 //! Reading tables: in a state that does not change, or within a transaction.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 use crate::store::changes::TableChanges;
 use crate::store::count;
 use crate::store::error::StoreError;

@@ -1,6 +1,6 @@
 //! Lists the files of a volume of which parts are lost.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
 use crate::store::tree::{Stored, Tree, check};

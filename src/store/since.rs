@@ -1,6 +1,6 @@
 //! The changes of a table between two states.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;

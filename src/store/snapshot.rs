@@ -1,6 +1,6 @@
 //! An unchanging state, as trees read it.
 
-use crate::lsn::{Lsn, PageId};
+use crate::base::lsn::{Lsn, PageId};
 use crate::store::blocks::Blocks;
 use crate::store::buffer::holders::BufferHolder;
 use crate::store::buffer::layers::BufferLayers;

@@ -1,6 +1,6 @@
 //! Statistics of tables, in bounded time and memory.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::blocks::pages_of;
 use crate::store::count::buffered_growth;
 use crate::store::error::StoreError;

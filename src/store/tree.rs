@@ -16,8 +16,8 @@ mod relocate;
 #[cfg(test)]
 mod tests;
 
-use crate::bugs::seeded_bug;
-use crate::lsn::PageId;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::PageId;
 use crate::store::blocks::Blocks;
 use crate::store::draft::Ahead;
 use crate::store::error::StoreError;

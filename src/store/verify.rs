@@ -1,18 +1,17 @@
 //! Walks all tables and files of a store, and checks that keys are in order and that each page is used exactly once.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::buffer::lost::of_journal;
 use crate::store::buffer::registry::check_journal;
 use crate::store::catalogue::{Catalogue, Part};
 use crate::store::count::check_count;
 use crate::store::error::StoreError;
-use crate::store::file_numbers;
 use crate::store::node::Node;
-use crate::store::old_files;
 use crate::store::pages::ReadPages;
 use crate::store::read::ReadTxn;
 use crate::store::tree::Tree;
 use crate::store::tree::check::below;
+use crate::store::{file_numbers, old_files};
 use std::collections::HashMap;
 
 /// The pages that were reached, one bit each. It is a map, because a damaged list may name any page.

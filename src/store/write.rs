@@ -10,7 +10,7 @@ mod table;
 pub use extract::Extract;
 pub use table::WriteTable;
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::Store;
 use crate::store::catalogue::{Catalogue, Part, TableEntry};
 use crate::store::changes::TableChanges;

@@ -1,8 +1,8 @@
 //! The breaks in a volume's history, for programs whose data other systems follow.
 
 use super::Volume;
+use crate::base::states::HistoryBreak;
 use crate::engine::slot::break_files;
-use crate::states::HistoryBreak;
 
 impl Volume {
     /// The newest break of each kind, oldest first. Their numbers rise, and a rewind does not take them back. So a program that

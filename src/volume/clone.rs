@@ -1,13 +1,13 @@
 //! Clones: new volumes that begin with the pages of a view. Pages are copied here; the engine's `reflink_clone` makes
 //! clones that share blocks with their origin.
 
+use crate::base::lsn::PageId;
+use crate::config::keys::{KeySource, Keys};
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::open::OpenVolume;
-use crate::error::HistoryError;
-use crate::keys::{KeyError, KeySource, Keys};
-use crate::lsn::PageId;
-use crate::options::Options;
-use crate::placement::Placement;
+use crate::error::{HistoryError, KeyError};
 use crate::volume::Volume;
 use crate::volume::view::View;
 
@@ -92,7 +92,7 @@ impl View {
     fn record(&self, clone: &Volume) {
         let origin = self.origin().filter(|origin| origin.writer.options.audit.is_some());
         let subject = format!("LSN {} to volume {}", self.lsn(), clone.handle.writer.geometry.volume);
-        origin.as_ref().unwrap_or(&clone.handle).writer.record(crate::audit::Action::Cloned, &subject, None);
+        origin.as_ref().unwrap_or(&clone.handle).writer.record(crate::health::event::Action::Cloned, &subject, None);
     }
 
     fn copy_to(&self, to: &Placement, options: &Options) -> Result<Volume, HistoryError> {

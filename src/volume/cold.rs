@@ -1,6 +1,8 @@
 //! The form of cold log: six copies, or six fragments.
 
-use crate::cold::{Cold, ColdError, SpaceUsage};
+use crate::base::cold::Cold;
+use crate::error::ColdError;
+use crate::health::SpaceUsage;
 use crate::volume::Volume;
 use crate::volume::reader::Reader;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! Commit tickets: wait for one, await it on any async runtime, or drop it.
 
+use crate::base::lsn::Lsn;
+use crate::base::spans;
 use crate::engine::writer::Writer;
 use crate::engine::writer::tickets::{Awaited, CommitStatus, EndReason, Waiter};
 use crate::error::{CommitId, WriteError};
-use crate::lsn::Lsn;
-use crate::spans;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;

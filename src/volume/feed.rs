@@ -1,10 +1,9 @@
 //! The durable states of a volume, one after the other, for a thread that follows them.
 
+use crate::base::lsn::Lsn;
 use crate::engine::member::Membership;
 use crate::engine::writer::Writer;
-use crate::error::{HistoryError, ReadError, WriteError};
-use crate::lsn::Lsn;
-use crate::members::FollowError;
+use crate::error::{FollowError, HistoryError, ReadError, WriteError};
 use crate::volume::Volume;
 use crate::volume::history::{Point, find_state};
 use crate::volume::member::{News, view_at};

@@ -2,6 +2,10 @@
 
 mod parent;
 
+use crate::base::states::Fork;
+use crate::base::time::time_of;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::page::fork_base::ForkBase;
@@ -10,9 +14,6 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::FoundState;
 use crate::engine::writer::open::{OpenVolume, new_id};
 use crate::error::{ForkError, HistoryError};
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::states::{Fork, time_of};
 use crate::volume::Volume;
 use crate::volume::forks::parent::Parent;
 use crate::volume::history::{Point, find_state};

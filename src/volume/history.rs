@@ -1,13 +1,13 @@
 //! Past states: snapshots, views of any time in the history window, and going back.
 
-use crate::audit::Action;
+use crate::base::lsn::Lsn;
+use crate::base::states::{Backtrack, Clock, Moment, PastCheckpoint, Snapshot};
+use crate::config::options::Window;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::engine::snapshots::report;
 use crate::engine::writer::rewind::RetentionChange;
 use crate::error::HistoryError;
-use crate::lsn::Lsn;
-use crate::options::Window;
-use crate::states::{Backtrack, Clock, Moment, PastCheckpoint, Snapshot};
+use crate::health::event::Action;
 use crate::volume::Volume;
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
@@ -208,7 +208,7 @@ impl Volume {
         let undo = writer.rewind(view.state().clone(), moment.lsn, deadline);
         writer.record(Action::Rewound, &format!("LSN {}", moment.lsn), undo.as_ref().err().map(ToString::to_string));
         let undo = undo?;
-        self.record_break(crate::states::HistoryBreak::Rewind);
+        self.record_break(crate::base::states::HistoryBreak::Rewind);
         Ok(Backtrack { lsn: moment.lsn, time: moment.time, clock: moment.clock, undo })
     }
 

@@ -1,14 +1,15 @@
 //! The handle of a process that has joined a volume.
 
+use crate::base::lsn::Lsn;
+use crate::base::states::{Snapshot, Unsettled};
+use crate::base::time::NEVER;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::member::Membership;
 use crate::engine::snapshots::report;
 use crate::engine::writer::Writer;
-use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError};
-use crate::lsn::Lsn;
-use crate::members::{FollowError, HandOverError, MemberHealth, NotHere};
-use crate::options::{NEVER, Options};
-use crate::placement::Placement;
-use crate::states::{Snapshot, Unsettled};
+use crate::error::{CloseError, CommitId, FollowError, HandOverError, HistoryError, NotHere, OpenError, ReadError};
+use crate::health::members::MemberHealth;
 use crate::volume::Volume;
 use crate::volume::feed::Feed;
 use crate::volume::history::{Point, find_state};
@@ -65,7 +66,7 @@ impl Volume {
         if options.tier.is_some() {
             Volume::end_lingering(&at, options);
         }
-        let publish = |opened| Volume::recorded(crate::audit::Action::TakenOver, opened).handle;
+        let publish = |opened| Volume::recorded(crate::health::event::Action::TakenOver, opened).handle;
         Ok(Member(Arc::new(Joined(Membership::join(at, options, publish)?, Mutex::default()))))
     }
 

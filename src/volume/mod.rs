@@ -19,18 +19,18 @@ mod status;
 mod undecodable_tests;
 pub(crate) mod view;
 
-use crate::audit::Action;
+use crate::base::lsn::{Lsn, PageId, Slot};
+use crate::base::page::Page;
+use crate::base::states::Branch;
+use crate::config::keys::Keys;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine;
 use crate::engine::writer::open::OpenVolume;
 use crate::engine::writer::view_limits::SharedView;
 use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError};
 use crate::health::Health;
-use crate::keys::Keys;
-use crate::lsn::{Lsn, PageId, Slot};
-use crate::options::Options;
-use crate::page::Page;
-use crate::placement::Placement;
-use crate::states::Branch;
+use crate::health::event::Action;
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use crate::volume::reader::Reader;
@@ -165,7 +165,7 @@ impl Volume {
 
     /// The wall clock, which may be a simulated one.
     pub(crate) fn now(&self) -> std::time::SystemTime {
-        crate::states::time_of(self.handle.writer.clock.wall_us())
+        crate::base::time::time_of(self.handle.writer.clock.wall_us())
     }
 
     /// The directory at which the volume's files are mounted.

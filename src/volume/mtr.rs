@@ -1,15 +1,15 @@
 //! Mini-transactions: changes to pages that are applied all or none.
 
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot};
+use crate::base::page::Page;
+use crate::base::spans;
+use crate::base::spans::At;
 use crate::engine::format::patch::{Patch, WrongRanges};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
 use crate::engine::writer::content::{ChangeKind, KnownPage, MtrChange, MtrContent};
 use crate::engine::writer::prepare::reserved_room;
 use crate::error::{ReadError, WriteError};
-use crate::lsn::{Lsn, PageId, SLOTS, Slot};
-use crate::page::Page;
-use crate::spans;
-use crate::spans::At;
 use crate::volume::commit::Commit;
 use bytes::{Bytes, BytesMut};
 use std::collections::{BTreeMap, HashSet};

@@ -1,12 +1,12 @@
 //! The short ways to a volume.
 
-use crate::audit::Action;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::slot::new_place;
 use crate::engine::writer::open::OpenVolume;
 use crate::engine::writer::open::if_missing::open_or_create;
 use crate::error::OpenError;
-use crate::options::Options;
-use crate::placement::Placement;
+use crate::health::event::Action;
 use crate::volume::Volume;
 use crate::volume::member::Member;
 

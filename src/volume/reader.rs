@@ -1,12 +1,12 @@
 //! The public type for reading a volume without writing to it, beside a writer or without one.
 
-use crate::condition::ConditionKind;
+use crate::base::lsn::{Lsn, Slot};
+use crate::base::states::Unsettled;
 use crate::engine::reader::ReadOnlyVolume;
 use crate::error::{CommitId, OpenError, ReadError, ReplaceError};
 use crate::health::Health;
-use crate::lsn::{Lsn, Slot};
-use crate::states::Unsettled;
-use crate::verification::{LogRecord, Verification};
+use crate::health::condition::ConditionKind;
+use crate::health::verification::{LogRecord, Verification};
 use crate::volume::view::View;
 use std::ops::ControlFlow;
 
@@ -151,7 +151,7 @@ impl Reader {
     /// Looks for the bucket of a restore that has not ended, if no writer does.
     #[cfg(feature = "backup")]
     fn add_lost_upstream(&self, health: &mut Health) {
-        use crate::condition::{Condition, in_order};
+        use crate::health::condition::{Condition, in_order};
         let Some(upstream) = health.upstream.as_mut().filter(|upstream| !upstream.follows && health.holder.is_none())
         else {
             return;

@@ -3,7 +3,13 @@
 //!
 //! A request is the name of a method of [`Volume`] and its arguments, one a line. An answer is one line with numbers.
 
-use crate::cold::{Cold, ColdHealth};
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, Slot};
+use crate::base::states::{Backtrack, Clock, Moment, Snapshot};
+use crate::base::time::{micros_of, time_of};
+use crate::config::keys::Keys;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::disk::door;
 use crate::engine::disk::haste::hurry;
@@ -15,13 +21,8 @@ use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::writer::open::OpenVolume;
 use crate::error::{AskError, OpenError};
-use crate::health::{Health, Holder};
-use crate::keys::Keys;
-use crate::lsn::{Lsn, Slot};
-use crate::members::MemberInfo;
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::states::{Backtrack, Clock, Moment, Snapshot, micros_of, time_of};
+use crate::health::members::MemberInfo;
+use crate::health::{ColdHealth, Health, Holder};
 use crate::volume::Volume;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
@@ -138,7 +139,7 @@ impl Volume {
 impl Volume {
     /// Like [`Volume::open`], but it asks no process to close the volume.
     pub(crate) fn open_unless_held(at: &Placement, options: &Options) -> Result<Volume, OpenError> {
-        Volume::opened_by(crate::audit::Action::Opened, options, || OpenVolume::open(at, options, false))
+        Volume::opened_by(crate::health::event::Action::Opened, options, || OpenVolume::open(at, options, false))
     }
 
     /// Tells this writer from those of other epochs and volumes.
@@ -690,7 +691,7 @@ pub(crate) fn open_door(volume: &Arc<OpenVolume>) {
     volume.open_door(move |request| answer(&weak, request));
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::disk::door::Door;

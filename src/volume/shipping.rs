@@ -1,13 +1,12 @@
 //! Joins an open volume to its backup, and records its opens in the audit trail.
 
-use crate::audit::Action;
+use crate::base::lsn::Lsn;
+use crate::config::options::Options;
 use crate::engine::slot::backup_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::open::OpenVolume;
-use crate::error::OpenError;
-use crate::lsn::Lsn;
-use crate::options::Options;
-use crate::remote::RemoteError;
+use crate::error::{OpenError, RemoteError};
+use crate::health::event::Action;
 use crate::volume::Volume;
 use std::sync::Arc;
 
@@ -63,9 +62,10 @@ pub(super) fn begin(volume: &OpenVolume) {
     drop(backup_files::spread(azs));
     #[cfg(feature = "backup")]
     if let Some(backup) = w.options.backup.clone() {
-        use crate::condition::{ConditionKind, panics};
         use crate::engine::shipping::{error::BackupError, origin::OwnWriter, shipper::Shipper};
         use crate::engine::slot::condition_files;
+        use crate::health::condition::ConditionKind;
+        use crate::health::panics;
         let note = crate::engine::format::backup_note::BackupNote::of(&backup, azs.backup.note.as_deref());
         w.backup.set(w, Some(note.clone()));
         w.backup.shipper_begins();
@@ -86,7 +86,7 @@ pub(super) fn begin(volume: &OpenVolume) {
         };
         if let Err(e) = panics::spawn("quorate-backup", None, run) {
             w.backup.shipper_ended(Err(w.backup.late(&format!("its thread does not start: {e}"))));
-            w.report(crate::event::Event::BackupFailed);
+            w.report(crate::health::event::Event::BackupFailed);
         }
         return;
     }

@@ -1,13 +1,13 @@
 //! Asks the process that holds a volume how it stands. No answer is an answer, too.
 
-use crate::condition::status::{ProcessStatus, STATUS};
-use crate::condition::{Condition, ConditionKind, in_order};
+use crate::base::lsn::Lsn;
+use crate::base::printable::readable;
 use crate::engine::disk::door;
 use crate::engine::slot::lock_holder::is_stopped;
 use crate::engine::slot::locks;
+use crate::health::condition::{Condition, ConditionKind, in_order};
+use crate::health::status::{ProcessStatus, STATUS};
 use crate::health::{Gap, Health, Holder};
-use crate::lsn::Lsn;
-use crate::printable::readable;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -110,13 +110,13 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::placement::Placement;
     use crate::engine::disk::door::Door;
     use crate::engine::slot::locks::Locks;
     use crate::engine::slot::placement::Azs;
-    use crate::placement::Placement;
 
     #[test]
     fn only_a_gap_at_the_end_of_the_log_may_be_in_flight() {

@@ -1,7 +1,7 @@
 //! A writer that is about to store what no open could read stops, and loses no acknowledged commit.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::writer::checkpoint::{Checkpoint, CheckpointStep};
-use crate::lsn::{Lsn, format};
 use crate::{ErrorKind, Options, PageId, Volume, WriteError};
 use std::time::{Duration, Instant};
 
@@ -81,6 +81,6 @@ fn a_superblock_that_cannot_be_decoded_is_not_written() {
     });
 }
 
-crate::bugs::noticed! {
+crate::base::bugs::noticed! {
     StoredUndecoded by a_manifest_that_cannot_be_decoded_is_not_appended
 }

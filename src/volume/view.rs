@@ -1,11 +1,11 @@
 //! Views: durable, unchanging states of a volume.
 
+use crate::base::lsn::{Lsn, PageId};
+use crate::base::page::Page;
 use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::engine::snapshots::diff;
 use crate::engine::writer::open::OpenVolume;
 use crate::error::ReadError;
-use crate::lsn::{Lsn, PageId};
-use crate::page::Page;
 use std::sync::{Arc, Weak};
 
 /// A durable state of the whole volume: all commits that were acknowledged when the view was taken, and no later ones.
@@ -162,9 +162,9 @@ impl std::fmt::Debug for View {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
-    use crate::options::Options;
+    use crate::config::options::Options;
     use crate::volume::Volume;
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! A message names a variable, and never repeats its value.
 
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
 use object_store::signer::Url;
 use std::ffi::OsString;
 use std::io::Read;

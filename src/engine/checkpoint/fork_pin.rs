@@ -81,8 +81,8 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::lsn::Lsn;
     use crate::engine::checkpoint::retention::RestoreBase;
-    use crate::lsn::Lsn;
 
     fn pin(id: u128, name: Option<&str>, redo: u64) -> Pin {
         let name = ForkPin { id: Uuid::from_u128(id), name: name.map(String::from) }.encode();

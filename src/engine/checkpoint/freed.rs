@@ -1,8 +1,8 @@
 //! The freed ranges: the parts of the log that hold nothing live. A manifest lists them, and everything that reads the
 //! log skips them. The cleaner chooses what is freed, and the slots punch the holes.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::lsn::{Lsn, format};
 
 /// The most ranges that a manifest lists. A range that would exceed it waits until it touches another one.
 pub const RANGES_MAX: usize = 8 << 10;
@@ -148,7 +148,7 @@ pub fn bytes_in(entries: &[EpochEntry], from: Lsn, to: Lsn) -> u64 {
     within.map(|e| e.end.min(to).0.saturating_sub(e.begin.max(from).0)).sum()
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;

@@ -1,14 +1,14 @@
 //! The manifest: the record that ends a checkpoint, and from which recovery starts. This file encodes and decodes it.
 //! The format page of the manual has the layout.
 
-use crate::cold::Cold;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::checkpoint::page_table::{TOP_MAX, TableRoot};
 use crate::engine::checkpoint::pending::RUNS_MAX;
 use crate::engine::checkpoint::retention::{NO_STAMPS, RestoreBase, Retention};
 use crate::engine::format::superblock::RawEpoch;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::lsn::{Lsn, format};
 use bytes::Bytes;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};

@@ -1,7 +1,7 @@
 //! One entry of the page table: where a page's newest record lies, and its depth, the number of deltas between that
 //! record and the page's last full image.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 
 /// Entries in a node of the page table.
 pub const FANOUT: u64 = 2048;

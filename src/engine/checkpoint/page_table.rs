@@ -4,8 +4,8 @@
 //!
 //! There are two levels of nodes with 2,048 entries each: leaves and upper nodes. The manifest lists the upper nodes.
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::pending::PendingChanges;
-use crate::lsn::{Lsn, PageId};
 use bytes::Bytes;
 use zerocopy::little_endian::U64;
 use zerocopy::{FromBytes, IntoBytes};

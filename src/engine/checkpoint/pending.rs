@@ -2,8 +2,8 @@
 //! for a few changes in each writes a *run* of these changes instead. This file chooses between the two, and encodes
 //! runs.
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::page_entry::{FANOUT, PageEntry};
-use crate::lsn::{Lsn, PageId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

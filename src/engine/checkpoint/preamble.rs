@@ -2,7 +2,7 @@
 //! that is not encrypted. It holds the keyring and an *outline* of the manifest: the redo point, the epochs and the freed
 //! ranges. Recovery and repair need no more. In place of the number of pages the outline has the form of cold log.
 
-use crate::cold::Cold;
+use crate::base::cold::Cold;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::format::record::{RecordFields, RecordKind};
 use bytes::{Buf, Bytes};

@@ -63,10 +63,10 @@ fn table_fields(level: u8, number: u64) -> RecordFields {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::lsn::{Lsn, PageId, format};
     use crate::engine::checkpoint::freed::LogRange;
     use crate::engine::checkpoint::page_table::{FANOUT, PageEntry};
     use crate::engine::checkpoint::retention::{NAME_MAX, PINS_MAX, Pin, RestoreBase, RetainedRange};
-    use crate::lsn::{Lsn, PageId, format};
 
     #[test]
     fn a_manifest_that_an_open_would_refuse_or_misread_gives_no_record() {

@@ -8,11 +8,11 @@
 //!
 //! A commit's *stamp* is the wall-clock time that its record carries.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
+use crate::config::options::Window;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::lsn::{Lsn, format};
-use crate::options::Window;
 use std::time::Duration;
 
 /// The most bases. Beyond it the older half is thinned out: all its states stay, but they take longer to make.
@@ -333,14 +333,14 @@ fn needs(redo: Lsn, end: Lsn, r: &RetainedRange) -> bool {
     redo < r.since && r.range.from < end
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::lsn::format;
     use crate::engine::checkpoint::fork_pin::ForkPin;
     use crate::engine::checkpoint::freed;
     use crate::engine::checkpoint::manifest::Manifest;
     use crate::engine::checkpoint::records::CheckpointRecord;
-    use crate::lsn::format;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -761,7 +761,7 @@ mod tests {
         }
     }
 
-    crate::bugs::noticed! {
+    crate::base::bugs::noticed! {
         BaseTwice by any_checkpoint_may_be_the_first_record_of_a_fork
     }
 

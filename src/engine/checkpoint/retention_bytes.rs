@@ -1,12 +1,12 @@
 //! The retained states as bytes, for the manifest. First the counts, then the bases, pins, retained ranges and names of
 //! pins, padded to a multiple of 8. The format page of the manual has the layout.
 
+use crate::base::lsn::{Lsn, format};
+use crate::config::options::Window;
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::checkpoint::retention::{
     BASES_MAX, NAME_MAX, PINS_MAX, Pin, RETAINED_MAX, RestoreBase, RetainedRange, Retention,
 };
-use crate::lsn::{Lsn, format};
-use crate::options::Window;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 

@@ -1,8 +1,8 @@
 //! Chooses the cleaner's next job. `writer::cleaner` gathers the facts, and does the job.
 
+use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::cleaner::liveness::{ExtentUsage, Liveness, LivenessSum};
-use crate::lsn::Lsn;
 use std::collections::BTreeSet;
 
 /// The cleaner works while the log is larger than this share of what is live, plus one extent.
@@ -134,11 +134,11 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::CleanerJob::{AdvanceRedo, Clean, FreeCleaned, Idle, Reseal, Sample};
     use super::*;
-    use crate::lsn::format::{EXTENT, FRAME};
+    use crate::base::lsn::format::{EXTENT, FRAME};
 
     const RUN: LogRange = LogRange { from: Lsn(EXTENT), to: Lsn(2 * EXTENT) };
     type Change = fn(&mut CleanerFacts<'_>);

@@ -1,7 +1,7 @@
 //! Decides for which checkpoints the freed log is kept, because members still read older page tables.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::Lsn;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ mod tests {
         }
     }
 
-    crate::bugs::noticed! {
+    crate::base::bugs::noticed! {
         OldFreesPunched by a_hold_lasts_while_its_member_repeats_it_and_no_longer_than_a_view
     }
 }

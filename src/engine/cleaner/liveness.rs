@@ -4,9 +4,9 @@
 //! Estimates only rank extents; cleaning looks up every record again. Live data in an old extent can die and never
 //! comes back, so an old sample overstates what is live, and the sum over all extents is an upper bound.
 
+use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::lsn::Lsn;
 use std::collections::BTreeMap;
 
 /// The most extents that are sampled. Those beyond count as live until lower ones are freed.
@@ -178,10 +178,10 @@ pub fn cleaning_unit(now: u64, live: u64, most: u64) -> u64 {
     if now >= wanted * 4 || wanted >= now * 4 { wanted } else { now }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lsn::format;
+    use crate::base::lsn::format;
     use std::collections::BTreeSet;
 
     const E: u64 = format::EXTENT;

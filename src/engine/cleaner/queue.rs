@@ -1,8 +1,8 @@
 //! Cleaned ranges on their way to be punched. First a manifest must free them, and then the views with an older page
 //! table must be closed. This queue keeps the order; the slots punch the holes.
 
+use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::LogRange;
-use crate::lsn::Lsn;
 
 #[derive(Default)]
 pub struct CleanedQueue {
@@ -76,15 +76,15 @@ impl CleanedQueue {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::lsn::{PageId, format};
     use crate::engine::checkpoint::freed::FreedRanges;
     use crate::engine::cleaner::liveness;
     use crate::engine::cleaner::relocation::{self, Chain, ChainLink, Relocation};
     use crate::engine::format::patch::Patch;
     use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-    use crate::lsn::{PageId, format};
     use proptest::prelude::*;
     use std::collections::BTreeMap;
     use std::rc::Rc;

@@ -5,10 +5,10 @@
 //! stays. Either way the whole old chain is dead, and no read needs an extra step. Copying records verbatim would need
 //! an index of relocated records, as large as the page table.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::format::patch::Patch;
-use crate::lsn::Lsn;
 
 /// The records to append for a page, so that its extent can be freed.
 #[derive(Clone, PartialEq, Eq, Debug)]

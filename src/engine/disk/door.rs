@@ -2,10 +2,10 @@
 //!
 //! A connection carries one request and one answer, the messages of a member for as long as it stays, or a transaction.
 
-use crate::condition::panics;
-use crate::condition::status::STATUS;
 use crate::engine::disk::connection::{Kind, peer, receive, send};
 use crate::engine::disk::limits::start_thread;
+use crate::health::panics;
+use crate::health::status::STATUS;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags};
 use rustix::fs::{AtFlags, Mode, OFlags};

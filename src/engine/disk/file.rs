@@ -2,17 +2,16 @@
 //!
 //! Page reads go through `timed_reads`, and the log writes of an open volume through `slot::real`.
 
+use crate::base::lsn::{Slot, format};
+use crate::base::time::NEVER;
 use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer};
 use crate::engine::disk::file_system::{self, DirectIo};
 use crate::engine::disk::limits::{self, is_out_of_files};
 use crate::engine::disk::mount::{is_new_disk, mount_of};
-use crate::engine::disk::owner;
 use crate::engine::disk::timed_reads::{FileRead, READ_MAX, TimedReads};
-use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotDirs, SlotSite};
+use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotDirs, SlotSite, owner};
 use crate::engine::format::file_name::{FileName, is_beside_slots};
 use crate::health::Limit;
-use crate::lsn::{Slot, format};
-use crate::options::NEVER;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, Mode, OFlags, RawDir, SeekFrom};
@@ -356,7 +355,7 @@ impl FileDir {
 
     /// The AZ that `forks` lies in, if the fork's parent has this slot there. Without it the AZ may lack its disk.
     fn open_parent_az(&self, forks: &Path) -> Option<OwnedFd> {
-        let az = open_dir(forks.parent().filter(|_| forks.ends_with(crate::placement::FORKS))?).ok()?;
+        let az = open_dir(forks.parent().filter(|_| forks.ends_with(crate::config::placement::FORKS))?).ok()?;
         rustix::fs::openat(&az, self.path.file_name()?, DIRECTORY, Mode::empty()).ok().map(|_| az)
     }
 
@@ -406,7 +405,7 @@ impl FileDir {
             }
             let same_az = slot(&path).is_some_and(|s| Some(s / 2) == slot(&self.path).map(|s| s / 2));
             if !same_az
-                && !["lost+found", crate::placement::FORKS].contains(&name)
+                && !["lost+found", crate::config::placement::FORKS].contains(&name)
                 && (!is_beside_slots(name) || path.is_dir())
             {
                 let what =

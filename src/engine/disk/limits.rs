@@ -1,9 +1,8 @@
 //! Limits of the process and the machine that a volume has met. They belong to no slot: the volume waits, does the same
 //! in a plainer way, or tries again, and tells the limit.
 
-use crate::condition::panics;
-use crate::event::Event;
-use crate::health::Limit;
+use crate::health::event::Event;
+use crate::health::{Limit, panics};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use std::io;
@@ -110,7 +109,7 @@ where
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -1,8 +1,8 @@
 //! A slot's directory in the memory of this process, for temporary volumes.
 
+use crate::base::lsn::format::BLOCK_MIN;
 use crate::engine::disk::{SlotDir, TemporaryDir};
 use crate::engine::format::file_name::FileName;
-use crate::lsn::format::BLOCK_MIN;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::io;

@@ -6,7 +6,7 @@
 //! the kernel fills with zeros in a forked child (`MADV_WIPEONFORK`).
 #![allow(unsafe_code)]
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use memmap2::MmapMut;
 use rustix::mm::{Advice, madvise};
 use std::sync::OnceLock;

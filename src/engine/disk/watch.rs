@@ -9,13 +9,13 @@
 //! watch anew. The new watch knows nothing of older claims, so it is trusted once the workers have read them after it
 //! began.
 
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::file_system;
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::health::Limit;
-use crate::lsn::{SLOTS, Slot, SlotSet};
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
@@ -355,7 +355,7 @@ fn spawn_watcher(events: &Arc<OwnedFd>, plan: Arc<WatchPlan>) -> io::Result<io::
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::Event;
+    use crate::health::event::Event;
     use std::fs::{self, File};
 
     fn begin(epoch: u64, directory: impl Fn(Slot) -> PathBuf) -> DirectoryWatch {

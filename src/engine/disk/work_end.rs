@@ -58,7 +58,7 @@ impl WorkEnd {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

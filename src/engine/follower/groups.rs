@@ -1,5 +1,6 @@
 //! Finds the next group of the log for a follower: on the board, in a segment, in a tail file, or in fragments.
 
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, format};
 use crate::engine::disk::{SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
@@ -10,7 +11,6 @@ use crate::engine::page::log_source::LogPlace;
 use crate::engine::recovery::scan::{ScannedGroup, check, read_tails};
 use crate::engine::slot::read_around::read_or_empty;
 use crate::error::{ReadError, SlotFault, SlotFaults};
-use crate::lsn::{Lsn, PageId, SLOTS, Slot, format};
 use std::io;
 use std::sync::Arc;
 

@@ -6,7 +6,9 @@
 mod groups;
 mod replay;
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SlotSet};
+use crate::config::options::Options;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::disk::Fleet;
 use crate::engine::follower::groups::GroupSource;
@@ -20,10 +22,7 @@ use crate::engine::recovery::open::Recovered;
 use crate::engine::recovery::recover::Witness;
 use crate::engine::recovery::unsettled::LastChanges;
 use crate::engine::snapshots::find::StateFinder;
-use crate::error::{CommitId, HistoryError, ReadError};
-use crate::lsn::{Lsn, SlotSet};
-use crate::members::FollowError;
-use crate::options::Options;
+use crate::error::{CommitId, FollowError, HistoryError, ReadError};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;

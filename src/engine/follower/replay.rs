@@ -1,7 +1,8 @@
 //! Turns the groups of the log into states. Each manifest begins a new page index: its table, and one layer with the
 //! changes since its redo point.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::retention::NO_STAMPS;
 use crate::engine::follower::groups::GroupSource;
@@ -12,9 +13,7 @@ use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::recovery::recover::{KnownLog, decode_manifest};
 use crate::engine::recovery::redo::{index_of, version_of};
 use crate::engine::recovery::scan::LoggedChange;
-use crate::error::ReadError;
-use crate::lsn::{Lsn, PageId, format};
-use crate::members::FollowError;
+use crate::error::{FollowError, ReadError};
 use std::sync::Arc;
 
 /// The most log that one call reads ahead of what it must reach.

@@ -49,7 +49,7 @@ fn the_page_table_stays_until_a_new_view_is_registered() {
     });
 }
 
-crate::bugs::noticed! {
+crate::base::bugs::noticed! {
     HoldBeforeChange by a_hold_is_raised_only_when_the_newer_page_table_is_shown
     ViewInTwoSteps by the_page_table_stays_until_a_new_view_is_registered
 }

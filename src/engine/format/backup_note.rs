@@ -1,8 +1,8 @@
 //! The note in which a backup tells how far it has come. It stands in a file of each AZ, and goes to a running writer.
 
-use crate::error::Undecodable;
-use crate::lsn::Lsn;
-use crate::remote::{Backup, Late, RemoteError};
+use crate::base::lsn::Lsn;
+use crate::config::backup::{Backup, Late};
+use crate::error::{RemoteError, Undecodable};
 use std::time::Duration;
 
 /// The length of the file. It is rewritten in place, so that no name changes in the AZ.
@@ -70,12 +70,12 @@ impl BackupNote {
         else {
             return None;
         };
-        (position.max(shipped) < crate::lsn::format::NUMBER_LIMIT).then(|| BackupNote {
+        (position.max(shipped) < crate::base::lsn::format::NUMBER_LIMIT).then(|| BackupNote {
             bucket: bucket.into(),
             term,
             position: Lsn(position),
             shipped: Lsn(shipped),
-            rpo: Duration::from_millis(rpo).min(crate::options::NEVER),
+            rpo: Duration::from_millis(rpo).min(crate::base::time::NEVER),
             hold,
             late: if late == 1 { Late::Hold } else { Late::Tell },
             is_paused: paused == 1,

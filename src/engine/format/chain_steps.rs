@@ -1,7 +1,7 @@
 //! Where the records of a page's chain lie, as steps from each record down to the next one. A delta names them, so that
 //! a reader can read all of them at once.
 
-use crate::lsn::{Lsn, format};
+use crate::base::lsn::{Lsn, format};
 use zerocopy::little_endian::U32;
 use zerocopy::{FromBytes, IntoBytes};
 

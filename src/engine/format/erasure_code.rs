@@ -1,7 +1,9 @@
 //! The two Reed-Solomon codes, over GF(2^8) with the polynomial 0x11D. The first fragments are the data, and the others
 //! are parity. `stripe` lays them out on disk.
 
-use crate::lsn::SLOTS;
+use crate::base::cold::Cold;
+
+use crate::base::lsn::SLOTS;
 
 /// The unit of coding, in bytes.
 pub const CELL: usize = 4096;
@@ -18,6 +20,16 @@ pub enum ErasureCode {
 
 const TWO_OF_SIX: [Factors; SLOTS] = [[1, 0, 0], [0, 1, 0], [3, 2, 0], [2, 3, 0], [5, 4, 0], [4, 5, 0]];
 const THREE_OF_SIX: [Factors; SLOTS] = [[1, 0, 0], [0, 1, 0], [0, 0, 1], [1, 1, 1], [15, 8, 6], [14, 9, 6]];
+
+impl Cold {
+    pub(crate) fn code(self) -> Option<ErasureCode> {
+        match self {
+            Cold::Off => None,
+            Cold::TwoPlusFour => Some(ErasureCode::TwoOfSix),
+            Cold::ThreePlusThree => Some(ErasureCode::ThreeOfSix),
+        }
+    }
+}
 
 impl ErasureCode {
     /// The number of data fragments. Any fragments of this number give the data.

@@ -1,7 +1,7 @@
 //! The names of the files in a slot's directory and beside it, and which segment holds which address.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::stripe::STRIPE;
-use crate::lsn::{Lsn, format};
 use std::fmt;
 
 /// Above the number of every protection group, even with the smallest groups.

@@ -3,9 +3,9 @@
 //! This file encodes the header, and verifies whole groups: a group with one damaged record does not count as a copy.
 //! No group crosses a multiple of [`format::FRAME`], so a reader finds each one inside one aligned mebibyte.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::record::{self, Record, RecordFault};
-use crate::lsn::{Lsn, format};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 

@@ -1,9 +1,9 @@
 //! The messages between a member and the writer. Each is a word and numbers on one line, and then free text.
 
+use crate::base::lsn::Lsn;
+use crate::base::time::{micros_of, time_of};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::lsn::Lsn;
-use crate::members::{Stuck, StuckKind};
-use crate::states::{micros_of, time_of};
+use crate::error::{Stuck, StuckKind};
 use uuid::Uuid;
 
 /// The version of these messages and of the board. A member with another one follows the files.
@@ -99,7 +99,7 @@ impl MemberMessage {
         let mut words = line.split(' ');
         let (word, numbers) = (words.next()?, words.map(|n| n.parse().ok()).collect::<Option<Vec<u64>>>()?);
         Some(match (word, &numbers[..]) {
-            ("hello", &[VERSION, high, low, tier]) if text.len() <= crate::options::ADDRESS_MAX => {
+            ("hello", &[VERSION, high, low, tier]) if text.len() <= crate::config::options::ADDRESS_MAX => {
                 let tier = u8::try_from(tier).ok().filter(|tier| *tier != u8::MAX);
                 Self::Hello { volume: Uuid::from_u64_pair(high, low), tier, address: text.into() }
             }

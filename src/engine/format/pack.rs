@@ -1,6 +1,6 @@
 //! Packed payloads: the length of the plain bytes, and then one LZ4 block.
 
-use crate::lsn::format;
+use crate::base::lsn::format;
 use bytes::Bytes;
 use lz4_flex::block;
 use std::ops::Range;

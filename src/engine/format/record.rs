@@ -4,10 +4,10 @@
 //! Each record verifies alone: its CRC-32 is seeded from the log's identity, and the header names the record's own LSN,
 //! which exposes a misdirected or stale block.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::format::chain_steps::ChainSteps;
 use crate::engine::format::{patch, sealed};
-use crate::lsn::{Lsn, PageId, format};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 

@@ -1,8 +1,8 @@
 //! The layout of a sealed record: a header with all that recovery and repair need, the preamble of a manifest, and the
 //! ciphertext of an ordinary record without its first 24 bytes.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::record::{self, Cpl, HEADER, Record, RecordFault, RecordFields, RecordKind};
-use crate::lsn::{Lsn, format};
 use std::borrow::Cow;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};

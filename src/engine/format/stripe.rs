@@ -10,10 +10,10 @@
 //!
 //! A fragment depends on the input alone, so every process and release makes the same bytes.
 
-use crate::bugs::seeded_bug;
-use crate::cold::Cold;
+use crate::base::bugs::seeded_bug;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::format::erasure_code::{CELL, CellBytes, ErasureCode, Factors, combine};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::ops::Range;
 use std::sync::Arc;
 

@@ -4,16 +4,15 @@
 //! durable, and then written over the other one. So one torn write or bad sector never brings back an old version. This
 //! file encodes and decodes copies; writing them is left to `slot`.
 
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, SLOTS, Slot, format};
 use crate::bucket::URL_MAX;
-use crate::cold::Cold;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::gaps::GAPS_MAX;
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 use crate::engine::quorum::vote::Join;
 use crate::error::{SuperFault, Undecodable};
-use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, format};
-use crate::remote::Upstream;
+use crate::health::{Gap, Upstream};
 use bytes::{Buf, BufMut};
 use std::io;
 use uuid::Uuid;

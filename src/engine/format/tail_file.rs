@@ -3,9 +3,9 @@
 //! They are not written into the segment, because a write of the last writer may still be in flight there (I23, see the
 //! protocol page). A header names the groups, which follow back to back, each as it stands in the log.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::group;
 use crate::error::Undecodable;
-use crate::lsn::{Lsn, format};
 use std::ops::Range;
 use std::sync::Arc;
 use zerocopy::little_endian::{U32, U64};

@@ -4,10 +4,10 @@
 //! replaced meanwhile. The writer may die between any two stores. All loads are relaxed, with fences between them,
 //! because only those are defined on read-only memory.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::Lsn;
-use crate::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use crate::sync::atomic::{AtomicU64, fence};
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
+use crate::base::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use crate::base::sync::atomic::{AtomicU64, fence};
 
 /// The words of the header. The log follows as a ring: address `a` lies in word `a / 8` modulo the ring's length.
 const HEART: usize = 0;
@@ -141,7 +141,7 @@ mod tests {
         }
     }
 
-    crate::bugs::noticed! {
+    crate::base::bugs::noticed! {
         CopyUnchecked by a_copy_that_the_writer_overtakes_is_refused
     }
 }

@@ -4,15 +4,15 @@
 //! publishing makes a record readable once all before it are filled. Records are sealed into groups here, which the
 //! replicator takes and writes to the slots.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
+use crate::base::sync::atomic::{AtomicU64, Ordering};
+use crate::base::sync::{Arc, Condvar, Mutex, MutexGuard};
 use crate::engine::format::group;
 use crate::engine::format::record::{self, Cpl, RecordFields};
 use crate::engine::log::board::Board;
 use crate::engine::log::ring::{self, Frame, Ring};
 use crate::engine::quorum::sealed::SealedGroup;
-use crate::lsn::{Lsn, format};
-use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::time::Duration;
 

@@ -5,9 +5,9 @@
 //! held.
 #![allow(unsafe_code)]
 
-use crate::bugs::seeded_bug;
-use crate::lsn::{Lsn, format};
-use crate::sync::{Arc, Mutex};
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
+use crate::base::sync::{Arc, Mutex};
 use std::ops::Range;
 
 /// Frames in the table: they cover twice the LAL.

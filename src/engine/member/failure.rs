@@ -1,10 +1,8 @@
 //! Decides when a member whose follower fails is stuck. Most errors pass: a writer has freed log, or changed the keys.
 
+use crate::base::lsn::Lsn;
 use crate::engine::format::record::RecordFault;
-use crate::error::{OpenError, ReadError, SlotFault};
-use crate::keys::KeyError;
-use crate::lsn::Lsn;
-use crate::members::{FollowError, Stuck, StuckKind};
+use crate::error::{FollowError, KeyError, OpenError, ReadError, SlotFault, Stuck, StuckKind};
 use std::time::Duration;
 
 /// An error lasts if it has come this often, and for this time.
@@ -33,7 +31,7 @@ fn is_of_unknown_key(error: &FollowError) -> bool {
 impl FollowFailure {
     pub fn new(now: Duration, seen: Lsn) -> FollowFailure {
         let newest =
-            Stuck { kind: StuckKind::Unreadable, since: crate::states::wall_now(), seen, cause: String::new() };
+            Stuck { kind: StuckKind::Unreadable, since: crate::base::time::wall_now(), seen, cause: String::new() };
         FollowFailure { began: now, errors: 0, is_lasting: false, is_final: false, diverged: None, newest }
     }
 
@@ -88,7 +86,7 @@ mod tests {
             'k' => OpenError::Key(KeyError::Missing { needed: Vec::new() }).into(),
             'u' => OpenError::Key(KeyError::Unavailable { id: "kms".into(), why: "down".into() }).into(),
             's' => {
-                let faults = vec![(crate::lsn::Slot(0), SlotFault::Damaged(RecordFault::Seal.to_string()))];
+                let faults = vec![(crate::base::lsn::Slot(0), SlotFault::Damaged(RecordFault::Seal.to_string()))];
                 ReadError::Lost { page: crate::PageId::ROOT, lsn: Lsn(9), slots: crate::error::SlotFaults(faults) }
                     .into()
             }

@@ -1,5 +1,7 @@
 //! A member's connection to one writer, with the board, and the threads that sleep on the board's futexes.
 
+use crate::base::lsn::Lsn;
+use crate::base::time::NEVER;
 use crate::engine::cleaner::holds::HOLD_TIME;
 use crate::engine::disk::connection::{Kind, receive, send, send_message};
 use crate::engine::disk::door;
@@ -11,8 +13,6 @@ use crate::engine::member::Membership;
 use crate::engine::member::directories::FoundWriter;
 use crate::engine::member::silence::DOUBLED_MAX;
 use crate::engine::quorum::epochs::EpochHistory;
-use crate::lsn::Lsn;
-use crate::options::NEVER;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;

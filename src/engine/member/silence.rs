@@ -1,6 +1,6 @@
 //! Decides when a writer that lives is silent: stopped, hung, or dumping core.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use std::time::Duration;
 
 /// This many pings in a row have no answer.
@@ -78,7 +78,7 @@ mod tests {
         }
     }
 
-    crate::bugs::noticed! {
+    crate::base::bugs::noticed! {
         LateTurnCounts by only_punctual_turns_count_and_each_fail_over_doubles_the_limit_for_a_while
     }
 }

@@ -1,8 +1,10 @@
 //! Changes a member's role: connects to the writer, follows the files where that fails, and opens the volume when the
 //! writer is dead or silent. Claims decide which heir wins. Tiers and locks only keep heirs out of each other's way.
 
-use crate::bugs::seeded_bug;
-use crate::condition::ConditionList;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
+use crate::base::time::{NEVER, time_of};
+use crate::config::options::{Options, TIER_MAX};
 use crate::engine::disk::connection::{next_message, send_message};
 use crate::engine::disk::haste::hurry;
 use crate::engine::format::member_message::MemberMessage;
@@ -12,11 +14,8 @@ use crate::engine::member::silence::Silence;
 use crate::engine::member::{Membership, Role};
 use crate::engine::writer::locking::{OpenMode, refusal};
 use crate::engine::writer::open::OpenVolume;
-use crate::error::OpenError;
-use crate::lsn::{Lsn, format};
-use crate::members::FollowError;
-use crate::options::{NEVER, Options, TIER_MAX};
-use crate::states::time_of;
+use crate::error::{FollowError, OpenError};
+use crate::health::condition_list::ConditionList;
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::sync::Arc;

@@ -220,7 +220,7 @@ fn a_forked_child_cannot_reach_the_board() {
     });
 }
 
-crate::bugs::noticed! {
+crate::base::bugs::noticed! {
     GateOpen by the_gate_is_closed_when_the_heir_is_told_to_claim
     LockAwaited by an_heir_that_has_missed_a_writer_opens_without_haste_and_beside_its_lock
     HasteOnce by an_heir_that_has_missed_a_writer_opens_without_haste_and_beside_its_lock

@@ -1,6 +1,7 @@
 //! Finds the newest record of a page, caches pages, and puts a page together from its chain: the newest record, deltas
 //! below it, and the image that they change. Records themselves come from [`LogReader`].
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::page_table::{self, PageEntry, TableRoot};
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, RecordFields, RecordKind};
@@ -13,7 +14,6 @@ use crate::engine::page::log_window::LogWindow;
 use crate::engine::page::overlay::{Layer, PageVersion};
 use crate::engine::page::superseded::{SupersededVersion, SupersededVersions};
 use crate::error::ReadError;
-use crate::lsn::{Lsn, PageId};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::{Bytes, BytesMut};
 use quick_cache::sync::{Cache, DefaultLifecycle};
@@ -480,7 +480,7 @@ pub fn head_of(v: PageVersion) -> Option<PageHead> {
     (!v.free).then_some(PageHead { lsn: v.lsn, base: v.base, depth: v.depth, deeper: false })
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::disk::{FilePart, SlotDir, SlotDirs};

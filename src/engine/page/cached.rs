@@ -1,8 +1,8 @@
 //! A page version in the cache. Small patches are applied when the version is read, so that a commit copies no page.
 
+use crate::base::lsn::Lsn;
 use crate::engine::format::chain_steps::ChainSteps;
 use crate::engine::format::patch::Patch;
-use crate::lsn::Lsn;
 use bytes::Bytes;
 use std::sync::Arc;
 

@@ -4,8 +4,8 @@
 //! It is a small table of sequence locks (Boehm, *Can Seqlocks Get Along With Programming Language Memory Models?*,
 //! MSPC 2012). Entries of one root never change, so an entry that was read whole stays right as long as the root does.
 
-use crate::lsn::PageId;
-use crate::sync::atomic::{AtomicU64, Ordering, fence};
+use crate::base::lsn::PageId;
+use crate::base::sync::atomic::{AtomicU64, Ordering, fence};
 
 /// Number of entries, of 24 bytes each. Under cargo-fuzz, filling a large table would take longer than an input.
 const SLOTS: usize = if cfg!(quorate_loom) {

@@ -6,10 +6,10 @@
 //! | the next ones | *marks*: a byte for each id above, which is 1 once the fork has freed that page |
 //! | all higher ones | allocated by the fork |
 
+use crate::base::lsn::{Lsn, PageId};
+use crate::base::page::Page;
 use crate::engine::page::views::{ReadPoint, Reads};
 use crate::error::ReadError;
-use crate::lsn::{Lsn, PageId};
-use crate::page::Page;
 use std::any::Any;
 use std::ops::Range;
 use std::sync::Arc;

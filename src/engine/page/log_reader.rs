@@ -1,7 +1,8 @@
 //! Reads records and groups of the log, and checks them. They come from the slots by way of [`LogSource`], and from a
 //! bucket if no slot has them.
 
-use crate::cold::Cold;
+use crate::base::cold::Cold;
+use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::page_table::{self, TableRoot};
 use crate::engine::checkpoint::pending::{self, PendingChanges};
@@ -15,7 +16,6 @@ use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::remote::seventh::SeventhCopy;
 use crate::engine::seal::vault::Vault;
 use crate::error::{ReadError, SlotFault, SlotFaults};
-use crate::lsn::{EpochNumber, Lsn, PageId, Slot, format};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use std::collections::HashMap;

@@ -1,7 +1,8 @@
 //! The one way to the log on the slots, whether they have copies or fragments of it. It chooses which place to ask first,
 //! turns to the next if the caller rejects the bytes, and reports bad copies for repair.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::disk::{self, FilePart, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::StripeHeader;
@@ -10,7 +11,6 @@ use crate::engine::format::tail_file;
 use crate::engine::page::stripes::{ExpectedForm, FragmentReads, KnownStripes, expanded};
 use crate::engine::slot::read_around;
 use crate::error::SlotFault;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};

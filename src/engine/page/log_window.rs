@@ -1,8 +1,8 @@
 //! The last frames of the log that a reader of many small records has come to.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::page::log_reader::{LogReader, OwnedRecord};
 use crate::engine::remote::seventh::SeventhCopy;
-use crate::lsn::{Lsn, format};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -3,6 +3,7 @@
 //! A reader, or a writer that was overtaken, may stand on an older page table. When no slot has a copy of a record that
 //! this table names, the newest manifest tells whether the record was freed or is lost.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::disk::{SlotDir, SlotDirs};
@@ -10,7 +11,6 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::format::{record, sealed};
 use crate::engine::slot::slot_files;
-use crate::lsn::{Lsn, format};
 
 /// Number of manifests that are tried, newest first.
 const TRIES: usize = 3;

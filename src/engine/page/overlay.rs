@@ -1,8 +1,8 @@
 //! The overlay: which pages changed since the last checkpoint, and where the records of their versions lie. Old
 //! versions stay as long as a read at VDL or an open view needs them.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::{Lsn, PageId};
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

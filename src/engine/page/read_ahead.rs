@@ -56,7 +56,7 @@ impl ReadAhead {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use std::sync::mpsc::channel;

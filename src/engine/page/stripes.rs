@@ -1,12 +1,12 @@
 //! Reads ranges of the log from fragments, and remembers the headers of stripes.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::{self, FilePart, SlotDirs};
 use crate::engine::format::erasure_code::{CELL, ErasureCode};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::{CellRun, PAYLOAD, STRIPE, StripeHeader};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::slot::read_around::read_or_empty;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use parking_lot::RwLock;
 use std::cell::Cell;
 use std::collections::BTreeMap;

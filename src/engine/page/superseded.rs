@@ -1,7 +1,7 @@
 //! Remembers cached page versions that newer versions have replaced, so that they can be dropped from the cache once
 //! the newer one is durable. Otherwise a page that is changed often would fill the cache with its old versions.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 

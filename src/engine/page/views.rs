@@ -3,16 +3,15 @@
 //! The writer's background thread revokes views that are too old, and the oldest ones when views keep too much from
 //! being freed.
 
+use crate::base::lsn::{Lsn, PageId};
+use crate::base::page::Page;
 use crate::engine::checkpoint::page_table;
 use crate::engine::disk::opener::Opener;
 use crate::engine::page::cache::{PREFETCH_MAX, PageHead, PageIndex, Pages};
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::log_window::LogWindow;
 use crate::engine::page::read_ahead::ReadAhead;
-use crate::error::ReadError;
-use crate::lsn::{Lsn, PageId};
-use crate::members::Stuck;
-use crate::page::Page;
+use crate::error::{ReadError, Stuck};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -4,10 +4,10 @@
 //! return. An epoch's number is its identity, so a history that has an epoch also has all that came before that epoch.
 //! Reading the slots is left to the survey.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
-use crate::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
 use std::cmp::Ordering;
 
 /// The facts that a slot witnesses: which epochs of its newest decision wrote something, and how far that was durable.
@@ -168,7 +168,7 @@ fn branch(number: u64, history: &EpochHistory, testimonies: &[Option<Testimony>;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::EPOCHS_LISTED;
+    use crate::config::options::EPOCHS_LISTED;
     use proptest::prelude::*;
 
     const OPEN: Lsn = Lsn::MAX;

@@ -3,13 +3,13 @@
 //! It also decides what each slot is written next, what can be zeroed ahead of the log, and when an unavailable slot
 //! may rejoin. It does no I/O: the replicator does what it decides, and reports the results back.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::quorum::epochs::reach;
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::sealed::SealedGroup;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use crate::health::{Away, Gap};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use std::collections::VecDeque;
 
 /// The quorum's state during one writer's epoch.

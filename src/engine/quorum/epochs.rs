@@ -3,8 +3,8 @@
 //! Each open for writing ends the last epoch and begins a new one. A record counts only if it lies within its epoch's
 //! entry. This file also counts the extents that the epochs take, and finds where the next one may begin.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::{Lsn, format};
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
 use std::sync::Arc;
 
 /// The entries of a log's epochs in order of address. It is never empty, and only the last entry is open. A clone

@@ -3,8 +3,8 @@
 //! The list may name a stretch that is present, which costs a read. It must name everything that is missing, because a
 //! slot without a gap counts as a full copy (I33, see the protocol page). So a list that grows too long gets coarser.
 
+use crate::base::lsn::Lsn;
 use crate::health::Gap;
-use crate::lsn::Lsn;
 
 /// The most gaps that are kept of a slot. With one more, the two that lie closest become one.
 pub const GAPS_MAX: usize = 16;

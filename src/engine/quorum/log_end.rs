@@ -3,10 +3,10 @@
 //! An opener closes the last writer's epoch at this end, and begins its own behind it. A reader learns from [`settled`]
 //! which part of the log no later opener can drop. Reading the slots is left to the scan.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::{self, EpochEntry};
-use crate::lsn::{Lsn, Slot, SlotSet};
 use std::collections::BTreeMap;
 
 /// The end of the open epoch, and what follows from it. Here the union is all valid groups on any reachable slot.
@@ -70,7 +70,7 @@ pub fn decide_log_end(open: EpochEntry, from: Lsn, found: &FoundGroups, proven_v
     let low = vdl_floor.max(open.begin);
     let tail = found.range(from..end).filter(|(_, g)| g.end > low).map(|(begin, g)| (*begin, g.end)).collect();
     let next_begin = epochs::reach(vcl.max(open.begin));
-    seeded_bug!(BeginShort: next_begin = Lsn(epochs::reach(vcl).0 - crate::lsn::format::BLOCK_MIN));
+    seeded_bug!(BeginShort: next_begin = Lsn(epochs::reach(vcl).0 - crate::base::lsn::format::BLOCK_MIN));
     seeded_bug!(BeginFromVdl: next_begin = epochs::reach(end));
     seeded_bug!(EmptyEpochsShareBegin: next_begin = if vcl == open.begin { open.begin } else { next_begin });
     Ok(LogEnd { vdl_floor, vcl, end, tail, next_begin })
@@ -118,7 +118,7 @@ pub fn settled(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lsn::format;
+    use crate::base::lsn::format;
 
     const B: u64 = 4096;
 

@@ -1,7 +1,7 @@
 //! Decides whether a blank slot may be formatted where it lies. If its disk is only not mounted, the copy would fill
 //! another disk, and the mount would hide it later.
 
-use crate::lsn::{SLOTS, Slot};
+use crate::base::lsn::{SLOTS, Slot};
 
 /// The mount that a slot's directory lies on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

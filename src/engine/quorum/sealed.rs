@@ -1,6 +1,6 @@
 //! A sealed group of the log: the unit in which slots are written, and in which the quorum counts.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 
 /// A group that takes no more records. It can be written to the slots once all its records are published.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -4,10 +4,10 @@
 //! A decision is the epoch history that an opener chose and recorded on four slots. A slot has a vote if a missing
 //! record on it is evidence that the record was not acknowledged. Reading the superblocks is left to the survey.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 
 /// Chooses the decision with the highest number, on however few slots it is found: it cannot be wrong, only missing
 /// (I13, see the protocol page).

@@ -1,5 +1,7 @@
 //! Opens the parent of a fork for reading, and finds the state that the fork began with.
 
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::reader::{ReadOnlyVolume, open};
@@ -9,8 +11,6 @@ use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::error::{HistoryError, OpenError};
-use crate::options::Options;
-use crate::placement::Placement;
 use std::any::Any;
 use std::sync::Arc;
 use uuid::Uuid;

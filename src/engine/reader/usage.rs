@@ -1,6 +1,7 @@
 //! Estimates what the log consists of, and the space that it would take in each form of cold log.
 
-use crate::cold::{Cold, FormSpace, SpaceUsage};
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, PageId, SLOTS};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange, bytes_in};
 use crate::engine::format::erasure_code::CELL;
 use crate::engine::format::record::RecordKind;
@@ -10,7 +11,7 @@ use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::slot::reserve;
 use crate::error::SlotFault;
-use crate::lsn::{Lsn, PageId, SLOTS};
+use crate::health::{FormSpace, SpaceUsage};
 use std::time::{Duration, Instant};
 
 const SAMPLES_MAX: u64 = 256;
@@ -98,7 +99,7 @@ impl ReadOnlyVolume {
             live,
             history: live.map(|live| self.bytes_of_past_states(&layout).min(layout.bytes().saturating_sub(live))),
             padding: padding_in(layout.bytes(), samples.iter()),
-            forms: crate::cold::ALL.map(|form| layout.space(form, &samples)).into(),
+            forms: crate::base::cold::ALL.map(|form| layout.space(form, &samples)).into(),
         }
     }
 

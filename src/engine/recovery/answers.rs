@@ -1,12 +1,12 @@
 //! Evaluates the slots' answers to a step of an open: which of them succeeded, a second try on full disks, and the error if
 //! they are too few.
 
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::slot::reserve;
 use crate::error::{OpenError, SlotFaults};
-use crate::lsn::{SLOTS, Slot, SlotSet};
 use std::io;
 
 /// One answer a slot; none for a slot that was not asked.

@@ -1,6 +1,9 @@
 //! Finds out whether some slots went on apart from the others, because older copies of slots were put back. Such slots
 //! take no part in an open (I60 to I63, see the protocol page).
 
+use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
+use crate::base::states::Branch;
+use crate::config::options::EPOCHS_LISTED;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::disk::{Fleet, SlotDirs};
 use crate::engine::format::superblock::Superblock;
@@ -10,9 +13,6 @@ use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::slot_files::SlotFiles;
 use crate::engine::slot::testimony;
 use crate::error::{Branches, OpenError, SlotFault};
-use crate::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
-use crate::options::EPOCHS_LISTED;
-use crate::states::Branch;
 use std::collections::BTreeMap;
 
 /// The history that an open goes on from.

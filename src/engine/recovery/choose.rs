@@ -1,5 +1,10 @@
 //! Lists the branches of a volume, and lets the user choose the one that goes on.
 
+use crate::base::lsn::EpochNumber;
+use crate::base::states::Branch;
+use crate::base::time::time_of;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::retention::NO_STAMPS;
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::recovery::forks_kept;
@@ -11,10 +16,6 @@ use crate::engine::slot::placement::{Azs, with_path};
 use crate::engine::slot::set_aside::set_aside;
 use crate::engine::slot::workers::start;
 use crate::error::{Branches, OpenError};
-use crate::lsn::EpochNumber;
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::states::{Branch, time_of};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
@@ -85,7 +86,7 @@ pub(crate) fn set_other_branches_aside(
         crate::engine::slot::break_files::add(
             &azs,
             chosen.survey.geometry.volume,
-            crate::states::HistoryBreak::Rewind,
+            crate::base::states::HistoryBreak::Rewind,
         )?;
     }
     let aside = |slot| {

@@ -1,7 +1,8 @@
 //! The claim step of an open: formats blank slots, and claims the next epoch on at least four slots. From then on these
 //! slots promise to serve no lower epoch (I8, I12: see the protocol page).
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{EpochNumber, Slot, SlotSet, format};
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Superblock;
@@ -12,7 +13,6 @@ use crate::engine::recovery::survey::Survey;
 use crate::engine::slot::blank::check_site;
 use crate::engine::slot::{reserve, superblock_io};
 use crate::error::OpenError;
-use crate::lsn::{EpochNumber, Slot, SlotSet, format};
 use std::io;
 
 /// The epoch that an opener claims: above every claim and decision that the survey found.

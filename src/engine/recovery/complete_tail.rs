@@ -1,7 +1,8 @@
 //! The step of an open that completes the tail: each group between the VDL floor and the log's end must be whole and
 //! durable on four slots before the decision (I22 to I24: see the protocol page).
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{SLOTS, SlotSet};
 use crate::engine::disk::{Fleet, SPACE_LEAST, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Geometry;
@@ -12,7 +13,6 @@ use crate::engine::recovery::answers::{each_with_last_space, succeeded, too_few}
 use crate::engine::recovery::recover::Recovered;
 use crate::engine::slot::reserve;
 use crate::error::OpenError;
-use crate::lsn::{SLOTS, SlotSet};
 use std::io;
 use std::sync::Arc;
 
@@ -119,7 +119,7 @@ fn flush_copies(dir: &dyn SlotDir, files: &[FileName]) -> io::Result<()> {
 
 /// Puts a filler in the place of all that lies behind the log's end in a group.
 #[cfg(quorate_bugs)]
-fn fill_behind_end(group: bytes::Bytes, at: crate::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
+fn fill_behind_end(group: bytes::Bytes, at: crate::base::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
     use crate::engine::format::record;
     let (end, epoch) = (recovered.log_end.end, recovered.history.last().epoch);
     let mut group: Vec<u8> = group.into();

@@ -1,6 +1,7 @@
 //! Creates a new volume on six blank slots. Its first epoch is 1, and begins at the second block.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Durability, Geometry, ScrubMark, Superblock};
@@ -13,7 +14,6 @@ use crate::engine::recovery::survey::Survey;
 use crate::engine::slot::superblock_io;
 use crate::error::OpenError;
 use crate::health::Gap;
-use crate::lsn::{Lsn, Slot, SlotSet, format};
 use std::io;
 
 /// Formats the slots, and opens the new volume for writing.

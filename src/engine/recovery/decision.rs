@@ -1,6 +1,7 @@
 //! The decision step of an open: writes the new epoch's superblock to at least four slots. It closes the last epoch at
 //! the log's end, begins the new one, and lists what each slot may lack.
 
+use crate::base::lsn::{SLOTS, Slot, SlotSet, format};
 use crate::engine::disk::Fleet;
 use crate::engine::format::superblock::{ColdSetting, Superblock};
 use crate::engine::quorum::WRITE_QUORUM;
@@ -14,9 +15,7 @@ use crate::engine::seal::sealer::Sealer;
 use crate::engine::slot::possible_gaps::{GapEvidence, PossibleGaps};
 use crate::engine::slot::{reserve, superblock_io};
 use crate::error::OpenError;
-use crate::health::Gap;
-use crate::lsn::{SLOTS, Slot, SlotSet, format};
-use crate::remote::Upstream;
+use crate::health::{Gap, Upstream};
 
 /// Writes the decision of epoch `number` to the slots that took part so far.
 pub fn write_decision<F: Fleet>(

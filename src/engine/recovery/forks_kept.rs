@@ -1,13 +1,13 @@
 //! Keeps a volume from going on with a history that does not hold the states of its named forks.
 
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::start;
 use crate::error::OpenError;
-use crate::options::Options;
-use crate::placement::Placement;
 use uuid::Uuid;
 
 /// Fails if a fork has a directory in these AZs, and no pin in the history that is to go on.

@@ -1,14 +1,14 @@
 //! The fragments of one stripe as `verify` sees them: each cell is checked, the stripe is decoded, encoded again, and
 //! compared.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::Fleet;
 use crate::engine::format::erasure_code::CELL;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::engine::slot::cold::assembly::{SolvedStripe, StripeAssembly, StripeSpec, WrongCells};
 use crate::engine::slot::cold::jobs::read_fragment;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crate::verification::{Difference, DifferenceKind};
+use crate::health::verification::{Difference, DifferenceKind};
 
 pub struct CheckedFragments {
     solved: SolvedStripe,

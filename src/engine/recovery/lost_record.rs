@@ -1,10 +1,10 @@
 //! Describes a loss for the error of an open: which record no slot has, the page to which it belongs, and what is wrong
 //! with each slot's copy.
 
+use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot, format};
 use crate::engine::format::group;
 use crate::engine::format::record::{self, Record, RecordFault, RecordKind};
 use crate::error::SlotFault;
-use crate::lsn::{EpochNumber, Lsn, PageId, Slot, format};
 
 /// The loss in a group that is whole on no slot.
 pub struct LostRecord {

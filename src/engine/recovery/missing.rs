@@ -1,10 +1,10 @@
 //! Asks the slots what their files lack of the log, when a volume is opened: files may have vanished while it was closed.
 
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::Fleet;
 use crate::engine::recovery::recover::Recovered;
 use crate::engine::slot::missing;
 use crate::health::Gap;
-use crate::lsn::{SLOTS, Slot, SlotSet};
 
 /// The gaps of each of `slots`; none for a slot that did not answer. After an unclean end the last writes are left out,
 /// because an opener has them compared on all slots.

@@ -4,7 +4,8 @@
 //! Slots are called through a [`Fleet`]. On real disks the calls of one step run side by side on the slots' workers; in
 //! the simulator each call is a point at which other processes may go on, or this one may be killed.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::manifest;
 use crate::engine::disk::Fleet;
 use crate::engine::format::superblock::{Geometry, Superblock};
@@ -21,7 +22,6 @@ use crate::engine::recovery::unlock;
 use crate::engine::seal::sealer::Sealer;
 use crate::engine::slot::{reserve, superblock_io};
 use crate::error::OpenError;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 
 // Other rooms find all that an open offers here.
 pub use crate::engine::recovery::create::{create, create_clone};
@@ -270,11 +270,11 @@ fn decision_before_tail<F: Fleet>(
 #[cfg(all(test, feature = "fuzzing"))]
 mod tests {
     use super::*;
+    use crate::config::options::Options;
     use crate::engine::disk::SlotDir;
     use crate::engine::format::file_name::FileName;
     use crate::engine::format::superblock::Durability;
     use crate::fuzzing::memory::Slots;
-    use crate::options::Options;
 
     #[test]
     fn openers_that_die_after_their_decision_leave_a_bounded_number_of_files() {

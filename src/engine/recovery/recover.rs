@@ -1,7 +1,8 @@
 //! Reads what the volume's slots hold together, and decides where the log ends: the steps of an open that change
 //! nothing. Readers and writers use it alike.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::preamble;
@@ -17,7 +18,6 @@ use crate::engine::recovery::scan::{Groups, LoggedChange, Scanner};
 use crate::engine::recovery::survey::Survey;
 use crate::engine::recovery::unlock;
 use crate::error::{OpenError, ReadError, SlotFaults};
-use crate::lsn::{Lsn, PageId, format};
 
 /// The volume as all slots together hold it: the log up to its end, and the states that are made from it.
 pub struct Recovered {
@@ -391,7 +391,7 @@ fn lost(lsn: Lsn, faults: ReadFaults) -> ReadError {
     ReadError::Lost { page: PageId::ROOT, lsn, slots: SlotFaults(faults) }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::quorum::epochs::EpochEntry;
@@ -406,7 +406,7 @@ mod tests {
         assert_eq!(newest_first(vec![(early, redo, 2), (late, redo, 2)], &history), [late, early]);
     }
 
-    crate::bugs::noticed! {
+    crate::base::bugs::noticed! {
         LateManifestWins by the_manifest_of_the_newest_epoch_wins_over_a_later_one
     }
 }

@@ -1,13 +1,13 @@
 //! Builds the page index of a recovered state: the manifest's page table, and a layer with the page changes since its
 //! redo point.
 
+use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::format::record::RecordKind;
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::overlay::{Layer, PageVersion};
 use crate::engine::recovery::recover::Recovered;
 use crate::engine::recovery::scan::LoggedChange;
-use crate::lsn::Lsn;
 use std::sync::Arc;
 
 /// The index of the state below `at`. It also has the older versions that reads from `from` on may ask for.

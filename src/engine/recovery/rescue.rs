@@ -1,6 +1,7 @@
 //! Reads a volume of which fewer slots are good than an open needs. It shows the newest state that they hold without a
 //! break. Whether that is the volume's newest one, they cannot tell. Nothing is written or decided.
 
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::disk::Fleet;
 use crate::engine::quorum::log_end::{FoundGroups, LogEnd};
 use crate::engine::quorum::vote::{ChosenDecision, Votes};
@@ -8,7 +9,6 @@ use crate::engine::recovery::recover::{self, NamedManifest, Recovered, ScannedLo
 use crate::engine::recovery::scan::{Groups, Scanner};
 use crate::engine::recovery::survey::Survey;
 use crate::error::OpenError;
-use crate::lsn::{Lsn, Slot, SlotSet};
 
 /// Reads what the reachable slots hold. If `log_end.vdl_floor` lies above `log_end.end`, commits were acknowledged that
 /// no slot in reach has.

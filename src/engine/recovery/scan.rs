@@ -1,7 +1,8 @@
 //! Scans the log group by group over all reachable slots together, from the redo point to its end: collects the page
 //! changes, and finds out which slots have which groups. The `quorum` room decides from that where the log ends.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::retention::NO_STAMPS;
 use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
@@ -17,7 +18,6 @@ use crate::engine::recovery::survey::{Survey, clone_fault};
 use crate::engine::seal::vault::Vault;
 use crate::engine::slot::read_around;
 use crate::error::{OpenError, SlotFault, SlotFaults};
-use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
 use std::io;

@@ -1,7 +1,8 @@
 //! The survey step of an open: reads each slot's superblocks and claims, finds out which volume this is, and which
 //! slots belong to it.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::disk::{Fleet, SlotDirs, SlotSite, fault_of};
 use crate::engine::format::superblock::{ColdSetting, Geometry, Superblock};
 use crate::engine::page::log_reader::LogReader;
@@ -16,8 +17,7 @@ use crate::engine::seal::vault::Vault;
 use crate::engine::slot::slot_files::{SlotFiles, read_files};
 use crate::engine::slot::superblock_io::highest_claim;
 use crate::error::{OpenError, SlotFault, SlotFaults, SuperFault};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
-use crate::remote::Upstream;
+use crate::health::Upstream;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Unlocks an encrypted volume with the keyring of its named manifest. The keyrings of newer manifests do not count: no
 //! record is sealed with a key before four superblocks name a manifest that has it.
 
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::preamble;
 use crate::engine::disk::{Fleet, SlotDirs};
 use crate::engine::page::log_reader::LogReader;
@@ -8,9 +9,7 @@ use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote;
 use crate::engine::recovery::recover::named_manifests;
 use crate::engine::recovery::survey::Survey;
-use crate::error::OpenError;
-use crate::keys::KeyError;
-use crate::lsn::{Lsn, Slot};
+use crate::error::{KeyError, OpenError};
 
 /// The most epochs behind the last checkpoint at an open without a key. Such an open writes no checkpoint, and a
 /// superblock lists 512.

@@ -1,11 +1,11 @@
 //! Finds the commits at the log's end that a reader cannot call settled, and that may have been acknowledged (I81: see
 //! the protocol page).
 
+use crate::base::lsn::{Lsn, SLOTS, SlotSet};
+use crate::base::states::Unsettled;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::log_end::{FoundGroups, LogEnd};
 use crate::engine::recovery::recover::Recovered;
-use crate::lsn::{Lsn, SLOTS, SlotSet};
-use crate::states::Unsettled;
 
 /// The last changes in the log. Fillers do not count, because they change no state.
 #[derive(Clone, Copy, Default, Debug)]
@@ -62,8 +62,8 @@ fn highest_vdl(begin: Lsn, log_end: &LogEnd, found: &FoundGroups, voters: SlotSe
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::lsn::Slot;
     use crate::engine::quorum::log_end::GroupCopies;
-    use crate::lsn::Slot;
 
     #[test]
     fn slots_without_a_vote_count_as_copies() {

@@ -5,6 +5,7 @@
 //! `damaged` if something else is there in its place, `missing` if nothing is, and `differs` if it verifies but most
 //! other copies are different. A write that a kill or a power cut has left unfinished is missing, and not damaged.
 
+use crate::base::lsn::{Lsn, PageId, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
@@ -19,8 +20,7 @@ use crate::engine::recovery::walk::{BadCopy, Walk, WholeCopy};
 use crate::engine::slot::read_around;
 use crate::error::{ReadError, SlotFault, SlotFaults};
 use crate::health::Gap;
-use crate::lsn::{Lsn, PageId, Slot, SlotSet, format};
-use crate::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification};
+use crate::health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification};
 use std::io;
 use std::ops::ControlFlow;
 use std::time::Duration;

@@ -2,20 +2,19 @@
 //! else in a tail file. `verify` compares the copies. Only one frame a slot and one stripe are in memory, whatever the
 //! volume's size.
 
+use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::disk::Fleet;
 use crate::engine::format::erasure_code::ErasureCode;
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::group;
 use crate::engine::format::record::RecordFault;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::Geometry;
-use crate::engine::format::tail_file;
+use crate::engine::format::{group, tail_file};
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::recovery::fragments::CheckedFragments;
 use crate::engine::recovery::recover::Recovered;
 use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::read_around;
-use crate::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet, format};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;

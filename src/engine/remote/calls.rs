@@ -2,7 +2,7 @@
 
 use crate::bucket::{Bucket, ObjectStore};
 use crate::engine::remote::Remote;
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Reads the log in a bucket, as it was at one moment. An object that should be there and is not gives an error, and
 //! never a shorter log.
 
-use crate::condition::panics;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::preamble;
 use crate::engine::format::record::{self, RecordKind};
@@ -12,8 +12,8 @@ use crate::engine::remote::objects::{
     self, CLAIMS, CLOCK_STEPS, LINES, Line, MARK, OBJECT_MAX, PIECES, PieceName, Span, numbered,
 };
 use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
-use crate::lsn::{Lsn, format};
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
+use crate::health::panics;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};

@@ -12,4 +12,4 @@ pub(crate) mod prune;
 pub(crate) mod seventh;
 
 /// The result of work with a bucket.
-pub(crate) type Remote<T> = Result<T, crate::remote::RemoteError>;
+pub(crate) type Remote<T> = Result<T, crate::error::RemoteError>;

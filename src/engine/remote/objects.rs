@@ -3,9 +3,9 @@
 //! A number in a name is inverted. Stores list in ascending order only, so the newest object comes first, and the piece
 //! that holds an address is the first one from that address on.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::superblock::{Geometry, geometry_is_sane};
 use crate::error::Undecodable;
-use crate::lsn::{Lsn, format};
 use bytes::{Buf, BufMut};
 use uuid::Uuid;
 

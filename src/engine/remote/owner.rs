@@ -1,6 +1,7 @@
 //! The process that may add to a bucket. It claims a term, then reads, and counts an object only after a look that
 //! finds no higher claim (I73 to I76: see the protocol page).
 
+use crate::base::lsn::Lsn;
 use crate::engine::remote::Remote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
@@ -8,8 +9,7 @@ use crate::engine::remote::objects::{
     self, CLAIMS, Claim, LINES, Line, MARK, OBJECT_MAX, PieceName, Purpose, STANDS_IN, Span, numbered,
 };
 use crate::engine::remote::piece::{PieceHeader, Position};
-use crate::lsn::Lsn;
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use uuid::Uuid;

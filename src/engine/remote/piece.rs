@@ -1,11 +1,11 @@
 //! A piece: whole groups of the log as one object, each without the zeros at its end. Its header tells all that is
 //! needed to go on from it, so a reader needs no list of the pieces before.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::superblock::RawEpoch;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::remote::objects::{PieceName, framed, put_numbers, take_numbers, unframed};
 use crate::error::Undecodable;
-use crate::lsn::{Lsn, format};
 use bytes::{Buf, BufMut};
 use std::ops::Range;
 use zerocopy::{FromBytes, IntoBytes};

@@ -1,6 +1,7 @@
 //! Retention: moves a line's horizon, and deletes the objects that no state from there on needs (I77: see the protocol
 //! page).
 
+use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::remote::Remote;
@@ -8,7 +9,6 @@ use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::log::RemoteLog;
 use crate::engine::remote::objects::{Line, PIECES, PieceName};
 use crate::engine::remote::piece::PieceHeader;
-use crate::lsn::Lsn;
 
 /// The log that the states from a horizon on need.
 pub struct Needed(Vec<EpochEntry>);

@@ -1,14 +1,15 @@
 //! The bucket as a seventh copy: it is asked for log that no slot has. A volume has one while it is being restored, and
 //! if it is backed up.
 
+use crate::base::lsn::Lsn;
 use crate::bucket::Bucket;
+use crate::config::options::Options;
 use crate::engine::remote::Remote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::LINES;
-use crate::lsn::Lsn;
-use crate::options::Options;
-use crate::remote::{MOVED, RemoteError, Upstream};
+use crate::error::{MOVED, RemoteError};
+use crate::health::Upstream;
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use uuid::Uuid;

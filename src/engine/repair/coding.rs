@@ -1,14 +1,14 @@
 //! Chooses the stripe that changes its form next. A *pass* goes up the settled log: it surveys the slots' files, queues
 //! the stripes that have the wrong form, and comes back later to those that it had to skip.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{ColdSetting, Geometry};
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::scheduler::part_at;
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ impl CodingFacts<'_> {
 
     /// Going back writes no freed groups, so it must wait for the views that read them.
     fn is_held(&self, at: Lsn) -> bool {
-        let mut frames = (0..STRIPE).step_by(crate::lsn::format::FRAME as usize).map(|offset| at + offset);
+        let mut frames = (0..STRIPE).step_by(crate::base::lsn::format::FRAME as usize).map(|offset| at + offset);
         self.setting.goes_back() && frames.any(|frame| self.freed.holds(frame) && !self.punchable.holds(frame))
     }
 }
@@ -340,9 +340,9 @@ impl LogAge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cold::Cold;
+    use crate::base::cold::Cold;
+    use crate::base::lsn::format::{FRAME, PG_DEFAULT};
     use crate::engine::checkpoint::freed::LogRange;
-    use crate::lsn::format::{FRAME, PG_DEFAULT};
 
     const COPY: StripePlace = StripePlace { has_copy: true, fragment_bytes: 0 };
     const FRAGMENT: StripePlace = StripePlace { has_copy: false, fragment_bytes: 8192 };

@@ -1,8 +1,8 @@
 //! Plain data for repair: a part of the log, the groups that a slot has of it, and the pieces that are written to a
 //! slot.
 
+use crate::base::lsn::Lsn;
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::lsn::Lsn;
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! The damage that repair has found and cannot mend. A stretch counts until it is compared again, or freed.
 
+use crate::base::lsn::SLOTS;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::judge::Verdict;
 use crate::health::Gap;
-use crate::lsn::SLOTS;
 
 /// The most stretches of each kind. The last one grows to take in all further ones.
 const STRETCHES_MAX: usize = 256;

@@ -3,10 +3,10 @@
 //! A copy that verifies replaces one that does not. If two copies verify and differ, neither is changed, because either
 //! may be the right one.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::repair::copies::{GroupCopy, LogPart, RepairPiece, SlotCopy};
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use bytes::Bytes;
 
 /// Compares the copies of a part. A slot should have the groups that begin below its limit. A slot without a copy was

@@ -6,14 +6,14 @@
 //! otherwise a job has several frames. The first reading is a *survey*, which keeps the bytes of one source at most. If
 //! a survey finds something that it cannot repair, its frames are read again one by one, with all bytes.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::superblock::ScrubMark;
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::copies::LogPart;
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! AES-256-GCM-SIV and HKDF-SHA-256, from the library that the features choose.
 
-use crate::keys::KeyError;
-use crate::secret::{Secret, without_traces};
+use crate::base::secret::{Secret, without_traces};
+use crate::error::KeyError;
 
 pub type Nonce = [u8; 12];
 pub type Tag = [u8; 16];

@@ -1,10 +1,11 @@
 //! The keyring: the data keys of a volume. Each user key wraps the newest one, and that one wraps all.
 
+use crate::base::lsn::Lsn;
+use crate::base::secret::Secret;
+use crate::config::keys::{KeyFault, Keys};
 use crate::engine::seal::cipher;
-use crate::error::Undecodable;
-use crate::keys::{KeyError, KeyFault, KeyUse, Keys};
-use crate::lsn::Lsn;
-use crate::secret::Secret;
+use crate::error::{KeyError, Undecodable};
+use crate::health::KeyUse;
 use bytes::{Buf, BufMut};
 use std::sync::Arc;
 use uuid::Uuid;

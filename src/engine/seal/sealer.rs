@@ -3,14 +3,14 @@
 //! The nonce is the LSN. A run uses no address twice, and its key depends on a number that it has drawn. So copies of a
 //! volume that go on apart have different keys.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
+use crate::base::secret::Secret;
 use crate::engine::format::record::{self, Cpl, HEADER, Record, RecordFault, RecordFields};
 use crate::engine::format::sealed::{self, OVERHEAD, Run, SealedParts};
 use crate::engine::seal::cipher::{self, Nonce};
 use crate::engine::seal::keyring::Keyring;
-use crate::keys::KeyError;
-use crate::lsn::Lsn;
-use crate::secret::Secret;
+use crate::error::KeyError;
 use bytes::Bytes;
 use uuid::Uuid;
 

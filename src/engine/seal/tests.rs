@@ -114,7 +114,7 @@ fn two_opens_of_one_epoch_seal_with_different_keys() {
     assert_ne!(a[128..], b[128..]);
 }
 
-crate::bugs::noticed! {
+crate::base::bugs::noticed! {
     RunNotDrawn by two_opens_of_one_epoch_seal_with_different_keys
 }
 

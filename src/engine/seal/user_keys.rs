@@ -1,8 +1,10 @@
 //! User keys from files, from the environment, and from passphrases.
 
+use crate::base::secret::{Secret, without_traces};
+use crate::config::keys::{KeyFault, KeyProvider, Keys};
 use crate::engine::seal::cipher;
-use crate::keys::{KeyError, KeyFault, KeyProvider, KeyUse, Keys};
-use crate::secret::{Secret, without_traces};
+use crate::error::KeyError;
+use crate::health::KeyUse;
 use argon2::{Algorithm, Argon2, Params, Version};
 use std::ffi::OsStr;
 use std::fs::File;

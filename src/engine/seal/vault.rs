@@ -1,13 +1,14 @@
 //! The keys that one handle of a volume has. All records are read through them.
 
+use crate::base::lsn::Lsn;
+use crate::config::keys::Keys;
+use crate::config::options::Options;
 use crate::engine::format::group::{self, GroupFault, GroupSummary};
 use crate::engine::format::record::{Record, RecordFault, RecordKind};
 use crate::engine::format::sealed::{self, Run, SealedParts};
 use crate::engine::seal::keyring::{KeyList, Keyring, PLAIN};
 use crate::engine::seal::sealer::Sealer;
-use crate::keys::{KeyError, Keys};
-use crate::lsn::Lsn;
-use crate::options::Options;
+use crate::error::KeyError;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -78,7 +79,7 @@ impl Vault {
         self.check_key()?;
         #[cfg(feature = "encrypt")]
         {
-            let mut key = crate::secret::Secret::zeroed(32);
+            let mut key = crate::base::secret::Secret::zeroed(32);
             crate::engine::seal::cipher::draw(key.bytes_mut())?;
             Ok(Keys::secret(key))
         }

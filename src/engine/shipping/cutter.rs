@@ -1,18 +1,16 @@
 //! Cuts a volume's log into pieces. Log that the volume has freed is left out, and the piece's floor says so.
 
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::FreedRanges;
-use crate::engine::format::group;
 use crate::engine::format::record::{Record, RecordKind};
-use crate::engine::format::sealed;
+use crate::engine::format::{group, sealed};
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::remote::objects::PieceName;
 use crate::engine::remote::piece::{LOG_MAX, PieceBody, PieceHeader, Position};
 use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::unshipped::next_stretch;
-use crate::error::{ReadError, SlotFaults};
-use crate::lsn::{Lsn, PageId, format};
-use crate::remote::RemoteError;
+use crate::error::{ReadError, RemoteError, SlotFaults};
 
 /// A piece that is ready for its upload.
 pub struct CutPiece {

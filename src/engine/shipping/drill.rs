@@ -1,5 +1,7 @@
 //! A drill: makes a state from the bucket alone, reads random pages of it, and leaves a proof there.
 
+use crate::base::lsn::{Lsn, PageId};
+use crate::config::options::Options;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::RemoteLog;
@@ -7,10 +9,7 @@ use crate::engine::remote::objects::{DRILLS, MARK, numbered};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::states::{StoredState, StoredStates};
 use crate::engine::shipping::{Outcome, wall_seconds};
-use crate::error::ReadError;
-use crate::lsn::{Lsn, PageId};
-use crate::options::Options;
-use crate::remote::RemoteError;
+use crate::error::{ReadError, RemoteError};
 
 /// The most page ids that a drill tries.
 const PAGES: u64 = 1000;

@@ -1,10 +1,8 @@
 //! The error of work with a volume and a bucket.
 
-use crate::error::{CloseError, HistoryError, OpenError, ReadError, WriteError};
-use crate::keys::KeyError;
-use crate::lsn::{Lsn, PageId};
-use crate::members::FollowError;
-use crate::remote::RemoteError;
+use crate::base::lsn::{Lsn, PageId};
+use crate::error::ErrorKind;
+use crate::error::{CloseError, FollowError, HistoryError, KeyError, OpenError, ReadError, RemoteError, WriteError};
 
 /// Why a backup, a restore or a standby has failed.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +51,7 @@ pub enum BackupError {
         "{0}, so the backup lacks them; with four slots run `quorate repair` and then the backup again, or save them \
          with `quorate clone`"
     )]
-    Unsettled(crate::states::Unsettled),
+    Unsettled(crate::base::states::Unsettled),
     /// A switch has stopped the volume's commits, and has then failed with this error.
     #[error(
         "{0}; the switch is unfinished: the volume takes no commits, and the bucket may lack the last ones, so run \
@@ -63,6 +61,25 @@ pub enum BackupError {
     /// The volume could not be closed.
     #[error(transparent)]
     Close(#[from] CloseError),
+}
+
+impl BackupError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Remote(e) => e.kind(),
+            Self::Key(e) => e.kind(),
+            Self::Open(e) => e.kind(),
+            Self::Read(e) => e.kind(),
+            Self::Write(e) => e.kind(),
+            Self::History(e) => e.kind(),
+            Self::Follow(e) => e.kind(),
+            Self::Close(e) => e.kind(),
+            Self::Unsettled(_) | Self::SwitchUnfinished(_) => ErrorKind::OutcomeUnknown,
+            Self::Mismatch(_) | Self::Differs { .. } => ErrorKind::Damaged,
+            Self::NotKept(_) => ErrorKind::NotFound,
+        }
+    }
 }
 
 // An error of the bucket or of a key has one variant, wherever it was met.

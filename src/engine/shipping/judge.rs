@@ -1,9 +1,9 @@
 //! Compares a volume's log with a bucket's. Epoch numbers are identities, so histories tell how far two logs are one.
 
+use crate::base::lsn::Lsn;
+use crate::config::options::EPOCHS_LISTED;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::remote::piece::PieceHeader;
-use crate::lsn::Lsn;
-use crate::options::EPOCHS_LISTED;
 
 /// A log: its epochs, and the end of its last MTR.
 pub type LogExtent<'a> = (&'a EpochHistory, Lsn);

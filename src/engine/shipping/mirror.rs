@@ -3,7 +3,9 @@
 
 mod cold;
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use crate::config::options::Options;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
@@ -28,10 +30,7 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
 use crate::engine::slot::{frames, missing, possible_gaps, punch, superblock_io};
 use crate::error::OpenError;
-use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
-use crate::options::Options;
-use crate::remote::Upstream;
+use crate::health::{Gap, Upstream};
 use std::io;
 use std::sync::Arc;
 

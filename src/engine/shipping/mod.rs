@@ -20,5 +20,5 @@ pub(crate) type Outcome<T> = Result<T, error::BackupError>;
 
 /// The wall clock in seconds since 1970.
 pub(crate) fn wall_seconds() -> u64 {
-    crate::states::micros_of(crate::states::wall_now()) / 1_000_000
+    crate::base::time::micros_of(crate::base::time::wall_now()) / 1_000_000
 }

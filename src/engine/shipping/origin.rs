@@ -1,6 +1,8 @@
 //! The volume whose log is shipped: a writer in this process, or a member of a volume that others write.
 
-use crate::condition::status::STATUS;
+use crate::base::lsn::Lsn;
+use crate::base::time::NEVER;
+use crate::config::options::Options;
 use crate::engine::disk::door;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::Membership;
@@ -12,11 +14,9 @@ use crate::engine::slot::lock_holder::is_stopped;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::{backup_files, locks};
 use crate::engine::writer::Writer;
-use crate::error::ReadError;
-use crate::event::Event;
-use crate::lsn::Lsn;
-use crate::members::{FollowError, StuckKind};
-use crate::options::{NEVER, Options};
+use crate::error::{FollowError, ReadError, StuckKind};
+use crate::health::event::Event;
+use crate::health::status::STATUS;
 use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -7,7 +7,9 @@ mod term;
 
 pub use term::first_line;
 
-use crate::condition::{ConditionKind, panics};
+use crate::base::lsn::Lsn;
+use crate::base::time::{NEVER, micros_of};
+use crate::config::backup::Backup;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::{Calls, jittered};
@@ -20,11 +22,10 @@ use crate::engine::shipping::origin::{Order, Origin};
 use crate::engine::shipping::{Outcome, drill, wall_seconds};
 use crate::engine::slot::condition_files;
 use crate::engine::snapshots::unshipped::{NOT_DELETED, next_stretch};
-use crate::event::Event;
-use crate::lsn::Lsn;
-use crate::options::NEVER;
-use crate::remote::{Backup, RemoteError};
-use crate::states::micros_of;
+use crate::error::RemoteError;
+use crate::health::condition::ConditionKind;
+use crate::health::event::Event;
+use crate::health::panics;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -335,7 +336,7 @@ impl<'a> Shipper<'a> {
         if let Some(position) = self.position {
             (self.note.position, self.note.shipped) = (position.end, position.whole);
         }
-        self.note.told_us = micros_of(crate::states::wall_now()).max(self.note.told_us + 1);
+        self.note.told_us = micros_of(crate::base::time::wall_now()).max(self.note.told_us + 1);
         if let Err(e) = self.origin.tell(&self.note, is_own)
             && !std::mem::replace(&mut self.term.cannot_tell, true)
         {

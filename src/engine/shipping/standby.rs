@@ -1,7 +1,10 @@
 //! A volume that follows a bucket: it finds its place in the bucket's log, asks for the next piece, and can take the
 //! backup over.
 
-use crate::cold::Cold;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, SlotSet};
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::disk::Fleet;
 use crate::engine::format::backup_note::BackupNote;
@@ -17,17 +20,12 @@ use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
 use crate::engine::shipping::mirror::{Mirror, Target};
 use crate::engine::shipping::states::StoredState;
 use crate::engine::shipping::{Outcome, judge};
-use crate::engine::slot::backup_files;
-use crate::engine::slot::condition_files;
-use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::{Workers, start};
+use crate::engine::slot::{backup_files, condition_files, fork_places};
 use crate::engine::writer::open::{new_directories, new_id};
-use crate::error::OpenError;
-use crate::lsn::{Lsn, SlotSet};
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::remote::{RemoteError, Upstream};
+use crate::error::{OpenError, RemoteError};
+use crate::health::Upstream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

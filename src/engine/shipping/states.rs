@@ -1,5 +1,9 @@
 //! Finds a state in a bucket, by its address or its time, and reads its pages there.
 
+use crate::base::lsn::{Lsn, PageId};
+use crate::base::states::{Clock, Moment};
+use crate::base::time::time_of;
+use crate::config::options::Options;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::retention::{RestoreBase, Retention};
 use crate::engine::format::record::{Record, RecordKind};
@@ -15,10 +19,7 @@ use crate::engine::remote::seventh::SeventhCopy;
 use crate::engine::seal::vault::Vault;
 use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
-use crate::keys::KeyError;
-use crate::lsn::{Lsn, PageId};
-use crate::options::Options;
-use crate::states::{Clock, Moment, time_of};
+use crate::error::KeyError;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,13 +1,13 @@
 //! Finds the state of a time in a bucket. Stamps rise between two marks of a clock that went back, so each such run of
 //! pieces is searched by halves.
 
+use crate::base::lsn::Lsn;
 use crate::engine::remote::piece::PieceHeader;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::states::{StoredState, StoredStates};
 use crate::engine::snapshots::stamps::{Stamped, TimeSearch, doubt, outranks};
-use crate::lsn::Lsn;
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
 use std::cmp::Reverse;
 
 /// The last commit of a piece, in whole seconds.

@@ -1,10 +1,10 @@
 //! Checks where a blank slot lies, immediately before it is formatted.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Slot;
 use crate::engine::disk::SlotDir;
 use crate::engine::quorum::mounts::{BlankSlot, SlotMount, SlotMounts, judge_blank};
 use crate::error::SlotFault;
-use crate::lsn::Slot;
 use std::io;
 
 /// The mount that a slot lies on, and whether it covers the slot's former directory. `is_blank`: the slot will be

@@ -1,6 +1,8 @@
 //! Records that a volume's history was broken: an empty file `break-<kind>-<volume>-<number>` in each AZ. A rewind takes all
 //! contents back, so only a file beside the log can tell a program of it.
 
+use crate::base::states::HistoryBreak;
+use crate::base::time::wall_now;
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::haste::hurry;
 use crate::engine::disk::owner;
@@ -8,7 +10,6 @@ use crate::engine::format::file_name::BREAK;
 use crate::engine::slot::backup_files::in_two_azs;
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::error::OpenError;
-use crate::states::{HistoryBreak, wall_now};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};

@@ -3,7 +3,6 @@
 //! A process that should keep running writes its condition ahead, and locks the files. It counts once the locks are
 //! gone, or while the process is stopped.
 
-use crate::condition::{Condition, ConditionKind, TEXT_CHARS_MAX};
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::haste::hurry;
 use crate::engine::disk::{owner, record_lock};
@@ -12,6 +11,7 @@ use crate::engine::slot::backup_files::in_two_azs;
 use crate::engine::slot::lock_holder::{has_open, is_stopped};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::error::OpenError;
+use crate::health::condition::{Condition, ConditionKind, TEXT_CHARS_MAX};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -69,7 +69,7 @@ fn read_one(az: &Path, kind: ConditionKind) -> Option<(Condition, bool)> {
     let has_text = file.take(4 * TEXT_CHARS_MAX as u64).read_to_end(&mut text).is_ok_and(|len| len > 0);
     let cause = if has_text { String::from_utf8_lossy(&text) } else { kind.meaning().into() };
     // The time of a death is not known.
-    let since = if kind == ConditionKind::BackupStopped { crate::states::wall_now() } else { written };
+    let since = if kind == ConditionKind::BackupStopped { crate::base::time::wall_now() } else { written };
     Some((Condition::at(kind, since, cause), sharer.is_some()))
 }
 

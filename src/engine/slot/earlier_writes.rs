@@ -105,10 +105,10 @@ impl EarlierWriters for EarlierProcesses {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::Placement;
+    use crate::config::placement::Placement;
     use parking_lot::Mutex;
 
     #[test]

@@ -3,13 +3,13 @@
 //! A named fork's AZs lie at `<az>/forks/NAME`. A process that uses a fork locks one byte of each of the parent's AZ
 //! directories. Such a lock needs no file, and ends with its process.
 
+use crate::base::lsn::Slot;
+use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::haste::hurry;
 use crate::engine::disk::{owner, record_lock};
 use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
 use crate::error::OpenError;
-use crate::lsn::Slot;
-use crate::placement::{FORKS, Placement};
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;

@@ -2,16 +2,15 @@
 //!
 //! Which copy is right is decided in `repair`; this file checks each group and moves bytes.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::disk::{self, SlotDir};
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::group;
 use crate::engine::format::superblock::Geometry;
-use crate::engine::format::tail_file;
+use crate::engine::format::{group, tail_file};
 use crate::engine::repair::copies::{GroupCopy, LogPart, RepairPiece, SlotCopy};
 use crate::engine::slot::read_around;
 use crate::engine::slot::reserve::{self, SpaceNeed};
-use crate::lsn::{Lsn, format};
 use bytes::Bytes;
 use std::hash::{BuildHasher, Hasher};
 use std::io;

@@ -1,6 +1,7 @@
 //! The writer's disk of a temporary volume: six slots in memory or in unnamed files, and one thread that does their
 //! log writes and jobs.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::file::IoMeter;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::work_end::WorkEnd;
@@ -10,7 +11,6 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::seal::vault::Vault;
 use crate::engine::slot::job::{self, Job};
 use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite, WriterDisk};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};

@@ -2,7 +2,8 @@
 //!
 //! Log writes go another way (`writer_disk`), and so do page reads.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
@@ -18,7 +19,6 @@ use crate::engine::slot::rejoin::{Rejoined, rejoin};
 use crate::engine::slot::reserve::{self, SpaceNeed};
 use crate::engine::slot::superblock_io::{check_superblock, claim_of, next_version, remove_old_epochs};
 use crate::health::Gap;
-use crate::lsn::{Lsn, Slot};
 use std::io;
 use uuid::Uuid;
 

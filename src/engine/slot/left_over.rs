@@ -1,12 +1,12 @@
 //! Recognises the files of a creation or a clone that was cut short, and removes them, so that the same directories can
 //! be used again.
 
+use crate::base::lsn::SLOTS;
 use crate::engine::disk::file::sync_dir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::quorum::READ_QUORUM;
 use crate::error::SuperFault;
-use crate::lsn::SLOTS;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};

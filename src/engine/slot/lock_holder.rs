@@ -179,7 +179,7 @@ pub(crate) fn is_stopped(pid: u32) -> bool {
     stat_of(pid).starts_with(['T', 't'])
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

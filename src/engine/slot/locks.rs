@@ -3,6 +3,7 @@
 //! Locks protect against mistakes, such as opening a volume twice, and name the process that has it open. Which writer
 //! may go on is decided by the claims in the slots' directories.
 
+use crate::base::lsn::SlotSet;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
 use crate::engine::disk::work_end::WorkEnd;
@@ -11,7 +12,6 @@ use crate::engine::slot::lock_holder::{self, LockText};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::error::OpenError;
 use crate::health::Holder;
-use crate::lsn::SlotSet;
 use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use std::fs::{self, File, Metadata, TryLockError};
@@ -332,10 +332,10 @@ fn in_background(call: impl FnOnce() + Send + 'static) {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::Placement;
+    use crate::config::placement::Placement;
 
     #[test]
     fn removing_old_locks_and_asking_for_their_holders_do_not_disturb_each_other() {

@@ -1,17 +1,16 @@
 //! Merges a slot's tail files into its segments, once no write of an earlier process can still land there.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::group;
 use crate::engine::format::superblock::Geometry;
-use crate::engine::format::tail_file;
+use crate::engine::format::{group, tail_file};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::punch::{PUNCH, punch};
 use crate::engine::slot::read_around::{read_or_empty, read_whole};
 use crate::engine::slot::reserve::{is_out_of_space, with_reserve_of_tails};
 use crate::health::Gap;
-use crate::lsn::{Lsn, format};
 use std::io;
 
 /// Epochs whose unused addresses are punched.

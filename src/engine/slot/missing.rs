@@ -1,7 +1,8 @@
 //! Finds out what a slot's directory lacks of the log that it should hold, by its files, their lengths and their holes.
 //! Of the log itself hardly anything is read, so that an open can afford this whatever the volume's size.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
@@ -11,7 +12,6 @@ use crate::engine::quorum::gaps::Gaps;
 use crate::engine::slot::cold::places::coded_ranges;
 use crate::engine::slot::read_around::read_or_empty;
 use crate::health::Gap;
-use crate::lsn::{Lsn, Slot, format};
 use std::io;
 
 /// Holes of a slot that are looked at. A directory that was copied by a tool that leaves zeros out may have millions.

@@ -1,5 +1,7 @@
 //! Decides whether a volume may be created where none could be opened, and makes a missing directory for it.
 
+use crate::base::lsn::{Slot, SlotSet};
+use crate::config::placement::Placement;
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::limits::PAUSE;
 use crate::engine::disk::mount::is_mount_point;
@@ -11,8 +13,6 @@ use crate::engine::slot::lock_holder::LockText;
 use crate::engine::slot::locks::lock_files;
 use crate::engine::slot::placement::{az_paths, each_az, io_at, slot_path};
 use crate::error::OpenError;
-use crate::lsn::{Slot, SlotSet};
-use crate::placement::Placement;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;

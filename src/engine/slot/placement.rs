@@ -2,7 +2,8 @@
 //!
 //! The files in a slot's directory, and the lock files in an AZ's, are left to other modules.
 
-use crate::cold::ColdHealth;
+use crate::base::lsn::{SLOTS, Slot, SlotSet, format};
+use crate::config::placement::Placement;
 use crate::engine::disk::file_system::{self, DirectIo, file_system};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner;
@@ -13,9 +14,7 @@ use crate::engine::slot::backup_files::BackupFiles;
 use crate::engine::slot::boxed_answer::BoxedAnswer;
 use crate::engine::slot::left_over;
 use crate::error::OpenError;
-use crate::health::AzHealth;
-use crate::lsn::{SLOTS, Slot, SlotSet, format};
-use crate::placement::Placement;
+use crate::health::{AzHealth, ColdHealth};
 use rustix::fs::{Mode, OFlags};
 use std::collections::BTreeSet;
 use std::fs;

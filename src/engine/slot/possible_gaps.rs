@@ -3,13 +3,13 @@
 //! The list must include everything that a slot lacks, because a gap that is not listed is never repaired. Data that is
 //! listed and present costs only a read (I33, see the protocol page).
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::format::superblock::{ScrubMark, Superblock};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::vote::Join;
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 
 /// The gaps, and the stretches still to be checked, that the new epoch's superblocks list.
 pub struct PossibleGaps {

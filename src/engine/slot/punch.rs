@@ -1,14 +1,14 @@
 //! Gives the space of freed ranges back to the file system: punches holes into segments and files of fragments, and
 //! removes those that are freed whole.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::format;
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{Geometry, Superblock};
 use crate::engine::slot::superblock_io::read_super;
-use crate::lsn::format;
 use std::io;
 
 /// Bytes that one call punches at least. Log writes to the file wait during the call, and a whole extent would take 20

@@ -1,9 +1,9 @@
 //! Reads files in spite of bad sectors: a block that cannot be read is filled in, and the rest is returned.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::format;
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
-use crate::lsn::format;
 use std::io;
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
     Ok(Arc::new(bytes))
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::disk::file::FileDir;

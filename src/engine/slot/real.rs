@@ -1,6 +1,7 @@
 //! The writer's disk on real files: log writes through io_uring, or by a thread for each slot; jobs by the slots'
 //! workers; fence checks through inotify.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
 use crate::engine::disk::watch::DirectoryWatch;
 use crate::engine::disk::work_end::WorkEnd;
@@ -9,7 +10,6 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job::Job;
 use crate::engine::slot::workers::{Workers, write_blocking};
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,6 +1,7 @@
 //! Makes a slot of a cloned volume by reflink: its superblock, and segments that share their blocks with the origin's.
 //! The file system copies a block when one of the volumes writes to it.
 
+use crate::base::lsn::{EpochNumber, Lsn, SLOTS, format};
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::owner;
 use crate::engine::format::file_name::FileName;
@@ -8,7 +9,6 @@ use crate::engine::format::superblock::{Geometry, ScrubMark, Superblock};
 use crate::engine::quorum::epochs::reach;
 use crate::engine::quorum::vote::Join;
 use crate::health::Gap;
-use crate::lsn::{EpochNumber, Lsn, SLOTS, format};
 use rustix::fs::ioctl_ficlone;
 use rustix::io::Errno;
 use std::fs::File;

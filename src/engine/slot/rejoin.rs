@@ -1,12 +1,12 @@
 //! Makes an unavailable slot ready to rejoin: formats it if it is blank, gives it the newest claim and superblock, and
 //! reads back the end of its log.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::group;
 use crate::engine::format::superblock::{Geometry, Superblock};
-use crate::engine::format::tail_file;
+use crate::engine::format::{group, tail_file};
 use crate::engine::quorum::cursors::RejoinRead;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::mounts::SlotMount;
@@ -18,7 +18,6 @@ use crate::engine::slot::superblock_io::{read_super, write_super};
 use crate::engine::slot::{missing, possible_gaps, testimony};
 use crate::error::{SlotFault, SuperFault};
 use crate::health::Gap;
-use crate::lsn::{Lsn, format};
 use std::io;
 use std::sync::Arc;
 
@@ -208,7 +207,7 @@ pub fn join_now(vdl: Lsn, epoch: u64) -> Join {
     Join::At { at: vdl, by: epoch }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::disk::file::FileDir;

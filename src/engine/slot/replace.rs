@@ -9,15 +9,14 @@
 //! After a crash between two steps either the old slot is there, or the slot is missing and its error says to replace
 //! it again. Bringing the data to the new directory is left to the writer, which treats it as a blank slot.
 
+use crate::base::lsn::Slot;
 use crate::engine::disk::file::sync_dir;
-use crate::engine::disk::mount;
-use crate::engine::disk::owner;
+use crate::engine::disk::{mount, owner};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::placement::{Azs, probe};
 use crate::engine::slot::{backup_files, condition_files, fork_places};
 use crate::error::{OpenError, ReplaceError};
-use crate::lsn::Slot;
 use rustix::fs::{CWD, RenameFlags};
 use rustix::io::Errno;
 use std::ffi::OsString;

@@ -17,10 +17,10 @@
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
 
+use crate::base::lsn::Lsn;
 use crate::engine::disk::{SPACE_LEAST, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
-use crate::lsn::Lsn;
 use std::io;
 use std::ops::Range;
 

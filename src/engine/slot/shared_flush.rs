@@ -4,7 +4,7 @@
 //! cache, and `fdatasync` of any file of that file system has the disk do so. So the slots of one file system write without
 //! `RWF_DSYNC`, and one of them flushes after all these writes have ended (I82, see the protocol page).
 
-use crate::lsn::{SLOTS, Slot, SlotSet};
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
@@ -112,7 +112,7 @@ impl SharedFlushes {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;

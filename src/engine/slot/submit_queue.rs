@@ -4,8 +4,8 @@
 //! After a long idle time the thread, the queue's *owner*, ends and leaves its ring here. The next submitter wakes a
 //! new owner, which takes the ring.
 
-use crate::sync::Mutex;
-use crate::sync::atomic::{AtomicBool, Ordering};
+use crate::base::sync::Mutex;
+use crate::base::sync::atomic::{AtomicBool, Ordering};
 
 /// A queue of `T`, whose owner needs an `O` to work.
 pub struct SubmitQueue<T, O> {

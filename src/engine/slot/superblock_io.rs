@@ -2,7 +2,7 @@
 //!
 //! Their bytes are encoded in `format::superblock`; which superblock is right is decided in `quorum::vote`.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock, SuperblockCopies};

@@ -1,6 +1,7 @@
 //! Reads what one slot witnesses of the volume's history, by its newest superblock and the last epoch's groups.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
@@ -9,7 +10,6 @@ use crate::engine::quorum::branches::Testimony;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::read_around::read_or_empty;
 use crate::error::SlotFault;
-use crate::lsn::{Lsn, format};
 use std::collections::BTreeMap;
 
 /// Where each epoch ends, by the history that ends it first.

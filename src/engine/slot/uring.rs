@@ -16,6 +16,7 @@
 //!   io_uring since the volume was opened.
 #![allow(unsafe_code)]
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
 use crate::engine::disk::own_ring::OwnRing;
@@ -27,7 +28,6 @@ use crate::engine::slot::submit_queue::SubmitQueue;
 use crate::engine::slot::workers::{Workers, write_blocking};
 use crate::engine::slot::writer_disk::{Completion, LogWrite};
 use crate::health::Limit;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use io_uring::opcode;
 use io_uring::squeue::Flags;
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};

@@ -4,6 +4,8 @@
 //! An open asks several slots at once and waits for the answers ([`Fleet`]); a writer hands over jobs and gets
 //! completions.
 
+use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
+use crate::config::options::Options;
 use crate::engine::disk::file::{self, FileDir};
 use crate::engine::disk::haste::AnswerDeadline;
 use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
@@ -21,8 +23,6 @@ use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite};
 use crate::error::{OpenError, ReadError};
-use crate::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
-use crate::options::Options;
 use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
@@ -306,7 +306,7 @@ pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenEr
     Ok(Arc::new(workers))
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::disk::ANSWER_MAX;

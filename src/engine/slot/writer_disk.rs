@@ -2,14 +2,14 @@
 //!
 //! `real` implements it on files, and the simulator in memory.
 
+use crate::base::lsn::{Lsn, Slot, SlotSet};
+use crate::base::sync::Arc;
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::format::file_name::FileName;
 use crate::engine::log::ring::Frame;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job;
-use crate::lsn::{Lsn, Slot, SlotSet};
-use crate::sync::Arc;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::OnceLock;

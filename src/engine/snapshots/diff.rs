@@ -1,11 +1,11 @@
 //! Finds the pages that differ between two states of a volume. Only the page tables are compared, and no page is read.
 //! A node that both tables have at the same address is equal, so everything below it is skipped.
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::page_table::{self, FANOUT};
 use crate::engine::page::cache::{PageHead, PageIndex, Pages};
 use crate::engine::page::views::{ReadPoint, with_read_point};
 use crate::error::ReadError;
-use crate::lsn::{Lsn, PageId};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,9 @@
 //! Finds a past state by address or by time, and makes the page index through which it is read. Only the log between
 //! two checkpoints is read, never the pages. Which states are kept is decided in `checkpoint::retention`.
 
+use crate::base::lsn::{Lsn, PageId, format};
+use crate::base::states::{Clock, Moment};
+use crate::base::time::{micros_of, time_of, utc};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::retention::{RestoreBase, Retention};
 use crate::engine::format::record::RecordKind;
@@ -13,8 +16,6 @@ use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::recovery::scan::is_rewind;
 use crate::engine::snapshots::stamps::{Stamped, TimeSearch, outranks, step_back};
 use crate::error::{HistoryError, ReadError};
-use crate::lsn::{Lsn, PageId, format};
-use crate::states::{Clock, Moment, micros_of, time_of, utc};
 use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

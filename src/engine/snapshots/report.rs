@@ -1,14 +1,14 @@
 //! Lists the retained states as the crate's public plain data, for health reports and the history API.
 
+use crate::base::lsn::Lsn;
+use crate::base::states::{PastCheckpoint, Snapshot};
+use crate::base::time::time_of;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::checkpoint::retention::{Pin, Retention};
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::seal::keyring::PLAIN;
 use crate::engine::seal::vault::Vault;
-use crate::health::HistoryHealth;
-use crate::keys::Sealing;
-use crate::lsn::Lsn;
-use crate::states::{PastCheckpoint, Snapshot, time_of};
+use crate::health::{HistoryHealth, Sealing};
 use std::time::Duration;
 
 /// All snapshots, in the order in which they were taken.

@@ -1,9 +1,9 @@
 //! Chooses the commit that a time means, and notices a wall clock that went back. A stamp is the time in a commit's
 //! record, in microseconds since 1970.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::Lsn;
-use crate::states::Clock;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
+use crate::base::states::Clock;
 use std::time::Duration;
 
 /// The end of a commit, and its stamp.

@@ -1,12 +1,12 @@
 //! Measures the log that a backup has not shipped yet.
 
+use crate::base::lsn::Lsn;
+use crate::base::time::time_of;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::lsn::Lsn;
-use crate::remote::BackupHealth;
-use crate::states::time_of;
+use crate::health::BackupHealth;
 use std::time::Duration;
 
 /// The beginning of a note's trouble that does not stop uploads.

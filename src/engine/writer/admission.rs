@@ -1,5 +1,7 @@
 //! Decides whether an append goes on, waits, or is refused. The appender does the waiting.
 
+use crate::base::lsn::Lsn;
+use crate::base::printable::readable;
 use crate::engine::writer::WriterCore;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::backup_watch::BackupWatch;
@@ -9,8 +11,6 @@ use crate::engine::writer::content::MtrContent;
 use crate::engine::writer::prepare::AppendError;
 use crate::engine::writer::slow_slots::SlowSlots;
 use crate::error::WriteError;
-use crate::lsn::Lsn;
-use crate::printable::readable;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 

@@ -4,8 +4,8 @@
 //! The page table is the truth: an empty entry is a free id. This is a cache of free ids, so that most need no search
 //! there.
 
+use crate::base::lsn::PageId;
 use crate::error::WriteError;
-use crate::lsn::PageId;
 
 /// Free ids that are remembered. Others are found again by a scan of the table.
 const FREE_MAX: usize = 64 << 10;

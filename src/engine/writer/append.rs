@@ -1,6 +1,7 @@
 //! Appends MTRs and fillers. If an MTR cannot be appended at once this waits for the reason to pass: a full ring,
 //! missing space, a checkpoint, a rewind.
 
+use crate::base::lsn::Lsn;
 use crate::engine::format::record::RecordFields;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
@@ -9,7 +10,6 @@ use crate::engine::writer::alloc::Alloc;
 use crate::engine::writer::content::MtrContent;
 use crate::engine::writer::prepare::{AppendError, PreparedMtr};
 use crate::error::WriteError;
-use crate::lsn::Lsn;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,12 +1,12 @@
 //! The background thread of an open volume: it drives checkpoints, cleaning, repair and rejoining slots, delivers
 //! events, and appends the filler after idle time. With nothing due it sleeps until it is woken.
 
-use crate::condition::panics;
 use crate::engine::writer::Writer;
 use crate::engine::writer::conditions::Surroundings;
 use crate::engine::writer::replication::AGAIN;
 use crate::engine::writer::tickets::EndReason;
 use crate::engine::writer::wake::SOON;
+use crate::health::panics;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 

@@ -1,6 +1,9 @@
 //! The writer's side of a backup: the lag, the commits that wait for it, and the log that is kept for it. The shipper
 //! runs in this process or in another one, and tells of its progress by notes.
 
+use crate::base::lsn::Lsn;
+use crate::config::backup::Late;
+use crate::config::options::Options;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::quorum::epochs::EpochEntry;
@@ -8,10 +11,9 @@ use crate::engine::snapshots::unshipped;
 use crate::engine::writer::Writer;
 use crate::engine::writer::tickets::EndReason;
 use crate::engine::writer::wake::Progress;
-use crate::event::Event;
-use crate::lsn::Lsn;
-use crate::options::Options;
-use crate::remote::{BackupHealth, Late, RemoteError};
+use crate::error::RemoteError;
+use crate::health::BackupHealth;
+use crate::health::event::Event;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -101,7 +103,7 @@ impl BackupWatch {
         if let Some(fence) = note.as_ref().filter(|note| note.is_fenced && !w.tickets.is_over()) {
             w.tickets.end(EndReason::Stalled(fence.fenced().to_string()));
             w.replicator().report(Event::Fenced { shipped: fence.shipped, vdl: w.tickets.vdl() });
-            w.record(crate::audit::Action::Fenced, &fence.bucket, None);
+            w.record(crate::health::event::Action::Fenced, &fence.bucket, None);
         }
         let before = self.state.lock().note.as_ref().map(|before| before.position);
         let is_new = |note: &&BackupNote| before.is_none_or(|before| before > note.position);
@@ -232,7 +234,7 @@ impl BackupWatch {
         most: Duration,
         check: impl Fn(&WatchState) -> Option<Result<(), RemoteError>>,
     ) -> Result<(), RemoteError> {
-        let deadline = w.clock.now().saturating_add(most.min(crate::options::NEVER));
+        let deadline = w.clock.now().saturating_add(most.min(crate::base::time::NEVER));
         loop {
             let (turn, left) = (self.bell.turn(), deadline.saturating_sub(w.clock.now()));
             let checked = check(&self.state.lock());

@@ -6,7 +6,8 @@
 //!
 //! Leaves with few changes are not written: their changes go into a run, see [`pending`].
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::page_table::{self, FANOUT, PageEntry, TableRoot};
@@ -22,7 +23,6 @@ use crate::engine::writer::prepare::AppendError;
 use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::tickets::EndReason;
 use crate::error::{HistoryError, ReadError, WriteError};
-use crate::lsn::{Lsn, PageId};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;

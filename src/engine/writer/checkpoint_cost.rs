@@ -4,13 +4,13 @@
 //!
 //! In full, for 1 TiB and 64 TiB: `cargo test --release --lib cost -- --ignored --nocapture`.
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::page_table::{self, FANOUT, PageEntry, TOP_MAX, TableRoot};
 use crate::engine::checkpoint::pending::{self, EntryChange, PendingChanges};
 use crate::engine::format::record;
 use crate::engine::log::buffer::LogBuffer;
 use crate::engine::page::overlay::{Layer, PageVersion};
-use crate::lsn::{Lsn, PageId};
 use std::collections::BTreeSet;
 
 const BLOCK: u64 = 4096;

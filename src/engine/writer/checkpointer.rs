@@ -1,13 +1,13 @@
 //! Decides when a checkpoint begins, drives the one under way beside commits, and lets callers wait for one.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::overlay::Layer;
 use crate::engine::writer::checkpoint::{Checkpoint, CheckpointStep};
 use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{HistoryError, WriteError};
-use crate::lsn::Lsn;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -8,7 +8,8 @@ use self::extent::ExtentCleaner;
 pub use self::sampling::RecentlyDead;
 use self::throttle::UNLIMITED;
 pub use self::throttle::WriteThrottle;
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::{self, FreedRanges, LogRange};
 use crate::engine::checkpoint::retention;
 use crate::engine::cleaner::choice::{
@@ -21,7 +22,6 @@ use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::WriteError;
 use crate::health::Space;
-use crate::lsn::{Lsn, format};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

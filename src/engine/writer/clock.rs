@@ -25,7 +25,7 @@ impl VolumeClock for SystemClock {
     }
 
     fn wall_us(&self) -> u64 {
-        let since = crate::states::wall_now().duration_since(std::time::UNIX_EPOCH);
+        let since = crate::base::time::wall_now().duration_since(std::time::UNIX_EPOCH);
         since.map_or(0, |d| u64::try_from(d.as_micros()).unwrap_or(u64::MAX))
     }
 }

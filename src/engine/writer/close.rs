@@ -1,12 +1,12 @@
 //! Closes a volume in steps: waits until everything is durable, takes a checkpoint, waits for slots that lack something,
 //! writes the clean mark.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
 use crate::engine::writer::close_copies::CopiesWait;
 use crate::error::CloseError;
-use crate::lsn::{Lsn, SLOTS};
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

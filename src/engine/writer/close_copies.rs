@@ -1,7 +1,7 @@
 //! A close waits for copies that lack something, so that a clean close leaves six whole ones: a slot that was too slow
 //! for a large import gets the rest from the others.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use crate::engine::writer::Writer;
 use std::time::Duration;
 

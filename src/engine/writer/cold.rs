@@ -1,6 +1,7 @@
 //! Chooses the form of cold log, and waits for it. The replicator does the work.
 
-use crate::cold::{Cold, ColdError, ColdHealth};
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::slot::cold::jobs::slot_without_holes;
@@ -8,7 +9,8 @@ use crate::engine::slot::placement::{cold_health, device_bytes};
 use crate::engine::writer::Writer;
 use crate::engine::writer::open::OpenVolume;
 use crate::engine::writer::replicator::Replicator;
-use crate::lsn::{Lsn, Slot};
+use crate::error::ColdError;
+use crate::health::ColdHealth;
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Counts commits, and times one at a time from its call to its acknowledgement.
 
+use crate::base::lsn::Lsn;
 use crate::engine::writer::WriterCore;
-use crate::lsn::Lsn;
-use crate::metrics::CommitTimes;
+use crate::health::commit_times::CommitTimes;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;

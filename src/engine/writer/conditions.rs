@@ -1,7 +1,6 @@
 //! The conditions of a writer: it gathers the facts of its parts, takes their reports, and tells each change as an event.
 
-use crate::condition::facts::Facts;
-use crate::condition::{Condition, ConditionKind, ConditionList, panics};
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::slot::condition_files;
 use crate::engine::slot::placement::Azs;
@@ -9,8 +8,11 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::damage_files::DamageFiles;
 use crate::engine::writer::host::Host;
 use crate::error::WriteError;
-use crate::lsn::{Lsn, Slot};
-use crate::members::MemberInfo;
+use crate::health::condition::{Condition, ConditionKind};
+use crate::health::condition_list::ConditionList;
+use crate::health::facts::Facts;
+use crate::health::members::MemberInfo;
+use crate::health::panics;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -207,7 +209,7 @@ impl ConditionWatch {
             }
         }
         facts.limits = surroundings.limits.now();
-        let mut found = facts.conditions(crate::states::wall_now());
+        let mut found = facts.conditions(crate::base::time::wall_now());
         found.extend(panics::first());
         found.extend(w.coding_trouble().map(|why| Condition::new(ConditionKind::ColdStuck, why)));
         let mut reports = self.reports.lock();

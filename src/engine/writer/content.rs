@@ -1,9 +1,9 @@
 //! The content of an MTR before it is logged: changes to pages, and the page versions that it expects.
 
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::format::pack;
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::RecordKind;
-use crate::lsn::{Lsn, PageId, format};
 use bytes::Bytes;
 use bytes::BytesMut;
 use std::collections::BTreeMap;

@@ -1,11 +1,11 @@
 //! Keeps the damage that repair has found in the files of two conditions, so that it outlives the writer.
 
-use crate::condition::{Condition, ConditionKind};
+use crate::base::lsn::SlotSet;
 use crate::engine::disk::haste::hurry;
 use crate::engine::repair::damage::KnownDamage;
 use crate::engine::slot::condition_files::{self, OF_DAMAGE};
 use crate::engine::slot::placement::Azs;
-use crate::lsn::SlotSet;
+use crate::health::condition::{Condition, ConditionKind};
 
 #[derive(Default)]
 pub(super) struct DamageFiles {

@@ -9,8 +9,8 @@ use crate::engine::repair::scheduler::part_at;
 use crate::engine::slot::frames;
 use crate::engine::writer::Writer;
 use crate::engine::writer::background::or_end;
-use crate::event::Event;
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
+use crate::health::event::Event;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) fn start(w: &Arc<Writer>, seventh: Arc<SeventhCopy>) -> std::io::Resu
 fn run(writer: &Weak<Writer>, seventh: &SeventhCopy, geometry: &Geometry, parts: &Receiver<LogPart>) {
     let (mut is_resting, mut met_outage) = (true, false);
     loop {
-        let part = match parts.recv_timeout(if is_resting { crate::options::NEVER } else { REST_AFTER }) {
+        let part = match parts.recv_timeout(if is_resting { crate::base::time::NEVER } else { REST_AFTER }) {
             Err(RecvTimeoutError::Disconnected) => return,
             part => part.ok(),
         };

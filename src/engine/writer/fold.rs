@@ -1,6 +1,7 @@
 //! Keeps the chains of pages short. A page with too many deltas is *folded*: it gets one delta that contains all since
 //! its image, or a new image if that delta would be long. Such an image is logged without its longest run of zeros.
 
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::format::patch::Patch;
 use crate::engine::format::{pack, record};
 use crate::engine::page::cache::{PageHead, merged_max};
@@ -8,7 +9,6 @@ use crate::engine::page::cached::CachedPage;
 use crate::engine::writer::Writer;
 use crate::engine::writer::content::{ChangeKind, MtrContent};
 use crate::engine::writer::prepare::{AppendError, ByPage};
-use crate::lsn::{Lsn, PageId, format};
 use bytes::{Bytes, BytesMut};
 
 /// A cached page whose chain has this many deltas above its image is folded.

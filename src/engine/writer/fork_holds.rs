@@ -1,7 +1,6 @@
 //! The parent's side of forks: it pins the states that they began with, and releases those of scratch forks that have
 //! ended.
 
-use crate::audit::Action;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::page::fork_base::ForkBase;
@@ -12,8 +11,8 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::checkpoint::Checkpoint;
 use crate::engine::writer::open::OpenVolume;
 use crate::engine::writer::rewind::RetentionChange;
-use crate::error::{FORMER_KEYS, ForkError, HistoryError};
-use crate::keys::KeyError;
+use crate::error::{FORMER_KEYS, ForkError, HistoryError, KeyError};
+use crate::health::event::Action;
 use parking_lot::Mutex;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -97,7 +96,7 @@ impl Writer {
     /// Makes this volume read from the state that it began with.
     pub fn begin_with_base(&self, base: Option<Arc<ForkBase>>) {
         if let Some(base) = &base {
-            self.appender.alloc.lock().is_used(crate::lsn::PageId(base.marks().end - 1));
+            self.appender.alloc.lock().is_used(crate::base::lsn::PageId(base.marks().end - 1));
         }
         self.reads.base.store(base);
     }

@@ -1,12 +1,12 @@
 //! Appends an MTR to a fork. The first change of a page of the parent is logged as the whole page, and a page of the
 //! parent that is freed gets its mark.
 
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::format::patch::Patch;
 use crate::engine::page::fork_base::{ForkBase, INHERITED};
 use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
-use crate::lsn::{Lsn, PageId, format};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;

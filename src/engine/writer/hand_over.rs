@@ -1,12 +1,12 @@
 //! Gives the volume to an heir. Commits wait at a gate, and the heir claims the volume only when all earlier ones are
 //! durable. So no commit has an unknown outcome.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use crate::engine::disk::connection::send_message;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::writer::Writer;
 use crate::engine::writer::host::{Host, Seat};
-use crate::members::HandOverError;
+use crate::error::HandOverError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! Tests a volume whose log has reached 64 TiB, on real, sparse files: what an open reads and how much memory it takes,
 //! and that commits are refused at the limit.
 
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, format};
 use crate::engine::disk::file::FileDir;
 use crate::engine::disk::timed_reads::{self, TimedReads};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::slot::superblock_io;
-use crate::lsn::{Lsn, PageId, SLOTS, Slot, format};
 use crate::{Options, Volume, WriteError};
 use std::path::Path;
 use std::time::Duration;

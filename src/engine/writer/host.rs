@@ -1,6 +1,7 @@
 //! The connections of a writer's members, and the thread that answers them. It runs from the first member on. It touches
 //! no file, so a kill ends it at once, and that stops the board's heart.
 
+use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::Hold;
 use crate::engine::disk::alarm::Alarm;
 use crate::engine::disk::connection::{Kind, next_message, peer, send, send_message};
@@ -11,8 +12,8 @@ use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
 use crate::engine::slot::lock_holder::is_stopped;
 use crate::engine::writer::Writer;
-use crate::lsn::Lsn;
-use crate::members::{MemberInfo, Stuck};
+use crate::error::Stuck;
+use crate::health::members::MemberInfo;
 use parking_lot::Mutex;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};

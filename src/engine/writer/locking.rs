@@ -1,5 +1,7 @@
 //! The locks of an open for writing: which processes it gives way to, and when an heir must not go on.
 
+use crate::base::lsn::SlotSet;
+use crate::config::options::Options;
 use crate::engine::disk::haste;
 use crate::engine::follower::Follower;
 use crate::engine::recovery::open::LockStep;
@@ -9,8 +11,6 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
 use crate::error::{OpenError, SlotFaults};
 use crate::health::Holder;
-use crate::lsn::SlotSet;
-use crate::options::Options;
 use parking_lot::Mutex;
 use std::time::SystemTime;
 
@@ -29,7 +29,7 @@ pub(crate) struct OpenMode<'a> {
     /// The member that opens, and the AZs as it has found them.
     pub heir: Option<(&'a Follower, &'a Azs)>,
     /// The keys that a volume gets if its creation was cut short before it had any.
-    pub first_keys: Option<&'a crate::keys::Keys>,
+    pub first_keys: Option<&'a crate::config::keys::Keys>,
     /// No claim is made after this time.
     pub claim_by: Option<SystemTime>,
 }

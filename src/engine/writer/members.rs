@@ -1,12 +1,12 @@
 //! The writer's side of its members: the board, their holds, and the gate of a hand-over.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::{HeldCheckpoints, Hold};
 use crate::engine::disk::shared_memory::{stop_heart, wake_all};
 use crate::engine::log::board::Board;
 use crate::engine::writer::{Writer, WriterCore};
-use crate::event::Event;
-use crate::lsn::Lsn;
+use crate::health::event::Event;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -12,6 +12,10 @@
 //! Each part owns its state. A method gets what all parts share, the [`WriterCore`], as `w`, or the whole writer if it
 //! needs other parts. A new part takes the core and the peers that it names.
 
+use crate::base::lsn::{Lsn, PageId, format};
+use crate::base::page::Page;
+use crate::base::states::Moment;
+use crate::config::options::Options;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::log::buffer::{AppendGuard, LogBuffer};
@@ -36,10 +40,6 @@ use crate::engine::writer::view_limits::ViewLimits;
 use crate::engine::writer::wake::{BackgroundWaker, Progress};
 use crate::error::{HistoryError, ReadError, WriteError};
 use crate::health::Space;
-use crate::lsn::{Lsn, PageId, format};
-use crate::options::Options;
-use crate::page::Page;
-use crate::states::Moment;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -336,13 +336,13 @@ impl Writer {
     }
 
     /// Has the background thread deliver an event.
-    pub fn report(&self, event: crate::event::Event) {
+    pub fn report(&self, event: crate::health::event::Event) {
         self.replicator().report(event);
         self.background.wake_now();
     }
 
     /// Records an action in the audit trail, if there is one.
-    pub fn record(&self, action: crate::audit::Action, subject: &str, failure: Option<String>) {
+    pub fn record(&self, action: crate::health::event::Action, subject: &str, failure: Option<String>) {
         if self.reads.is_here() {
             self.options
                 .record(action, (self.number, self.tickets.vdl()), subject, failure, |event| self.report(event));

@@ -1,9 +1,9 @@
 //! Wakes those who wait for a newer durable state. They are kept apart from commits, because a commit that is waited for
 //! keeps the background thread awake, and ends the gathering of a group.
 
+use crate::base::lsn::Lsn;
 use crate::engine::writer::WriterCore;
 use crate::engine::writer::tickets::{CommitTickets, Waiter};
-use crate::lsn::Lsn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 

@@ -3,10 +3,12 @@
 pub(crate) mod if_missing;
 mod temporary;
 
-use crate::bugs::seeded_bug;
-use crate::cold::{Cold, ColdError};
-use crate::condition::Condition;
-use crate::condition::status::{ProcessStatus, STATUS};
+use crate::base::bugs::seeded_bug;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use crate::base::time::NEVER;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::disk::Fleet;
 use crate::engine::disk::door::{self, Door};
 use crate::engine::disk::file::IoMeter;
@@ -27,18 +29,15 @@ use crate::engine::recovery::redo::redo_map;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::earlier_writes::{EarlierProcesses, EarlierWriters};
-use crate::engine::slot::fork_places;
-use crate::engine::slot::left_over;
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::{Azs, az_health, device_bytes, each_az};
 use crate::engine::slot::real::{LogWrites, RealDisk};
-use crate::engine::slot::superblock_io;
 #[cfg(feature = "io-uring")]
 use crate::engine::slot::uring;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::writer_disk::WriterDisk;
+use crate::engine::slot::{fork_places, left_over, superblock_io};
 use crate::engine::snapshots::report;
-use crate::engine::writer::background;
 use crate::engine::writer::clock::{SystemClock, VolumeClock};
 use crate::engine::writer::conditions::Surroundings;
 use crate::engine::writer::hand_over::hand_over;
@@ -48,14 +47,13 @@ use crate::engine::writer::rekey::WriterKeys;
 use crate::engine::writer::replicator::{Replicator, ReplicatorParts};
 use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::tickets::{CommitStatus, CommitTickets, EndReason};
-use crate::engine::writer::{Writer, WriterParts};
-use crate::error::{CloseError, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError};
-use crate::error_kind::ErrorKind;
+use crate::engine::writer::{Writer, WriterParts, background};
+use crate::error::{
+    CloseError, ColdError, ErrorKind, HandOverError, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError,
+};
+use crate::health::condition::Condition;
+use crate::health::status::{ProcessStatus, STATUS};
 use crate::health::{DURABILITY, Gap, Health, Holder, SlotHealth};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
-use crate::members::HandOverError;
-use crate::options::{NEVER, Options};
-use crate::placement::Placement;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::os::fd::RawFd;
@@ -619,7 +617,11 @@ impl OpenVolume {
         let alone = self.retired.try_lock_for(most).ok_or(HandOverError::Late)?;
         let result = hand_over(&self.writer, &self.host, to, most);
         drop(alone);
-        self.writer.record(crate::audit::Action::HandedOver, "", result.as_ref().err().map(ToString::to_string));
+        self.writer.record(
+            crate::health::event::Action::HandedOver,
+            "",
+            result.as_ref().err().map(ToString::to_string),
+        );
         self.retire();
         result
     }

@@ -3,7 +3,10 @@
 //!
 //! Nothing here waits; `append` does, and plans again after it.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId, format};
+use crate::base::spans;
+use crate::base::spans::At;
 use crate::engine::format::chain_steps::ChainSteps;
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
@@ -20,9 +23,6 @@ use crate::engine::writer::content::{ChangeKind, MtrContent};
 use crate::engine::writer::fold::{DEPTH_MAX, Folded, fold};
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
-use crate::lsn::{Lsn, PageId, format};
-use crate::spans;
-use crate::spans::At;
 use bytes::Bytes;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -2,27 +2,25 @@
 //! are reflinked. Then the clone is opened, and rewound to the view's state. Until its last step every clone is marked
 //! as unfinished.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot};
+use crate::config::options::{Options, Window};
+use crate::config::placement::Placement;
 use crate::engine::disk::Fleet;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::quorum::WRITE_QUORUM;
-use crate::engine::slot::left_over;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::reflink;
-use crate::engine::slot::superblock_io;
 use crate::engine::slot::workers::start;
+use crate::engine::slot::{left_over, reflink, superblock_io};
 use crate::engine::writer::Writer;
 use crate::engine::writer::checkpoint::Checkpoint;
 use crate::engine::writer::open::{OpenVolume, new_directories, new_id};
 use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::tickets::CommitStatus;
 use crate::error::{HistoryError, OpenError};
-use crate::lsn::{Lsn, SLOTS, Slot};
-use crate::options::{Options, Window};
-use crate::placement::Placement;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

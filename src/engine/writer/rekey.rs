@@ -5,15 +5,15 @@
 //! 3. The new data key is used from the log's end on.
 //! 4. Another manifest records that address. Behind it the old key no longer counts.
 
-use crate::audit::Action;
+use crate::base::lsn::Lsn;
+use crate::config::keys::Keys;
 use crate::engine::format::sealed::Run;
 use crate::engine::seal::keyring::{KeyList, Keyring, PLAIN};
 use crate::engine::seal::sealer::Sealer;
 use crate::engine::seal::vault::Vault;
 use crate::engine::writer::Writer;
-use crate::error::HistoryError;
-use crate::keys::{KeyError, Keys};
-use crate::lsn::Lsn;
+use crate::error::{HistoryError, KeyError};
+use crate::health::event::Action;
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use std::sync::Arc;

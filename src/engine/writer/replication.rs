@@ -1,6 +1,7 @@
 //! Runs the replicator. Committing threads, threads that report completions and the background thread all do: whichever
 //! holds its lock.
 
+use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
 use crate::engine::writer::replicator::Replicator;
@@ -9,7 +10,6 @@ use crate::engine::writer::slow_slots::SlowSlots;
 use crate::engine::writer::tickets::{Awaited, Parked, Waiter};
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::WriteError;
-use crate::lsn::{Lsn, Slot, format};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -23,7 +23,12 @@ mod stall;
 mod superblocks;
 mod zeroing;
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use crate::base::printable::readable;
+use crate::base::spans;
+use crate::base::sync::Arc;
+use crate::config::options::Options;
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::format::superblock::Superblock;
@@ -43,13 +48,8 @@ use crate::engine::writer::replicator::stall::StallWatch;
 use crate::engine::writer::replicator::superblocks::Superblocks;
 use crate::engine::writer::replicator::zeroing::Zeroing;
 use crate::engine::writer::tickets::{CommitTickets, EndReason};
-use crate::event::{Event, Events};
 use crate::health::Away;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crate::options::Options;
-use crate::printable::readable;
-use crate::spans;
-use crate::sync::Arc;
+use crate::health::event::{Event, Events};
 use std::time::Duration;
 
 pub struct Replicator {
@@ -147,7 +147,7 @@ impl Replicator {
                 moved = true;
             }
             let lost = self.replicas.lost();
-            if self.ends_at_a_loss && lost != crate::lsn::SlotSet::NONE {
+            if self.ends_at_a_loss && lost != crate::base::lsn::SlotSet::NONE {
                 self.replicas.tickets.end(EndReason::Closed);
                 break;
             }
@@ -263,7 +263,7 @@ impl Replicator {
     }
 
     /// The bucket from which log has still to come.
-    pub fn upstream(&self) -> Option<crate::remote::Upstream> {
+    pub fn upstream(&self) -> Option<crate::health::Upstream> {
         self.replicas[Slot(0)].superblock.upstream.clone().filter(|_| self.replicas.needs_upstream())
     }
 
@@ -362,7 +362,7 @@ impl Replicator {
 
     #[cfg(quorate_bugs)]
     fn rejoin_unfenced(&mut self, slot: Slot) {
-        self.fence.waiting.rejoin = crate::lsn::SlotSet::NONE;
+        self.fence.waiting.rejoin = crate::base::lsn::SlotSet::NONE;
         self.replicas.begin_rejoin(slot, self.repair.scrub_mark());
     }
 }

@@ -4,7 +4,10 @@
 //! ordinary MTR: an open that finds it in the log forgets the changes before it. Snapshots and the history window are
 //! changed by checkpoints as well ([`RetentionChange`]).
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
+use crate::base::time::micros_of;
+use crate::config::options::Window;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::checkpoint::retention::{NAME_MAX, PINS_MAX, Pin, Retention};
 use crate::engine::page::views::ReadPoint;
@@ -12,9 +15,6 @@ use crate::engine::snapshots::find::FoundState;
 use crate::engine::writer::Writer;
 use crate::engine::writer::checkpoint::Checkpoint;
 use crate::error::{HistoryError, ReadError};
-use crate::lsn::Lsn;
-use crate::options::Window;
-use crate::states::micros_of;
 use uuid::Uuid;
 
 /// A change of the retention that a checkpoint's manifest makes.

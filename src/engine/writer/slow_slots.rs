@@ -1,8 +1,8 @@
 //! Appends wait a little for slots that are slow and get on. Otherwise the ring would drop what they lack, and a large
 //! import would leave stretches to be repaired on healthy disks.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::log::ring;
-use crate::lsn::{Lsn, format};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl SlowSlots {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

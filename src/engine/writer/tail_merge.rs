@@ -1,9 +1,9 @@
 //! Merges the tail files of an open into the segments, once no write of an earlier process can land there.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use crate::engine::slot::earlier_writes::EarlierWriters;
 use crate::engine::writer::Writer;
-use crate::lsn::Lsn;
 use parking_lot::Mutex;
 use std::time::Duration;
 

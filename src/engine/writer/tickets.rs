@@ -1,10 +1,10 @@
 //! Commits wait here until VDL reaches them: threads sleep, async tasks leave a waker, and each is woken once, in LSN
 //! order. A commit that appends nothing moves no VDL, so it also waits for a fence check of its own (I79).
 
-use crate::bugs::seeded_bug;
-use crate::lsn::{EpochNumber, Lsn};
-use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::sync::{Arc, Condvar, Mutex};
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{EpochNumber, Lsn};
+use crate::base::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::base::sync::{Arc, Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::task::Waker;
 

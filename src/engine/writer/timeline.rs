@@ -1,6 +1,8 @@
 //! The volume's timeline: which past states are kept, whether the volume is being rewound, and how a past state is
 //! found.
 
+use crate::base::lsn::Lsn;
+use crate::base::states::Moment;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
@@ -8,8 +10,6 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::prepare::AppendError;
 use crate::engine::writer::rewind::Rewind;
 use crate::error::{HistoryError, WriteError};
-use crate::lsn::Lsn;
-use crate::states::Moment;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

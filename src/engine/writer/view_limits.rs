@@ -1,8 +1,8 @@
 //! Revokes views that are too old, and the oldest ones while views keep too much memory or space.
 
+use crate::base::time::NEVER;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::writer::Writer;
-use crate::options::NEVER;
 use arc_swap::ArcSwapOption;
 use std::any::Any;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 //! [`Progress`] lets callers wait until something moves. Both cost next to nothing while nobody sleeps, and miss
 //! nothing.
 
-use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::sync::{Condvar, Mutex};
+use crate::base::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::base::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 /// The longest time for which new work may wait for a background thread that is in a timed sleep.

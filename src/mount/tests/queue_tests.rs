@@ -106,7 +106,7 @@ fn a_commit_takes_no_more_log_than_was_set_aside() {
 
 mod as_root {
     use super::*;
-    use crate::placement::Placement;
+    use crate::config::placement::Placement;
     use crate::store::commit::is_full;
     use rustix::mount::{MountFlags, UnmountFlags};
     use std::io::Write;

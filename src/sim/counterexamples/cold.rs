@@ -1,10 +1,10 @@
 //! Slots swap their copies of a stripe for fragments, and back. After each change of a file any three slots must give the
 //! stripe, whatever a power cut would do.
 
-use crate::cold::Cold;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
-use crate::lsn::{Lsn, format};
 use crate::sim::counterexamples::reclaiming::{dead_frames, reclaim};
 use crate::sim::fragments::StripeBlocks;
 use crate::sim::scenario::{Call, Fate, Op, Passed, ScriptedWriter, Testbed, ensure, slot};

@@ -1,6 +1,6 @@
 //! Older copies of slots are put back, work goes on, and the other slots return: two histories of one volume.
 
-use crate::cold::Cold;
+use crate::base::cold::Cold;
 use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
 use crate::sim::counterexamples::cold;

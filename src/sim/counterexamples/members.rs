@@ -1,10 +1,9 @@
 //! Members: which states they may show, what they hold, and what an heir may take from them.
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::cleaner::holds::Hold;
 use crate::engine::follower::Follower;
-use crate::error::OpenError;
-use crate::lsn::{Lsn, PageId};
-use crate::members::FollowError;
+use crate::error::{FollowError, OpenError};
 use crate::sim::counterexamples::reclaiming::{dead_frames, has_first_frame, old_page_in_a_dead_frame, reclaim};
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
 use crate::sim::scenario::{Fate, Passed, STALL_MAX, ScriptedWriter, Testbed, ensure, slot};
@@ -160,7 +159,7 @@ pub fn a_member_verifies_the_board() -> Passed {
 fn a_full_volume_ends_the_holds_of_members() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     let _member = testbed.join_as_member(ALL, Some(&w))?;
-    w.shared.members.holds.lock().insert(1, Hold { redo: Lsn::NONE, said_at: crate::options::NEVER });
+    w.shared.members.holds.lock().insert(1, Hold { redo: Lsn::NONE, said_at: crate::base::time::NEVER });
     reclaim(&w, ALL, || false)?;
     ensure(has_first_frame(&testbed, "A"), "G2: a frame that is held was punched")?;
     w.shared.cleaner.request_room(&w.shared);

@@ -26,7 +26,7 @@ mod writer;
 mod zeroing;
 
 #[cfg(quorate_bugs)]
-use crate::bugs::{Bug, with};
+use crate::base::bugs::{Bug, with};
 #[cfg(quorate_bugs)]
 use crate::sim::scenario::Passed;
 

@@ -1,8 +1,8 @@
 //! The decisions of an opener: where the log ends, and where the next epoch begins.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
-use crate::lsn::{Lsn, format};
 use crate::sim::scenario::{Appended, Fate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

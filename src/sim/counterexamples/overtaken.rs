@@ -1,9 +1,9 @@
 //! Writers and openers that were overtaken by another one and do not know it.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
-use crate::lsn::{Lsn, format};
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
 use crate::sim::scenario::{Call, Fate, Op, Opening, Passed, Testbed, ensure, slot};
 use crate::volume::commit::Commit;

@@ -1,8 +1,8 @@
 //! Reclaiming: which ranges may be punched, when, and what must be relocated before. An extent is one frame here.
 
+use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::format::file_name::FileName;
-use crate::lsn::{Lsn, Slot, format};
 use crate::sim::scenario::{Fate, Op, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

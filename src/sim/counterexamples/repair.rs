@@ -1,10 +1,10 @@
 //! Repair: what is copied, from where and to where, when a slot counts as complete, and that repair ends.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::vote::Join;
 use crate::engine::repair::scheduler::IDLE_FRAMES;
 use crate::engine::writer::close::Closing;
-use crate::lsn::{Lsn, format};
 use crate::sim::scenario::{Appended, Call, Fate, Op, Opening, PG, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

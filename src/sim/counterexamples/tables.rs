@@ -1,7 +1,7 @@
 //! Rules of tables and transactions. Each scenario runs twice on a simulated volume, the second time without faults.
 
 #[cfg(quorate_bugs)]
-use crate::bugs::Bug;
+use crate::base::bugs::Bug;
 use crate::sim::scenario::Passed;
 use crate::sim::{Others, Stage};
 use crate::store::snapshot::TxnSnapshot;

@@ -1,8 +1,8 @@
 //! The copies of the log's end that an opener makes in tail files, and merging them into the segments.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::vote::Join;
-use crate::lsn::{Lsn, format};
 use crate::sim::scenario::{Call, Fate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

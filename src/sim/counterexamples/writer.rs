@@ -1,9 +1,9 @@
 //! Within one writer: checksums, the log's ring, publishing, checkpoints and closing.
 
+use crate::base::lsn::PageId;
 use crate::engine::format::file_name::FileName;
 use crate::engine::writer::close::Closing;
 use crate::error::{CloseError, ReadError};
-use crate::lsn::PageId;
 use crate::sim::scenario::{Passed, STALL_MAX, ScriptedWriter, Testbed, ensure};
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Zeroing space ahead of the log, which is a second, different write to a block.
 
+use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::writer::close::Closing;
 use crate::error::CloseError;
-use crate::lsn::{Lsn, format};
 use crate::sim::scenario::{Appended, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::time::Duration;
 
@@ -206,7 +206,8 @@ fn a_pause_zeroes_as_far_ahead_as_small_commits_have_come_and_then_nothing() {
     let w = testbed.create().unwrap();
     let ahead = || {
         let engine = w.shared.replicator();
-        crate::lsn::Slot::ALL.map(|slot| engine.quorum().zeroed_to(slot).0.saturating_sub(engine.quorum().vcl().0))
+        crate::base::lsn::Slot::ALL
+            .map(|slot| engine.quorum().zeroed_to(slot).0.saturating_sub(engine.quorum().vcl().0))
     };
     let burst = || {
         let begin = w.shared.front.tail();

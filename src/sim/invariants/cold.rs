@@ -1,10 +1,10 @@
 //! Invariants of cold log: after each punch any three good slots give the whole stripe, and swaps keep to K5, K6 and K7.
 
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::slot::job::Job;
-use crate::lsn::{Lsn, Slot, SlotSet};
 use crate::sim::fragments::StripeBlocks;
 use crate::sim::world::{Disks, newest_superblock};
 use std::ops::Range;

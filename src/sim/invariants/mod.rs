@@ -9,6 +9,7 @@ mod opening;
 mod space;
 mod writing;
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Geometry;
@@ -16,7 +17,6 @@ use crate::engine::format::tail_file;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::job::JobKind;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::sim::file::{BlockHash, block_hash};
 use crate::sim::world::Disks;
 use std::borrow::Cow;

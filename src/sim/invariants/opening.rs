@@ -2,12 +2,12 @@
 //! settled must be on four slots.
 
 use super::Vote;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{PLACE, Superblock};
 use crate::engine::quorum::epochs::{self, EpochHistory};
 use crate::engine::quorum::vote::Join;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::sim::file::BlockHash;
 use crate::sim::fragments::whole_fragment;
 use crate::sim::world::{Disks, newest_superblock};

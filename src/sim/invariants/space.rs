@@ -1,13 +1,13 @@
 //! Invariants of reclaiming: a range is punched only if a manifest freed it that four superblocks named, and after a
 //! fence check that began later.
 
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange, bytes_in};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
-use crate::lsn::{Lsn, Slot};
 use crate::sim::world::{Disks, SlotCondition};
 
 impl Disks {

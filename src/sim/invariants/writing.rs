@@ -2,15 +2,14 @@
 //! each block. Also those of its workers' jobs: zeroing, rejoining, repairing, merging tail files, removing files.
 
 use super::BLOCK;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::group;
 use crate::engine::format::record::{Record, RecordKind};
 use crate::engine::format::sealed::{self, SealedParts};
-use crate::engine::format::tail_file;
+use crate::engine::format::{group, tail_file};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::repair::copies::RepairPiece;
 use crate::engine::slot::job::{Job, JobKind};
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::sim::file::block_hash;
 use crate::sim::world::{Disks, InFlight, WrittenBytes};
 use std::collections::btree_map::Entry;

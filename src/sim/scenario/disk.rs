@@ -1,6 +1,7 @@
 //! The engine's interfaces to disks and clock, as the testbed implements them: directories whose calls a hook decides
 //! about, and a writer's disk on which writes wait for the script.
 
+use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::cursors::FenceCheck;
@@ -8,7 +9,6 @@ use crate::engine::quorum::mounts::SlotMounts;
 use crate::engine::slot::job::Job;
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::engine::writer::clock::VolumeClock;
-use crate::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
 use crate::sim::file::{BLOCK, SimFile};
 use crate::sim::scenario::{Call, Content, Fate, Op, PG, Testbed, WriteInFlight};
 use std::collections::BTreeMap;

@@ -12,6 +12,8 @@ mod writer;
 
 pub use writer::ScriptedWriter;
 
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
+use crate::config::options::Options;
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
@@ -37,8 +39,6 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::clock::VolumeClock;
 use crate::engine::writer::open::build;
 use crate::error::{OpenError, ReadError};
-use crate::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
-use crate::options::Options;
 use crate::sim::file::{BLOCK, SimFile, block_hash};
 use crate::sim::fragments::StripeBlocks;
 use crate::sim::model::{Model, ModelMtr, PageImages};

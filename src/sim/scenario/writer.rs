@@ -1,5 +1,6 @@
 //! A writer on the testbed. Its writes, jobs and fence checks go on only when the script says so.
 
+use crate::base::lsn::{Lsn, PageId, SlotSet};
 use crate::engine::format::patch::Patch;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::slot::job;
@@ -11,7 +12,6 @@ use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::prepare::{AppendError, PreparedMtr};
 use crate::engine::writer::rewind::{RetentionChange, Rewind};
 use crate::engine::writer::tickets::EndReason;
-use crate::lsn::{Lsn, PageId, SlotSet};
 use crate::sim::model::{Effect, ModelMtr, PageImages};
 use crate::sim::scenario::{Appended, Call, Fate, PAGE, Passed, Testbed, WriteInFlight, ensure, slot, slots};
 use crate::volume::history::{Point, find_state};
@@ -227,8 +227,9 @@ impl ScriptedWriter {
     /// The slot's worker reads the claims for a fence check. The result is not reported yet.
     pub fn read_claims_on(&self, name: &str) -> Passed<Completion> {
         let next = self.testbed.process_io(self.process, |h| {
-            let asked =
-                |(s, job): &(crate::lsn::Slot, job::Job)| *s == slot(name) && job.kind() == job::JobKind::ReadClaims;
+            let asked = |(s, job): &(crate::base::lsn::Slot, job::Job)| {
+                *s == slot(name) && job.kind() == job::JobKind::ReadClaims
+            };
             h.jobs.iter().position(asked).map(|at| h.jobs.remove(at))
         });
         let (slot, job) = next.ok_or("script: the slot's worker has no request to read claims")?;

@@ -2,6 +2,7 @@
 
 use super::{Done, Others, Scene, Stage};
 use crate::Volume;
+use crate::base::lsn::SlotSet;
 use crate::engine::disk::Fleet;
 use crate::engine::format::superblock::Durability;
 use crate::engine::recovery::open::{self, Opened};
@@ -9,7 +10,6 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::clock::{Driver, VolumeClock};
 use crate::engine::writer::open::{OpenVolume, build};
 use crate::error::CloseError;
-use crate::lsn::SlotSet;
 use crate::sim::dir::SimDisk;
 use crate::sim::model::PageImages;
 use crate::sim::openers::SimFleet;

@@ -14,7 +14,7 @@ mod scene;
 mod tests;
 
 use crate::Volume;
-use crate::options::Options;
+use crate::config::options::Options;
 use crate::sim::run::Sim;
 use crate::sim::{Failure, Life, Report};
 use hand::Stagehand;

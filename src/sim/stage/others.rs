@@ -2,10 +2,10 @@
 
 use super::hand::Stagehand;
 use super::scene::Scene;
+use crate::base::lsn::SlotSet;
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::recovery::open;
 use crate::error::OpenError;
-use crate::lsn::SlotSet;
 use crate::sim::openers::{SimFleet, killed};
 use crate::sim::run::{Attempt, RacingOpener};
 use crate::{Reader, Volume};

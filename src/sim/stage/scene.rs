@@ -3,11 +3,11 @@
 
 use super::Stage;
 use crate::Volume;
+use crate::base::lsn::SLOTS;
+use crate::config::options::Options;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::writer::tickets::EndReason;
 use crate::error::{CloseError, HistoryError, OpenError, ReadError, WriteError};
-use crate::lsn::SLOTS;
-use crate::options::Options;
 use crate::sim::dir::do_job;
 use crate::sim::faults::Fault;
 use crate::sim::run::{Attempt, RacingOpener, Running, Sim};

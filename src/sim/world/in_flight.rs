@@ -2,10 +2,10 @@
 //! after its process was killed. A power cut ruins the sectors of all that is in flight or not flushed.
 
 use super::{Disks, SlotCondition};
+use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::log::ring::Frame;
 use crate::engine::slot::writer_disk::Completion;
-use crate::lsn::{Lsn, Slot, format};
 use crate::sim::faults::Fault;
 use crate::sim::file::SECTOR;
 use std::io;

@@ -1,17 +1,16 @@
 //! The simulated disks and processes: six slots with their files, the calls of each process, and the slots' conditions.
 //! `in_flight` has the writes on their way and power cuts.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use crate::config::options::EPOCHS_LISTED;
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::group;
 use crate::engine::format::superblock::Superblock;
-use crate::engine::format::tail_file;
+use crate::engine::format::{group, tail_file};
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::repair::copies::GroupCopy;
 use crate::engine::slot::job::Job;
 use crate::engine::slot::writer_disk::Completion;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
-use crate::options::EPOCHS_LISTED;
 use crate::sim::atlas::{Atlas, Mode};
 use crate::sim::faults::{Fault, Faults};
 use crate::sim::file::SimFile;

@@ -7,8 +7,8 @@
 //!
 //! All numbers are little-endian. List pages name the pages in order, as those of a [`draft`](crate::store::draft) do.
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::error::{Undecodable, WriteError};
-use crate::lsn::{Lsn, PageId};
 use crate::store::draft::IDS_AT;
 use crate::store::error::StoreError;
 use crate::store::node::{self, Damage};

@@ -1,6 +1,6 @@
 //! The buffered entries of one state.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use crate::store::buffer::index::{BufferedVersion, FIRST_PLACE, WriteBuffer};
 use crate::store::buffer::journal::{JournalEntry, JournalKind, JournalSize};
 use crate::store::buffer::sorted::SortedKey;

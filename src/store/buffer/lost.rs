@@ -1,19 +1,18 @@
 //! Journals of which pages are lost. Nothing tells which keys such a page had, so no user's table can be trusted.
 
-use crate::error_kind::ErrorKind;
-use crate::lsn::PageId;
-use crate::store::Inner;
+use crate::base::lsn::PageId;
+use crate::error::ErrorKind;
 use crate::store::buffer::index::WriteBuffer;
 use crate::store::buffer::journal::{Journal, JournalPage};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
 use crate::store::buffer::merge::is_damage;
-use crate::store::draft;
 use crate::store::edit::{Edit, of_commit};
 use crate::store::error::StoreError;
 use crate::store::node::Damage;
 use crate::store::pages::ReadPages;
 use crate::store::read::{ReadTxn, is_users};
 use crate::store::snapshot::TxnSnapshot;
+use crate::store::{Inner, draft};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -144,8 +143,8 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::lsn::{Lsn, Slot};
     use crate::error::{ReadError, SlotFault, SlotFaults};
-    use crate::lsn::{Lsn, Slot};
 
     #[test]
     fn only_damage_makes_a_journal_lost() {

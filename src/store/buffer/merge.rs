@@ -1,11 +1,8 @@
 //! Puts the entries of the oldest journal into the trees, in order of their keys and in small steps. Then it frees the journal.
 
-use crate::bugs::seeded_bug;
-use crate::error::ReadError;
-use crate::error_kind::ErrorKind;
-use crate::lsn::{Lsn, PageId};
-use crate::store::Inner;
-use crate::store::apply;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
+use crate::error::{ErrorKind, ReadError};
 use crate::store::buffer::journal::{JournalBatch, JournalEntry};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
 use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
@@ -16,6 +13,7 @@ use crate::store::error::StoreError;
 use crate::store::pages::ReadPages;
 use crate::store::snapshot::TxnSnapshot;
 use crate::store::tree::merge::{KeyChange, TreeEffects};
+use crate::store::{Inner, apply};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! When journals are merged, and by which thread. A store has a thread for that as long as it has a journal.
 
-use crate::condition::ConditionKind;
+use crate::base::lsn::Lsn;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::writer::tickets::Parked;
-use crate::lsn::Lsn;
+use crate::health::condition::ConditionKind;
 use crate::store::Inner;
 use crate::store::buffer::merge::{JournalMerge, MergeStep};
 use crate::store::buffer::pace::{AGE_MAX, IDLE};

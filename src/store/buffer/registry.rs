@@ -1,8 +1,8 @@
 //! Finds the buffered entries of any view. All views of an open volume share the buffers, and each journal page is read once.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::page::views::{ReadPoint, SharedStructure};
-use crate::lsn::{Lsn, PageId};
 use crate::store::buffer::holders::{BufferHolder, BufferHolders, HeldBuffers};
 use crate::store::buffer::index::{BufferFiller, WriteBuffer};
 use crate::store::buffer::journal::{Journal, JournalPage, JournalPages};

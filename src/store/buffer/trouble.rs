@@ -1,6 +1,6 @@
 //! The reason why a merge does not end, from step to step. Pure.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 
 /// The journals of the newest state, if they can be read.
 #[derive(Clone, Copy)]

@@ -1,7 +1,7 @@
 //! The catalogue's entries for journals.
 
 use super::{Catalogue, JOURNAL, JOURNALS, Part};
-use crate::lsn::{Lsn, PageId};
+use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::journal::{Journal, JournalSize};
 use crate::store::error::StoreError;
 use crate::store::node::Damage;

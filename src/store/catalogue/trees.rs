@@ -2,7 +2,7 @@
 //! its entries.
 
 use super::{BUFFERED_MARK, Catalogue, ROOT_AT, TREE};
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::tree::Tree;

@@ -1,7 +1,7 @@
 //! Commits that go to a journal.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::{Lsn, PageId};
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
 use crate::store::Inner;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalSize};
 use crate::store::buffer::pace;

@@ -1,8 +1,8 @@
 //! The keys that commits have written since the oldest open transaction began.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use crate::engine::disk::opener::Opener;
-use crate::lsn::Lsn;
 use crate::store::commit::reads::KeysRead;
 use crate::store::commit::recent::Recent;
 use crate::store::ranges::ByteRange;
@@ -94,7 +94,7 @@ impl Conflicts {
         }
         history.memory += written.memory();
         history.commits.push_back((end, written));
-        while history.memory > crate::memory::share(KEYS_MAX, 16)
+        while history.memory > crate::base::memory::share(KEYS_MAX, 16)
             && let Some((end, old)) = history.commits.pop_front()
         {
             history.memory -= old.memory();

@@ -1,7 +1,7 @@
 //! Commits that change trees and files in place, as one mini-transaction (MTR) if they fit.
 
+use crate::base::lsn::{Lsn, PageId};
 use crate::error::WriteError;
-use crate::lsn::{Lsn, PageId};
 use crate::store::Inner;
 use crate::store::buffer::journal::JournalBatch;
 use crate::store::buffer::room;

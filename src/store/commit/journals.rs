@@ -1,8 +1,8 @@
 //! The journals of the newest state, as their writer knows them.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use crate::error::WriteError;
-use crate::lsn::Lsn;
 use crate::store::buffer::index::WriteBuffer;
 use crate::store::buffer::journal::{Journal, JournalBatch, JournalEnd, JournalSize};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};

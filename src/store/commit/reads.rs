@@ -1,6 +1,6 @@
 //! The keys and ranges that a transaction has read of a table. A commit that writes one of them is a conflict.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
 use crate::store::ranges::{self, ALL_KEYS, ByteRange, RangeSet};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;

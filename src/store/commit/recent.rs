@@ -1,6 +1,6 @@
 //! Where tables were last changed, in bounded memory.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 use std::collections::BTreeMap;
 
 /// The most tables that are remembered. Beyond it the half is forgotten whose last changes are oldest.

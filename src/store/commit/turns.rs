@@ -164,7 +164,7 @@ impl Turns {
             }
             progress.0 = progress.0.min(next_end.unwrap_or(now));
             let left = most.saturating_sub(now.saturating_duration_since(progress.0));
-            self.moved.wait_for(&mut queue, next_end.map_or(left, |end| end - now).min(crate::options::NEVER));
+            self.moved.wait_for(&mut queue, next_end.map_or(left, |end| end - now).min(crate::base::time::NEVER));
         }
     }
 }

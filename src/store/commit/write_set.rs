@@ -1,7 +1,7 @@
 //! The commit of a transaction as data: all that it has read, and all that it changes.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::{Lsn, PageId};
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
 use crate::store::apply;
 use crate::store::buffer::cursor::BufferCursor;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind, JournalSize};

@@ -1,7 +1,7 @@
 use super::*;
+use crate::base::lsn::Lsn;
+use crate::config::options::Options;
 use crate::error::ReadError;
-use crate::lsn::Lsn;
-use crate::options::Options;
 use crate::store::Store;
 use crate::store::read::ReadTxn;
 use crate::volume::Volume;

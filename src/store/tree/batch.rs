@@ -1,7 +1,7 @@
 //! Entries in memory that wait to be written. They share one buffer, because an allocation for each would take most of
 //! the time of a load.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::node::CellValue;
 
 /// Entries, in the order in which they came until they are sorted.

@@ -1,6 +1,6 @@
 //! Makes a tree of entries that come in order, from the leaves up.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::node::{self, CellValue, Entry, Place};
 use crate::store::pages::PagesMut;

@@ -1,6 +1,6 @@
 //! Checks a whole tree, and finds what hangs below a page.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::node::{self, CellValue, Damage, Node, Place};
 use crate::store::pages::ReadPages;

@@ -1,6 +1,6 @@
 //! Removes ranges of keys without reading what lies in them.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::node::{self, Damage};
 use crate::store::pages::PagesMut;

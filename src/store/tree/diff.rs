@@ -1,7 +1,7 @@
 //! Compares two states of a tree.
 
+use crate::base::lsn::PageId;
 use crate::error::ReadError;
-use crate::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::node::{self, CellValue, Damage, Entry, Node};
 use crate::store::pages::ReadPages;

@@ -1,6 +1,6 @@
 //! Puts many changes into a tree, leaf by leaf.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::node::{self, CellValue, Damage, Entry, Node};
 use crate::store::pages::{PagesMut, ReadPages};

@@ -1,7 +1,7 @@
 //! Reads the entries of a tree in order, from both ends.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::PageId;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::node::{CellValue, Node, OUT_OF_ORDER};
 use crate::store::pages::ReadPages;

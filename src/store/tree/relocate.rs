@@ -1,6 +1,6 @@
 //! Gives pages of a tree new ids, so that they can be written ahead of the commit that shows them.
 
-use crate::lsn::PageId;
+use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::node;
 use crate::store::pages::PagesMut;

@@ -11,12 +11,20 @@
 //! A list of bytes is written like text. [`Encoder::list`] tells how others are.
 
 use super::{Key, Value};
+use crate::error::ErrorKind;
 use std::borrow::Cow;
 
 /// Bytes that are not of the type as which they are read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct DecodeError(Cow<'static, str>);
+
+impl DecodeError {
+    /// Always [`ErrorKind::Invalid`]: the bytes are those that were written, and the type does not fit them.
+    pub fn kind(&self) -> ErrorKind {
+        ErrorKind::Invalid
+    }
+}
 
 impl DecodeError {
     /// An error that says what is wrong with the bytes.
@@ -29,6 +37,13 @@ impl DecodeError {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct EncodeError(Box<str>);
+
+impl EncodeError {
+    /// Always [`ErrorKind::Invalid`].
+    pub fn kind(&self) -> ErrorKind {
+        ErrorKind::Invalid
+    }
+}
 
 impl EncodeError {
     /// An error that says what is wrong with the value, and what to do.

@@ -1,11 +1,11 @@
 //! The one thread that finds the changes for all watches of a store. It also moves on the watches that nobody waits for,
 //! so that they hold no old state.
 
-use crate::condition::panics;
+use crate::base::lsn::Lsn;
+use crate::base::time::NEVER;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::writer::tickets::Parked;
-use crate::lsn::Lsn;
-use crate::options::NEVER;
+use crate::health::panics;
 use crate::store::error::StoreError;
 use crate::store::read::ReadTxn;
 use crate::store::watch::position::{WatchPosition, WatchRound, Watched};

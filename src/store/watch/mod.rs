@@ -4,10 +4,10 @@ pub(crate) mod hub;
 mod position;
 mod unread;
 
+use crate::base::lsn::Lsn;
+use crate::base::time::NEVER;
 use crate::engine::writer::tickets::Parked;
 use crate::error::HistoryError;
-use crate::lsn::Lsn;
-use crate::options::NEVER;
 use crate::store::Store;
 use crate::store::error::StoreError;
 use crate::store::member::StoreMember;

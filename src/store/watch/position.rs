@@ -1,7 +1,7 @@
 //! The state up to which a watch has found the changes, and its step to a newer one.
 
+use crate::base::lsn::Lsn;
 use crate::error::{HistoryError, ReadError};
-use crate::lsn::Lsn;
 use crate::store::error::StoreError;
 use crate::store::read::ReadTxn;
 use crate::store::since::{ChangedEntries, Comparison, EncodedChange, TableFinder};

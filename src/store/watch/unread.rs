@@ -1,6 +1,6 @@
 //! The changes that a watch has found, and its user has not taken yet. Pure.
 
-use crate::lsn::Lsn;
+use crate::base::lsn::Lsn;
 use crate::store::since::EncodedChange;
 use bytes::Bytes;
 use std::collections::BTreeMap;

@@ -4,21 +4,18 @@
 //! without a pin are refused by every open, and deleted by the next creation or removal of that name.
 
 use crate::ErrorKind;
-use crate::audit::Action;
+use crate::base::lsn::Lsn;
+use crate::base::states::Fork;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::vault::Vault;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::open::OpenVolume;
-use crate::error::{AskError, FORMER_KEYS, ForkError, HistoryError, NO_WRITES, OpenError};
-use crate::event::Event;
-use crate::keys::KeyError;
-use crate::lsn::Lsn;
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::remote::RemoteError;
-use crate::states::Fork;
+use crate::error::{AskError, FORMER_KEYS, ForkError, HistoryError, KeyError, NO_WRITES, OpenError, RemoteError};
+use crate::health::event::{Action, Event};
 use crate::volume::Volume;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
@@ -248,7 +245,7 @@ fn is_of_change(e: &AskError) -> bool {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -1,7 +1,7 @@
 use super::*;
 use reed_solomon_erasure::galois_8::ReedSolomon;
 
-crate::bugs::noticed!(ParityUnverified by any_cells_of_a_column_decode_it_and_fewer_do_not);
+crate::base::bugs::noticed!(ParityUnverified by any_cells_of_a_column_decode_it_and_fewer_do_not);
 
 const CODES: [ErasureCode; 2] = [ErasureCode::TwoOfSix, ErasureCode::ThreeOfSix];
 const AT: Lsn = Lsn(7 * STRIPE);

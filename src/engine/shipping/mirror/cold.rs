@@ -1,7 +1,8 @@
 //! A mirror codes and repairs its cold log by itself, with the steps of a writer. It waits for each of them.
 
-use crate::bugs::seeded_bug;
-use crate::cold::{Cold, ColdError};
+use crate::base::bugs::seeded_bug;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::disk::Fleet;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::ColdSetting;
@@ -15,9 +16,8 @@ use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob, slot_without_holes};
 use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
 use crate::engine::slot::{frames, superblock_io};
-use crate::error::OpenError;
+use crate::error::{ColdError, OpenError};
 use crate::health::Gap;
-use crate::lsn::{Lsn, Slot, SlotSet};
 use std::io;
 use std::time::Instant;
 

@@ -6,7 +6,7 @@ use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::PieceName;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
 
 impl Shipper<'_> {
     /// Fails unless the bucket has this piece of the term, or without one the term's line.

@@ -2,6 +2,7 @@
 //! process.
 
 use super::{DELETER, RETRY, SECOND, Shipper};
+use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{CLAIMS, Claim, KEEP, LINES, Line, PieceName, Purpose, STANDS_IN};
@@ -12,8 +13,7 @@ use crate::engine::shipping::cutter::Cutter;
 use crate::engine::shipping::origin::Order;
 use crate::engine::shipping::{Outcome, judge, wall_seconds};
 use crate::engine::snapshots::unshipped::next_stretch;
-use crate::lsn::Lsn;
-use crate::remote::RemoteError;
+use crate::error::RemoteError;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,7 @@
 //! Puts a stripe together from the fragments and the groups that slots have given. It reads no file.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::disk::buffers::in_huge_pages;
 use crate::engine::format::erasure_code::{CELL, ErasureCode};
@@ -11,7 +12,6 @@ use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::copies::RepairPiece;
 use crate::engine::repair::judge::Differs;
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use bytes::Bytes;
 use memmap2::MmapMut;
 use std::collections::BTreeMap;

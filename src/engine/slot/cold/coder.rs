@@ -1,16 +1,16 @@
 //! Takes the steps of a [`CodingPass`] through their jobs: a survey, or the search for a stripe and its swap.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, PassStep, StripePlace};
 use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
 use crate::engine::slot::reserve::is_out_of_space;
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::io;
 
 /// A log write may wait for the call before it, so calls are short beside commits. That takes more processor time.
-const CALL_BESIDE_COMMITS: usize = crate::lsn::format::BLOCK_MAX as usize;
+const CALL_BESIDE_COMMITS: usize = crate::base::lsn::format::BLOCK_MAX as usize;
 
 /// One step of a pass that is under way.
 pub struct CodingTask {

@@ -1,7 +1,8 @@
 //! One slot's part of the work on a stripe. Its worker does it, so a disk that hangs holds up nothing else.
 
-use crate::bugs::seeded_bug;
-use crate::cold::Cold;
+use crate::base::bugs::seeded_bug;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::disk::buffers::with_buffer;
 use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::format::erasure_code::CELL;
@@ -17,7 +18,6 @@ use crate::engine::slot::punch::{PUNCH, punch};
 use crate::engine::slot::read_around::read_or_empty;
 use crate::engine::slot::reserve::{self, SpaceNeed};
 use crate::engine::slot::{frames, superblock_io};
-use crate::lsn::{Lsn, Slot, SlotSet, format};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::io;

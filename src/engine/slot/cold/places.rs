@@ -1,6 +1,7 @@
 //! Tells which form one slot has of each stripe, by the holes of its files.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::erasure_code::CELL;
@@ -9,7 +10,6 @@ use crate::engine::format::stripe::{STRIPE, StripeHeader};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::repair::coding::StripePlace;
 use crate::engine::slot::read_around::read_or_empty;
-use crate::lsn::{Lsn, Slot};
 use std::io;
 
 /// Holes of a file that one call looks at. The rest counts as data.

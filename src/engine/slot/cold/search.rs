@@ -1,11 +1,11 @@
 //! Chooses what is read of a stripe: at first as little as may do, and everything if that is not enough.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::format::stripe::slot_of;
 use crate::engine::repair::copies::SlotCopy;
 use crate::engine::slot::cold::assembly::{SolvedStripe, StripeAssembly, StripeSpec};
 use crate::engine::slot::cold::jobs::{SharedAssembly, StripeAnswer, StripeJob};
-use crate::lsn::{SLOTS, Slot, SlotSet};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

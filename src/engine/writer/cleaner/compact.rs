@@ -1,9 +1,9 @@
 //! Reclaims all dead space on request, in one call or in many short ones.
 
+use crate::base::lsn::Lsn;
 use crate::engine::cleaner::liveness::Liveness;
 use crate::engine::writer::Writer;
 use crate::engine::writer::cleaner::Cleaner;
-use crate::lsn::Lsn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -3,7 +3,8 @@
 use super::sampling::{in_parallel, is_of_page};
 use super::throttle::GAINED;
 use super::{CleanerState, CleanerStep, LEAST_DEAD_NARROW, NARROW_FOR};
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::{self, LogRange};
 use crate::engine::cleaner::relocation::{self, Chain, ChainLink, Relocation};
 use crate::engine::format::patch::Patch;
@@ -18,7 +19,6 @@ use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent, Relocate
 use crate::engine::writer::prepare::{AppendError, PreparedMtr, TABLE_ROOM};
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
-use crate::lsn::{Lsn, PageId, format};
 use std::collections::{HashMap, HashSet};
 
 /// Bytes of pages in one MTR.
@@ -525,7 +525,7 @@ pub(super) fn ranges_to_read(kept: &[EpochEntry], run: LogRange, block: u64) -> 
     parts
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

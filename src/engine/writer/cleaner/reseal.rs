@@ -1,12 +1,11 @@
 //! Rewrites the log that older keys have sealed: the cleaner empties all of it, however much is live.
 
 use super::{Cleaner, CleanerState};
+use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::Writer;
-use crate::error::HistoryError;
-use crate::keys::KeyError;
-use crate::lsn::{Lsn, format};
+use crate::error::{HistoryError, KeyError};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! Estimates how much of an extent is live: by samples of its records, and by images that are known to have died since.
 
 use super::extent::ranges_to_read;
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::cleaner::liveness::ExtentUsage;
 use crate::engine::cleaner::relocation::Chain;
 use crate::engine::format::record::RecordKind;
@@ -11,7 +12,6 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::cleaner::Cleaner;
 use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::prepare::ByPage;
-use crate::lsn::{Lsn, PageId};
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,10 +1,10 @@
 //! The write throttle: slows down appends while reclaiming lags behind.
 
 use super::CleanerState;
+use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed;
 use crate::engine::writer::Writer;
 use crate::engine::writer::cleaner::Cleaner;
-use crate::lsn::Lsn;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ impl Cleaner {
     }
 }
 
-#[cfg(all(test, not(quorate_loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -1,16 +1,15 @@
 //! Creates a volume where there is none, or finishes a creation that was cut short.
 
+use crate::base::lsn::{PageId, Slot};
+use crate::base::printable::PrintablePath;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::reader;
 use crate::engine::slot::new_place::{self, CreationTurn, PlaceVerdict};
 use crate::engine::slot::placement::io_at;
 use crate::engine::writer::locking::{OpenMode, refusal};
 use crate::engine::writer::open::OpenVolume;
-use crate::error::{OpenError, ReadError};
-use crate::keys::KeyError;
-use crate::lsn::{PageId, Slot};
-use crate::options::Options;
-use crate::placement::Placement;
-use crate::printable::PrintablePath;
+use crate::error::{KeyError, OpenError, ReadError};
 use std::path::Path;
 
 /// Calls `open`. If that may have failed for lack of a volume, and one can be created, the new one goes to `created`.

@@ -1,5 +1,8 @@
 //! Puts a temporary volume or a scratch fork together: the writer of every volume, over six slots that end with it.
 
+use crate::base::lsn::{SLOTS, Slot, format};
+use crate::base::memory;
+use crate::config::options::Options;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::memory_files::MemoryFiles;
 use crate::engine::disk::unnamed_files::UnnamedFiles;
@@ -16,9 +19,6 @@ use crate::engine::writer::clock::SystemClock;
 use crate::engine::writer::open::{OpenVolume, build, new_id};
 use crate::engine::writer::{Writer, background};
 use crate::error::OpenError;
-use crate::lsn::{SLOTS, Slot, format};
-use crate::memory;
-use crate::options::Options;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;

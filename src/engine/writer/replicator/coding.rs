@@ -1,8 +1,9 @@
 //! Gives cold log the form that was chosen, one stripe at a time. [`CodingPass`] decides which stripe is next, and
 //! [`CodingTask`] what the slots do for it. Coding and repair take turns, because each would misread the other's work.
 
-use crate::bugs::seeded_bug;
-use crate::cold::Cold;
+use crate::base::bugs::seeded_bug;
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::ColdSetting;
@@ -15,7 +16,6 @@ use crate::engine::slot::reserve::is_out_of_space;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::health::{Away, Gap};
-use crate::lsn::{Lsn, Slot, SlotSet};
 use std::io;
 use std::time::Duration;
 

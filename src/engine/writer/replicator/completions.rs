@@ -1,16 +1,16 @@
 //! Takes in what the slots have done: log writes, jobs, fence checks. A failure makes a slot unavailable, or is tried
 //! again.
 
+use crate::base::lsn::{Lsn, Slot};
+use crate::base::spans;
 use crate::engine::slot::blank::is_not_mounted;
 use crate::engine::slot::job::{JobKind, JobOutput};
 use crate::engine::slot::writer_disk::Completion;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::tickets::EndReason;
 use crate::error::{SlotFault, Undecodable};
-use crate::event::Event;
 use crate::health::Away;
-use crate::lsn::{Lsn, Slot};
-use crate::spans;
+use crate::health::event::Event;
 use std::io;
 
 impl Replicator {

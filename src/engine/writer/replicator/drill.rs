@@ -1,9 +1,9 @@
 //! Drills: slots are left out for a time, although nothing is wrong with them.
 
+use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::replicator::Replicator;
 use crate::error::ReplaceError;
-use crate::lsn::{Slot, SlotSet};
 use std::time::Duration;
 
 const DRILL_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -39,7 +39,7 @@ impl Replicator {
     }
 
     /// The limit of scripted writers is longer than any drill.
-    #[cfg(all(test, feature = "sim", not(quorate_loom)))]
+    #[cfg(all(test, feature = "sim"))]
     pub fn set_stall_max(&mut self, max: Duration) {
         self.stall = super::stall::StallWatch::new(max);
     }

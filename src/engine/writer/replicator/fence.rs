@@ -1,12 +1,12 @@
 //! Fence checks: the slots' claims are read before VCL moves, and before anything else that only the newest writer may
 //! do.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::rejoin::PAUSE_MIN;
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::time::Duration;
 
 /// Actions that wait for a fence check that begins after they were requested.

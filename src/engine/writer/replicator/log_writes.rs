@@ -1,13 +1,13 @@
 //! Writes the log: groups are sealed when enough slots are idle, and each slot gets one write at a time, from its
 //! cursor on.
 
+use crate::base::lsn::{Lsn, Slot, SlotSet};
+use crate::base::spans;
 use crate::engine::log::ring;
 use crate::engine::slot::writer_disk::LogWrite;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::health::Away;
-use crate::lsn::{Lsn, Slot, SlotSet};
-use crate::spans;
 
 impl Replicator {
     /// True if a group was sealed.

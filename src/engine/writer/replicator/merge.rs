@@ -1,10 +1,10 @@
 //! Merges tail files, in which openers kept the copied end of the log, into the segments.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SlotSet};
 use crate::engine::slot::job::Job;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Lsn, SlotSet};
 use std::time::Duration;
 
 impl Replicator {

@@ -5,12 +5,12 @@
 //! older manifest points to. The addresses of a freed range are never used again, so a slot may punch it late, twice,
 //! or in a later process.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Lsn, SLOTS, Slot};
 use std::time::Duration;
 
 /// The pause after a failure.

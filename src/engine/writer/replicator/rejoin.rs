@@ -1,6 +1,7 @@
 //! A slot becomes unavailable, is tried again after a pause, rejoins with gaps, and becomes a full copy again.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::format::superblock::ScrubMark;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::vote::Join;
@@ -9,9 +10,8 @@ use crate::engine::slot::rejoin::{self, Rejoined};
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::error::SlotFault;
-use crate::event::Event;
 use crate::health::Away;
-use crate::lsn::{Slot, SlotSet};
+use crate::health::event::Event;
 use std::time::Duration;
 
 /// The pause after the first failure. It is doubled after each further one.

@@ -4,7 +4,8 @@
 mod progress;
 mod stripes;
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::checkpoint::freed;
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::format::stripe::STRIPE;
@@ -20,9 +21,8 @@ use crate::engine::slot::cold::search::StripeSearch;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::engine::writer::replicator::superblocks::Superblocks;
-use crate::event::Event;
 use crate::health::Gap;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use crate::health::event::Event;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,7 +1,9 @@
 //! The six slots as the writer sees them. All parts of the replicator read and change this state; it makes no
 //! decisions.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
+use crate::base::sync::Arc;
 use crate::engine::checkpoint::freed::{self, FreedRanges};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{ColdSetting, Geometry, ScrubMark, Superblock};
@@ -15,10 +17,8 @@ use crate::engine::slot::writer_disk::WriterDisk;
 use crate::engine::writer::replicator::rejoin::PAUSE_MIN;
 use crate::engine::writer::replicator::space::ALLOCATION_MAX;
 use crate::engine::writer::tickets::CommitTickets;
-use crate::event::Events;
 use crate::health::Gap;
-use crate::lsn::{SLOTS, Slot, SlotSet};
-use crate::sync::Arc;
+use crate::health::event::Events;
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! The replicator's interface to the rest of the writer, by topic. Each request goes to the part that owns the state.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::format::superblock::Superblock;
 use crate::engine::quorum::WRITE_QUORUM;
@@ -12,9 +13,8 @@ use crate::engine::slot::job::JobKind;
 use crate::engine::slot::reflink;
 use crate::engine::slot::reserve::SpaceNeed;
 use crate::engine::writer::replicator::Replicator;
-use crate::event::Event;
+use crate::health::event::Event;
 use crate::health::{Away, RepairHealth};
-use crate::lsn::{Lsn, Slot, SlotSet};
 use std::collections::VecDeque;
 use std::time::Duration;
 use uuid::Uuid;

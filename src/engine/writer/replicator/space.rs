@@ -1,5 +1,6 @@
 //! Allocates space on every slot ahead of the log's tail, in steps that grow with the write rate.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::disk::SPACE_LEAST;
 use crate::engine::quorum::WRITE_QUORUM;
@@ -8,7 +9,6 @@ use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::{self, SpaceNeed};
 use crate::engine::writer::prepare::reserved_room;
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use std::time::Duration;
 
 /// The first step, and the least that a slot is asked for.

@@ -3,9 +3,9 @@
 //! A commit needs four slots. Writes to the other two compete with those four for processors and, on one disk, for the
 //! disk. So these two get several small groups in one write. They get them at once if one of the four is late.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
-use crate::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use std::cmp::Reverse;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Finds a stall: commits wait, and VCL stands still, or no fence check is clear, for longer than the user allows.
 
-use crate::bugs::seeded_bug;
-use crate::lsn::Lsn;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use std::time::Duration;
 
 /// The longest stall is measured in this number of steps.

@@ -1,12 +1,12 @@
 //! Writes superblocks: rounds that all live slots take part in, and updates when gaps have changed. The scrub has them
 //! checked.
 
-use crate::bugs::seeded_bug;
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::format::superblock::ScrubMark;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Lsn, Slot, SlotSet};
 use std::time::Duration;
 
 /// The least time between two updates.

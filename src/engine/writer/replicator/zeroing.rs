@@ -21,9 +21,9 @@
 //! - Dead log cannot replace zeroed space: a record's address is its offset in a segment, and is never used twice.
 //!   ext4 cannot move written blocks to another offset without writing them again.
 
+use crate::base::lsn::{Lsn, SLOTS, Slot, format};
 use crate::engine::slot::job::Job;
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Lsn, SLOTS, Slot, format};
 use std::io;
 use std::time::Duration;
 

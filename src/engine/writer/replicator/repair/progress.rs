@@ -1,5 +1,8 @@
 //! Requests to repair from readers and users, and reports of its progress.
 
+#[cfg(feature = "sim")]
+use crate::base::lsn::Slot;
+use crate::base::lsn::{Lsn, SlotSet};
 use crate::engine::checkpoint::freed;
 use crate::engine::format::superblock::ScrubMark;
 use crate::engine::quorum::vote::Join;
@@ -7,11 +10,8 @@ use crate::engine::repair::damage::KnownDamage;
 use crate::engine::writer::replicator::repair::Repair;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::engine::writer::replicator::superblocks::Superblocks;
-use crate::event::Event;
+use crate::health::event::Event;
 use crate::health::{Gap, RepairHealth};
-#[cfg(feature = "sim")]
-use crate::lsn::Slot;
-use crate::lsn::{Lsn, SlotSet};
 use std::time::Duration;
 
 impl Repair {

@@ -1,6 +1,7 @@
 //! Repairs a stripe of which a slot has a fragment: it is put together as a whole, and each slot compares its own part
 //! with that (K10).
 
+use crate::base::lsn::{Slot, SlotSet, format};
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::repair::copies::SlotCopy;
 use crate::engine::repair::judge::Differs;
@@ -11,7 +12,6 @@ use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch}
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::repair::{ANSWER_MAX, FETCH_MAX, Fetching, Repair, RunningJob};
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::lsn::{Slot, SlotSet, format};
 
 /// The search for the job's first stripe, if that may have fragments. The job then ends with the stripe.
 pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<Box<StripeSearch>> {

@@ -1,0 +1,13 @@
+//! Units, plain values and small tools that all modules share. They import nothing else of this crate.
+
+pub mod bugs;
+pub(crate) mod cold;
+pub(crate) mod lsn;
+pub mod memory;
+pub(crate) mod page;
+pub mod printable;
+pub(crate) mod secret;
+pub mod spans;
+pub(crate) mod states;
+pub(crate) mod sync;
+pub(crate) mod time;

@@ -1,0 +1,154 @@
+//! States of the past, as plain data.
+
+use crate::base::lsn::{Lsn, Slot};
+use std::time::{Duration, SystemTime};
+
+/// Commits at the end of the log that may have been acknowledged, and are not known to be on four slots. This happens
+/// when the writer was killed and slots are lost. The next open for writing keeps them if it reads the same slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Unsettled {
+    /// The state without them. No writer discards it.
+    pub settled: Lsn,
+    /// The state with them.
+    pub visible: Lsn,
+    /// The number of slots that were read.
+    pub slots: usize,
+}
+
+impl std::fmt::Display for Unsettled {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Unsettled { settled, visible, slots } = self;
+        write!(
+            f,
+            "the newest commits (LSN {settled} to {visible}) may have been acknowledged, but are not final until a \
+             writer opens the volume ({slots} of 6 slots were read)"
+        )
+    }
+}
+
+/// Whether the wall clock ran steadily around a state.
+#[doc(alias = "ClockAnomaly")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum Clock {
+    /// Later commits have later times.
+    #[default]
+    Steady,
+    /// The clock was set back: a commit has an earlier time than one before it.
+    WentBack {
+        /// How far it went back.
+        by: Duration,
+        /// The first commit with an earlier time ends here.
+        at: Lsn,
+    },
+}
+
+/// A past state that was found by a [`Point`](crate::Point).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Moment {
+    /// Everything below this address belongs to the state. An MTR ends there.
+    pub lsn: Lsn,
+    /// The wall clock of that MTR. If nothing was committed between the state and its checkpoint: that of the
+    /// checkpoint.
+    pub time: SystemTime,
+    /// Whether the clock ran steadily between the checkpoints around the state.
+    pub clock: Clock,
+}
+
+/// An event after which a volume's contents may not be what other systems last saw of them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum HistoryBreak {
+    /// Commits were discarded, by a rewind or by the choice of a branch.
+    Rewind,
+    /// A standby has replaced its origin, and may lack the last commits.
+    Promotion,
+    /// A standby has replaced its origin after a switch, with all commits.
+    Switch,
+}
+
+/// Another name of [`Moment`].
+pub type RestoredState = Moment;
+
+/// A state with a name, kept until it is deleted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Snapshot {
+    /// Its name.
+    pub name: String,
+    /// Everything below this address belongs to the state.
+    pub lsn: Lsn,
+    /// When it was taken, by the wall clock.
+    pub time: std::time::SystemTime,
+    /// Bytes of log, in one copy, that this snapshot has kept from being reclaimed. Log that reclaiming has not met yet
+    /// is not counted, so it may keep more. Other snapshots may need the same bytes.
+    pub held: u64,
+}
+
+/// A fork of a volume: see [`Volume::forks`](crate::Volume::forks).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Fork {
+    /// None for a scratch fork.
+    pub name: Option<String>,
+    /// The parent's state that it began with.
+    pub lsn: Lsn,
+    /// The time of that state, by the wall clock.
+    pub time: SystemTime,
+    /// Bytes of the parent's log, in one copy, that it has kept from being reclaimed: see [`Snapshot::held`].
+    pub held: u64,
+    /// The bytes that all copies of its own writes take on the disks. 0 if its directories are missing, as they are after a
+    /// restore. None for a scratch fork, whose own [`health`](crate::Volume::health) tells them.
+    pub device_bytes: Option<u64>,
+}
+
+/// A checkpoint from which past states can be made.
+#[doc(alias = "RestoreBase")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PastCheckpoint {
+    /// The address of its manifest; 0 for the empty volume before the first checkpoint.
+    pub lsn: Lsn,
+    /// States from this address on are made from it.
+    pub from: Lsn,
+    /// When it began, by the wall clock.
+    pub time: SystemTime,
+    /// The state that it restored, if this checkpoint was a rewind.
+    pub rewound: Option<Lsn>,
+}
+
+/// One of the ways in which a volume has gone on, after older copies of some slots were put back. See
+/// [`Volume::branches`](crate::Volume::branches).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Branch {
+    /// Its newest epoch, which is its name: see [`Options::branch`](crate::Options::branch).
+    pub epoch: u64,
+    /// The epochs that no other branch has, the newest first. Each of them names the branch, too: an open gives it a newer
+    /// one.
+    pub own_epochs: Vec<u64>,
+    /// The slots that belong to it. Those from before the branches parted belong to all of them.
+    pub slots: Vec<Slot>,
+    /// The slots in reach that went on apart from it.
+    pub apart: Vec<Slot>,
+    /// When its last commit was made, by the wall clock. None if its log cannot be read.
+    pub last_commit: Option<SystemTime>,
+    /// The volume goes on with this one. False for all if the slots do not tell.
+    pub in_work: bool,
+}
+
+/// The result of [`Volume::backtrack`](crate::Volume::backtrack).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Backtrack {
+    /// The state that is the newest one again: everything below this address.
+    pub lsn: Lsn,
+    /// The wall clock of its last commit.
+    pub time: SystemTime,
+    /// Whether the clock ran steadily around it.
+    pub clock: Clock,
+    /// Going back to this address undoes the rewind: for 24 hours, and as long as the history window reaches.
+    pub undo: Lsn,
+}

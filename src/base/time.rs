@@ -1,0 +1,68 @@
+//! The wall clock, and times as numbers and as text.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// A time that never passes. Durations are capped here, so that sums cannot overflow.
+pub(crate) const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+pub(crate) fn time_of(wall_us: u64) -> SystemTime {
+    UNIX_EPOCH.checked_add(Duration::from_micros(wall_us)).unwrap_or(UNIX_EPOCH)
+}
+
+/// Seconds that are added to the wall clock of this process.
+static CLOCK_SHIFT: AtomicI64 = AtomicI64::new(0);
+
+/// Shifts the wall clock that volumes and backups of this process read. The torture test lets clocks jump with it.
+#[cfg(feature = "cli")]
+pub fn shift_wall_clock(seconds: i64) {
+    CLOCK_SHIFT.store(seconds, Ordering::Relaxed);
+}
+
+/// The wall clock. It may jump.
+pub(crate) fn wall_now() -> SystemTime {
+    let now = SystemTime::now();
+    let shift = CLOCK_SHIFT.load(Ordering::Relaxed);
+    let by = Duration::from_secs(shift.unsigned_abs());
+    if shift < 0 { now.checked_sub(by) } else { now.checked_add(by) }.unwrap_or(now)
+}
+
+pub(crate) fn micros_of(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |d| u64::try_from(d.as_micros()).unwrap_or(u64::MAX))
+}
+
+/// A time as in RFC 3339, in UTC and whole seconds.
+pub(crate) fn utc(wall_us: u64) -> String {
+    let seconds = wall_us / 1_000_000;
+    // Years begin in March here, so that a leap day is the last day of its year. Day 0 is 0000-03-01, and 400 years have
+    // 146,097 days.
+    let days = seconds / 86_400 + 719_468;
+    let (cycle, day) = (days / 146_097, days % 146_097);
+    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let (day, month) = (day - (153 * month + 2) / 5 + 1, if month < 10 { month + 3 } else { month - 9 });
+    let year = 400 * cycle + year + u64::from(month <= 2);
+    let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_dates_in_utc() {
+        for (seconds, text) in [
+            (0, "1970-01-01T00:00:00Z"),
+            (951_782_400, "2000-02-29T00:00:00Z"),
+            (951_868_799, "2000-02-29T23:59:59Z"),
+            (951_868_800, "2000-03-01T00:00:00Z"),
+            (1_795_564_799, "2026-11-24T23:59:59Z"),
+            (4_107_542_400, "2100-03-01T00:00:00Z"),
+        ] {
+            assert_eq!(utc(seconds * 1_000_000 + 999_999), text);
+        }
+        assert!(utc(u64::MAX).ends_with('Z'));
+    }
+}

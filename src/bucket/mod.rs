@@ -1,0 +1,204 @@
+//! Buckets: the four calls that a backup needs of an object store, and the stores that URLs name.
+
+#[cfg(any(feature = "backup-s3", feature = "backup-gcs", feature = "backup-azure"))]
+mod cloud;
+pub(crate) mod directory;
+mod ssh;
+pub(crate) mod stream;
+mod trouble;
+
+use crate::error::RemoteError;
+use std::io;
+use std::ops::Range;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The most bytes of a bucket's URL. It must fit into a superblock.
+pub(crate) const URL_MAX: usize = 1024;
+
+/// A store of named objects. Each call blocks, and must end by itself: a time limit of 30 s is usual.
+///
+/// A read and a list must show every object whose `create` has returned. A call that fails is repeated for 10 s, and
+/// at least twice. These kinds of errors are final: `PermissionDenied`, `ReadOnlyFilesystem`, `StorageFull`,
+/// `QuotaExceeded`, `NotFound`, `NotADirectory`, `InvalidInput` and `Unsupported`. A failed call may have had its effect,
+/// or have it later.
+pub trait ObjectStore: Send + Sync {
+    /// Writes an object whole and durably, unless the name exists: then it returns false. Of two calls with one name at
+    /// most one may succeed.
+    fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool>;
+
+    /// The bytes of an object in `range`, and fewer at its end. None if there is no such object.
+    fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>>;
+
+    /// The names and lengths of the first `most` objects that begin with `prefix` and sort behind `after`, in order. A
+    /// prefix ends with `/`. A store may stop after 1,000 names, also if `most` is higher.
+    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>>;
+
+    /// Removes objects. A name that does not exist is no error.
+    fn remove(&self, names: &[String]) -> io::Result<()>;
+}
+
+/// The place of one volume's backup. Making a `Bucket` sends no request.
+#[derive(Clone)]
+pub struct Bucket {
+    store: Arc<dyn ObjectStore>,
+    name: Arc<str>,
+    /// [`Bucket::url`] makes the same bucket of the name.
+    is_url: bool,
+}
+
+impl Bucket {
+    /// The bucket that a URL names.
+    ///
+    /// | URL | feature | credentials |
+    /// |---|---|---|
+    /// | `file:///path` | | |
+    /// | `ssh://[user@]host[:port]/path` | | those of `ssh`, which runs `quorate backup serve` there |
+    /// | `s3://bucket/prefix` | `backup-s3` | the variables `AWS_*`, a web identity, or the machine's role |
+    /// | `gs://bucket/prefix` | `backup-gcs` | `GOOGLE_*`, the files of `gcloud`, or the machine's role |
+    /// | `az://container/prefix` | `backup-azure` | `AZURE_*`, or the machine's identity |
+    ///
+    /// # Errors
+    /// [`RemoteError::Url`]. It never repeats a URL that may hold a secret.
+    pub fn url(url: &str) -> Result<Bucket, RemoteError> {
+        let refuse = |why: &str| Err(RemoteError::Url(why.into()));
+        let Some((scheme, rest)) = url.split_once("://") else {
+            return refuse("a bucket is named by a URL, such as s3://bucket/prefix or file:///path");
+        };
+        if url.len() > URL_MAX || url.contains(char::is_control) {
+            return refuse("a bucket's URL has at most 1,024 bytes, and no control characters");
+        }
+        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let store: Arc<dyn ObjectStore> = match scheme {
+            "file" if host.is_empty() && !path.is_empty() => return Bucket::directory(unescape(&rest[host.len()..])),
+            "file" => return refuse("a directory is named by its whole path, with three slashes: file:///path"),
+            "ssh" => Arc::new(ssh::store(host, path)?),
+            _ if host.is_empty() || host.contains(['@', ':']) || rest.contains(['?', '#']) => {
+                return refuse("a bucket's URL has a name and a prefix only; give credentials in the environment");
+            }
+            _ => cloud(scheme, host, path.trim_matches('/'))?,
+        };
+        Ok(Bucket { store, name: url.trim_end_matches('/').into(), is_url: true })
+    }
+
+    /// A directory whose file system has hard links. The first upload makes it, if the directory above is there.
+    ///
+    /// # Errors
+    /// [`RemoteError::Url`] if the path is empty or too long.
+    pub fn directory(path: impl AsRef<Path>) -> Result<Bucket, RemoteError> {
+        let path = path.as_ref();
+        let refuse = |why: &dyn std::fmt::Display| {
+            RemoteError::Url(format!("{}: {why}", crate::base::printable::printable(path.display())))
+        };
+        let whole: PathBuf = std::path::absolute(path).map_err(|e| refuse(&e))?.components().collect();
+        let url = format!("file://{}", escape(&whole));
+        if url.len() > URL_MAX {
+            return Err(refuse(&"the path is too long for a bucket; name a link to it"));
+        }
+        Ok(Bucket { store: Arc::new(directory::DirectoryStore::new(whole)), name: url.into(), is_url: true })
+    }
+
+    /// A bucket at the other end of a byte stream, where [`serve`](crate::backup::serve) answers. `connect` is called
+    /// before the first call, and after each error. Give the stream time limits.
+    pub fn stream<S: io::Read + io::Write + Send + 'static>(
+        name: &str,
+        token: &str,
+        connect: impl Fn() -> io::Result<S> + Send + Sync + 'static,
+    ) -> Bucket {
+        Bucket::new(name, stream::StreamStore::new(token, connect))
+    }
+
+    /// A store of your own. Errors and [`Health`](crate::Health) call it by `name`, which is cut to 200 characters.
+    pub fn new(name: &str, store: impl ObjectStore + 'static) -> Bucket {
+        let name: String = name.chars().filter(|c| !c.is_control()).take(200).collect();
+        Bucket { store: Arc::new(store), name: name.into(), is_url: false }
+    }
+
+    /// Its URL, or the name that it was given.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The store itself, to wrap it in another one.
+    pub fn store(&self) -> &Arc<dyn ObjectStore> {
+        &self.store
+    }
+
+    /// The URL by which another process finds the bucket; empty if there is none.
+    pub(crate) fn own_url(&self) -> String {
+        if self.is_url { self.name.to_string() } else { String::new() }
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_url && self.name.starts_with("file://")
+    }
+}
+
+impl std::fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Bucket").field(&self.name).finish()
+    }
+}
+
+#[allow(unused_variables, reason = "a build without the features needs only the scheme")]
+fn cloud(scheme: &str, bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore>, RemoteError> {
+    #[allow(unreachable_patterns, reason = "a feature that is built in comes first")]
+    let feature = match scheme {
+        #[cfg(feature = "backup-s3")]
+        "s3" => return cloud::s3(bucket, prefix),
+        #[cfg(feature = "backup-gcs")]
+        "gs" => return cloud::gcs(bucket, prefix),
+        #[cfg(feature = "backup-azure")]
+        "az" => return cloud::azure(bucket, prefix),
+        "s3" => "backup-s3",
+        "gs" => "backup-gcs",
+        "az" => "backup-azure",
+        _ => return Err(RemoteError::Url("a bucket's URL begins with file://, ssh://, s3://, gs:// or az://".into())),
+    };
+    Err(RemoteError::Url(format!("{scheme}:// needs the feature `{feature}`, which `full` includes")))
+}
+
+/// A path as text. `%`, control characters and bytes that are no UTF-8 become `%` and two hexadecimal digits.
+fn escape(path: &Path) -> String {
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("%{byte:02X}")).collect::<String>();
+    let one = |c: char| if c == '%' || c.is_control() { hex(c.to_string().as_bytes()) } else { c.to_string() };
+    let chunks = path.as_os_str().as_bytes().utf8_chunks();
+    chunks.map(|chunk| chunk.valid().chars().map(one).collect::<String>() + &hex(chunk.invalid())).collect()
+}
+
+fn unescape(text: &str) -> PathBuf {
+    let (mut path, mut rest) = (Vec::new(), text.as_bytes());
+    while let Some((&first, behind)) = rest.split_first() {
+        let digit = |i: usize| char::from(*behind.get(i)?).to_digit(16);
+        let escaped = digit(0).zip(digit(1)).filter(|_| first == b'%').map(|(high, low)| (high * 16 + low) as u8);
+        path.push(escaped.unwrap_or(first));
+        rest = &behind[if escaped.is_some() { 2 } else { 0 }..];
+    }
+    std::ffi::OsString::from_vec(path).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_path_returns_from_its_url() {
+        for path in [&b"/a b/c"[..], b"/100%/%41", b"/line\nbreak", b"/\xff\xfe/\xc3\xa4"] {
+            let path = Path::new(std::ffi::OsStr::from_bytes(path));
+            let url = Bucket::directory(path).unwrap().own_url();
+            assert_eq!(unescape(url.strip_prefix("file://").unwrap()), path);
+            assert_eq!(Bucket::url(&url).unwrap().name(), url);
+        }
+    }
+
+    #[test]
+    fn a_bad_url_is_refused_without_its_text() {
+        let long = format!("s3://b/{}", "SECRET".repeat(200));
+        let urls = ["SECRET", "file://SECRET", "s3://id:SECRET@b/p", "az://c/p?sig=SECRET", "ftp://SECRET", "s3:///p"];
+        for url in urls.into_iter().chain(["ssh://-oSECRET/p", "ssh://u:SECRET@h/p", "ssh://SECRET", &long]) {
+            let error = Bucket::url(url).unwrap_err();
+            assert!(matches!(&error, RemoteError::Url(why) if !why.contains("SECRET")), "{url}: {error}");
+        }
+    }
+}

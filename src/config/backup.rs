@@ -1,0 +1,108 @@
+//! The options of a backup.
+
+use crate::base::time::NEVER;
+use crate::bucket::Bucket;
+use std::time::Duration;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// Where and how a volume is backed up. See [the manual](crate::manual::backup).
+#[derive(Clone, Debug)]
+pub struct Backup {
+    pub(crate) bucket: Bucket,
+    pub(crate) rpo: Duration,
+    pub(crate) late: Late,
+    pub(crate) keep: Option<Duration>,
+    pub(crate) hold: u64,
+    pub(crate) drill: Duration,
+    pub(crate) claim_wait: Duration,
+    pub(crate) plain: bool,
+    pub(crate) adopt: bool,
+    pub(crate) anew: bool,
+    /// The process ends when all is shipped.
+    pub(crate) is_brief: bool,
+}
+
+/// The effect of a commit that is older than the [`rpo`](Backup::rpo), and not in the bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum Late {
+    /// Commits go on, and [`Event::BackupLate`](crate::Event::BackupLate) tells of it.
+    #[default]
+    Tell,
+    /// New commits wait as well. After [`Options::stall_max`](crate::Options::stall_max) they fail, and are not logged.
+    Hold,
+}
+
+impl Backup {
+    /// A backup with the default settings.
+    pub fn to(bucket: Bucket) -> Backup {
+        Backup {
+            bucket,
+            rpo: Duration::from_secs(10),
+            late: Late::Tell,
+            keep: None,
+            hold: 10 << 30,
+            drill: 7 * DAY,
+            claim_wait: Duration::from_secs(60),
+            plain: false,
+            adopt: false,
+            anew: false,
+            is_brief: false,
+        }
+    }
+
+    /// The recovery point objective: a commit is in the bucket within this time. 10 s by default, and at least 1 s.
+    pub fn rpo(self, time: Duration) -> Backup {
+        Backup { rpo: time.clamp(Duration::from_secs(1), NEVER), ..self }
+    }
+
+    /// The effect of a late backup: [`Late::Tell`] by default.
+    pub fn late(self, late: Late) -> Backup {
+        Backup { late, ..self }
+    }
+
+    /// Every state of this time can be restored. The newest state and its snapshots always can. The bucket remembers the
+    /// time, so it is by default that of the last run, and 7 days at first.
+    pub fn keep(self, time: Duration) -> Backup {
+        Backup { keep: Some(time.min(NEVER)), ..self }
+    }
+
+    /// The most log that the volume keeps only because it is not shipped yet, in bytes of one copy: 10 GiB by default.
+    /// Beyond it the backup gets a gap.
+    pub fn hold(self, bytes: u64) -> Backup {
+        Backup { hold: bytes, ..self }
+    }
+
+    /// The time between two drills, which compare pages in the bucket with the volume's: 7 days by default.
+    pub fn drill(self, period: Duration) -> Backup {
+        Backup { drill: period.min(NEVER), ..self }
+    }
+
+    /// A process that has claimed the backup, and has not begun after this time, counts as dead: 60 s by default. The
+    /// time decides only who goes on, and never what is kept.
+    pub fn claim_wait(self, time: Duration) -> Backup {
+        Backup { claim_wait: time.min(NEVER), ..self }
+    }
+
+    /// Lets pages that are not encrypted leave this machine. A directory takes them without it.
+    pub fn plain(self, allow: bool) -> Backup {
+        Backup { plain: allow, ..self }
+    }
+
+    /// Takes the backup over from another copy of the volume, such as the one from which this one was restored. States
+    /// that only the other copy had stay in the bucket as a branch, until `keep` is over.
+    pub fn adopt(self, adopt: bool) -> Backup {
+        Backup { adopt, ..self }
+    }
+
+    /// Ships the whole volume again, because the bucket has lost objects or all of the backup. Restores get the earlier
+    /// backup until the new one has caught up. Set it for one run only.
+    pub fn anew(self, anew: bool) -> Backup {
+        Backup { anew, ..self }
+    }
+
+    pub(crate) fn allows_plain(&self) -> bool {
+        self.plain || self.bucket.is_local()
+    }
+}

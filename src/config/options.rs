@@ -1,0 +1,573 @@
+//! Options for creating and opening a volume.
+
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, format};
+use crate::base::memory;
+use crate::base::time::NEVER;
+use crate::bucket::Bucket;
+use crate::config::audit::Audit;
+use crate::config::backup::Backup;
+use crate::config::keys::Keys;
+use crate::error::OpenError;
+use crate::health::event::{Action, Event};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Options for creating and opening a volume. Those that are fixed at creation are ignored when a volume is opened.
+///
+/// ```
+/// use quorate::Options;
+/// let options = Options::default().page_size(8 << 10).cache_bytes(16 << 20);
+/// ```
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub(crate) page_size: u32,
+    pub(crate) pg_size: u64,
+    pub(crate) max_bytes: u64,
+    pub(crate) reclaim: bool,
+    /// The unit of cleaning: an extent; smaller in simulated volumes, because simulated runs are short.
+    pub(crate) reclaim_unit: u64,
+    /// See [`EPOCHS_LISTED`]; fewer in simulated volumes.
+    pub(crate) epochs_told: usize,
+    /// Threads that read pages for the cleaner; one in simulated volumes.
+    pub(crate) reclaim_readers: usize,
+    /// A checkpoint writes all changed leaves if that takes no more than 1/`leaves_share` of `checkpoint_bytes`.
+    pub(crate) leaves_share: u64,
+    pub(crate) cache_bytes: u64,
+    /// None: it follows from the cache.
+    pub(crate) write_buffer_bytes: Option<u64>,
+    pub(crate) stall_max: Duration,
+    pub(crate) whole_max: Duration,
+    pub(crate) idle_after: Duration,
+    pub(crate) checkpoint_bytes: u64,
+    pub(crate) overlay_bytes: u64,
+    pub(crate) view_time: Duration,
+    pub(crate) view_bytes: u64,
+    /// None: the volume keeps the window that it has.
+    pub(crate) window: Option<Window>,
+    /// None: the volume keeps the form that it has.
+    pub(crate) cold: Option<Cold>,
+    pub(crate) allow_volatile: bool,
+    pub(crate) allow_remote: bool,
+    pub(crate) rescue: bool,
+    pub(crate) io_uring: bool,
+    pub(crate) stagger: bool,
+    /// Bytes that one job zeroes ahead of the log; 0 turns zeroing off.
+    pub(crate) zero_chunk: u64,
+    pub(crate) merge_after: Duration,
+    pub(crate) repair_share: u32,
+    pub(crate) scrub_period: Duration,
+    pub(crate) door: bool,
+    pub(crate) on_event: Option<OnEvent>,
+    pub(crate) branch: Option<u64>,
+    /// None leaves it to the store.
+    pub(crate) pack: Option<bool>,
+    pub(crate) keys: Option<Keys>,
+    pub(crate) caretaker: bool,
+    pub(crate) tier: Option<u8>,
+    pub(crate) address: String,
+    pub(crate) silent_after: Duration,
+    pub(crate) file_mode: u32,
+    pub(crate) backup: Option<Backup>,
+    pub(crate) upstream: Option<Bucket>,
+    pub(crate) poll: (Duration, Duration),
+    pub(crate) audit: Option<Audit>,
+}
+
+/// A callback for events.
+#[derive(Clone)]
+pub(crate) struct OnEvent(pub(crate) Arc<dyn Fn(&Event) + Send + Sync>);
+
+impl std::fmt::Debug for OnEvent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a callback")
+    }
+}
+
+/// How long after an open tail files are merged at the earliest. By then every write of a killed process has reached
+/// the kernel's file layer, where draining waits for it: the latest one measured took 3.5 s.
+const MERGE_AFTER: Duration = Duration::from_secs(10);
+
+/// The most that a log can hold: higher limits mean the same.
+const MOST_BYTES: u64 = format::EXTENTS_MAX * format::EXTENT;
+
+/// Bytes that one job zeroes ahead of the log.
+const ZERO_CHUNK: u64 = 256 << 10;
+
+/// The most bytes of an address.
+pub(crate) const ADDRESS_MAX: usize = 200;
+/// The last tier of heirs.
+pub(crate) const TIER_MAX: u8 = 15;
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            page_size: 16 << 10,
+            pg_size: format::PG_DEFAULT,
+            max_bytes: format::EXTENTS_MAX * format::EXTENT,
+            reclaim: true,
+            reclaim_unit: format::EXTENT,
+            epochs_told: EPOCHS_LISTED,
+            reclaim_readers: 8,
+            leaves_share: 64,
+            cache_bytes: memory::share(64 << 20, 8),
+            write_buffer_bytes: None,
+            stall_max: Duration::from_secs(30),
+            whole_max: Duration::from_secs(10),
+            idle_after: Duration::from_millis(200),
+            checkpoint_bytes: 64 << 20,
+            overlay_bytes: memory::share(64 << 20, 16),
+            view_time: Duration::from_secs(24 * 3600),
+            view_bytes: format::PG_DEFAULT,
+            window: None,
+            cold: None,
+            allow_volatile: false,
+            allow_remote: false,
+            rescue: false,
+            io_uring: true,
+            stagger: false,
+            zero_chunk: ZERO_CHUNK,
+            merge_after: MERGE_AFTER,
+            repair_share: 12,
+            scrub_period: Duration::from_secs(7 * 24 * 3600),
+            door: true,
+            on_event: None,
+            branch: None,
+            pack: None,
+            keys: None,
+            caretaker: false,
+            tier: None,
+            address: String::new(),
+            silent_after: Duration::from_millis(300),
+            file_mode: 0o600,
+            backup: None,
+            upstream: None,
+            poll: (Duration::from_secs(1), Duration::from_secs(1)),
+            audit: None,
+        }
+    }
+}
+
+impl Options {
+    /// Reads the history that has this epoch, although the volume may have gone on apart from it:
+    /// [`Volume::branches`](crate::Volume::branches) lists what there is. A branch can only be read. As few slots may have
+    /// it, this also does what [`rescue`](Options::rescue) does.
+    pub fn branch(mut self, epoch: u64) -> Options {
+        self.branch = Some(epoch);
+        self.rescue(true)
+    }
+
+    /// Bytes of a page: a power of two from 4 KiB to 64 KiB, 16 KiB by default. Fixed at creation.
+    pub fn page_size(mut self, bytes: u32) -> Options {
+        self.page_size = bytes;
+        self
+    }
+
+    /// Bytes of a protection group, the part of the log that one file holds: a multiple of 64 MiB up to 1 TiB, 10 GiB
+    /// by default. Choose a small one for small devices and for tests. Fixed at creation.
+    pub fn pg_size(mut self, bytes: u64) -> Options {
+        self.pg_size = bytes;
+        self
+    }
+
+    /// The most log that the volume may hold, in bytes of one copy: from 128 MiB to 64 TiB, which is the default. All
+    /// six copies together take six times as much. The log is counted in extents of 64 MiB.
+    ///
+    /// At the limit a commit fails with [`WriteError::VolumeFull`](crate::WriteError::VolumeFull) before anything of it
+    /// is accepted, unless it only frees pages. Reading, closing and opening still work. A checkpoint may take the log
+    /// past the limit.
+    ///
+    /// The volume does not remember the limit: set it at each open.
+    ///
+    /// ```
+    /// use quorate::{Options, PageId, Volume, WriteError};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// # let at = dir.path();
+    /// let small = Options::default().max_bytes(128 << 20);
+    /// let volume = Volume::create(at, &small)?;
+    /// assert_eq!((volume.health().log_bytes, volume.health().log_bytes_max), (64 << 20, 128 << 20));
+    /// # volume.close()?;
+    /// # Ok(()) }
+    /// ```
+    pub fn max_bytes(mut self, bytes: u64) -> Options {
+        self.max_bytes = bytes;
+        self
+    }
+
+    /// The form of cold log: see [`Volume::set_cold`](crate::Volume::set_cold). The volume remembers it, and an open without
+    /// this option changes nothing. A new volume has six full copies by default. A clone, a named fork, a restore and a
+    /// new standby do as their origin does. A temporary volume always has full copies.
+    pub fn cold(mut self, cold: Cold) -> Options {
+        self.cold = Some(cold);
+        self
+    }
+
+    /// Memory for cached pages and nodes of the page table, never less than 64 pages. The default is 64 MiB, or an
+    /// eighth of the process's memory limit if that is less. That limit is the lowest one of the process's cgroup and of
+    /// those above it, or the machine's memory. Each open volume takes its share.
+    pub fn cache_bytes(mut self, bytes: u64) -> Options {
+        self.cache_bytes = bytes.min(MOST_BYTES);
+        self
+    }
+
+    /// Memory for the write buffer of tables, up to 2 GiB. The default is as much as the [cache](Options::cache_bytes) has, and
+    /// at most 64 MiB. It is taken only while tables are written. With 0 each commit changes its leaves itself.
+    ///
+    /// More makes random writes to a large table faster. It also makes an open after a crash and the reading of a past state
+    /// slower, and a process that reads beside the writer needs as much.
+    pub fn write_buffer_bytes(mut self, bytes: u64) -> Options {
+        self.write_buffer_bytes = Some(bytes.min(2 << 30));
+        self
+    }
+
+    pub(crate) fn write_buffer(&self) -> u64 {
+        self.write_buffer_bytes.unwrap_or(self.cache_bytes.clamp(256 << 10, 64 << 20))
+    }
+
+    /// How long commits wait while fewer than four slots can be written: 30 s by default, and at least 1 s, because a
+    /// healthy disk can take that long. Then they end in [`WriteError::Unknown`](crate::WriteError::Unknown), and the
+    /// volume takes no more writes.
+    pub fn stall_max(mut self, time: Duration) -> Options {
+        self.stall_max = time.max(Duration::from_secs(1));
+        self
+    }
+
+    /// How long [`Volume::close`](crate::Volume::close) waits for slots that lack something, and get it from the others:
+    /// 10 s by default, and never more than half of `stall_max`. A slot that would take longer, hangs or fails is not
+    /// waited for: the next writer goes on with it.
+    pub fn whole_max(mut self, time: Duration) -> Options {
+        self.whole_max = time.min(NEVER);
+        self
+    }
+
+    /// How long the log is idle before a filler record follows the last commit: 200 ms by default. The filler records
+    /// that this commit was durable, so that a later recovery knows it.
+    #[doc(alias = "filler_delay")]
+    pub fn idle_after(mut self, time: Duration) -> Options {
+        self.idle_after = time;
+        self
+    }
+
+    /// Bytes of log between two checkpoints: 64 MiB by default. An open after a crash reads about as much.
+    pub fn checkpoint_bytes(mut self, bytes: u64) -> Options {
+        self.checkpoint_bytes = bytes.clamp(format::FRAME, MOST_BYTES);
+        self
+    }
+
+    /// How long a [`View`](crate::View) may be kept, and how many bytes of log all open views may keep from being
+    /// freed: 24 hours and 10 GiB by default. If one of the limits is passed the oldest view is revoked: its reads then
+    /// fail with [`ReadError::ReadPointGone`](crate::ReadError::ReadPointGone).
+    ///
+    /// ```
+    /// # use quorate::{Options, PageId, ReadError, Volume};
+    /// # use std::time::Duration;
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let volume = Volume::temporary_with(&Options::default().view_max(Duration::from_millis(50), 1 << 30))?;
+    /// let view = volume.view();
+    /// assert!(view.read(PageId::ROOT).is_ok());
+    /// std::thread::sleep(Duration::from_secs(1));
+    /// assert!(matches!(view.read(PageId::ROOT), Err(ReadError::ReadPointGone(_))));
+    /// assert!(volume.view().read(PageId::ROOT).is_ok());
+    /// # volume.close()?;
+    /// # Ok(()) }
+    /// ```
+    pub fn view_max(mut self, time: Duration, bytes: u64) -> Options {
+        (self.view_time, self.view_bytes) = (time, bytes);
+        self
+    }
+
+    /// Keeps past states for `time`, as long as they keep at most `bytes` of log, counted in one copy. If the byte
+    /// limit is reached first the window is shorter than `time`, and
+    /// [`HistoryHealth::cut_short`](crate::HistoryHealth::cut_short) is true.
+    /// [`Volume::backtrack`](crate::Volume::backtrack) goes back to any state in the window.
+    ///
+    /// Off by default. The volume remembers the setting; a zero `time` turns it off.
+    ///
+    /// ```
+    /// # use quorate::{Options, PageId, Volume};
+    /// # use std::time::{Duration, SystemTime};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let day = Duration::from_secs(24 * 3600);
+    /// let volume = Volume::temporary_with(&Options::default().window(day, 10 << 30))?;
+    /// let before = SystemTime::now();
+    /// let mut mtr = volume.begin();
+    /// mtr.patch(PageId::ROOT, 0, b"a mistake");
+    /// mtr.commit()?.wait()?;
+    /// volume.backtrack(before)?;
+    /// assert_eq!(volume.read(PageId::ROOT)?[0], 0);
+    /// # volume.close()?;
+    /// # Ok(()) }
+    /// ```
+    pub fn window(mut self, time: Duration, bytes: u64) -> Options {
+        let time_us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        self.window = Some(Window { time_us, bytes });
+        self
+    }
+
+    /// Memory for each of three things: changes since the last checkpoint, old versions that open views keep, and
+    /// changes that are not in the leaves of the page table yet. When the first reaches the limit a checkpoint begins
+    /// early; for the second the oldest views are revoked; for the third checkpoints write more leaves. The default is
+    /// 64 MiB, or a sixteenth of the process's [memory limit](Options::cache_bytes) if that is less.
+    #[doc(alias = "dirty_bytes_max")]
+    pub fn overlay_bytes(mut self, bytes: u64) -> Options {
+        self.overlay_bytes = bytes.clamp(1 << 20, MOST_BYTES);
+        self
+    }
+
+    /// Allows directories whose contents do not survive a restart of the machine (tmpfs), for tests and caches.
+    pub fn allow_volatile(mut self, allow: bool) -> Options {
+        self.allow_volatile = allow;
+        self
+    }
+
+    /// Allows network and user-space file systems (NFS, FUSE, 9p). You vouch for them: writes must be durable when they
+    /// return, exclusive creation atomic, and locks effective.
+    pub fn allow_remote(mut self, allow: bool) -> Options {
+        self.allow_remote = allow;
+        self
+    }
+
+    /// Lets [`Volume::open_read_only`](crate::Volume::open_read_only) read what is left of a volume of which fewer slots are
+    /// good than an open needs: one is enough. Nothing is written. [`Health::rescue`](crate::Health::rescue) tells what is
+    /// certain. A page without a good copy gives an error, and the others can be read.
+    ///
+    /// It also opens a backup whose newest pieces are lost, at the state before them.
+    pub fn rescue(mut self, allow: bool) -> Options {
+        self.rescue = allow;
+        self
+    }
+
+    /// Zeroes space ahead of the log on ext4 and xfs; on by default. Small commits then take half the time or less,
+    /// because the file system need not change its metadata for them, and their blocks are written twice. A log that
+    /// grows by more than 48 MiB a second, or by groups of more than 32 KiB, is not zeroed. Most of the zeroing is done in
+    /// pauses between commits, if there are any.
+    #[doc(alias = "prezero_log")]
+    pub fn zero_ahead(mut self, zero: bool) -> Options {
+        self.zero_chunk = if zero { ZERO_CHUNK } else { 0 };
+        self
+    }
+
+    /// The keys of an [encrypted volume](crate::manual::encryption). A new volume gets all of them. An open needs one
+    /// that fits, and refuses a plain volume: [`Volume::rekey`](crate::Volume::rekey) encrypts that.
+    pub fn keys(mut self, keys: impl Into<Option<Keys>>) -> Options {
+        self.keys = keys.into();
+        self
+    }
+
+    /// Allows opening an encrypted volume without a key. Such a handle can scrub, repair, replace and verify. Reads and
+    /// commits fail with [`KeyError::Missing`](crate::KeyError::Missing), and no space is reclaimed.
+    pub fn caretaker(mut self, allow: bool) -> Options {
+        self.caretaker = allow;
+        self
+    }
+
+    /// Lets a [member](crate::Volume::join) become the writer when there is none. Tier 0 tries first, and each tier up
+    /// to 15 waits 20 ms longer. By default a member only follows.
+    pub fn heir(mut self, tier: u8) -> Options {
+        self.tier = Some(tier);
+        self
+    }
+
+    /// Tells other processes where they reach this one while it writes: any text of up to 200 bytes.
+    pub fn address(mut self, address: impl Into<String>) -> Options {
+        self.address = address.into();
+        self
+    }
+
+    /// An heir takes over from a writer that neither commits nor answers for this time. The default is 300 ms, and the
+    /// least is 100 ms. The death of a writer is noticed at once.
+    pub fn silent_after(mut self, time: Duration) -> Options {
+        self.silent_after = time.clamp(Duration::from_millis(100), NEVER);
+        self
+    }
+
+    /// The mode of a new volume's files: `0o600` by default, and `0o640` or `0o644` for members of other users. The umask
+    /// applies. Later files get the mode that the superblocks have.
+    pub fn file_mode(mut self, mode: u32) -> Options {
+        self.file_mode = mode;
+        self
+    }
+
+    /// Packs page images and long deltas with LZ4, where that saves an eighth. Packed pages are read whatever this says.
+    ///
+    /// By default a [`Store`](crate::Store) without a key packs, and tries few pages of data that does not pack. One that was
+    /// made with `pack(false)` or before release 0.3.0 does not, and neither does a volume of pages. `true` tries every page.
+    ///
+    /// On an encrypted volume the length of a packed page tells something of its contents.
+    #[doc(alias = "compress")]
+    pub fn pack(mut self, pack: bool) -> Options {
+        self.pack = Some(pack);
+        self
+    }
+
+    /// Writes a small commit to the four fastest slots at once, and to the other two together with the next commits. Off by
+    /// default.
+    ///
+    /// Lone commits then return sooner, and take less processor time. A commit is acknowledged on four copies either way. The
+    /// other two lag by less than 64 KiB, and by up to about 20 ms. After a crash the next open for writing completes them. If
+    /// one of the four is late, a thread that waits for the commit has the other two written after 1 ms.
+    pub fn stagger(mut self, on: bool) -> Options {
+        self.stagger = on;
+        self
+    }
+
+    /// Uses io_uring where the kernel allows it; on by default. Otherwise threads do the same work.
+    pub fn io_uring(mut self, allow: bool) -> Options {
+        self.io_uring = allow;
+        self
+    }
+
+    /// The share of time, in per cent, that repair and the scrub take while commits are made: 1 to 100, 12 by default.
+    /// Without commits they run as fast as the disks allow.
+    #[doc(alias = "repair_time_percent")]
+    pub fn repair_share(mut self, per_cent: u32) -> Options {
+        self.repair_share = per_cent.clamp(1, 100);
+        self
+    }
+
+    /// How often the scrub compares all six copies of everything: once a week by default.
+    pub fn scrub_period(mut self, time: Duration) -> Options {
+        self.scrub_period = time.clamp(Duration::from_secs(1), NEVER);
+        self
+    }
+
+    /// Lets other processes of the volume's owner, and root, ask this one for snapshots, rewinds, scrubs and the like
+    /// while it has the volume open for writing; on by default. The command `quorate` does so, and programs by
+    /// [`Reader::running_writer`](crate::Reader::running_writer). It takes one thread, which sleeps while nobody asks.
+    pub fn door(mut self, open: bool) -> Options {
+        self.door = open;
+        self
+    }
+
+    /// Calls `f` for every [`Event`]: one after the other, and outside of all locks. The caller is the background
+    /// thread, or a thread in [`Volume::wait_repaired`](crate::Volume::wait_repaired) or
+    /// [`Volume::close`](crate::Volume::close).
+    ///
+    /// `f` may read, commit, and call [`Volume::health`](crate::Volume::health). It must not close the volume, and
+    /// should not block for long, because checkpoints and repair wait meanwhile.
+    pub fn on_event(mut self, f: impl Fn(&Event) + Send + Sync + 'static) -> Options {
+        self.on_event = Some(OnEvent(Arc::new(f)));
+        self
+    }
+
+    /// Ships the log to a bucket while this process writes the volume: see [the manual](crate::manual::backup). The bucket
+    /// also mends what all six slots have lost. An open does not wait for it, and a close waits until it has everything.
+    #[cfg(feature = "backup")]
+    pub fn backup(mut self, backup: impl Into<Option<Backup>>) -> Options {
+        self.backup = backup.into();
+        self
+    }
+
+    /// The bucket of a volume whose restore has not ended. It is needed only if the bucket has no URL, or has moved.
+    #[cfg(feature = "backup")]
+    pub fn upstream(mut self, bucket: Bucket) -> Options {
+        self.upstream = Some(bucket);
+        self
+    }
+
+    /// A [standby](crate::Volume::follow) asks its bucket after `time`, and doubles that up to `most` while nothing comes.
+    /// Both are 1 s by default, and at least 10 ms.
+    #[cfg(feature = "backup")]
+    pub fn poll(mut self, time: Duration, most: Duration) -> Options {
+        let time = time.clamp(Duration::from_millis(10), NEVER);
+        self.poll = (time, most.clamp(time, NEVER));
+        self
+    }
+
+    /// Records opens, changes of keys, snapshots, rewinds and the other [actions](Action) in a file, and tells each as an
+    /// [`Event::Audited`].
+    #[cfg(feature = "backup")]
+    pub fn audit(mut self, audit: Audit) -> Options {
+        self.audit = Some(audit);
+        self
+    }
+
+    /// Records an action if there is an audit trail, and passes its event to `tell`.
+    pub(crate) fn record(
+        &self,
+        action: Action,
+        (epoch, lsn): (u64, Lsn),
+        subject: &str,
+        failure: Option<String>,
+        tell: impl FnOnce(Event),
+    ) {
+        if let Some(audit) = &self.audit {
+            let recorded = audit.record(action, (epoch, lsn), subject, failure.as_deref()).is_ok();
+            tell(Event::Audited { action, epoch, lsn, succeeded: failure.is_none(), recorded });
+        }
+    }
+
+    /// Delivers an event in the calling thread.
+    pub(crate) fn deliver(&self, event: Event) {
+        event.trace();
+        if let Some(on_event) = &self.on_event {
+            // A panic in the callback has been printed. It must not end the volume's thread.
+            let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| (on_event.0)(&event)));
+        }
+    }
+
+    /// These options without those that concern only the parent of a new fork.
+    pub(crate) fn of_fork(&self) -> Options {
+        Options {
+            backup: None,
+            upstream: None,
+            audit: None,
+            branch: None,
+            rescue: false,
+            caretaker: false,
+            ..self.clone()
+        }
+    }
+
+    /// The most extents that the log may hold.
+    pub(crate) fn extents_max(&self) -> u64 {
+        (self.max_bytes / format::EXTENT).min(format::EXTENTS_MAX)
+    }
+
+    /// Checks the options that count at every open.
+    pub(crate) fn check_limit(&self) -> Result<(), OpenError> {
+        let refuse = |text| Err(OpenError::Options(text));
+        if let Some(tier) = self.tier.filter(|tier| *tier > TIER_MAX) {
+            return refuse(format!("the heir's tier is {tier}: it must be from 0 to {TIER_MAX}"));
+        }
+        if self.address.len() > ADDRESS_MAX {
+            return refuse(format!("the address has {} bytes: it may have {ADDRESS_MAX}", self.address.len()));
+        }
+        if ![0o600, 0o640, 0o644].contains(&self.file_mode) {
+            return refuse(format!("file_mode is {:#o}: it must be 0o600, 0o640 or 0o644", self.file_mode));
+        }
+        let most = self.max_bytes;
+        if most < 2 * format::EXTENT {
+            return Err(OpenError::Options(format!("max_bytes is {most}: it must be at least 128 MiB (134217728)")));
+        }
+        Ok(())
+    }
+
+    /// Checks all options, for a creation.
+    pub(crate) fn check(&self) -> Result<(), OpenError> {
+        let page = self.page_size;
+        if !page.is_power_of_two() || !(format::PAGE_MIN..=format::PAGE_MAX).contains(&page) {
+            return Err(OpenError::Options(format!(
+                "page_size is {page}: it must be a power of two from 4096 to 65536"
+            )));
+        }
+        let size = self.pg_size;
+        if !size.is_multiple_of(format::EXTENT) || !(format::EXTENT..=format::PG_MAX).contains(&size) {
+            return Err(OpenError::Options(format!(
+                "pg_size is {size}: it must be a multiple of 64 MiB (67108864), up to 1 TiB"
+            )));
+        }
+        self.check_limit()
+    }
+}
+
+/// The history window: how far back states are kept. A zero time turns it off.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Window {
+    pub time_us: u64,
+    pub bytes: u64,
+}
+
+/// Epochs that a manifest lists. Of more it drops the oldest ones that have nothing left in the log.
+pub const EPOCHS_LISTED: usize = 4 << 10;

@@ -1,0 +1,53 @@
+//! The errors of a request to the writer in another process.
+
+use crate::error::{KeyError, describe_holder};
+use std::io;
+
+/// Why the process that has the volume open for writing did not do what another one asked.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AskError {
+    /// It takes no requests: it runs an older release, or [`Options::door`](crate::Options::door) is off there.
+    #[error(
+        "{} has the volume open for writing, and takes no requests; call the method there, or close the volume there and try again",
+        describe_holder(*.pid)
+    )]
+    NoDoor {
+        /// The process.
+        pid: u32,
+    },
+    /// It has only just taken the volume's lock, and was still opening the volume for as long as the request could wait.
+    #[error("{} was still opening the volume for writing, and takes no requests yet; try again", describe_holder(*.pid))]
+    Opening {
+        /// The process.
+        pid: u32,
+    },
+    /// It is stopped, so it would not answer.
+    #[error(
+        "process {pid} has the volume open for writing, and is stopped; let it go on with `kill -CONT {pid}`, or end it"
+    )]
+    Stopped {
+        /// The process.
+        pid: u32,
+    },
+    /// It could not do it, or did not want to.
+    #[error("{why} (says {}, which has the volume open for writing)", describe_holder(*.pid))]
+    Refused {
+        /// The process.
+        pid: u32,
+        /// Its reason.
+        why: String,
+    },
+    /// It did not answer, so what was asked may be done or not.
+    #[error("{} has the volume open for writing, and gave no answer: {source}; look whether it was done", describe_holder(*.pid))]
+    Io {
+        /// The process.
+        pid: u32,
+        /// The error of the operating system.
+        #[source]
+        source: io::Error,
+    },
+    /// A new key cannot be used.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+}

@@ -1,0 +1,120 @@
+//! The errors of a bucket.
+
+use crate::base::lsn::Lsn;
+use crate::error::Undecodable;
+
+const MEND: &str =
+    "put it back, ship the volume again with `backup run --anew`, or try an earlier state with `--at` or `--rescue`";
+
+pub(crate) const MOVED: &str =
+    "if it has moved, name its new place with `quorate repair VOLUME --upstream URL` (`Options::upstream`)";
+
+/// Begins the messages of a volume that makes way for a standby.
+pub(crate) const GIVEN_UP: &str = "the volume takes no commits";
+
+/// Why a bucket could not be used.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the message of each variant explains its fields")]
+pub enum RemoteError {
+    /// The text names no bucket that this build can reach.
+    #[error("{0}")]
+    Url(String),
+    /// A call has failed, also when it was repeated.
+    #[error("{bucket}: cannot {call}: {why}{}", remedy(bucket, why))]
+    Unavailable { bucket: String, call: String, why: String },
+    /// The bucket has no backup.
+    #[error("{bucket} has no backup; check the name, or make one with `quorate backup run`")]
+    NoBackup { bucket: String },
+    /// The volume has shipped to this bucket, and the backup is no longer there.
+    #[error(
+        "{bucket} had this volume's backup up to LSN {shipped}, and has none now; mount its disk or put it back, or \
+         begin a new backup there with `backup run --anew` (`Backup::anew`)"
+    )]
+    Vanished { bucket: String, shipped: Lsn },
+    /// The restore of a volume has not ended, and the backup is no longer in its place.
+    #[error("a part of the volume is still in a backup, and {bucket} does not have it; put it back, or {MOVED}")]
+    Moved { bucket: String },
+    /// The first upload of the volume has not ended.
+    #[error("{bucket}: the first upload has not ended, so no state can be restored yet; let the backup go on")]
+    Seeding { bucket: String },
+    /// An object that was written is not there.
+    #[error("{bucket} has lost the object {object}; {MEND}")]
+    Lost { bucket: String, object: String },
+    /// An object is not as it was written.
+    #[error("{bucket}: the object {object} is damaged: {why}; {MEND}")]
+    Damaged { bucket: String, object: String, why: String },
+    /// The store does not keep the promises that a backup needs.
+    #[error("{bucket} cannot hold a backup: {why}; use another store")]
+    Unfit { bucket: String, why: &'static str },
+    /// The bucket has the backup of an unrelated volume.
+    #[error("{bucket} has the backup of another volume, {volume}; name another prefix")]
+    OtherVolume { bucket: String, volume: uuid::Uuid },
+    /// The bucket has newer commits than the volume.
+    #[error(
+        "{bucket} has commits up to LSN {shipped}, and this volume only up to {own}: it is an older copy; restore the \
+         backup, or go on from this copy with `backup run --adopt`, which takes the newer commits out of the backup and \
+         its standbys"
+    )]
+    Behind { bucket: String, shipped: Lsn, own: Lsn },
+    /// The bucket belongs to another copy of the volume.
+    #[error(
+        "{bucket} is the backup of another copy of this volume, which reached LSN {shipped}; name another prefix; only if \
+         that copy is out of use, take the backup over with `backup run --adopt`: that copy then has no backup, and \
+         standbys discard its commits"
+    )]
+    Diverged { bucket: String, shipped: Lsn },
+    /// A volume that was told to follow has commits of its own.
+    #[error(
+        "the volume has commits above LSN {common} that {bucket} lacks; follow into empty directories, or after a `switch` that was cut short run that again"
+    )]
+    Ahead { bucket: String, common: Lsn },
+    /// Another process has claimed the backup.
+    #[error("{bucket}: {by} has claimed the backup (term {term}); run only one backup of a volume")]
+    Outbid { bucket: String, term: u64, by: String },
+    /// A standby was promoted, or is about to be.
+    #[error(
+        "{GIVEN_UP}: it was given up for a standby of {bucket}, which has all up to LSN {shipped}; \
+         read what lies above with `quorate diff`, then let it catch up with `quorate follow`"
+    )]
+    Fenced { bucket: String, shipped: Lsn },
+    /// A switch has begun. It is still running, has failed, or was killed.
+    #[error(
+        "{GIVEN_UP}: a switch to a standby of {bucket} has begun; unless `quorate switch` has printed \
+         the last LSN, run it again before you promote"
+    )]
+    Switching { bucket: String },
+    /// Pages are not encrypted.
+    #[error(
+        "the volume has pages that are not encrypted, and {bucket} is not on this machine; encrypt and reseal it, or \
+         allow this with `--plain` (`Backup::plain`)"
+    )]
+    Plain { bucket: String },
+    /// The bucket lacks commits, and the time for the wait is over.
+    #[error("{bucket} has the log only up to LSN {shipped}: {why}")]
+    Late { bucket: String, shipped: Lsn, why: String },
+    /// An object that no restore could read was not uploaded.
+    #[error(transparent)]
+    Undecodable(#[from] Undecodable),
+}
+
+impl RemoteError {
+    /// The store has no room for an object.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, RemoteError::Unavailable { call, .. } if call.starts_with("find room for"))
+    }
+
+    /// An object is lost or damaged.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, RemoteError::Lost { .. } | RemoteError::Damaged { .. })
+    }
+}
+
+/// The usual remedy, unless `why` has its own behind a semicolon.
+fn remedy(bucket: &str, why: &str) -> &'static str {
+    match bucket.starts_with("file://") {
+        _ if why.contains("; ") => "",
+        true => "; check that its parent directory is there, and its disk's space and permissions",
+        false => "; check the address, the credentials and the network",
+    }
+}

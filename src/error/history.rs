@@ -1,0 +1,123 @@
+//! The errors of snapshots, rewinds, clones and forks.
+
+use crate::base::lsn::Lsn;
+use crate::base::printable::PrintablePath;
+use crate::error::{AskError, CloseError, KeyError, OpenError, ReadError, WriteError};
+use std::path::PathBuf;
+
+/// Why a past state could not be named, found or restored.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HistoryError {
+    /// The state is not kept, or is no longer kept.
+    #[error("{what} is not kept: only states from LSN {oldest} on and snapshots are; set a longer window to keep more")]
+    NotKept {
+        /// The requested state.
+        what: String,
+        /// The oldest state of the window.
+        oldest: Lsn,
+    },
+    /// The address lies above everything that is durable.
+    #[error("LSN {at} is above what is durable ({durable}): wait for the commit first")]
+    NotYet {
+        /// The requested address.
+        at: Lsn,
+        /// Everything below is durable.
+        durable: Lsn,
+    },
+    /// The volume is mounted. Programs that use its files would go on with what they remember of the newer state.
+    #[error(
+        "the volume is mounted at {}: stop the server and the mount first, or clone the past state beside them",
+        .0.printable()
+    )]
+    Mounted(PathBuf),
+    /// No snapshot has that name.
+    #[error("there is no snapshot {0:?}: list them first")]
+    NoSuchSnapshot(String),
+    /// A snapshot has that name.
+    #[error("snapshot {0:?} exists already: delete it first, or choose another name")]
+    Exists(String),
+    /// A name has 1 to 255 bytes and no control characters.
+    #[error("{0:?} cannot name a snapshot: a name has 1 to 255 bytes and no control characters")]
+    Name(String),
+    /// The volume has as many snapshots as it can have.
+    #[error("there are {0} snapshots already: delete one first")]
+    TooMany(usize),
+    /// The volume keeps too many states for another fork.
+    #[error("there are {0} forks and snapshots already: close or remove one first")]
+    TooManyForks(usize),
+    /// Only the view kept this state, and a part of it was freed meanwhile.
+    #[error(
+        "the view's state at LSN {0} was partly freed: to go back to a state later, take a snapshot or set a history window"
+    )]
+    GivenBack(Lsn),
+    /// The view is of another volume.
+    #[error("the view is of another volume: take one of this volume")]
+    OtherVolume,
+    /// Another call is rewinding the volume.
+    #[error("another call is rewinding the volume: wait for it")]
+    Busy,
+    /// The call did not end in time, or before the handle ended. It may still take effect: look at [`Volume::history`](crate::Volume::history).
+    #[error("it did not end in time, and may still take effect: {0}")]
+    Late(String),
+    /// A page or record that the call needs could not be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The call could not write what it needs.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// The clone's volume could not be created.
+    #[error("the clone could not be created: {0}")]
+    Create(#[from] OpenError),
+    /// The keys cannot be used.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+}
+
+impl HistoryError {
+    /// The error of a change that had begun. A refusal of writes would say that it had no effect.
+    pub(crate) fn after_begin(self) -> HistoryError {
+        if let HistoryError::Write(e) = self { HistoryError::Late(e.to_string()) } else { self }
+    }
+}
+
+/// Why a fork was not made or removed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ForkError {
+    /// The text cannot name a fork.
+    #[error(
+        "{0:?} cannot name a fork: a name has 1 to 64 letters, digits, `.`, `_` and `-`, and begins with a letter or digit"
+    )]
+    Name(String),
+    /// A fork has that name.
+    #[error("the fork {0:?} exists already: remove it first, or choose another name")]
+    Exists(String),
+    /// No fork has that name.
+    #[error("there is no fork {0:?}: `quorate forks` lists them")]
+    Missing(String),
+    /// A process has the fork open, for writing or for reading.
+    #[error("the fork {0:?} is in use: close it, or stop the process that has it open")]
+    InUse(String),
+    /// The fork has named forks of its own.
+    #[error("the fork {0:?} has forks of its own: remove them first")]
+    HasForks(String),
+    /// The volume's keys were changed after this handle had read them. No fork was made.
+    #[error("the volume's keys were changed meanwhile, so no fork was made: open it again, and repeat the call")]
+    KeysChanged,
+    /// A temporary volume or a scratch fork has no place for a named fork.
+    #[error("the volume has no directories for a named fork: make a scratch fork")]
+    NoDirectories,
+    /// The state cannot be found, held or released.
+    #[error(transparent)]
+    History(#[from] HistoryError),
+    /// The fork cannot be created, or its parent cannot be opened.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The new fork's files could not be completed.
+    #[error(transparent)]
+    Close(#[from] CloseError),
+    /// The parent's writer did not do it.
+    #[error(transparent)]
+    Ask(#[from] AskError),
+}

@@ -1,0 +1,44 @@
+//! The errors of keys.
+
+/// Why keys do not open a volume, or cannot become its keys.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum KeyError {
+    /// The volume is encrypted, and no key was given.
+    #[error(
+        "the volume is encrypted: give one of the keys {needed:?} (`--key`, QUORATE_KEY_FILE, or `Options::keys` with the feature `encrypt`)"
+    )]
+    Missing {
+        /// The ids of the keys that open it.
+        needed: Vec<String>,
+    },
+    /// The key is not one of the volume's.
+    #[error("the key {id:?} does not open the volume: give one of the keys {needed:?}")]
+    Wrong {
+        /// The id of the key that was given.
+        id: String,
+        /// The ids of the keys that open the volume.
+        needed: Vec<String>,
+    },
+    /// The key cannot be read, or its provider has failed.
+    #[error("the key {id:?} cannot be used: {why}")]
+    Unavailable {
+        /// The key's id, file or variable.
+        id: String,
+        /// The reason.
+        why: String,
+    },
+    /// Keys were given, and the volume is plain. Another volume may have been put in its place.
+    #[error(
+        "a key was given, but the volume is not encrypted: check its path, or open it without a key and encrypt it (`quorate key set`)"
+    )]
+    NotSealed,
+    /// The volume's list of keys was changed by something that does not have the data key.
+    #[error(
+        "the volume's list of keys was tampered with on all slots in reach: bring back other slots, or a copy of the volume"
+    )]
+    Damaged,
+    /// The keys exceed a limit.
+    #[error("the keys cannot be set: {0}")]
+    Limit(&'static str),
+}

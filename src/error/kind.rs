@@ -1,0 +1,413 @@
+//! The kind of each error of this module. No match has a wildcard, so that a new variant must choose its kind.
+
+use crate::error::{
+    AskError, CloseError, ColdError, FollowError, ForkError, GIVEN_UP, HandOverError, HistoryError, KeyError,
+    NO_WRITES, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck, StuckKind,
+    SuperFault, TAKEN_OVER, Undecodable, WriteError,
+};
+use ErrorKind::{
+    Conflict, Damaged, Full, Invalid, NotFound, NotWriter, Other, OutcomeUnknown, Reopen, Retry, Unavailable,
+};
+use std::{fmt, io};
+
+/// Tells a program what to do about an error. Every error of this crate has a method `kind`.
+///
+/// Only [`OutcomeUnknown`](ErrorKind::OutcomeUnknown) leaves a doubt. After any other kind, the write that failed is not
+/// in the store, and never will be. See [Errors](crate::manual::errors).
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// Something else was under way, or was late. Make the same call again after a pause.
+    Retry,
+    /// The state that was read has changed, or is gone. Begin a new transaction or read, and run it again.
+    Conflict,
+    /// Another process writes the store, has taken it over, or is about to. Send the write there.
+    NotWriter,
+    /// A disk or a bucket has no space, or the store has reached a limit. Remove data, or make room. Reads still work.
+    Full,
+    /// The change may take effect or not. Find out which before you repeat it, unless it is safe to repeat.
+    OutcomeUnknown,
+    /// The call cannot succeed as it stands: an argument, an option, a type or a key is wrong. Correct it.
+    Invalid,
+    /// Stored data is lost, or is not what was written. Bring back a disk, or restore a backup.
+    Damaged,
+    /// There is no such store, table, file, snapshot, past state or backup.
+    NotFound,
+    /// This handle has ended: it was closed, or could not write for too long. Drop it, and open or join the store again.
+    Reopen,
+    /// A disk, a bucket, a key's provider, another process or the operating system has failed. A person may have to act.
+    Unavailable,
+    /// An error of your own code, or one that no other kind describes. Read its message.
+    Other,
+}
+
+impl ErrorKind {
+    /// A name for logs and JSON, such as `not_writer`. It stays the same in later releases.
+    pub fn name(self) -> &'static str {
+        match self {
+            Retry => "retry",
+            Conflict => "conflict",
+            NotWriter => "not_writer",
+            Full => "full",
+            OutcomeUnknown => "outcome_unknown",
+            Invalid => "invalid",
+            Damaged => "damaged",
+            NotFound => "not_found",
+            Reopen => "reopen",
+            Unavailable => "unavailable",
+            Other => "other",
+        }
+    }
+}
+
+impl fmt::Display for ErrorKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// No kind becomes `Interrupted`, `WouldBlock` or `BrokenPipe`: callers repeat the first two at once, and ignore the third.
+impl From<ErrorKind> for io::ErrorKind {
+    fn from(kind: ErrorKind) -> io::ErrorKind {
+        match kind {
+            Retry | Conflict => io::ErrorKind::ResourceBusy,
+            NotWriter => io::ErrorKind::ReadOnlyFilesystem,
+            Full => io::ErrorKind::StorageFull,
+            Invalid => io::ErrorKind::InvalidInput,
+            Damaged => io::ErrorKind::InvalidData,
+            NotFound => io::ErrorKind::NotFound,
+            OutcomeUnknown | Reopen | Unavailable | Other => io::ErrorKind::Other,
+        }
+    }
+}
+
+/// The kind of a call on the operating system that this crate has made for its own needs.
+pub(crate) fn of_own_call(error: &io::Error) -> ErrorKind {
+    Some(ErrorKind::of(error)).filter(|kind| matches!(kind, Full | Invalid)).unwrap_or(Unavailable)
+}
+
+/// The kind of a handle that takes no writes for this reason. The successor is another process, or a standby.
+fn of_read_only(why: &str) -> ErrorKind {
+    let has_successor = why.starts_with(TAKEN_OVER) || why.starts_with(GIVEN_UP);
+    if has_successor { NotWriter } else { Reopen }
+}
+
+/// The writer's errors come over the control socket as text, also from older releases. These are their beginnings.
+const REFUSALS: [(&str, ErrorKind); 13] = [
+    ("it did not end in time", OutcomeUnknown),
+    ("no heir has opened the volume in time", OutcomeUnknown),
+    ("the outcome of", OutcomeUnknown),
+    ("there is no snapshot", NotFound),
+    ("snapshot \"", Invalid),
+    ("a name must not", Invalid),
+    ("the volume is mounted at", Invalid),
+    ("another call is rewinding", Retry),
+    (GIVEN_UP, NotWriter),
+    ("no space", Full),
+    ("the volume is full", Full),
+    ("no heir has joined", Unavailable),
+    ("the heir could not", Unavailable),
+];
+
+fn of_refusal(why: &str) -> ErrorKind {
+    if let Some(why) = why.strip_prefix(NO_WRITES) {
+        // The asker has no handle to open again.
+        return if of_read_only(why) == NotWriter { NotWriter } else { Unavailable };
+    }
+    REFUSALS.iter().find(|(begin, _)| why.starts_with(begin)).map_or(Other, |(_, kind)| *kind)
+}
+
+impl OpenError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Undecodable(e) => e.kind(),
+            Self::Backup(e) => e.kind(),
+            Self::Read(e) => e.kind(),
+            Self::Key(e) => e.kind(),
+            Self::Io { source, .. } => of_own_call(source),
+            Self::Quorum { slots, .. } => slots.kind_of_open(),
+            Self::Lost { slots, .. } => slots.kind_of_read(),
+            Self::Outbid { .. } => Retry,
+            Self::Standby(_) | Self::Locked { .. } => NotWriter,
+            Self::OutOfAddresses(_) | Self::OutOfSpace(_) => Full,
+            Self::Diverged(_) | Self::UnknownEpoch { .. } => Damaged,
+            Self::Missing(_) | Self::NoVolume(_) => NotFound,
+            Self::LockInherited { .. } | Self::NotMounted { .. } | Self::Fork { .. } => Unavailable,
+            Self::Options(_)
+            | Self::Placement(_)
+            | Self::NotADirectory(_)
+            | Self::NotEmpty(_)
+            | Self::UnfinishedClone(_)
+            | Self::ForksAtRisk(_)
+            | Self::FileSystem { .. } => Invalid,
+        }
+    }
+}
+
+impl SlotFaults {
+    fn has(&self, kind: ErrorKind) -> bool {
+        self.0.iter().any(|(_, fault)| fault.kind() == kind)
+    }
+
+    /// Too few slots took part. Of several causes the one counts that is easiest to remove.
+    fn kind_of_open(&self) -> ErrorKind {
+        [Retry, Full, Unavailable, Invalid, Damaged].into_iter().find(|kind| self.has(*kind)).unwrap_or(Unavailable)
+    }
+
+    /// No slot gave a good copy. Nothing is known to be damaged if none of them could be read at all.
+    fn kind_of_read(&self) -> ErrorKind {
+        if self.0.is_empty() || self.has(Damaged) { Damaged } else { Unavailable }
+    }
+}
+
+impl SlotFault {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Bucket(e) => e.kind(),
+            Self::Superblock(e) => e.kind(),
+            Self::Io(e) => of_own_call(e),
+            Self::Claimed => Retry,
+            Self::Foreign(_) | Self::Swapped(_) => Invalid,
+            Self::Blank | Self::NoSuperblock | Self::Apart { .. } | Self::NoCopy | Self::Damaged(_) => Damaged,
+            Self::TooFewFragments(_) => Damaged,
+            Self::Missing | Self::NotMounted(_) | Self::TimedOut(_) => Unavailable,
+        }
+    }
+}
+
+impl SuperFault {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Damaged => Damaged,
+            Self::Version(_) | Self::Features(_) | Self::Lal(_) => Invalid,
+        }
+    }
+}
+
+impl ReadError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Backup(e) => e.kind(),
+            Self::Stuck(e) => e.kind(),
+            Self::Mtr(e) => e.kind(),
+            Self::Key(e) => e.kind(),
+            Self::Lost { slots, .. } => slots.kind_of_read(),
+            Self::ReadPointGone(_) => Conflict,
+            Self::NotKnownYet(_) | Self::Forgotten(_) => OutcomeUnknown,
+            Self::OtherVolume => Invalid,
+            Self::Corrupt { .. } => Damaged,
+            Self::NoSuchPage(_) => NotFound,
+            Self::Forked | Self::Closed | Self::ParentGone => Reopen,
+        }
+    }
+}
+
+impl WriteError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Read(e) => e.kind(),
+            Self::ReadOnly(why) => of_read_only(why),
+            Self::Undecodable(e) => e.kind(),
+            Self::Backup(_) => Retry,
+            Self::Conflict(_) | Self::Rewound => Conflict,
+            Self::Moved => NotWriter,
+            Self::OutOfPages | Self::OutOfSpace { .. } | Self::VolumeFull { .. } => Full,
+            // The commit that is not shipped is in the log, whatever the bucket's fault, and may not be acknowledged.
+            Self::Unknown { .. } | Self::NotShipped(_) => OutcomeUnknown,
+            Self::NoSuchPage(_) => NotFound,
+            Self::Forked | Self::Closed => Reopen,
+            Self::ImageLength { .. }
+            | Self::PatchRange { .. }
+            | Self::PatchOrder { .. }
+            | Self::RootPage
+            | Self::MtrTooLarge { .. } => Invalid,
+        }
+    }
+}
+
+impl Undecodable {
+    /// Tells a program what to do: always [`ErrorKind::Other`].
+    pub fn kind(&self) -> ErrorKind {
+        Other
+    }
+}
+
+impl CloseError {
+    /// Tells a program what to do. All commits are safe on the disks unless it is [`ErrorKind::OutcomeUnknown`], or
+    /// [`ErrorKind::Reopen`]: then only the first close has told whether they are.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NotDurable(_) => OutcomeUnknown,
+            Self::NotShipped(_) => Unavailable,
+            Self::NotClean(_) => Other,
+            Self::Closed => Reopen,
+        }
+    }
+}
+
+impl HistoryError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Read(e) => e.kind(),
+            Self::Write(e) => e.kind(),
+            Self::Create(e) => e.kind(),
+            Self::Key(e) => e.kind(),
+            Self::Busy => Retry,
+            Self::TooMany(_) | Self::TooManyForks(_) => Full,
+            Self::Late(_) => OutcomeUnknown,
+            Self::Mounted(_) | Self::Exists(_) | Self::Name(_) | Self::OtherVolume => Invalid,
+            Self::NotKept { .. } | Self::NotYet { .. } | Self::NoSuchSnapshot(_) | Self::GivenBack(_) => NotFound,
+        }
+    }
+}
+
+impl ForkError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::History(e) => e.kind(),
+            Self::Open(e) => e.kind(),
+            Self::Ask(e) => e.kind(),
+            Self::Close(_) => Unavailable,
+            Self::Missing(_) => NotFound,
+            Self::InUse(_) => Retry,
+            Self::KeysChanged => Reopen,
+            Self::Name(_) | Self::Exists(_) | Self::HasForks(_) | Self::NoDirectories => Invalid,
+        }
+    }
+}
+
+impl ColdError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Write(error) => error.kind(),
+            Self::NoRoom { .. } => Full,
+            Self::Stuck(_) => Unavailable,
+            Self::Name(_) | Self::Temporary | Self::NoHoles(_) | Self::OlderMember { .. } => Invalid,
+        }
+    }
+}
+
+impl ReplaceError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Io { source, .. } => of_own_call(source),
+            Self::ReadOnly(why) => of_read_only(why),
+            Self::Busy(_) => Retry,
+            Self::Missing(_) => NotFound,
+            Self::Forked | Self::Closed => Reopen,
+            Self::NoAz { .. } | Self::TooFew { .. } => Unavailable,
+            Self::NoSuchSlot(_)
+            | Self::Foreign { .. }
+            | Self::NotADirectory(_)
+            | Self::NotEmpty(_)
+            | Self::Same { .. }
+            | Self::Inside { .. }
+            | Self::FileSystem { .. }
+            | Self::Alignment { .. }
+            | Self::NotThere { .. }
+            | Self::HasForks(_)
+            | Self::Simulated => Invalid,
+        }
+    }
+}
+
+impl AskError {
+    /// Tells a program what to do. A refusal arrives as text, and one that is not recognized is [`ErrorKind::Other`].
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Key(e) => e.kind(),
+            Self::Refused { why, .. } => of_refusal(why),
+            Self::Opening { .. } => Retry,
+            Self::NoDoor { .. } | Self::Stopped { .. } => Unavailable,
+            // This user may not connect, so nothing was asked.
+            Self::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => Unavailable,
+            Self::Io { .. } => OutcomeUnknown,
+        }
+    }
+}
+
+impl KeyError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Missing { .. } | Self::Wrong { .. } | Self::NotSealed | Self::Limit(_) => Invalid,
+            Self::Damaged => Damaged,
+            Self::Unavailable { .. } => Unavailable,
+        }
+    }
+}
+
+impl NotHere {
+    /// Always [`ErrorKind::NotWriter`].
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Elsewhere { .. } | Self::Vacant { .. } => NotWriter,
+        }
+    }
+}
+
+impl Stuck {
+    /// Tells a program what to do. The field of the same name tells the cause.
+    pub fn kind(&self) -> ErrorKind {
+        match self.kind {
+            StuckKind::LockedOut => Invalid,
+            StuckKind::Diverged => Reopen,
+            StuckKind::Unreadable => Unavailable,
+        }
+    }
+}
+
+impl FollowError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Read(e) => e.kind(),
+            Self::Open(e) => e.kind(),
+            Self::Late { .. } => Retry,
+            Self::Diverged { .. } | Self::Closed => Reopen,
+            Self::NoBoard => Unavailable,
+        }
+    }
+}
+
+impl HandOverError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Write(e) => e.kind(),
+            Self::Late => OutcomeUnknown,
+            Self::NoHeir | Self::Heir(_) => Unavailable,
+        }
+    }
+}
+
+impl RemoteError {
+    /// Tells a program what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Seeding { .. } | Self::Late { .. } => Retry,
+            Self::Outbid { .. } | Self::Fenced { .. } | Self::Switching { .. } => NotWriter,
+            Self::Unavailable { .. } if self.is_full() => Full,
+            Self::Lost { .. } | Self::Damaged { .. } => Damaged,
+            Self::NoBackup { .. } => NotFound,
+            Self::Undecodable(e) => e.kind(),
+            Self::Unavailable { .. } | Self::Vanished { .. } | Self::Moved { .. } => Unavailable,
+            Self::Url(_)
+            | Self::Unfit { .. }
+            | Self::OtherVolume { .. }
+            | Self::Behind { .. }
+            | Self::Diverged { .. }
+            | Self::Ahead { .. }
+            | Self::Plain { .. } => Invalid,
+        }
+    }
+}

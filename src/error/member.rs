@@ -1,0 +1,122 @@
+//! The errors of processes that have joined a volume.
+
+use crate::base::lsn::{EpochNumber, Lsn};
+use crate::base::printable::readable;
+use crate::error::{OpenError, ReadError, WriteError};
+use std::time::{Duration, SystemTime};
+
+/// A member cannot follow the log. It refuses reads, holds no log, and does not take over.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the member is stuck at LSN {seen}: {cause}; {}", kind.action())]
+#[non_exhaustive]
+pub struct Stuck {
+    /// The kind of the cause.
+    pub kind: StuckKind,
+    /// The time of the first error.
+    pub since: SystemTime,
+    /// The last state that it has shown.
+    pub seen: Lsn,
+    /// The newest error.
+    pub cause: String,
+}
+
+/// The kinds of [`Stuck`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum StuckKind {
+    /// None of its keys opens the volume.
+    LockedOut,
+    /// The log went on without commits that it has shown. This does not pass.
+    Diverged,
+    /// The log, the slots or its keys cannot be read.
+    Unreadable,
+}
+
+impl StuckKind {
+    /// The step that a person takes next.
+    pub fn action(self) -> &'static str {
+        match self {
+            StuckKind::LockedOut => "start it again with a present key, or put one in its key file",
+            StuckKind::Diverged => "start it again, or join again",
+            StuckKind::Unreadable => "it goes on by itself when that is mended, or else join again",
+        }
+    }
+}
+
+/// This member is not the writer.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotHere {
+    /// Another process is.
+    #[error("another process writes the volume (epoch {}, address {address:?}): send writes there", EpochNumber(*.epoch))]
+    Elsewhere {
+        /// Its epoch. Of two answers the one with the higher epoch is newer.
+        epoch: u64,
+        /// Its [`Options::address`](crate::Options::address).
+        address: String,
+    },
+    /// No writer is known.
+    #[error(
+        "the volume has {}: wait for a fail-over candidate (`Options::heir`), or call `Member::promote`",
+        match .since.as_secs() { 0 => "no writer".into(), _ => format!("had no writer for {}", readable(*.since)) }
+    )]
+    Vacant {
+        /// The time since this member noticed it.
+        since: Duration,
+    },
+}
+
+/// A member cannot show the state that was asked for.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FollowError {
+    /// The time is over.
+    #[error("the member has not reached the state in time, and shows LSN {seen}: wait longer, or see its health")]
+    Late {
+        /// The newest state that it shows.
+        seen: Lsn,
+    },
+    /// The files do not tell whether the last commit was acknowledged.
+    #[error(
+        "a fresh read needs the writer's shared memory, and this member follows the files: use `read` or `read_at_least` (`view` or `view_at_least` of a `Member`), or turn on `Options::door` in the writer"
+    )]
+    NoBoard,
+    /// The log went on without commits that this member has shown: a standby has discarded them, or more copies were
+    /// lost than a volume can bear. [`Member::last_view`](crate::Member::last_view) may still read them.
+    #[error("the member has diverged: it has shown LSN {seen}, and a new writer went on from {end}; join again")]
+    Diverged {
+        /// The last state that it shows.
+        seen: Lsn,
+        /// The end of that epoch in the new writer's log.
+        end: Lsn,
+    },
+    /// The member has left.
+    #[error("the member has left the volume: join again")]
+    Closed,
+    /// The log could not be read. A member that is stuck gives [`ReadError::Stuck`].
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The slots could not be read.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+}
+
+/// A volume was not handed over.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HandOverError {
+    /// No member has a tier, or each such member is stuck.
+    #[error(
+        "no heir has joined the volume as a fail-over candidate, or each is stuck: start a process with `Options::heir`, `quorate run --heir`, or a second `quorate serve`"
+    )]
+    NoHeir,
+    /// The time is over. This process goes on writing, unless the heir has claimed the volume.
+    #[error("no heir has opened the volume in time: see which process writes it, and try again")]
+    Late,
+    /// The heir has died, or its open has failed.
+    #[error("the heir could not open the volume: {0}; see which process writes it, and try again")]
+    Heir(String),
+    /// This handle takes no writes.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}

@@ -1,0 +1,190 @@
+//! The errors of creating and opening a volume.
+
+use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot};
+use crate::base::printable::PrintablePath;
+use crate::base::states::Branch;
+use crate::base::time::{micros_of, utc};
+use crate::error::{KeyError, ReadError, RemoteError, SlotFaults, Undecodable, describe_holder};
+use std::io;
+use std::path::PathBuf;
+
+/// The ways in which a volume has gone on, as part of an error.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Branches(pub Vec<Branch>);
+
+impl std::fmt::Display for Branches {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        for (i, branch) in self.0.iter().enumerate() {
+            let slots: Vec<String> = branch.slots.iter().map(Slot::to_string).collect();
+            let separator = if i > 0 { "; " } else { "" };
+            write!(f, "{separator}{} on slots {}", EpochNumber(branch.epoch), slots.join(", "))?;
+            if let Some(time) = branch.last_commit {
+                write!(f, " (last commit {})", utc(micros_of(time)))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Why a volume was not created or opened. A later open copes with everything that this one may have changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The backup refuses the volume, or the volume was given up for a standby.
+    #[error(transparent)]
+    Backup(#[from] RemoteError),
+    /// The volume follows the bucket with this URL, and can only be read.
+    #[error("the volume is a standby of {0}, and can only be read; `quorate promote` makes it a writer")]
+    Standby(String),
+    /// An option is out of its range.
+    #[error("{0}")]
+    Options(String),
+    /// The placement is neither one directory nor three different ones.
+    #[error("{0}")]
+    Placement(String),
+    /// A directory does not exist.
+    #[error("{path}: no such directory; create it, or mount its disk", path = .0.printable())]
+    Missing(PathBuf),
+    /// It is a file.
+    #[error("{path}: is not a directory; name a directory", path = .0.printable())]
+    NotADirectory(PathBuf),
+    /// No volume is created there, because the disk that should hold it is not mounted.
+    #[error(
+        "{}: its disk is not mounted, so no volume is created there; mount it, or take it out of {}",
+        path.printable(), named_in.printable()
+    )]
+    NotMounted {
+        /// The mount point.
+        path: PathBuf,
+        /// The file that names it: `/etc/fstab`, or a unit of systemd.
+        named_in: PathBuf,
+    },
+    /// A volume is created in empty directories only.
+    #[error("{path}: is not empty; name an empty directory, or open the volume that is there", path = .0.printable())]
+    NotEmpty(PathBuf),
+    /// A directory holds no volume.
+    #[error("{path}: holds no volume; create one first, or check the path", path = .0.printable())]
+    NoVolume(PathBuf),
+    /// A clone was begun there, and did not finish. The directory holds no usable volume.
+    #[error("{path}: holds a clone or restore that was not finished, so it is no copy: run the same clone again, or the same restore, which begins anew, or delete it", path = .0.printable())]
+    UnfinishedClone(PathBuf),
+    /// The history with which the volume was to go on may not hold the states of these named forks. Nothing was changed.
+    #[error(
+        "the history that would go on may not hold the state of these forks: {}; save each with `quorate clone VOLUME \
+         TARGET --fork NAME --rescue`, and remove it with `quorate fork VOLUME NAME --remove`; if that cannot open the \
+         volume, delete `forks/NAME` in its three directories",
+        .0.join(", ")
+    )]
+    ForksAtRisk(Vec<String>),
+    /// The directories hold a fork whose parent does not give the state that it began with.
+    #[error("{path}: holds a fork, and {why}", path = path.printable())]
+    Fork {
+        /// The fork's first directory.
+        path: PathBuf,
+        /// The cause, and what to do.
+        why: String,
+    },
+    /// The file system cannot keep the promises.
+    #[error("{path}: {kind} is refused: {why}", path = path.printable())]
+    FileSystem {
+        /// The directory.
+        path: PathBuf,
+        /// The file system's name.
+        kind: &'static str,
+        /// Which promise it cannot keep, and which option allows it anyway.
+        why: &'static str,
+    },
+    /// Another process has the volume open for writing.
+    #[error("{} has the volume open for writing (epoch {}); to write here, close it there or stop that process; reading works beside it", describe_holder(*.pid), EpochNumber(*.epoch))]
+    Locked {
+        /// The process; 0 if it cannot be told here, because it runs in another container or on another machine.
+        pid: u32,
+        /// Its epoch.
+        epoch: u64,
+    },
+    /// The process that had the volume open for writing has ended, but a process that it forked still holds its lock.
+    #[error(
+        "the volume's lock (epoch {}) is left over: its process has ended, but {} was forked from it and still holds the lock; end that process, or call `Volume::take_over`",
+        EpochNumber(*.epoch),
+        match .pid { 0 => "a process".into(), pid => format!("process {pid}") }
+    )]
+    LockInherited {
+        /// The process that holds the lock; 0 if it could not be found.
+        pid: u32,
+        /// The epoch of the process that has ended.
+        epoch: u64,
+    },
+    /// Another process opened the volume at the same time and won. Try again.
+    #[error("another process opened the volume at the same time (epoch {}); open again", EpochNumber(*epoch))]
+    Outbid {
+        /// The higher epoch.
+        epoch: u64,
+    },
+    /// Too few slots took part.
+    #[error("{what}{}{slots}", if slots.0.is_empty() { "" } else { ": " })]
+    Quorum {
+        /// The step that failed.
+        what: String,
+        /// Each slot that took no part, and why. Empty if the opened volume could not be written.
+        slots: SlotFaults,
+    },
+    /// Older copies of some slots were put back, and the volume has gone on in several ways. The reachable slots do not
+    /// tell which one is in work. Nothing was changed.
+    #[error(
+        "the volume has gone on in several ways, and the slots in reach do not tell which one is in work: {0}; reconnect missing disks, or let the volume go on with one: `quorate choose VOLUME BRANCH`; to read one first: `--branch BRANCH`"
+    )]
+    Diverged(Branches),
+    /// An acknowledged record has no good copy on any reachable slot. This is damage, and not the log's end.
+    #[error(
+        "{}the record at LSN {lsn} has no good copy on a reachable slot, although the log goes on to {known}: {slots}; reconnect a missing disk",
+        .page.map_or(String::new(), |p| format!("page {p}: "))
+    )]
+    Lost {
+        /// Where the record should be; where its group begins, if nothing tells the record's own address.
+        lsn: Lsn,
+        /// The page that it changes, according to most of the damaged copies' headers. None if they disagree or say
+        /// nothing, or if the record belongs to no page.
+        page: Option<PageId>,
+        /// Commits were acknowledged up to this address at least.
+        known: Lsn,
+        /// The fault of each slot's copy.
+        slots: SlotFaults,
+    },
+    /// A slot holds records of an epoch that no reachable superblock knows.
+    #[error(
+        "slot {slot} holds records of epoch {} at LSN {lsn}, and no reachable superblock knows that epoch; reconnect a missing disk",
+        EpochNumber(*epoch)
+    )]
+    UnknownEpoch {
+        /// The slot.
+        slot: Slot,
+        /// The unknown epoch.
+        epoch: u64,
+        /// Where the records begin.
+        lsn: Lsn,
+    },
+    /// The log has used up all addresses. Nothing can be written any more.
+    #[error("the log has used up its addresses ({0}): open the volume read-only, and clone it into a new one")]
+    OutOfAddresses(Lsn),
+    /// The newest manifest, or a node of the page table, cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The device is full.
+    #[error("{path}: no space left; free some: a new volume needs about 1 MiB a slot", path = .0.printable())]
+    OutOfSpace(PathBuf),
+    /// The operating system refused a call outside of the slots.
+    #[error("{path}: {source}", path = path.printable())]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The error of the operating system.
+        #[source]
+        source: io::Error,
+    },
+    /// The keys do not fit the volume. Nothing was claimed or written.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// A file that no later open could read was not written.
+    #[error(transparent)]
+    Undecodable(Undecodable),
+}

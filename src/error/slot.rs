@@ -1,0 +1,108 @@
+//! The faults of one slot.
+
+use crate::base::lsn::{EpochNumber, Slot, format};
+use crate::base::printable::{PrintablePath, readable};
+use crate::error::RemoteError;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Why a slot takes no part in an open, or what is wrong with its copy of a record.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SlotFault {
+    /// The slot lacks the record, and the bucket cannot give it either.
+    #[error("{0}")]
+    Bucket(RemoteError),
+    /// Its directory is not there.
+    #[error("its directory is missing: is the disk mounted?")]
+    Missing,
+    /// Its disk is not mounted, and the mount point is a plain directory on another disk: no copy is made there. Holds
+    /// the path of the slot's directory, which tells the volume to make one all the same if it exists.
+    #[error(
+        "{az} should be a disk of its own, and is a plain directory now: mount the disk. To keep a copy here all the same: mkdir {slot}",
+        az = .0.parent().unwrap_or(.0).printable(), slot = .0.printable()
+    )]
+    NotMounted(PathBuf),
+    /// It did not answer in time.
+    #[error("it did not answer within {}: the disk hangs", readable(*.0))]
+    TimedOut(Duration),
+    /// The operating system refused.
+    #[error("{0}{hint}", hint = files_hint(.0))]
+    Io(#[source] io::Error),
+    /// Its directory is empty. The next open for writing formats it.
+    #[error("it is blank")]
+    Blank,
+    /// It holds files of another volume; it is left alone.
+    #[error("it belongs to another volume ({0}): it is left alone; put the right disk in its place")]
+    Foreign(uuid::Uuid),
+    /// It holds the files of another slot of this volume.
+    #[error("it holds the files of slot {0}: swap the directories back")]
+    Swapped(Slot),
+    /// It has files but no superblock that verifies.
+    #[error("it has files but no superblock that verifies; move them away to have it rebuilt from its peers")]
+    NoSuperblock,
+    /// Its superblock cannot be used by this version.
+    #[error("its superblock: {0}")]
+    Superblock(SuperFault),
+    /// It went on apart from the volume, because older copies of other slots were put back. It may hold the only copy of
+    /// commits, so it is left alone.
+    #[error(
+        "it went on apart from this volume, and is left alone; to read it: `--branch {}`; to fill it anew: `quorate choose VOLUME {}`",
+        EpochNumber(*epoch), EpochNumber(*volume)
+    )]
+    Apart {
+        /// The slot's newest epoch.
+        epoch: u64,
+        /// The volume's newest epoch when that was found.
+        volume: u64,
+    },
+    /// Another process has claimed the new epoch on it.
+    #[error("another process has claimed the epoch on it")]
+    Claimed,
+    /// It has no copy of the record: the file is missing, or holds only zeros there.
+    #[error("it has no copy")]
+    NoCopy,
+    /// Its copy of the record does not verify: rotten, torn, or replaced by something else.
+    #[error("its copy is damaged: {0}")]
+    Damaged(String),
+    /// It has a fragment in place of a copy, which may well be good. Holds the number of good ones that are needed.
+    #[error("it has a fragment, and fewer than {0} slots have a good one")]
+    TooFewFragments(usize),
+}
+
+/// The faults of all slots that have one, as part of an error.
+#[derive(Debug)]
+pub struct SlotFaults(pub Vec<(Slot, SlotFault)>);
+
+impl std::fmt::Display for SlotFaults {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        for (i, (slot, fault)) in self.0.iter().enumerate() {
+            write!(f, "{}slot {slot}: {fault}", if i > 0 { "; " } else { "" })?;
+        }
+        Ok(())
+    }
+}
+
+/// Names the limit if no file descriptor was free, which is no fault of a slot.
+fn files_hint(e: &io::Error) -> &'static str {
+    if matches!(e.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) { "; raise `ulimit -n`" } else { "" }
+}
+
+/// Why a superblock cannot be used.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SuperFault {
+    /// Its checksum or structure is wrong.
+    #[error("it does not verify")]
+    Damaged,
+    /// Another format version.
+    #[error("it has format version {0}, and this library knows none above {version}: open it with a newer one", version = format::VERSION)]
+    Version(u32),
+    /// Incompatible feature flags.
+    #[error("it uses features {0:#x} that this library does not know: open it with a newer one")]
+    Features(u64),
+    /// It was written with another LSN allocation limit, which belongs to another format.
+    #[error("it was written with another limit of unacknowledged log ({0}): open it with the release that wrote it")]
+    Lal(u64),
+}

@@ -1,0 +1,172 @@
+//! The errors of replacing a slot, and of changing the form of cold log.
+
+use crate::base::cold::{ALL, Cold};
+use crate::base::lsn::Slot;
+use crate::base::printable::PrintablePath;
+use crate::error::{ReadError, WriteError, read_only};
+use std::io;
+use std::path::PathBuf;
+
+/// Why a slot's directory was not replaced. Nothing was changed; only after [`Io`](ReplaceError::Io) the slot's
+/// directory may be missing until the call is repeated.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReplaceError {
+    /// Slots are 0 to 5.
+    #[error("there is no slot {0}: name one of 0 to 5")]
+    NoSuchSlot(Slot),
+    /// The AZ's directory is missing, so there is no place for the slot's link.
+    #[error("slot {slot}: {az} does not exist; mount a disk at that path, and both slots of this AZ are rebuilt there", az = az.printable())]
+    NoAz {
+        /// The slot.
+        slot: Slot,
+        /// Its AZ's directory.
+        az: PathBuf,
+    },
+    /// The AZ's directory holds another volume's slots.
+    #[error("{az}: holds slots of another volume ({volume}); put the right disk in its place", az = az.printable())]
+    Foreign {
+        /// The AZ's directory.
+        az: PathBuf,
+        /// The other volume.
+        volume: uuid::Uuid,
+    },
+    /// Neither the directory nor its parent exists.
+    #[error("{path}: neither this directory nor its parent exists; check the path, or mount its disk", path = .0.printable())]
+    Missing(PathBuf),
+    /// It is a file.
+    #[error("{path}: is not a directory; name a directory", path = .0.printable())]
+    NotADirectory(PathBuf),
+    /// Only an empty directory can become a slot.
+    #[error("{path}: is not empty; name an empty directory, or one that does not exist yet", path = .0.printable())]
+    NotEmpty(PathBuf),
+    /// It is the slot's directory already.
+    #[error("{path}: is the directory of slot {slot} already; name another one", path = path.printable())]
+    Same {
+        /// The slot.
+        slot: Slot,
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The directory lies inside one of the volume's own.
+    #[error("{path}: lies in {own}, which belongs to the volume; name a directory elsewhere, best on another disk", path = path.printable(), own = own.printable())]
+    Inside {
+        /// The directory.
+        path: PathBuf,
+        /// The volume's directory.
+        own: PathBuf,
+    },
+    /// The file system cannot keep the promises.
+    #[error("{path}: {kind} is refused: {why}", path = path.printable())]
+    FileSystem {
+        /// The directory.
+        path: PathBuf,
+        /// The file system's name.
+        kind: &'static str,
+        /// Which promise it cannot keep, and which option allows it anyway.
+        why: &'static str,
+    },
+    /// The device needs larger blocks than the volume writes.
+    #[error("{path}: direct I/O needs blocks of {needs} bytes there, and the volume writes {block}; name another disk", path = path.printable())]
+    Alignment {
+        /// The directory.
+        path: PathBuf,
+        /// The block size that the device needs.
+        needs: u32,
+        /// The volume's block size.
+        block: u32,
+    },
+    /// A directory takes the place of an AZ's only with both slots in it.
+    #[error("{path}: does not hold slot {slot} of this volume; move the slot there first", path = path.printable())]
+    NotThere {
+        /// The slot.
+        slot: Slot,
+        /// Where it should lie.
+        path: PathBuf,
+    },
+    /// Fewer than four other slots are live, so no commit would be possible meanwhile.
+    #[error("slot {slot} was not replaced or left out: only {} of the other slots can be written, and four are needed; repair one of them first", .live.len())]
+    TooFew {
+        /// The slot.
+        slot: Slot,
+        /// The other slots that are live.
+        live: Vec<Slot>,
+    },
+    /// Named forks lie in the AZ's directory, and would be left behind.
+    #[error("{path}: has named forks, which are not moved; remove them, or clone them into volumes of their own", path = .0.printable())]
+    HasForks(PathBuf),
+    /// Another call is replacing the slot.
+    #[error("another call is replacing slot {0}; wait for it, and check the slot's directory")]
+    Busy(Slot),
+    /// The volume takes no more writes.
+    #[error("{}", read_only(.0))]
+    ReadOnly(String),
+    /// This process was forked from the one that opened the volume, and has none of its threads.
+    #[error("{}", ReadError::Forked)]
+    Forked,
+    /// The volume was closed.
+    #[error("the volume is closed: open it again")]
+    Closed,
+    /// A temporary or simulated volume has no directories.
+    #[error("the volume is simulated or temporary: its slots have no directories to replace; use a volume on disks")]
+    Simulated,
+    /// The operating system refused.
+    #[error("{path}: {source}; fix that, and try again", path = path.printable())]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The error of the operating system.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// Why the cold log cannot get another form.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ColdError {
+    /// The text names no form.
+    #[error("{0:?} is no form of cold log: write 2+4, 3+3 or off")]
+    Name(String),
+    /// The volume ends with its process.
+    #[error("a temporary volume keeps six copies: create a volume in directories")]
+    Temporary,
+    /// A file system cannot free a part of a file. Nothing was changed.
+    #[error("the file system of {} has no holes, so fragments would save nothing: use ext4, xfs or btrfs", .0.display())]
+    NoHoles(PathBuf),
+    /// A member could not read the volume any more. Nothing was changed.
+    #[error("process {pid} has joined the volume with release 0.2.0, which cannot read fragments: upgrade or stop it")]
+    OlderMember {
+        /// The member's process; 0 if it runs in another namespace.
+        pid: u32,
+    },
+    /// Six copies do not fit. Nothing was changed.
+    #[error(
+        "fragments must first go back to full copies, which need {} MiB more on the disk of slot {slot}; it has {} MiB \
+         free: remove data, or get larger disks",
+        needed >> 20,
+        free >> 20
+    )]
+    NoRoom {
+        /// A slot on the disk.
+        slot: Slot,
+        /// Bytes that the disk must have free.
+        needed: u64,
+        /// Bytes that it has free.
+        free: u64,
+    },
+    /// The work cannot go on now. The volume remembers the choice, and goes on once the cause is removed.
+    #[error("cold log cannot change its form now: {0}")]
+    Stuck(String),
+    /// The volume takes no writes.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
+impl std::str::FromStr for Cold {
+    type Err = ColdError;
+
+    fn from_str(text: &str) -> Result<Cold, ColdError> {
+        ALL.into_iter().find(|cold| cold.to_string() == text).ok_or_else(|| ColdError::Name(text.into()))
+    }
+}

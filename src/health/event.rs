@@ -1,0 +1,339 @@
+//! Events of a volume: bad copies, repairs, slots that become unavailable or rejoin.
+
+use crate::base::lsn::{EpochNumber, Lsn, Slot};
+use crate::health::condition::ConditionKind;
+use crate::health::{Away, Limit};
+use std::collections::VecDeque;
+use std::fmt;
+
+/// A thing that the audit trail records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Action {
+    /// The volume was created, or opened for writing.
+    Opened,
+    /// It was opened although another process had it open.
+    TakenOver,
+    /// A key has opened it.
+    KeyUsed,
+    /// A key was missing, wrong or out of reach.
+    KeyRefused,
+    /// Its keys were changed.
+    KeyChanged,
+    /// A snapshot was taken.
+    Snapshot,
+    /// It was rewound.
+    Rewound,
+    /// It was cloned.
+    Cloned,
+    /// It was restored from a backup.
+    Restored,
+    /// It was a standby, and was promoted.
+    Promoted,
+    /// It was given up for a standby.
+    Fenced,
+    /// It was handed over to an heir.
+    HandedOver,
+    /// A server has refused a token.
+    TokenRefused,
+    /// A named fork was made.
+    ForkCreated,
+    /// A named fork was removed.
+    ForkRemoved,
+}
+
+/// A thing that a volume found or repaired. See [`Options::on_event`](crate::Options::on_event).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// A slot became unavailable.
+    SlotLeft {
+        /// The slot.
+        slot: Slot,
+        /// The reason.
+        why: Away,
+    },
+    /// A slot went on apart from the volume, because older copies of other slots were put back. It may hold the only copy
+    /// of commits, so it is left alone.
+    SlotApart {
+        /// The slot.
+        slot: Slot,
+        /// Its newest epoch.
+        epoch: u64,
+    },
+    /// A slot takes writes again. Missing data is copied to it from the other slots.
+    SlotReturned {
+        /// The slot.
+        slot: Slot,
+        /// Bytes of log that are checked on it, and copied where they are missing.
+        lacks: u64,
+    },
+    /// A disk was mounted over the directory in which the slot lay, and the slot gets a new copy on that disk. The older
+    /// copy is hidden below the mount.
+    Covered {
+        /// The slot.
+        slot: Slot,
+    },
+    /// A slot has everything again.
+    SlotWhole {
+        /// The slot.
+        slot: Slot,
+    },
+    /// A read met a bad copy, and another copy answered.
+    BadCopy {
+        /// The record's address.
+        lsn: Lsn,
+    },
+    /// Missing or damaged data of a slot was written from good copies.
+    Mended {
+        /// The slot.
+        slot: Slot,
+        /// An address in the mebibyte of the log that was repaired.
+        lsn: Lsn,
+        /// Bytes that were written.
+        bytes: u64,
+    },
+    /// A damaged superblock or a missing claim was rewritten.
+    SuperblockMended {
+        /// The slot.
+        slot: Slot,
+    },
+    /// Two copies verify and differ. Neither is changed: compare the files of the two slots.
+    Differs {
+        /// The log group's address.
+        lsn: Lsn,
+        /// Two slots that hold different bytes there.
+        slots: (Slot, Slot),
+    },
+    /// No reachable slot has a good copy.
+    NoCopy {
+        /// The first address without one.
+        lsn: Lsn,
+        /// The end of the stretch.
+        end: Lsn,
+    },
+    /// A scrub was completed.
+    Scrubbed,
+    /// The volume has met a limit of its process or its machine, which is no fault of a slot. It goes on more slowly, or
+    /// waits.
+    LimitMet {
+        /// The limit.
+        limit: Limit,
+    },
+    /// The limit no longer keeps anything from working.
+    LimitOver {
+        /// The limit.
+        limit: Limit,
+    },
+    /// Log that members held was freed, because space is short. Their older views may fail.
+    HoldEnded {
+        /// The views below this address are concerned.
+        lsn: Lsn,
+    },
+    /// A commit is older than the backup's objective, and not in the bucket.
+    BackupLate {
+        /// The newest state in the bucket.
+        shipped: Lsn,
+    },
+    /// The backup keeps its objective again.
+    BackupCaughtUp {
+        /// The newest state in the bucket.
+        shipped: Lsn,
+    },
+    /// A call to the bucket has failed. [`Health::backup`](crate::Health::backup) has the error.
+    BackupFailed,
+    /// Old objects could not be deleted from the bucket. Uploads go on.
+    BackupNotDeleted,
+    /// Log that is not shipped may be freed, because it exceeds the backup's limit or space is short.
+    BackupHoldEnded {
+        /// The end of the log in the bucket.
+        lsn: Lsn,
+    },
+    /// Log was freed before it was shipped. The states between the two addresses cannot be restored.
+    BackupGap {
+        /// The last state before the gap.
+        from: Lsn,
+        /// The address of the manifest from which states can be made again.
+        to: Lsn,
+    },
+    /// A drill has compared pages in the bucket with the volume's.
+    BackupDrilled {
+        /// The state that was read.
+        lsn: Lsn,
+        /// All pages were equal.
+        passed: bool,
+    },
+    /// The volume was given up for a standby, and takes no more commits.
+    Fenced {
+        /// The newest state that this volume has seen in the bucket.
+        shipped: Lsn,
+        /// The end of its own commits.
+        vdl: Lsn,
+    },
+    /// An action for the audit trail. It is told only if the options have one.
+    Audited {
+        /// The action.
+        action: Action,
+        /// The volume's epoch, or 0.
+        epoch: u64,
+        /// The end of its commits, or 0.
+        lsn: Lsn,
+        /// The action has succeeded.
+        succeeded: bool,
+        /// False if the file could not be written.
+        recorded: bool,
+    },
+    /// A condition has begun. [`Health::conditions`](crate::Health::conditions) has its cause.
+    ConditionBegan {
+        /// The condition.
+        kind: ConditionKind,
+    },
+    /// A condition has ended.
+    ConditionEnded {
+        /// The condition.
+        kind: ConditionKind,
+    },
+}
+
+impl Event {
+    /// Reports the event through `tracing`, if that feature is on.
+    pub(crate) fn trace(&self) {
+        #[cfg(feature = "tracing")]
+        match self {
+            Event::ConditionBegan { kind } if kind.severity() == crate::health::condition::Severity::Critical => {
+                tracing::error!(target: "quorate", "{self}")
+            }
+            Event::Differs { .. }
+            | Event::NoCopy { .. }
+            | Event::SlotApart { .. }
+            | Event::Fenced { .. }
+            | Event::BackupGap { .. }
+            | Event::BackupDrilled { passed: false, .. }
+            | Event::Audited { recorded: false, .. } => {
+                tracing::error!(target: "quorate", "{self}")
+            }
+            Event::SlotLeft { .. }
+            | Event::ConditionBegan { .. }
+            | Event::Covered { .. }
+            | Event::BadCopy { .. }
+            | Event::LimitMet { .. }
+            | Event::BackupLate { .. }
+            | Event::BackupFailed
+            | Event::BackupNotDeleted
+            | Event::BackupHoldEnded { .. } => {
+                tracing::warn!(target: "quorate", "{self}")
+            }
+            _ => tracing::info!(target: "quorate", "{self}"),
+        }
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Event::SlotLeft { slot, why } => write!(f, "slot {slot} is unavailable: {why}"),
+            Event::SlotApart { slot, epoch } => {
+                let epoch = EpochNumber(*epoch);
+                write!(f, "slot {slot} has diverged up to epoch {epoch}, and is left alone: see `quorate branches`")
+            }
+            Event::SlotReturned { slot, lacks } => {
+                write!(f, "slot {slot} takes writes again; {lacks} bytes of log are checked on it")
+            }
+            Event::Covered { slot } => write!(
+                f,
+                "slot {slot}: a disk was mounted over its former directory; a new copy is made there, and the older one is hidden below"
+            ),
+            Event::SlotWhole { slot } => write!(f, "slot {slot} has everything again"),
+            Event::BadCopy { lsn } => write!(f, "a copy of LSN {lsn} is bad; another copy answered"),
+            Event::Mended { slot, lsn, bytes } => write!(f, "slot {slot}: repaired {bytes} bytes near LSN {lsn}"),
+            Event::SuperblockMended { slot } => write!(f, "slot {slot}: rewrote a damaged superblock"),
+            Event::Differs { lsn, slots: (a, b) } => {
+                write!(
+                    f,
+                    "slots {a} and {b} hold different log groups at LSN {lsn}, and both verify: neither was changed; run `quorate verify`"
+                )
+            }
+            Event::NoCopy { lsn, end } => {
+                write!(f, "no reachable slot has a good copy of LSN {lsn} to {end}; bring a missing disk back")
+            }
+            Event::HoldEnded { lsn } => write!(f, "space is short: members no longer hold states below LSN {lsn}"),
+            Event::BackupLate { shipped } => {
+                write!(f, "the backup is late: it has the log up to LSN {shipped}; `quorate info` tells why")
+            }
+            Event::BackupCaughtUp { shipped } => write!(f, "the backup has caught up, to LSN {shipped}"),
+            Event::BackupFailed => f.write_str("the bucket cannot be used: `quorate info` tells why"),
+            Event::BackupNotDeleted => f.write_str(
+                "old objects cannot be deleted, so the bucket grows; uploads go on, and `quorate info` tells why",
+            ),
+            Event::BackupHoldEnded { lsn } => {
+                write!(f, "log above LSN {lsn} is no longer kept for the backup, which may get a gap; let it catch up")
+            }
+            Event::BackupGap { from, to } => write!(f, "the backup lacks the states between LSN {from} and {to}"),
+            Event::BackupDrilled { lsn, passed } => {
+                write!(f, "the drill of the backup at LSN {lsn} has {}", if *passed { "passed" } else { "failed" })
+            }
+            Event::Fenced { shipped, vdl } => {
+                write!(
+                    f,
+                    "the volume was given up for a standby; LSN {shipped} to {vdl} may be only here: see `quorate diff`"
+                )
+            }
+            Event::Audited { action, succeeded, recorded, .. } => {
+                let outcome = if *succeeded { "" } else { ", failed" };
+                write!(f, "audit: {action:?}{outcome}{}", if *recorded { "" } else { "; the file cannot be written" })
+            }
+            Event::ConditionBegan { kind } => write!(f, "{} [{}]: {}", kind.meaning(), kind.name(), kind.action()),
+            Event::ConditionEnded { kind } => write!(f, "the condition {} has ended", kind.name()),
+            Event::Scrubbed => f.write_str("the scrub is complete"),
+            Event::LimitMet { limit } => write!(f, "the volume is held up: {limit}"),
+            Event::LimitOver { limit } => write!(f, "the volume is no longer held up by this: {limit}"),
+        }
+    }
+}
+
+/// Events that wait for their delivery, which happens outside of all locks. Further ones are only counted.
+const WAITING_MAX: usize = 1024;
+
+/// Counts of events since the volume was opened.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct EventCounts {
+    pub mends: u64,
+    pub mended_bytes: u64,
+    pub superblocks: u64,
+    pub differs: u64,
+    pub untold: u64,
+}
+
+/// Events that wait to be delivered.
+#[derive(Debug, Default)]
+pub(crate) struct Events {
+    waiting: VecDeque<Event>,
+    pub counts: EventCounts,
+}
+
+impl Events {
+    pub fn push(&mut self, event: Event) {
+        match event {
+            Event::Mended { bytes, .. } => {
+                self.counts.mends += 1;
+                self.counts.mended_bytes += bytes;
+            }
+            Event::SuperblockMended { .. } => self.counts.superblocks += 1,
+            Event::Differs { .. } => self.counts.differs += 1,
+            _ => (),
+        }
+        if self.waiting.len() < WAITING_MAX {
+            self.waiting.push_back(event);
+        } else {
+            self.counts.untold += 1;
+        }
+    }
+
+    pub fn any(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub fn take(&mut self) -> VecDeque<Event> {
+        std::mem::take(&mut self.waiting)
+    }
+}

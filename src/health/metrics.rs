@@ -1,0 +1,258 @@
+//! A volume's health as metrics.
+
+use crate::base::time::micros_of;
+use crate::health::condition::{Condition, ConditionKind, Severity};
+use crate::health::{BackupHealth, Health, SlotHealth};
+
+/// The label of a sample, and its value.
+type Sample = (Option<(&'static str, String)>, f64);
+
+/// Name, help text and samples of a metric. Counters end in `_total`.
+type Family = (&'static str, &'static str, Vec<Sample>);
+
+/// The metrics whose values only the writer knows. A reader beside a writer gives no samples of them, because zeros
+/// would look like a restart of the counters, and would end alerts.
+const OF_THE_WRITER: [&str; 20] = [
+    "slot_full",
+    "slot_behind_bytes",
+    "slot_written_bytes_total",
+    "slot_read_bytes_total",
+    "commits_total",
+    "commit_seconds_bucket",
+    "commit_seconds_sum",
+    "commit_seconds_count",
+    "members",
+    "heirs",
+    "member_lag_bytes",
+    "repaired_bytes_total",
+    "unrepairable",
+    "bad_copies_total",
+    "live_bytes",
+    "dead_bytes",
+    "pinned_bytes",
+    "cold_left_bytes",
+    "log_max_bytes",
+    "memory_bytes",
+];
+
+fn condition_families(conditions: &[Condition]) -> Vec<Family> {
+    let status = match conditions.iter().map(|condition| condition.severity).max() {
+        None | Some(Severity::Notice) => 0.0,
+        Some(Severity::Warning) => 1.0,
+        Some(Severity::Critical) => 2.0,
+    };
+    let of_later_releases = conditions.iter().filter(|c| c.kind().is_none()).map(|c| c.name.as_str());
+    let names = ConditionKind::ALL.iter().map(|kind| kind.name()).chain(of_later_releases);
+    let sample = |name: &str| (Some(("name", name.into())), conditions.iter().any(|c| c.name == name).into());
+    vec![
+        ("status", "0 if the volume is well, 1 with a warning, 2 with a critical condition", vec![(None, status)]),
+        ("condition", "1 while the condition holds", names.map(sample).collect()),
+    ]
+}
+
+fn as_text(families: Vec<Family>) -> String {
+    let mut text = String::new();
+    for (name, help, samples) in families {
+        let plain = (name, if name.ends_with("_total") { "counter" } else { "gauge" });
+        let (family, kind) = name.strip_suffix("_bucket").map_or(plain, |family| (family, "histogram"));
+        if !help.is_empty() {
+            text += &format!("# HELP quorate_{family} {help}\n# TYPE quorate_{family} {kind}\n");
+        }
+        for (label, value) in samples {
+            let label = label.map(|(name, value)| format!("{{{name}=\"{value}\"}}")).unwrap_or_default();
+            text += &format!("quorate_{name}{label} {value}\n");
+        }
+    }
+    text
+}
+
+impl Condition {
+    /// The metrics of these conditions alone, in Prometheus's text format. They can be served while a volume cannot be
+    /// opened. [`Health::prometheus`] includes them.
+    pub fn prometheus(conditions: &[Condition]) -> String {
+        as_text(condition_families(conditions))
+    }
+}
+
+impl Health {
+    fn families(&self) -> Vec<Family> {
+        let is_standby = self.upstream.as_ref().is_some_and(|upstream| upstream.follows);
+        let one = |value: u64| vec![(None, value as f64)];
+        let slots = |of: &dyn Fn(&SlotHealth) -> u64| {
+            self.slots.iter().map(|slot| (Some(("slot", slot.slot.to_string())), of(slot) as f64)).collect()
+        };
+        let (space, repair, commits) = (&self.space, &self.repair, &self.commits);
+        let bucket = |i: usize| {
+            let limit =
+                if i + 1 == commits.buckets.len() { "+Inf".into() } else { (f64::from(32 << i) / 1e6).to_string() };
+            (Some(("le", limit)), commits.buckets[..=i].iter().sum::<u64>() as f64)
+        };
+        let lag = self.members.iter().map(|member| member.bytes_behind).max().unwrap_or(0);
+        let behind = |slot: &SlotHealth| slot.scl.map_or(0, |scl| self.vcl.0.saturating_sub(scl.0));
+        let backup = |of: fn(&BackupHealth) -> f64| self.backup.iter().map(|backup| (None, of(backup))).collect();
+        // Without a key the forks are not known.
+        let is_unlocked = self.sealing.as_ref().is_none_or(|sealing| sealing.unlocked);
+        let with_key = |value: u64| if is_unlocked { one(value) } else { Vec::new() };
+        let mut families = vec![
+            ("writer", "1 if a process writes the volume", one(self.holder.is_some().into())),
+            ("slots_whole", "Slots that have everything", one(self.whole() as u64)),
+            ("slot_up", "1 if the slot is in use", slots(&|s| (s.away.is_none() && s.fault.is_none()).into())),
+            ("slot_full", "1 if its disk is full", slots(&|s| s.full.into())),
+            ("slot_behind_bytes", "Log that the slot has still to write", slots(&behind)),
+            ("slot_written_bytes_total", "Bytes written", slots(&|s| s.bytes_written)),
+            ("slot_read_bytes_total", "Bytes read", slots(&|s| s.bytes_read)),
+            ("commits_total", "Commits", one(commits.count)),
+            (
+                "commit_seconds_bucket",
+                "Times of a sample of the commits",
+                (0..commits.buckets.len()).map(bucket).collect(),
+            ),
+            ("commit_seconds_sum", "", vec![(None, commits.sum.as_secs_f64())]),
+            ("commit_seconds_count", "", one(commits.buckets.iter().sum())),
+            ("members", "Members that follow the board", one(self.members.len() as u64)),
+            (
+                "heirs",
+                "Members that can take over",
+                one(self.members.iter().filter(|m| m.can_take_over()).count() as u64),
+            ),
+            ("member_lag_bytes", "The distance of the slowest member", one(lag)),
+            ("repair_left_bytes", "Log that repair has still to check", one(repair.bytes_left)),
+            ("repaired_bytes_total", "Bytes that repair has written", one(repair.mended_bytes)),
+            ("unrepairable", "Ranges without a good copy", one(repair.unmendable as u64)),
+            ("bad_copies_total", "Bad copies that reads have met", one(self.bad_copies)),
+            ("live_bytes", "Live log in one copy", one(space.live)),
+            ("dead_bytes", "Dead log in one copy", one(space.dead)),
+            ("pinned_bytes", "Log that views, members and past states keep", one(space.pinned)),
+            ("named_forks", "Named forks", with_key(self.history.named_forks as u64)),
+            ("fork_held_bytes", "Log in one copy that only forks keep", with_key(self.history.held_by_forks)),
+            ("disk_bytes", "Space on all slots", one(self.device_bytes)),
+            ("copy_bytes", "Full copies on all slots", one(self.cold.copy_bytes)),
+            ("fragment_bytes", "Fragments on all slots", one(self.cold.fragment_bytes)),
+            ("cold_left_bytes", "Cold log in one copy that may lack its chosen form", one(self.cold.bytes_left)),
+            ("log_bytes", "Log that counts for the limit", one(self.log_bytes)),
+            ("log_max_bytes", "The limit", one(self.log_bytes_max)),
+            ("memory_bytes", "Memory in use", one(self.memory_bytes)),
+            ("backup_lag_seconds", "Age of the oldest commit that is not shipped", backup(|b| b.lag.as_secs_f64())),
+            ("backup_rpo_seconds", "The objective for that age", backup(|b| b.rpo.as_secs_f64())),
+            ("backup_left_bytes", "Log that is not shipped", backup(|b| b.bytes_left as f64)),
+            (
+                "backup_proved_timestamp_seconds",
+                "Time of the last drill that passed, or 0",
+                backup(|b| b.proved.map_or(0, |time| micros_of(time) / 1_000_000) as f64),
+            ),
+            ("standby", "1 if the volume is a standby", one(is_standby.into())),
+            (
+                "standby_caught_up_timestamp_seconds",
+                "The last time at which the standby's bucket had nothing newer",
+                self.caught_up.iter().map(|time| (None, (micros_of(*time) / 1_000_000) as f64)).collect(),
+            ),
+        ];
+        let is_reader = self.memory_bytes_max == 0;
+        if is_reader && self.holder.is_some() && !is_standby {
+            families.iter_mut().filter(|family| OF_THE_WRITER.contains(&family.0)).for_each(|family| family.2.clear());
+        }
+        families.extend(condition_families(&self.conditions));
+        families
+    }
+
+    /// The metrics in Prometheus's text format.
+    pub fn prometheus(&self) -> String {
+        as_text(self.families())
+    }
+
+    /// Gives the same metrics to the recorder of the crate `metrics`, with the label `volume`. Call it before each scrape,
+    /// or every few seconds. All are gauges there, because counts begin again with each writer.
+    #[cfg(feature = "metrics")]
+    pub fn record_metrics(&self) {
+        for (name, _, samples) in self.families() {
+            for (label, value) in samples {
+                let labels: Vec<_> = label.into_iter().chain([("volume", self.volume.to_string())]).collect();
+                ::metrics::gauge!(format!("quorate_{name}"), &labels).set(value);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn health() -> Health {
+        Health::in_forked_child(uuid::Uuid::nil(), 1)
+    }
+
+    #[test]
+    fn buckets_count_all_times_below_their_limits() {
+        let mut health = health();
+        [31, 32, 63, 64, 1 << 40]
+            .into_iter()
+            .for_each(|micros| health.commits.add(std::time::Duration::from_micros(micros)));
+        for (limit, count) in [("0.000032", 1), ("0.000064", 3), ("0.000128", 4), ("8.388608", 4), ("+Inf", 5)] {
+            assert!(health.prometheus().contains(&format!("_bucket{{le=\"{limit}\"}} {count}\n")), "{limit}");
+        }
+    }
+
+    #[test]
+    fn a_reader_beside_a_writer_gives_no_samples_that_only_the_writer_knows() {
+        let beside = Health { holder: Some(crate::Holder { pid: 1, epoch: 1, inherited: false }), ..health() };
+        for name in OF_THE_WRITER {
+            let has = |health: &Health| health.prometheus().contains(&format!("\nquorate_{name}"));
+            let has_sample = |health: &Health| health.families().iter().any(|f| f.0 == name && !f.2.is_empty());
+            assert!(has(&health()) && !has_sample(&beside), "{name}");
+        }
+        assert!(beside.prometheus().contains("\nquorate_writer 1\n"));
+    }
+
+    #[test]
+    fn each_condition_has_a_metric_an_alert_and_a_row_in_the_manual() {
+        let (alerts, manual) =
+            (include_str!("../../examples/monitoring/alerts.yml"), include_str!("../manual/troubleshooting.md"));
+        for kind in ConditionKind::ALL {
+            let (name, severity) = (kind.name(), kind.severity());
+            let series = format!("quorate_condition{{name=\"{name}\"}}");
+            assert!(Condition::prometheus(&[]).contains(&format!("\n{series} 0\n")));
+            assert!(Condition::prometheus(&[Condition::new(*kind, "")]).contains(&format!("\n{series} 1\n")));
+            let alert = alerts.split("- alert: ").find(|alert| alert.contains(&format!("expr: {series} == 1\n")));
+            assert!(alert.is_some_and(|alert| alert.contains(&format!("severity: {severity}"))), "{name} has no alert");
+            assert!(manual.contains(&format!("\n| `{name}` | {severity} | ")), "{name} has no row in the manual");
+        }
+        assert_eq!(alerts.matches("expr: quorate_condition{").count(), ConditionKind::ALL.len());
+    }
+
+    #[test]
+    fn the_dashboard_and_the_alerts_use_only_these_metrics() {
+        let dashboard = include_str!("../../examples/monitoring/grafana.json");
+        serde_json::from_str::<serde_json::Value>(dashboard).unwrap();
+        let both = [dashboard, include_str!("../../examples/monitoring/alerts.yml")].concat();
+        let used: Vec<_> =
+            both.split(|c: char| !c.is_alphabetic() && c != '_').filter_map(|w| w.strip_prefix("quorate_")).collect();
+        assert!(used.len() > 20);
+        used.iter().for_each(|name| assert!(health().families().iter().any(|family| family.0 == *name), "{name}"));
+    }
+
+    #[cfg(feature = "metrics")]
+    #[test]
+    fn a_recorder_gets_each_sample() {
+        use ::metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+        struct Names(std::cell::RefCell<Vec<String>>);
+        impl Recorder for Names {
+            fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+            fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+            fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+            fn register_counter(&self, _: &Key, _: &Metadata<'_>) -> Counter {
+                Counter::noop()
+            }
+            fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
+                Histogram::noop()
+            }
+            fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
+                self.0.borrow_mut().push(key.name().into());
+                Gauge::noop()
+            }
+        }
+        let (names, text) = (Names(Default::default()), health().prometheus());
+        ::metrics::with_local_recorder(&names, || health().record_metrics());
+        let samples = text.lines().filter_map(|line| line.split([' ', '{']).next()).filter(|name| *name != "#");
+        assert_eq!(names.0.take(), samples.collect::<Vec<_>>());
+    }
+}

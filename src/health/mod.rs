@@ -1,0 +1,453 @@
+//! The state of an open volume as plain data: its health, its conditions and its events.
+
+mod backup;
+mod cold;
+pub(crate) mod commit_times;
+pub(crate) mod condition;
+pub(crate) mod condition_list;
+pub(crate) mod event;
+pub(crate) mod facts;
+mod keys;
+pub(crate) mod members;
+pub(crate) mod metrics;
+pub(crate) mod panics;
+pub(crate) mod status;
+pub(crate) mod verification;
+
+pub use backup::{BackupHealth, Upstream};
+pub use cold::{ColdHealth, FormSpace, SpaceUsage};
+pub use keys::{KeyUse, Sealing};
+
+use crate::base::lsn::{Lsn, Slot};
+use crate::base::states::Snapshot;
+use crate::error::{ReadError, describe_holder};
+use crate::health::commit_times::CommitTimes;
+use crate::health::condition::{Condition, ConditionKind, Severity};
+use crate::health::members::MemberInfo;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+/// The state of one slot.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SlotHealth {
+    /// The slot.
+    pub slot: Slot,
+    /// Its directory.
+    pub path: PathBuf,
+    /// Why the slot is unavailable; none while it takes writes.
+    pub away: Option<Away>,
+    /// The slot's fault. For a reader: the fault that it found when it opened. For a writer: the last error
+    /// of an unavailable slot.
+    pub fault: Option<String>,
+    /// SCL (segment complete LSN): how far the slot's copy is durable without a gap since the last one. None while the
+    /// slot is unavailable.
+    pub scl: Option<Lsn>,
+    /// Stretches of the log that the slot is known to lack.
+    pub gaps: Vec<Gap>,
+    /// Its device is full.
+    pub full: bool,
+    /// Calls that write, sync, allocate, punch, create or remove since the volume was opened.
+    pub write_calls: u64,
+    /// Bytes written since the volume was opened.
+    pub bytes_written: u64,
+    /// Bytes read since the volume was opened, recovery's included.
+    pub bytes_read: u64,
+    /// Holes that the slot's file system refused to punch since the volume was opened. There, space is freed only when
+    /// nothing in a whole protection group is live, because its file is then deleted.
+    pub punches_refused: u64,
+}
+
+/// One AZ's directory and its file system.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct AzHealth {
+    /// Its directory.
+    pub path: PathBuf,
+    /// The directory exists.
+    pub present: bool,
+    /// The file system's name.
+    pub file_system: &'static str,
+    /// Direct I/O is used.
+    pub direct_io: bool,
+    /// Its contents do not survive a restart.
+    pub volatile: bool,
+}
+
+/// How log writes are made durable: with `RWF_DSYNC`, or by a flush that the slots of one ext4 share.
+pub(crate) const DURABILITY: &str = "dsync";
+
+/// The process that has a volume open for writing.
+#[doc(alias = "WriterLock")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Holder {
+    /// The process id; 0 if it cannot be told here, because the process runs in another container or on another machine.
+    pub pid: u32,
+    /// Its epoch.
+    pub epoch: u64,
+    /// The process that opened the volume has ended, and this one, which it had forked, still holds its lock. It cannot
+    /// write the volume.
+    pub inherited: bool,
+}
+
+impl std::fmt::Display for Holder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&describe_holder(self.pid))
+    }
+}
+
+/// How far repair and the scrub are, and what was repaired since the volume was opened.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct RepairHealth {
+    /// There is something to repair, check or scrub now.
+    pub busy: bool,
+    /// Repair is paused: see [`Volume::pause_repair`](crate::Volume::pause_repair).
+    pub paused: bool,
+    /// Bytes of log that are still to be checked, summed over the slots, and copied where they are missing.
+    pub bytes_left: u64,
+    /// Bytes of log that were checked since this repair began.
+    pub bytes_done: u64,
+    /// The rate since this repair began.
+    pub bytes_per_second: u64,
+    /// How long the rest takes at that rate; none if it is not known.
+    pub left: Option<std::time::Duration>,
+    /// The stretch of the log that must still be checked on all slots, because a writer died.
+    pub unchecked: Gap,
+    /// Writes that repaired missing or damaged data.
+    pub mends: u64,
+    /// Bytes that these writes wrote.
+    pub mended_bytes: u64,
+    /// Damaged superblocks that were rewritten.
+    pub superblocks_mended: u64,
+    /// Log groups with two copies that verify and differ. Neither copy was changed.
+    pub differences: u64,
+    /// Mebibytes of log in which some data has no good copy on a reachable slot.
+    pub unmendable: usize,
+    /// The scrub has read everything below this address.
+    pub scrub_at: Lsn,
+    /// Scrubs that were completed since the volume was opened.
+    pub scrubs: u64,
+    /// Events that were dropped because too many came at once.
+    pub events_untold: u64,
+}
+
+/// The result of a rescue: a read-only open with fewer good slots than other opens need.
+///
+/// Commits below [`Reader::settled`](crate::Reader::settled) were acknowledged. Those from there up to
+/// [`Reader::visible`](crate::Reader::visible) may have been dropped later. Nothing tells whether the missing slots hold
+/// newer ones.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Rescue {
+    /// The slots that are read.
+    pub slots: Vec<Slot>,
+    /// Commits up to here were acknowledged. Where this lies above [`Reader::visible`](crate::Reader::visible), no slot in
+    /// reach has those in between.
+    pub acknowledged: Lsn,
+}
+
+/// The state of an open volume, as plain numbers.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Health {
+    /// All that is wrong now, the worst first. See [the manual](crate::manual::troubleshooting).
+    pub conditions: Vec<Condition>,
+    /// The six slots.
+    pub slots: Vec<SlotHealth>,
+    /// The three AZs.
+    pub azs: Vec<AzHealth>,
+    /// Pairs of AZs on one device. They fail together, so they are one failure domain.
+    pub shared_devices: Vec<(usize, usize)>,
+    /// The process that has the volume open for writing, according to the locks in the AZs.
+    pub holder: Option<Holder>,
+    /// The volume's identity.
+    pub volume: uuid::Uuid,
+    /// This handle's epoch.
+    pub epoch: u64,
+    /// VCL (volume complete LSN): everything below is durable on at least four slots.
+    pub vcl: Lsn,
+    /// VDL (volume durable LSN): the end of the last MTR that lies wholly below VCL. Commits up to here are
+    /// acknowledged.
+    pub vdl: Lsn,
+    /// The end of the log: the next byte to be written.
+    pub tail: Lsn,
+    /// The address of the newest checkpoint's manifest; 0 before the first checkpoint.
+    pub manifest: Lsn,
+    /// The redo point: recovery would read the log from here.
+    pub redo: Lsn,
+    /// Bytes of a page.
+    pub page_size: u32,
+    /// Bytes of a block of the log.
+    pub block_size: u32,
+    /// Bytes of a protection group.
+    pub pg_size: u64,
+    /// How log writes are done: `io_uring` or `threads`.
+    pub io: &'static str,
+    /// How log writes are made durable: `dsync`. A write counts once it is flushed, and slots on one ext4 may share the flush.
+    pub durability: &'static str,
+    /// Bytes of memory that the log ring, the page cache, the overlay and the write buffers take now.
+    pub memory_bytes: u64,
+    /// The most that they may take; 0 for a reader.
+    pub memory_bytes_max: u64,
+    /// The space that the log takes on each slot.
+    pub space: Space,
+    /// Bytes that all six slots take on their devices.
+    pub device_bytes: u64,
+    /// The form of cold log, and how much of `device_bytes` copies and fragments take.
+    pub cold: ColdHealth,
+    /// Bytes of log in one copy, counted in extents of 64 MiB.
+    pub log_bytes: u64,
+    /// The limit of `log_bytes`: see [`Options::max_bytes`](crate::Options::max_bytes). A reader says 64 TiB, because the
+    /// limit is not stored.
+    pub log_bytes_max: u64,
+    /// Commits that waited until the slots had allocated space for the log, since the volume was opened.
+    pub space_waits: u64,
+    /// A checkpoint is under way.
+    pub checkpointing: bool,
+    /// The history window and the snapshots, and how much of the log they keep.
+    pub history: HistoryHealth,
+    /// Open views.
+    pub views: usize,
+    /// Copies that failed their check in a read, which another copy then answered.
+    pub bad_copies: u64,
+    /// Repair and the scrub.
+    pub repair: RepairHealth,
+    /// Bytes of log that the open read.
+    pub recovery_bytes: u64,
+    /// Set for a reader that was opened by [`Options::rescue`](crate::Options::rescue) on a volume of which too few slots
+    /// are good.
+    pub rescue: Option<Rescue>,
+    /// None if the volume is not encrypted.
+    pub sealing: Option<Sealing>,
+    /// Limits of the process or the machine that hold up the volume now.
+    pub limits: Vec<Limit>,
+    /// Why this handle takes no more writes; none while it takes them.
+    pub ended: Option<String>,
+    /// The members that follow this writer's board.
+    pub members: Vec<MemberInfo>,
+    /// The commits of this writer.
+    pub commits: CommitTimes,
+    /// None if the volume has no backup. A reader tells it by the backup's last note.
+    pub backup: Option<BackupHealth>,
+    /// Set for a standby, and while a part of the log is only in a bucket.
+    pub upstream: Option<Upstream>,
+    /// For a reader beside a running standby: the last time at which the bucket had nothing newer.
+    pub caught_up: Option<SystemTime>,
+}
+
+impl Health {
+    /// The health that a handle tells in a forked child of the process that opened it: `ended` says so, and the rest is
+    /// not known there.
+    pub(crate) fn in_forked_child(volume: uuid::Uuid, epoch: u64) -> Health {
+        let why = ReadError::Forked.to_string();
+        let slot = |slot| SlotHealth {
+            slot,
+            path: PathBuf::new(),
+            away: None,
+            fault: Some(why.clone()),
+            scl: None,
+            gaps: Vec::new(),
+            full: false,
+            write_calls: 0,
+            bytes_written: 0,
+            bytes_read: 0,
+            punches_refused: 0,
+        };
+        Health {
+            conditions: vec![Condition::new(ConditionKind::VolumeUnreadable, &why)],
+            slots: Slot::ALL.map(slot).to_vec(),
+            azs: Vec::new(),
+            shared_devices: Vec::new(),
+            holder: None,
+            volume,
+            epoch,
+            vcl: Lsn::NONE,
+            vdl: Lsn::NONE,
+            tail: Lsn::NONE,
+            manifest: Lsn::NONE,
+            redo: Lsn::NONE,
+            page_size: 0,
+            block_size: 0,
+            pg_size: 0,
+            io: "none",
+            durability: DURABILITY,
+            memory_bytes: 0,
+            memory_bytes_max: 0,
+            space: Space::default(),
+            device_bytes: 0,
+            cold: ColdHealth::default(),
+            log_bytes: 0,
+            log_bytes_max: 0,
+            space_waits: 0,
+            checkpointing: false,
+            history: HistoryHealth::default(),
+            views: 0,
+            bad_copies: 0,
+            repair: RepairHealth::default(),
+            recovery_bytes: 0,
+            rescue: None,
+            sealing: None,
+            limits: Vec::new(),
+            ended: Some(why),
+            members: Vec::new(),
+            commits: CommitTimes::default(),
+            backup: None,
+            upstream: None,
+            caught_up: None,
+        }
+    }
+
+    /// The severity of the worst condition; none if there is none.
+    pub fn severity(&self) -> Option<Severity> {
+        self.conditions.iter().map(|condition| condition.severity).max()
+    }
+
+    /// The condition of this kind, if it holds.
+    pub fn condition(&self, kind: ConditionKind) -> Option<&Condition> {
+        self.conditions.iter().find(|condition| condition.name == kind.name())
+    }
+
+    /// The number of slots that are available and have no known gap.
+    pub fn whole(&self) -> usize {
+        self.slots.iter().filter(|s| s.away.is_none() && s.fault.is_none() && s.gaps.is_empty()).count()
+    }
+}
+
+/// A stretch of the log that a slot lacks, or on which it has still to be checked.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Gap {
+    /// Where it begins.
+    pub from: Lsn,
+    /// Its end: the first address behind it.
+    pub to: Lsn,
+}
+
+impl Gap {
+    /// The empty stretch.
+    pub(crate) const NONE: Gap = Gap { from: Lsn::NONE, to: Lsn::NONE };
+
+    /// The stretch is empty.
+    pub fn is_empty(&self) -> bool {
+        self.from >= self.to
+    }
+
+    /// The smallest stretch that holds both.
+    pub(crate) fn hull(self, other: Gap) -> Gap {
+        if self.is_empty() {
+            return other;
+        }
+        if other.is_empty() {
+            return self;
+        }
+        Gap { from: self.from.min(other.from), to: self.to.max(other.to) }
+    }
+}
+
+/// Why a slot is unavailable.
+#[doc(alias = "SlotUnavailable")]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Away {
+    /// Its directory is missing, was replaced, or could not be reached.
+    Absent,
+    /// A write or another call on it failed.
+    Error,
+    /// The device is full.
+    Full,
+    /// It was too slow, or hung: the log that it lacks is no longer in memory.
+    Behind,
+    /// Its disk is not mounted: its mount point is a plain directory on another disk, where no copy is made.
+    NotMounted,
+}
+
+impl std::fmt::Display for Away {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Away::Absent => "its directory cannot be reached",
+            Away::Error => "a write or sync failed",
+            Away::Full => "its disk is full",
+            Away::Behind => "its disk is too slow, or hangs",
+            Away::NotMounted => "its disk is not mounted",
+        })
+    }
+}
+
+/// A limit of the process or the machine that holds up a volume. It is no fault of a slot.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Limit {
+    /// The process or the system has no file descriptor left. The volume closes files that it does not need just now, and
+    /// waits.
+    Files,
+    /// The process may lock no more memory, so page reads do without io_uring.
+    LockedMemory,
+    /// No more threads can be started. The threads that are there do more.
+    Threads,
+    /// The kernel refuses io_uring since the volume was opened. Log writes and page reads do without it.
+    IoUring,
+    /// inotify has no instance or watch left, or has lost events. Each commit then asks the slots whether another process
+    /// has taken over.
+    Inotify,
+}
+
+impl std::fmt::Display for Limit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Limit::Files => "no file descriptor is left: raise `ulimit -n`, or close files",
+            Limit::LockedMemory => "no more memory can be locked for io_uring: raise `ulimit -l`",
+            Limit::Threads => "no thread can be started: raise `ulimit -u`, or the container's limit of processes",
+            Limit::IoUring => "the kernel refuses io_uring: allow it in the process's seccomp filter",
+            Limit::Inotify => "inotify reports nothing: raise `fs.inotify.max_user_instances` and `max_user_watches`",
+        })
+    }
+}
+
+/// The history window and the snapshots, and how much of the log they keep.
+#[doc(alias = "RetentionHealth")]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct HistoryHealth {
+    /// How long past states are kept; none if the history window is off.
+    pub window: Option<Duration>,
+    /// The most log that the window may keep, in bytes of one copy.
+    pub window_bytes: u64,
+    /// The oldest state in the window.
+    pub oldest: Lsn,
+    /// The window is shorter than its time, because it reached its limit of bytes.
+    pub cut_short: bool,
+    /// Bytes of log, in one copy, that only the window keeps.
+    pub held_by_window: u64,
+    /// Bytes of log, in one copy, that snapshots, forks and the states before rewinds keep.
+    pub held_by_snapshots: u64,
+    /// The part of `held_by_snapshots` that only forks keep, named ones and scratch forks.
+    pub held_by_forks: u64,
+    /// The number of named forks.
+    pub named_forks: usize,
+    /// The snapshots, in the order in which they were taken.
+    pub snapshots: Vec<Snapshot>,
+}
+
+/// How much space the log takes, in bytes of one copy. Live and dead space are estimated from samples.
+#[doc(alias = "LogSpace")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Space {
+    /// Log that was written and not freed.
+    pub allocated: u64,
+    /// Log that the newest state needs, and log that is too young to be reclaimed. The true value is not higher.
+    pub live: u64,
+    /// Log that can be reclaimed, now or when more of its surroundings is dead.
+    pub dead: u64,
+    /// Holds nothing live, and is kept until a checkpoint ends, or for open views, the history window or snapshots.
+    pub pinned: u64,
+    /// Log written since the volume was opened to relocate live pages.
+    pub moved: u64,
+    /// Log freed since the volume was opened.
+    pub given_back: u64,
+    /// In the long run `allocated` stays below 1.35 times `live`, plus `pinned`, plus this. It is made of the newest
+    /// extent, the one that is being cleaned, those that wait for a checkpoint, and what is appended until the next
+    /// checkpoint.
+    pub reserve: u64,
+}
