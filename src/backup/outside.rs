@@ -13,7 +13,7 @@ use crate::engine::shipping::shipper::Shipper;
 use crate::engine::slot::backup_files;
 use crate::engine::slot::condition_files::{self, Armed};
 use crate::engine::slot::placement::Azs;
-use crate::engine::writer::locking::refusal;
+use crate::engine::writer::lifecycle::locking::refusal;
 use crate::error::RemoteError;
 use crate::health::condition::ConditionKind;
 use crate::volume::Volume;

@@ -13,7 +13,7 @@ use crate::engine::slot::job;
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::engine::writer::Writer;
 use crate::engine::writer::clock::{Driver, VolumeClock};
-use crate::engine::writer::open::{OpenVolume, build};
+use crate::engine::writer::lifecycle::open::{OpenVolume, build};
 use crate::{Options, Volume};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,7 +3,7 @@
 
 use crate::base::lsn::PageId;
 use crate::engine::disk;
-use crate::engine::writer::prepare::AppendError;
+use crate::engine::writer::append::prepare::AppendError;
 use crate::error::{ReadError, WriteError};
 use crate::sim::dir::do_job;
 use crate::sim::model::{Effect, Image, ModelMtr, PageImages};

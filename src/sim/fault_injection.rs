@@ -3,7 +3,7 @@
 
 use crate::base::lsn::{SLOTS, Slot};
 use crate::engine::format::file_name::FileName;
-use crate::engine::writer::close::Closing;
+use crate::engine::writer::lifecycle::close::Closing;
 use crate::sim::faults::Fault;
 use crate::sim::file::SimFile;
 use crate::sim::run::{Passed, ReservedMtr, Sim};

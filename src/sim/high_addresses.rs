@@ -1,7 +1,7 @@
 //! Tests of logs that begin at high addresses, up to the last ones that there are.
 
 use crate::base::lsn::{Lsn, format};
-use crate::engine::writer::prepare::AppendError;
+use crate::engine::writer::append::prepare::AppendError;
 use crate::error::WriteError;
 use crate::sim::run::{HIGH_ADDRESSES, PG, Sim};
 use crate::sim::{Mode, Simulation};

@@ -4,7 +4,7 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::config::options::Window;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::writer::checkpoint::Checkpoint;
-use crate::engine::writer::rewind::{RetentionChange, Rewind};
+use crate::engine::writer::past::rewind::{RetentionChange, Rewind};
 use crate::error::{HistoryError, ReadError};
 use crate::sim::model::{Effect, Model, ModelMtr, PageImages};
 use crate::sim::run::{Passed, Running, Sim};

@@ -3,7 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
-use crate::engine::writer::content::KnownPage;
+use crate::engine::writer::append::content::KnownPage;
 use crate::error::{ReadError, WriteError};
 use crate::store::commit::conflicts::WrittenKeys;
 use crate::store::difference;

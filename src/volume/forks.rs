@@ -12,7 +12,7 @@ use crate::engine::page::fork_base::ForkBase;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::FoundState;
-use crate::engine::writer::open::{OpenVolume, new_id};
+use crate::engine::writer::lifecycle::open::{OpenVolume, new_id};
 use crate::error::{ForkError, HistoryError};
 use crate::volume::Volume;
 use crate::volume::forks::parent::Parent;

@@ -5,7 +5,7 @@ use crate::base::states::{Backtrack, Clock, Moment, PastCheckpoint, Snapshot};
 use crate::config::options::Window;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::engine::snapshots::report;
-use crate::engine::writer::rewind::RetentionChange;
+use crate::engine::writer::past::rewind::RetentionChange;
 use crate::error::HistoryError;
 use crate::health::event::Action;
 use crate::volume::Volume;

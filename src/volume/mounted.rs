@@ -1,6 +1,6 @@
 //! The calls for a mount that answers writes before it appends them.
 
-use crate::engine::writer::prepare::reserved_room;
+use crate::engine::writer::append::prepare::reserved_room;
 use crate::error::WriteError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -3,8 +3,8 @@
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::slot::new_place;
-use crate::engine::writer::open::OpenVolume;
-use crate::engine::writer::open::if_missing::open_or_create;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::engine::writer::lifecycle::open::if_missing::open_or_create;
 use crate::error::OpenError;
 use crate::health::event::Action;
 use crate::volume::Volume;

@@ -19,7 +19,7 @@ use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::lock_holder::{LockText, is_stopped};
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, each_az};
-use crate::engine::writer::open::OpenVolume;
+use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{AskError, OpenError};
 use crate::health::members::MemberInfo;
 use crate::health::{ColdHealth, Health, Holder};

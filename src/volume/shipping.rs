@@ -4,7 +4,7 @@ use crate::base::lsn::Lsn;
 use crate::config::options::Options;
 use crate::engine::slot::backup_files;
 use crate::engine::slot::placement::Azs;
-use crate::engine::writer::open::OpenVolume;
+use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{OpenError, RemoteError};
 use crate::health::event::Action;
 use crate::volume::Volume;

@@ -4,7 +4,7 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
 use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::engine::snapshots::diff;
-use crate::engine::writer::open::OpenVolume;
+use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::ReadError;
 use std::sync::{Arc, Weak};
 

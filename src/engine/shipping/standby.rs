@@ -23,7 +23,7 @@ use crate::engine::shipping::{Outcome, judge};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{backup_files, condition_files, fork_places};
-use crate::engine::writer::open::{new_directories, new_id};
+use crate::engine::writer::lifecycle::open::{new_directories, new_id};
 use crate::error::{OpenError, RemoteError};
 use crate::health::Upstream;
 use std::sync::Arc;

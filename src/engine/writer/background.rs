@@ -2,7 +2,7 @@
 //! events, and appends the filler after idle time. With nothing due it sleeps until it is woken.
 
 use crate::engine::writer::Writer;
-use crate::engine::writer::conditions::Surroundings;
+use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::replication::AGAIN;
 use crate::engine::writer::tickets::EndReason;
 use crate::engine::writer::wake::SOON;

@@ -23,20 +23,27 @@ use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::slot::earlier_writes::EarlierWriters;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::engine::writer::append::Appender;
-use crate::engine::writer::checkpointer::Checkpointer;
+use crate::engine::writer::append::content::MtrContent;
+use crate::engine::writer::append::packer::Packer;
+use crate::engine::writer::append::prepare::{AppendError, PreparedMtr};
+use crate::engine::writer::checkpoint::checkpointer::Checkpointer;
 use crate::engine::writer::cleaner::Cleaner;
 #[cfg(feature = "sim")]
 use crate::engine::writer::clock::Driver;
 use crate::engine::writer::clock::VolumeClock;
-use crate::engine::writer::content::MtrContent;
-use crate::engine::writer::prepare::{AppendError, PreparedMtr};
+use crate::engine::writer::lifecycle::rekey::WriterKeys;
+use crate::engine::writer::lifecycle::tail_merge::TailMerge;
+use crate::engine::writer::monitor::backup_watch::BackupWatch;
+use crate::engine::writer::monitor::commit_timer::CommitTimer;
+use crate::engine::writer::monitor::conditions::ConditionWatch;
+use crate::engine::writer::past::fork_holds::ForkHolds;
+use crate::engine::writer::past::rewind::RetentionChange;
+use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::past::view_limits::ViewLimits;
+use crate::engine::writer::replication::notices::Notices;
 use crate::engine::writer::replication::{Replication, ReplicatorGuard};
 use crate::engine::writer::replicator::Replicator;
-use crate::engine::writer::rewind::RetentionChange;
-use crate::engine::writer::tail_merge::TailMerge;
 use crate::engine::writer::tickets::{Awaited, CommitTickets, EndReason};
-use crate::engine::writer::timeline::Timeline;
-use crate::engine::writer::view_limits::ViewLimits;
 use crate::engine::writer::wake::{BackgroundWaker, Progress};
 use crate::error::{HistoryError, ReadError, WriteError};
 use crate::health::Space;
@@ -44,49 +51,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-mod admission;
-pub(crate) mod alloc;
 pub(crate) mod append;
 pub(crate) mod background;
-pub(crate) mod backup_watch;
 pub(crate) mod checkpoint;
-#[cfg(test)]
-mod checkpoint_cost;
-pub(crate) mod checkpointer;
 pub(crate) mod cleaner;
 pub(crate) mod clock;
-pub(crate) mod close;
-mod close_copies;
-mod cold;
-mod commit_timer;
-pub(crate) mod conditions;
-pub(crate) mod content;
-mod damage_files;
-mod fetcher;
-mod fold;
-mod fork_holds;
-mod fork_writes;
-mod hand_over;
-#[cfg(test)]
-mod high_addresses;
-mod host;
-pub(crate) mod locking;
-mod members;
-pub(crate) mod notices;
-pub(crate) mod open;
-mod packer;
+pub(crate) mod lifecycle;
+pub(crate) mod members;
+pub(crate) mod monitor;
+pub(crate) mod past;
 pub(crate) mod pool;
-pub(crate) mod prepare;
-pub(crate) mod reflink_clone;
-mod rekey;
 pub(crate) mod replication;
 pub(crate) mod replicator;
-pub(crate) mod rewind;
-mod slow_slots;
-mod tail_merge;
 pub(crate) mod tickets;
-pub(crate) mod timeline;
-pub(crate) mod view_limits;
 pub(crate) mod wake;
 
 /// What all parts of a writer share. It leads to none of them.
@@ -112,25 +89,25 @@ pub(crate) struct Writer {
     pub number: u64,
     pub opened_at: Duration,
     /// Watches and members that wait for a newer state.
-    pub notices: notices::Notices,
+    pub notices: Notices,
     /// Runs the replicator for tasks.
     pumper: Arc<pool::Pool>,
     pub appender: Appender,
-    pub packer: packer::Packer,
+    pub packer: Packer,
     pub replication: Replication,
     pub checkpointer: Checkpointer,
     pub cleaner: Cleaner,
     pub timeline: Timeline,
     pub tail_merge: TailMerge,
     pub view_limits: ViewLimits,
-    pub forks: fork_holds::ForkHolds,
+    pub forks: ForkHolds,
     /// In a fork: it is held while an MTR is appended that changes pages of the parent.
     first_writes: parking_lot::Mutex<()>,
     pub members: members::Members,
-    pub commit_timer: commit_timer::CommitTimer,
-    pub keys: rekey::WriterKeys,
-    pub backup: backup_watch::BackupWatch,
-    pub conditions: conditions::ConditionWatch,
+    pub commit_timer: CommitTimer,
+    pub keys: WriterKeys,
+    pub backup: BackupWatch,
+    pub conditions: ConditionWatch,
     /// Why the bucket did not give the last frame that repair asked for.
     pub fetch_trouble: parking_lot::Mutex<Option<String>>,
     /// The epoch before this one ended with a clean mark.
@@ -171,7 +148,7 @@ pub(crate) struct WriterParts {
     pub clock: Arc<dyn VolumeClock>,
     /// The addresses between the log's end and the new epoch's start, if there is anything to merge.
     pub merge: Option<(Lsn, Lsn)>,
-    pub keys: rekey::WriterKeys,
+    pub keys: WriterKeys,
     pub follows_clean: bool,
     pub earlier: Box<dyn EarlierWriters>,
     #[cfg(feature = "sim")]
@@ -194,7 +171,7 @@ impl Writer {
                 progress: Progress::new(),
                 background: BackgroundWaker::new(),
             },
-            notices: notices::Notices::new(),
+            notices: Notices::new(),
             pumper: pool::Pool::new("quorate-pump", 1),
             appender: Appender::new(begin, parts.next_page),
             packer: Default::default(),
@@ -209,7 +186,7 @@ impl Writer {
             members: Default::default(),
             commit_timer: Default::default(),
             keys: parts.keys,
-            backup: backup_watch::BackupWatch::new(),
+            backup: BackupWatch::new(),
             conditions: Default::default(),
             fetch_trouble: Default::default(),
             follows_clean: parts.follows_clean,
@@ -404,7 +381,7 @@ impl Writer {
 
     pub fn append_unsent(&self, content: &MtrContent) -> Result<Lsn, WriteError> {
         let appended = match self.geometry.is_fork {
-            true => fork_writes::append(self, content),
+            true => append::fork_writes::append(self, content),
             false => self.appender.append(self, content),
         };
         appended.inspect_err(|e| self.conditions.commit_failed(self, e))

@@ -1,7 +1,7 @@
 //! Past states: what retains them, going back to them, and what a crash leaves of both. An extent is one frame here.
 
 use crate::base::time::time_of;
-use crate::engine::writer::rewind::Rewind;
+use crate::engine::writer::past::rewind::Rewind;
 use crate::error::OpenError;
 use crate::sim::counterexamples::reclaiming::{
     TURNS, dead_frames, has_first_frame, named_next, old_page_in_a_dead_frame, reclaim,

@@ -4,7 +4,7 @@ use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::vote::Join;
 use crate::engine::repair::scheduler::IDLE_FRAMES;
-use crate::engine::writer::close::Closing;
+use crate::engine::writer::lifecycle::close::Closing;
 use crate::sim::scenario::{Appended, Call, Fate, Op, Opening, PG, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

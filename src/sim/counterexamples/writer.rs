@@ -2,7 +2,7 @@
 
 use crate::base::lsn::PageId;
 use crate::engine::format::file_name::FileName;
-use crate::engine::writer::close::Closing;
+use crate::engine::writer::lifecycle::close::Closing;
 use crate::error::{CloseError, ReadError};
 use crate::sim::scenario::{Passed, STALL_MAX, ScriptedWriter, Testbed, ensure};
 use std::time::Duration;

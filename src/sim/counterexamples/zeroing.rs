@@ -3,7 +3,7 @@
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::epochs::reach;
-use crate::engine::writer::close::Closing;
+use crate::engine::writer::lifecycle::close::Closing;
 use crate::error::CloseError;
 use crate::sim::scenario::{Appended, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::time::Duration;

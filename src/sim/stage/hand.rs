@@ -8,7 +8,7 @@ use crate::engine::format::superblock::Durability;
 use crate::engine::recovery::open::{self, Opened};
 use crate::engine::writer::Writer;
 use crate::engine::writer::clock::{Driver, VolumeClock};
-use crate::engine::writer::open::{OpenVolume, build};
+use crate::engine::writer::lifecycle::open::{OpenVolume, build};
 use crate::error::CloseError;
 use crate::sim::dir::SimDisk;
 use crate::sim::model::PageImages;

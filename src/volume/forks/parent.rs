@@ -13,7 +13,7 @@ use crate::engine::recovery::choose::branches;
 use crate::engine::seal::vault::Vault;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
-use crate::engine::writer::open::OpenVolume;
+use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{AskError, FORMER_KEYS, ForkError, HistoryError, KeyError, NO_WRITES, OpenError, RemoteError};
 use crate::health::event::{Action, Event};
 use crate::volume::Volume;

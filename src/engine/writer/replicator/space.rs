@@ -7,7 +7,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::{self, SpaceNeed};
-use crate::engine::writer::prepare::reserved_room;
+use crate::engine::writer::append::prepare::reserved_room;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 

@@ -6,6 +6,10 @@
 //!
 //! Leaves with few changes are not written: their changes go into a run, see [`pending`].
 
+pub(crate) mod checkpointer;
+#[cfg(test)]
+mod cost;
+
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
@@ -18,9 +22,9 @@ use crate::engine::page::cache::PageIndex;
 use crate::engine::page::overlay::{Layer, PageVersion};
 use crate::engine::seal::keyring::KeyList;
 use crate::engine::writer::Writer;
-use crate::engine::writer::checkpointer::FrozenLayer;
-use crate::engine::writer::prepare::AppendError;
-use crate::engine::writer::rewind::RetentionChange;
+use crate::engine::writer::append::prepare::AppendError;
+use crate::engine::writer::checkpoint::checkpointer::FrozenLayer;
+use crate::engine::writer::past::rewind::RetentionChange;
 use crate::engine::writer::tickets::EndReason;
 use crate::error::{HistoryError, ReadError, WriteError};
 use bytes::Bytes;

@@ -4,7 +4,7 @@
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::format::patch::Patch;
 use crate::engine::page::fork_base::{ForkBase, INHERITED};
-use crate::engine::writer::content::{ChangeKind, MtrChange, MtrContent};
+use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
 use bytes::Bytes;
@@ -31,7 +31,7 @@ enum FirstChange {
 type FirstChanges = BTreeMap<PageId, FirstChange>;
 
 /// Appends a user's MTR, and returns its end.
-pub(super) fn append(w: &Writer, content: &MtrContent) -> Result<Lsn, WriteError> {
+pub(crate) fn append(w: &Writer, content: &MtrContent) -> Result<Lsn, WriteError> {
     w.check_open()?;
     let base = w.reads.needed_base()?.ok_or(ReadError::ParentGone)?;
     // Two MTRs must not both make the first record of a page.

@@ -39,13 +39,13 @@ use crate::engine::slot::writer_disk::WriterDisk;
 use crate::engine::slot::{fork_places, left_over, superblock_io};
 use crate::engine::snapshots::report;
 use crate::engine::writer::clock::{SystemClock, VolumeClock};
-use crate::engine::writer::conditions::Surroundings;
-use crate::engine::writer::hand_over::hand_over;
-use crate::engine::writer::host::Host;
-use crate::engine::writer::locking::{BY_FORCE, Locking, OpenMode, refusal};
-use crate::engine::writer::rekey::WriterKeys;
+use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode, refusal};
+use crate::engine::writer::lifecycle::rekey::WriterKeys;
+use crate::engine::writer::members::hand_over::hand_over;
+use crate::engine::writer::members::server::Host;
+use crate::engine::writer::monitor::conditions::Surroundings;
+use crate::engine::writer::past::rewind::RetentionChange;
 use crate::engine::writer::replicator::{Replicator, ReplicatorParts};
-use crate::engine::writer::rewind::RetentionChange;
 use crate::engine::writer::tickets::{CommitStatus, CommitTickets, EndReason};
 use crate::engine::writer::{Writer, WriterParts, background};
 use crate::error::{
@@ -72,7 +72,7 @@ pub(crate) struct OpenVolume {
     real: Option<RealParts>,
     memory: Option<temporary::MemoryParts>,
     closing: AtomicBool,
-    pub(super) host: Arc<Host>,
+    pub(crate) host: Arc<Host>,
     /// See [`OpenVolume::retire`]. It is locked during a hand-over.
     retired: Mutex<bool>,
     io: &'static str,
@@ -270,7 +270,7 @@ impl OpenVolume {
         self.set_cold_of(&Options::default().cold(wanted))
     }
 
-    pub(super) fn workers(&self) -> Option<&Workers> {
+    pub(crate) fn workers(&self) -> Option<&Workers> {
         self.real.as_ref().map(|real| &*real.workers)
     }
 
@@ -396,10 +396,10 @@ impl OpenVolume {
 
     /// Creates page 0, which always exists.
     pub fn make_root(&self) -> Result<(), OpenError> {
-        let mut content = crate::engine::writer::content::MtrContent::default();
-        content.changes.push(crate::engine::writer::content::MtrChange {
+        let mut content = crate::engine::writer::append::content::MtrContent::default();
+        content.changes.push(crate::engine::writer::append::content::MtrChange {
             page: crate::PageId::ROOT,
-            what: crate::engine::writer::content::ChangeKind::Zero,
+            what: crate::engine::writer::append::content::ChangeKind::Zero,
             fresh: true,
         });
         let failed = |e: &dyn std::fmt::Display| refusal(format!("page 0 could not be written: {e}"));
@@ -466,7 +466,7 @@ impl OpenVolume {
         }
         // Repair can begin once another thread reaches the writer. Without the fetcher it would give a part up.
         if workers.seventh.exists() {
-            let started = super::fetcher::start(&writer, workers.seventh.clone());
+            let started = crate::engine::writer::replication::fetcher::start(&writer, workers.seventh.clone());
             started.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
         }
         let _ = weak.set(Arc::downgrade(&writer));

@@ -7,8 +7,8 @@ use crate::config::placement::Placement;
 use crate::engine::reader;
 use crate::engine::slot::new_place::{self, CreationTurn, PlaceVerdict};
 use crate::engine::slot::placement::io_at;
-use crate::engine::writer::locking::{OpenMode, refusal};
-use crate::engine::writer::open::OpenVolume;
+use crate::engine::writer::lifecycle::locking::{OpenMode, refusal};
+use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{KeyError, OpenError, ReadError};
 use std::path::Path;
 
@@ -114,7 +114,7 @@ mod tests {
     use crate::engine::format::superblock::{Durability, Geometry};
     use crate::engine::recovery::open::create;
     use crate::engine::slot::workers::start;
-    use crate::engine::writer::open::{new_directories, new_id};
+    use crate::engine::writer::lifecycle::open::{new_directories, new_id};
     use std::fs;
     use std::path::PathBuf;
 

@@ -1,12 +1,16 @@
 //! Runs the replicator. Committing threads, threads that report completions and the background thread all do: whichever
 //! holds its lock.
 
+pub(crate) mod cold;
+pub(crate) mod fetcher;
+pub(crate) mod notices;
+
 use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
+use crate::engine::writer::append::slow_slots::SlowSlots;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::stagger::LATE;
-use crate::engine::writer::slow_slots::SlowSlots;
 use crate::engine::writer::tickets::{Awaited, Parked, Waiter};
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::WriteError;

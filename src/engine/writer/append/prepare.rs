@@ -19,8 +19,8 @@ use crate::engine::page::overlay::PageVersion;
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::seal::sealer::Sealer;
 use crate::engine::writer::append::Appender;
-use crate::engine::writer::content::{ChangeKind, MtrContent};
-use crate::engine::writer::fold::{DEPTH_MAX, Folded, fold};
+use crate::engine::writer::append::content::{ChangeKind, MtrContent};
+use crate::engine::writer::append::fold::{DEPTH_MAX, Folded, fold};
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
 use bytes::Bytes;
@@ -80,7 +80,7 @@ impl PlannedRecord {
 }
 
 /// A map over the few pages of one MTR.
-pub(super) type ByPage<T> = HashMap<PageId, T, foldhash::fast::FixedState>;
+pub(crate) type ByPage<T> = HashMap<PageId, T, foldhash::fast::FixedState>;
 
 /// The steps down the chains of cached pages, each from the page's newest record.
 type KnownSteps = ByPage<(Lsn, ChainSteps)>;

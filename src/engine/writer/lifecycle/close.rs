@@ -5,7 +5,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
-use crate::engine::writer::close_copies::CopiesWait;
+use crate::engine::writer::lifecycle::close_copies::CopiesWait;
 use crate::error::CloseError;
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;

@@ -7,8 +7,8 @@ use crate::engine::format::{pack, record};
 use crate::engine::page::cache::{PageHead, merged_max};
 use crate::engine::page::cached::CachedPage;
 use crate::engine::writer::Writer;
-use crate::engine::writer::content::{ChangeKind, MtrContent};
-use crate::engine::writer::prepare::{AppendError, ByPage};
+use crate::engine::writer::append::content::{ChangeKind, MtrContent};
+use crate::engine::writer::append::prepare::{AppendError, ByPage};
 use bytes::{Bytes, BytesMut};
 
 /// A cached page whose chain has this many deltas above its image is folded.

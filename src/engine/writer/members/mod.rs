@@ -1,5 +1,8 @@
 //! The writer's side of its members: the board, their holds, and the gate of a hand-over.
 
+pub(crate) mod hand_over;
+pub(crate) mod server;
+
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::{HeldCheckpoints, Hold};

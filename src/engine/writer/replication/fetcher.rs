@@ -19,7 +19,7 @@ use std::time::Duration;
 const REST_AFTER: Duration = Duration::from_secs(5);
 
 /// Starts the thread. It ends with the writer.
-pub(super) fn start(w: &Arc<Writer>, seventh: Arc<SeventhCopy>) -> std::io::Result<()> {
+pub(crate) fn start(w: &Arc<Writer>, seventh: Arc<SeventhCopy>) -> std::io::Result<()> {
     let ((send, parts), writer) = (crossbeam_channel::bounded(1), Arc::downgrade(w));
     let geometry = w.geometry;
     start_thread("quorate-fetch", 1 << 20, PATIENCE, move || {

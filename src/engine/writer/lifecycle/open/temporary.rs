@@ -16,7 +16,7 @@ use crate::engine::seal::vault::Vault;
 use crate::engine::slot::in_memory::{MemoryDisk, MemorySlots};
 use crate::engine::slot::placement::io_at;
 use crate::engine::writer::clock::SystemClock;
-use crate::engine::writer::open::{OpenVolume, build, new_id};
+use crate::engine::writer::lifecycle::open::{OpenVolume, build, new_id};
 use crate::engine::writer::{Writer, background};
 use crate::error::OpenError;
 use std::io;

@@ -1,14 +1,23 @@
 //! Appends MTRs and fillers. If an MTR cannot be appended at once this waits for the reason to pass: a full ring,
 //! missing space, a checkpoint, a rewind.
 
+pub(crate) mod admission;
+pub(crate) mod alloc;
+pub(crate) mod content;
+pub(crate) mod fold;
+pub(crate) mod fork_writes;
+pub(crate) mod packer;
+pub(crate) mod prepare;
+pub(crate) mod slow_slots;
+
 use crate::base::lsn::Lsn;
 use crate::engine::format::record::RecordFields;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
-use crate::engine::writer::admission::{AppendAdmission, AppendVerdict, AppendWait, SpaceSupply};
-use crate::engine::writer::alloc::Alloc;
-use crate::engine::writer::content::MtrContent;
-use crate::engine::writer::prepare::{AppendError, PreparedMtr};
+use crate::engine::writer::append::admission::{AppendAdmission, AppendVerdict, AppendWait, SpaceSupply};
+use crate::engine::writer::append::alloc::Alloc;
+use crate::engine::writer::append::content::MtrContent;
+use crate::engine::writer::append::prepare::{AppendError, PreparedMtr};
 use crate::error::WriteError;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -27,7 +36,7 @@ pub(crate) struct Appender {
     /// When the last commit was appended, microseconds of the volume's clock.
     pub last_commit_us: AtomicU64,
     /// The end of the last MTR that was published: `sync` waits for it.
-    pub(super) end: AtomicU64,
+    pub(crate) end: AtomicU64,
     /// A filler proves that everything below this address was durable.
     filler_covers: AtomicU64,
 }

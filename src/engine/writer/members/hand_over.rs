@@ -5,7 +5,7 @@ use crate::base::bugs::seeded_bug;
 use crate::engine::disk::connection::send_message;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::writer::Writer;
-use crate::engine::writer::host::{Host, Seat};
+use crate::engine::writer::members::server::{Host, Seat};
 use crate::error::HandOverError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +15,7 @@ use std::time::Duration;
 const STRAGGLERS: Duration = Duration::from_millis(5);
 
 /// Returns the heir's epoch. `to` is its process, if it must be a certain one.
-pub(super) fn hand_over(w: &Writer, host: &Host, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
+pub(crate) fn hand_over(w: &Writer, host: &Host, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
     w.check_open()?;
     // Commits at the gate must not run out of time.
     let deadline = w.clock.now() + most.min(w.options.stall_max / 2).min(Duration::from_secs(3600));

@@ -26,7 +26,7 @@ const MEMBERS_MAX: usize = 15;
 const MESSAGES_MAX: u32 = 1000;
 
 #[derive(Default)]
-pub(super) struct Host(Mutex<HostState>, OnceLock<WorkEnd>);
+pub(crate) struct Host(Mutex<HostState>, OnceLock<WorkEnd>);
 
 #[derive(Default)]
 struct HostState {
@@ -40,7 +40,7 @@ struct HostState {
 }
 
 /// One member.
-pub(super) struct Seat {
+pub(crate) struct Seat {
     number: u64,
     pub socket: OwnedFd,
     pub info: MemberInfo,
@@ -48,7 +48,7 @@ pub(super) struct Seat {
 }
 
 #[derive(Default)]
-pub(super) struct Heard {
+pub(crate) struct Heard {
     seen: Lsn,
     pub stuck: Option<Stuck>,
     /// A member that reads fragments says so before its first hold. None until it has sent one of the two.

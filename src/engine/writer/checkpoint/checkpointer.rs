@@ -5,7 +5,7 @@ use crate::base::lsn::Lsn;
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::overlay::Layer;
 use crate::engine::writer::checkpoint::{Checkpoint, CheckpointStep};
-use crate::engine::writer::rewind::RetentionChange;
+use crate::engine::writer::past::rewind::RetentionChange;
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{HistoryError, WriteError};
 use parking_lot::Mutex;

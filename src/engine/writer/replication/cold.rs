@@ -7,7 +7,7 @@ use crate::engine::format::stripe::STRIPE;
 use crate::engine::slot::cold::jobs::slot_without_holes;
 use crate::engine::slot::placement::{cold_health, device_bytes};
 use crate::engine::writer::Writer;
-use crate::engine::writer::open::OpenVolume;
+use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::replicator::Replicator;
 use crate::error::ColdError;
 use crate::health::ColdHealth;
@@ -104,7 +104,7 @@ impl Writer {
     }
 
     /// Why coding has been stuck for a while.
-    pub(super) fn coding_trouble(&self) -> Option<String> {
+    pub(crate) fn coding_trouble(&self) -> Option<String> {
         let (why, since) = self.replicator().coding_trouble()?;
         (self.clock.now() >= since + STUCK_AFTER).then(|| why.to_string())
     }
@@ -123,7 +123,7 @@ impl Writer {
     }
 
     /// How long until the background thread must look at coding again.
-    pub(super) fn coding_due_in(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn coding_due_in(&self, now: Duration) -> Option<Duration> {
         let engine = self.replicator();
         let told_at = engine.coding_trouble().map(|(_, since)| since + STUCK_AFTER).filter(|at| *at > now);
         engine.coding_due().into_iter().chain(told_at).min().map(|at| at.saturating_sub(now))
@@ -150,7 +150,7 @@ impl OpenVolume {
         self.writer.set_cold(wanted)
     }
 
-    pub(super) fn check_holes(&self, wanted: Cold) -> Result<(), ColdError> {
+    pub(crate) fn check_holes(&self, wanted: Cold) -> Result<(), ColdError> {
         let live = self.writer.replicator().quorum().live();
         let without = self.workers().and_then(|workers| slot_without_holes(workers, live, wanted));
         without.map_or(Ok(()), |slot| Err(ColdError::NoHoles(self.slot_path(slot))))

@@ -5,8 +5,8 @@ use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::slot::condition_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::Writer;
-use crate::engine::writer::damage_files::DamageFiles;
-use crate::engine::writer::host::Host;
+use crate::engine::writer::members::server::Host;
+use crate::engine::writer::monitor::damage_files::DamageFiles;
 use crate::error::WriteError;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::condition_list::ConditionList;
@@ -69,7 +69,7 @@ enum Laggard {
 
 /// The parts of an open volume that lie outside of its writer. They do not keep the volume open.
 #[derive(Clone, Default)]
-pub(super) struct Surroundings {
+pub(crate) struct Surroundings {
     pub host: Arc<Host>,
     pub limits: Arc<ProcessLimits>,
     /// None if the disks are simulated.
@@ -107,7 +107,7 @@ impl ConditionWatch {
     }
 
     /// Runs a turn of the background thread, and then looks if that is due. Returns the time until the next turn.
-    pub(super) fn after_turn(
+    pub(crate) fn after_turn(
         &self,
         w: &Writer,
         turn: impl FnOnce() -> Option<Duration>,
@@ -138,7 +138,7 @@ impl ConditionWatch {
     }
 
     /// Reports the damage that repair has found. With `may_write` it is recorded for other processes, too.
-    pub(super) fn keep_damage(&self, w: &Writer, azs: &Azs, may_write: bool) {
+    pub(crate) fn keep_damage(&self, w: &Writer, azs: &Azs, may_write: bool) {
         let mut files = self.damage.lock();
         let engine = w.replicator();
         let mut damage = engine.damage();
@@ -157,13 +157,13 @@ impl ConditionWatch {
     }
 
     /// The same as [`look`](Self::look) for another process, which may have recorded or ended a finding.
-    pub(super) fn look_for_other(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
+    pub(crate) fn look_for_other(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
         self.knows_findings.store(false, Ordering::SeqCst);
         self.look(w, surroundings)
     }
 
     /// All conditions that hold now. A disk that hangs does not hold this up.
-    pub(super) fn look(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
+    pub(crate) fn look(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
         if let Some(azs) = &surroundings.azs {
             let has_backup = w.backup.note().is_some_and(|note| !note.is_fenced);
             let live = w.replicator().quorum().live();
