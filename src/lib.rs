@@ -123,7 +123,7 @@ pub use base::bugs;
 #[doc(hidden)]
 pub use base::spans;
 #[doc(hidden)]
-pub use base::{memory, printable};
+pub use base::{backoff, memory, printable};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use {base::time::shift_wall_clock, store::types::named};

@@ -1,5 +1,6 @@
 //! The public handle of a volume that follows a bucket, and its thread.
 
+use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::base::states::HistoryBreak;
 use crate::base::time::{NEVER, time_of};
@@ -271,7 +272,9 @@ fn enter(state: &mut SignalState, following: &Following, level: Option<SystemTim
 
 /// Follows until it is stopped.
 fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Option<Following> {
-    let (mut pause, mut poll_at, mut check_at) = (options.poll.0, Instant::now(), Instant::now() + SLOT_CHECK);
+    let mut backoff = Backoff::new(options.poll.0, options.poll.1);
+    let mut poll_at = Instant::now();
+    let mut check_at = Instant::now() + SLOT_CHECK;
     let (mut level, mut trouble, mut door, mut has_filled) = (None, None, (0, None), true);
     loop {
         if door.0 != following.mirror.shown.number && options.door {
@@ -289,8 +292,10 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
                 return Ok(true);
             } else if is_due {
                 level = following.is_level().then_some(begun).or(level);
-                pause = if following.mirror.end > before { options.poll.0 } else { pause };
-                (poll_at, pause) = (Instant::now() + pause, (pause * 2).min(options.poll.1));
+                if following.mirror.end > before {
+                    backoff.reset();
+                }
+                poll_at = Instant::now() + backoff.advance();
             }
             let fills = following.fill()?;
             has_filled |= fills;
@@ -302,7 +307,9 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             Outcome::Ok(fills || following.mirror.code()?)
         };
         let stepped = step();
-        pause = if following.mirror.end > before { options.poll.0 } else { pause };
+        if following.mirror.end > before {
+            backoff.reset();
+        }
         trouble = stepped.as_ref().err().map(BackupError::to_string);
         poll_at = if stepped.is_err() { Instant::now() + options.poll.1.max(Duration::from_secs(1)) } else { poll_at };
         signal.publish(options, |state| enter(state, &following, level, trouble.clone()));

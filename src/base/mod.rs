@@ -1,5 +1,6 @@
 //! Units, plain values and small tools that all modules share. They import nothing else of this crate.
 
+pub mod backoff;
 pub mod bugs;
 pub(crate) mod cold;
 pub(crate) mod lsn;

@@ -1,5 +1,6 @@
 //! A member's connection to one writer, with the board, and the threads that sleep on the board's futexes.
 
+use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::engine::cleaner::holds::HOLD_TIME;
@@ -152,10 +153,11 @@ impl Link {
         if !self.has_ended.swap(true, SeqCst) {
             send_message(&self.socket, &MemberMessage::Leaves);
         }
-        for pause in (0..16).map(|i| Duration::from_micros(50 << i)).take_while(|_| self.sleepers.load(SeqCst) > 0) {
+        let mut backoff = Backoff::new(Duration::from_micros(50), Duration::MAX);
+        for _ in (0..16).take_while(|_| self.sleepers.load(SeqCst) > 0) {
             wake_all(self.board.bell());
             wake_all(self.board.heart());
-            std::thread::sleep(pause);
+            std::thread::sleep(backoff.advance());
         }
     }
 

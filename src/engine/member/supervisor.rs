@@ -1,6 +1,7 @@
 //! Changes a member's role: connects to the writer, follows the files where that fails, and opens the volume when the
 //! writer is dead or silent. Claims decide which heir wins. Tiers and locks only keep heirs out of each other's way.
 
+use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, format};
 use crate::base::time::{NEVER, time_of};
@@ -34,16 +35,24 @@ const HEIR_FIRST: Duration = Duration::from_millis(250);
 const OPENER_MAX: Duration = Duration::from_secs(2);
 
 /// The time of the next attempt. The pauses double.
-#[derive(Default)]
-struct Backoff {
+struct Retry {
     at: Duration,
-    pause: Duration,
+    pauses: Backoff,
 }
 
-impl Backoff {
-    fn later(&mut self, now: Duration, least: Duration, most: Duration) {
-        self.pause = (self.pause * 2).clamp(least, most);
-        self.at = now + self.pause;
+impl Retry {
+    fn at(at: Duration) -> Retry {
+        Retry { at, pauses: Backoff::new(TIER_WAIT, Duration::MAX) }
+    }
+
+    /// For the reads of the files, whose pauses are shorter.
+    fn poll() -> Retry {
+        Retry { at: Duration::ZERO, pauses: Backoff::new(MILLISECOND, POLL_MAX) }
+    }
+
+    fn later(&mut self, now: Duration, most: Duration) {
+        self.pauses.set_limit(most);
+        self.at = now + self.pauses.advance();
     }
 }
 
@@ -66,11 +75,11 @@ pub(super) struct Supervisor {
     /// The volume that this member has written, while the follower has not reached its last state.
     unreached: Option<Arc<OpenVolume>>,
     opener_max: Duration,
-    look: Backoff,
-    poll: Backoff,
-    refresh: Backoff,
+    look: Retry,
+    poll: Retry,
+    refresh: Retry,
     /// Set while this heir wants to open the volume.
-    attempt: Option<Backoff>,
+    attempt: Option<Retry>,
 }
 
 /// The member's thread.
@@ -110,9 +119,9 @@ impl Supervisor {
             knows_doors: false,
             unreached: None,
             opener_max: OPENER_MAX,
-            look: Backoff::default(),
-            poll: Backoff::default(),
-            refresh: Backoff::default(),
+            look: Retry::at(Duration::ZERO),
+            poll: Retry::poll(),
+            refresh: Retry::at(Duration::ZERO),
             attempt: None,
         }
     }
@@ -121,7 +130,7 @@ impl Supervisor {
     pub fn step(&mut self, m: &Arc<Membership>) -> Duration {
         if self.directories.have_changed() {
             // An opener makes many files in a row.
-            self.look = Backoff { at: self.look.at.min(m.now() + 5 * MILLISECOND), pause: Duration::ZERO };
+            self.look = Retry::at(self.look.at.min(m.now() + 5 * MILLISECOND));
         }
         let next = match m.role() {
             Role::Writer(volume) => return self.as_writer(m, &volume),
@@ -134,7 +143,7 @@ impl Supervisor {
         } else if self.attempt.as_ref().is_some_and(|attempt| attempt.at <= m.now()) {
             let overrules = if let Role::Linked(link) = m.role() { link.epoch } else { self.gone };
             if self.promote(m, overrules, None).is_err() {
-                self.attempt.get_or_insert_default().later(m.now() + jitter(), TIER_WAIT, 5 * SECOND);
+                self.attempt.get_or_insert(Retry::at(Duration::ZERO)).later(m.now() + jitter(), 5 * SECOND);
             }
             return Duration::ZERO;
         }
@@ -234,8 +243,8 @@ impl Supervisor {
         m.catch_up();
         m.set_role(Role::Vacant(Instant::now()));
         self.silence.replaced(m.now());
-        (self.look, self.attempt, self.found_at) = (Backoff::default(), None, m.now());
-        self.refresh = Backoff { at: m.now() + HEIR_FIRST, pause: Duration::ZERO };
+        (self.look, self.attempt, self.found_at) = (Retry::at(Duration::ZERO), None, m.now());
+        self.refresh = Retry::at(m.now() + HEIR_FIRST);
     }
 
     fn want_volume(&mut self, m: &Membership, wants: bool) {
@@ -257,10 +266,10 @@ impl Supervisor {
             m.note(m.follower.read_files());
             m.follower.limit_views(m.now());
             if m.follower.seen() > before {
-                self.poll = Backoff::default();
+                self.poll = Retry::poll();
                 m.announce(m.follower.seen());
             }
-            self.poll.later(m.now(), MILLISECOND, POLL_MAX);
+            self.poll.later(m.now(), POLL_MAX);
         }
         self.poll.at
     }
@@ -272,7 +281,7 @@ impl Supervisor {
         if std::mem::replace(&mut self.found, found) != found {
             self.found_at = m.now();
         }
-        self.look.later(m.now(), TIER_WAIT, if writer.is_some() { SECOND } else { self.calm() });
+        self.look.later(m.now(), if writer.is_some() { SECOND } else { self.calm() });
         self.want_volume(m, writer.is_none());
         let Some(writer) = writer else {
             if let Role::Files(..) = m.role() {
@@ -287,7 +296,7 @@ impl Supervisor {
             m.set_role(Role::Files(writer.epoch, writer.address));
         }
         // Log that was freed or damaged before this member read it looks like the log's end.
-        if self.look.pause == SECOND {
+        if self.look.pauses.last() == SECOND {
             let (manifest, freed) = m.follower.reads.pages.reader.newest_manifest();
             let freed_to = freed.ranges().last().map_or(Lsn::NONE, |range| range.to);
             if freed_to > m.follower.seen() || manifest > m.follower.seen() && self.seen == m.follower.seen() {
@@ -320,7 +329,7 @@ impl Supervisor {
         m.progress.moved();
         if !works && m.options.tier.is_some() && is_overdue(self.opener_max.max(m.options.silent_after)) {
             (self.gone, self.opener_max) = (epoch, (self.opener_max * 2).min(MINUTE));
-            self.look = Backoff::default();
+            self.look = Retry::at(Duration::ZERO);
         }
     }
 
@@ -345,7 +354,7 @@ impl Supervisor {
             return Err(io::Error::other("its history is not that of the slots"));
         }
         link.start(m).inspect_err(|_| link.end())?;
-        (self.opener_max, self.refresh) = (OPENER_MAX, Backoff::default());
+        (self.opener_max, self.refresh) = (OPENER_MAX, Retry::at(Duration::ZERO));
         self.knows_doors = true;
         self.silence.heard();
         settle(m, Role::Linked(link));
@@ -361,7 +370,7 @@ impl Supervisor {
             _ => self.refreshed != Some(self.found) || self.found.1 > Some(m.follower.history().last().epoch),
         };
         if !is_needed && !m.is_failing() || m.check_not_diverged().is_err() {
-            self.refresh.pause = Duration::ZERO;
+            self.refresh.pauses.reset();
             return NEVER;
         }
         if self.refresh.at <= m.now() {
@@ -374,7 +383,7 @@ impl Supervisor {
             }
             let is_stuck = m.stuck().is_some();
             m.announce(if is_stuck { Lsn::MAX } else { m.follower.seen() });
-            self.refresh.later(m.now(), TIER_WAIT, 2 * SECOND);
+            self.refresh.later(m.now(), 2 * SECOND);
             if was_stuck && !is_stuck {
                 return Duration::ZERO;
             }
@@ -447,8 +456,8 @@ fn settle(m: &Membership, role: Role) {
     m.set_role(role);
 }
 
-fn attempt_of(m: &Membership, tier: u8) -> Backoff {
-    Backoff { at: m.now() + TIER_WAIT * tier.into(), pause: Duration::ZERO }
+fn attempt_of(m: &Membership, tier: u8) -> Retry {
+    Retry::at(m.now() + TIER_WAIT * tier.into())
 }
 
 /// Up to 10 ms, so that two heirs do not meet again.

@@ -1,5 +1,6 @@
 //! The calls to a bucket. A call that fails is repeated for a while, and errors name the bucket and the object.
 
+use crate::base::backoff::Backoff;
 use crate::bucket::{Bucket, ObjectStore};
 use crate::engine::remote::Remote;
 use crate::error::RemoteError;
@@ -11,8 +12,7 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// One try counts as this much of it at most, so a call that runs into its time limit gets three tries.
 const TRY_MAX: Duration = Duration::from_secs(4);
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(2));
 /// The names that each store lists or removes in one call.
 pub const PAGE: usize = 1000;
 /// The most names that one call asks for.
@@ -36,7 +36,7 @@ impl Calls {
     }
 
     fn try_often<T>(&self, call: impl Fn(&dyn ObjectStore) -> io::Result<T>) -> io::Result<T> {
-        let mut tries = Tries::default();
+        let mut tries = Tries::NONE;
         loop {
             let begun = Instant::now();
             let error = match call(&**self.0.store()) {
@@ -133,19 +133,19 @@ impl Calls {
 }
 
 /// The failed tries of one call.
-#[derive(Default)]
 struct Tries {
     spent: Duration,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Tries {
+    const NONE: Tries = Tries { spent: Duration::ZERO, backoff: BACKOFF };
+
     /// The pause before the next try. None if the call has failed for good.
     fn pause_after(&mut self, kind: ErrorKind, took: Duration) -> Option<Duration> {
         use ErrorKind::{InvalidInput, NotADirectory, NotFound, Unsupported};
         let is_final = is_refusal(kind) || matches!(kind, NotFound | NotADirectory | InvalidInput | Unsupported);
-        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        let pause = jittered(self.pause);
+        let pause = jittered(self.backoff.advance());
         self.spent += took.min(TRY_MAX) + pause;
         (!is_final && self.spent <= PATIENCE).then_some(pause)
     }
@@ -178,7 +178,7 @@ mod tests {
             (&[30], ErrorKind::Unsupported, [1, 1]),
         ];
         for (seconds, kind, [least, most]) in table {
-            let mut tries = Tries::default();
+            let mut tries = Tries::NONE;
             let times = seconds.iter().copied().chain(std::iter::repeat(0)).map(Duration::from_secs);
             let count = 1 + times.map_while(|took| tries.pause_after(kind, took)).take(100).count();
             assert!((least..=most).contains(&count), "{seconds:?}, {kind}: {count}");

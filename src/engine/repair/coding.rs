@@ -1,6 +1,7 @@
 //! Chooses the stripe that changes its form next. A *pass* goes up the settled log: it surveys the slots' files, queues
 //! the stripes that have the wrong form, and comes back later to those that it had to skip.
 
+use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
@@ -15,8 +16,7 @@ use std::time::Duration;
 /// The most stripes of one survey.
 const SURVEY_MAX: u64 = 1024;
 /// The pauses after a stripe was skipped. They double until one succeeds.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
 /// Log is coded after it has been settled for once to twice this time. Much of it is dead by then.
 const AGE: Duration = Duration::from_secs(60);
 /// Younger log is coded while there is more of it than this, and than a sixteenth of all log.
@@ -103,7 +103,7 @@ pub enum PassStep {
     Done,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct CodingPass {
     /// The slots and the setting with which the pass began.
     begun_with: (SlotSet, ColdSetting),
@@ -111,7 +111,7 @@ pub struct CodingPass {
     at: Lsn,
     queue: VecDeque<Lsn>,
     skipped: Option<SkippedStripes>,
-    pause: Duration,
+    backoff: Backoff,
     /// After a slot's failure nothing begins before this time.
     rests_until: Duration,
     /// The end of the highest stripe that was seen with a fragment.
@@ -128,6 +128,20 @@ struct SkippedStripes {
 
 fn stripe(at: Lsn) -> Gap {
     Gap { from: at, to: at + STRIPE }
+}
+
+impl Default for CodingPass {
+    fn default() -> CodingPass {
+        CodingPass {
+            begun_with: Default::default(),
+            at: Lsn::default(),
+            queue: VecDeque::new(),
+            skipped: None,
+            backoff: BACKOFF,
+            rests_until: Duration::ZERO,
+            coded_below: Lsn::default(),
+        }
+    }
 }
 
 impl CodingPass {
@@ -218,7 +232,7 @@ impl CodingPass {
         self.queue.pop_front_if(|first| *first == at);
         self.coded_below = self.coded_below.max(at + STRIPE);
         if self.skipped.is_none() {
-            self.pause = Duration::ZERO;
+            self.backoff.reset();
         }
     }
 
@@ -228,9 +242,9 @@ impl CodingPass {
         // The next stripe would fail as well.
         let is_of_slot = matches!(why, CodingTrouble::Full(_) | CodingTrouble::Failed(..));
         if self.skipped.is_none() || is_of_slot {
-            self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+            self.backoff.advance();
         }
-        let retry_at = now + self.pause;
+        let retry_at = now + self.backoff.last();
         if is_of_slot {
             self.rests_until = retry_at;
         }
@@ -261,7 +275,7 @@ impl CodingPass {
     /// The cause of a failure may be gone.
     pub fn end_pause(&mut self) {
         self.rests_until = Duration::ZERO;
-        self.pause = Duration::ZERO;
+        self.backoff.reset();
         self.skipped.iter_mut().for_each(|skipped| skipped.retry_at = Duration::ZERO);
     }
 

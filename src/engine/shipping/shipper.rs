@@ -7,6 +7,7 @@ mod term;
 
 pub use term::first_line;
 
+use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::base::time::{NEVER, micros_of};
 use crate::config::backup::Backup;
@@ -118,7 +119,8 @@ impl<'a> Shipper<'a> {
 
     /// Ships until the origin says otherwise. Returns the newest state in the bucket.
     pub fn run(mut self) -> Outcome<Lsn> {
-        let (mut pause, mut since) = (RETRY.0, None);
+        let mut backoff = Backoff::new(RETRY.0, self.backup.rpo.min(RETRY.1));
+        let mut since = None;
         loop {
             let order = self.origin.order();
             if order == Order::Quit {
@@ -132,14 +134,13 @@ impl<'a> Shipper<'a> {
             };
             match turned {
                 Ok(true) => return Ok(self.note.shipped),
-                Ok(false) => pause = RETRY.0,
+                Ok(false) => backoff.reset(),
                 Err(e) => {
                     self.failed(e, order)?;
-                    let until = Instant::now() + jittered(pause);
+                    let until = Instant::now() + jittered(backoff.advance());
                     while Instant::now() < until && self.origin.order() == order {
                         self.origin.rest(Lsn::MAX, order, until - Instant::now().min(until));
                     }
-                    pause = (pause * 2).min(self.backup.rpo.min(RETRY.1));
                 }
             }
         }

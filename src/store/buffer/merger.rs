@@ -1,5 +1,6 @@
 //! When journals are merged, and by which thread. A store has a thread for that as long as it has a journal.
 
+use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::writer::tickets::Parked;
@@ -78,8 +79,8 @@ struct MergerThread {
     store: Weak<Inner>,
     /// The open journal, its number of entries, and the time since which it has them.
     seen: (Lsn, u32, Instant),
-    /// The pause after the next failure, and the end of that after the last one.
-    pause: Duration,
+    /// The pauses after failures, and the end of the last one.
+    backoff: Backoff,
     paused_until: Instant,
     /// Its last step has failed. After entries were left only the journal that has them waits.
     has_failed: bool,
@@ -89,8 +90,8 @@ struct MergerThread {
 
 impl MergerThread {
     fn pause_for(&mut self, most: Duration) {
-        self.paused_until = Instant::now() + self.pause.min(most);
-        self.pause = most.min(2 * self.pause);
+        self.paused_until = Instant::now() + self.backoff.advance().min(most);
+        self.backoff.set_limit(most);
     }
 
     /// Does what is due. Returns the time until the next turn, or none at the end.
@@ -101,7 +102,7 @@ impl MergerThread {
         let trouble = inner.report_merge(&state, |_| ());
         let waits = now < self.paused_until && trouble.is_unchanged(inner.merger.removals());
         if !trouble.holds() {
-            self.pause = AFTER_FAILURE.0;
+            self.backoff.reset();
         }
         drop(trouble);
         let is_over = inner.freeing.is_over() || !inner.volume.takes_writes();
@@ -240,7 +241,7 @@ impl Inner {
             let mut thread = MergerThread {
                 store,
                 seen: (Lsn::NONE, 0, now),
-                pause: AFTER_FAILURE.0,
+                backoff: Backoff::new(AFTER_FAILURE.0, AFTER_FAILURE.1),
                 paused_until: now,
                 has_failed: false,
                 has_ended: false,

@@ -8,6 +8,7 @@ mod replicas;
 mod tests;
 
 use super::report::{ReaderRange, ReplicaState, ServerState};
+use quorate::backoff::Backoff;
 use replicas::{ReplicaMode, ReplicaPlanner};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,8 +25,7 @@ pub const SLOW_START: Duration = Duration::from_secs(60);
 /// sessions may still work.
 pub const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The pause after the second failure in a row. It doubles with each further one.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// A crash after a run of this length counts as the first in a row.
 const STEADY: Duration = Duration::from_secs(5);
 /// After each so many failures in a row a standby gets its turn. It may have other programs or options.
@@ -371,7 +371,7 @@ impl Decisions {
             ClusterPhase::Running { since, .. } if now >= since + STEADY => self.failures = 1,
             _ => self.failures = self.failures.saturating_add(1),
         }
-        let pause = if self.failures == 1 { Duration::ZERO } else { doubled(PAUSE_MIN, self.failures - 2, PAUSE_MAX) };
+        let pause = if self.failures == 1 { Duration::ZERO } else { BACKOFF.after(self.failures - 2) };
         self.phase = ClusterPhase::Down { until: now + pause };
         self.reasons.sleep = false;
         let is_final = self.is_new || !self.restarts;
@@ -486,8 +486,4 @@ impl Decisions {
             replicas: serving.map(|(number, _)| number).collect(),
         }
     }
-}
-
-fn doubled(least: Duration, times: u32, most: Duration) -> Duration {
-    least.saturating_mul(1 << times.min(20)).min(most)
 }

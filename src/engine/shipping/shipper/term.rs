@@ -2,6 +2,7 @@
 //! process.
 
 use super::{DELETER, RETRY, SECOND, Shipper};
+use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
@@ -314,7 +315,8 @@ impl Shipper<'_> {
 
     /// Waits while another process has claimed a term and not written its line. Returns the highest term.
     fn give_way(&mut self) -> Outcome<u64> {
-        let (mut waited, mut pause) = (None::<(u64, Instant)>, RETRY.0);
+        let mut waited = None::<(u64, Instant)>;
+        let mut backoff = Backoff::new(RETRY.0, 2 * SECOND);
         loop {
             let written = log::highest(&self.calls, LINES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
@@ -359,8 +361,7 @@ impl Shipper<'_> {
             if claim.promotes() && !std::mem::replace(&mut self.note.is_paused, true) {
                 self.tell();
             }
-            std::thread::sleep(pause);
-            pause = (pause * 2).min(2 * SECOND);
+            std::thread::sleep(backoff.advance());
         }
     }
 }

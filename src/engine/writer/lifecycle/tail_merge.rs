@@ -1,5 +1,6 @@
 //! Merges the tail files of an open into the segments, once no write of an earlier process can land there.
 
+use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::slot::earlier_writes::EarlierWriters;
@@ -24,19 +25,20 @@ pub(crate) struct TailMerge {
 }
 
 /// Writes that earlier processes may still have in flight, as far as they are known.
-#[derive(Default)]
 struct LateWrites {
     /// When no earlier process was left for the first time, as far as this one has seen.
     gone_since: Option<Duration>,
     /// None can land any more.
     ended: bool,
     ask_at: Duration,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl TailMerge {
     pub fn new(range: Option<(Lsn, Lsn)>, earlier: Box<dyn EarlierWriters>) -> TailMerge {
-        TailMerge { follows_unclean: range.is_some(), range: Mutex::new(range), earlier, late: Mutex::default() }
+        let backoff = Backoff::new(ASK_AGAIN, Duration::MAX);
+        let late = Mutex::new(LateWrites { gone_since: None, ended: false, ask_at: Duration::ZERO, backoff });
+        TailMerge { follows_unclean: range.is_some(), range: Mutex::new(range), earlier, late }
     }
 
     /// None if no write of an earlier process can land any more. Otherwise returns how long until it is worth asking again.
@@ -69,8 +71,9 @@ impl TailMerge {
         // The cleaner asks under its own lock.
         let asked = w.options.reclaim && w.cleaner.state.try_lock().is_none_or(|cleaner| cleaner.is_requested());
         let most = if asked { MERGE_ASKED.min(w.options.merge_after) } else { w.options.merge_after };
-        late.pause = (late.pause * 2).clamp(ASK_AGAIN, most.max(ASK_AGAIN));
-        late.ask_at = by.map_or(now + late.pause, |by| by.min(now + late.pause));
+        late.backoff.set_limit(most.max(ASK_AGAIN));
+        let again = now + late.backoff.advance();
+        late.ask_at = by.map_or(again, |by| by.min(again));
         Some(late.ask_at - now)
     }
 

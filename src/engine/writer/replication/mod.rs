@@ -5,6 +5,7 @@ pub(crate) mod cold;
 pub(crate) mod fetcher;
 pub(crate) mod notices;
 
+use crate::base::backoff::Backoff;
 use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
@@ -230,7 +231,7 @@ impl Replication {
         let parked = Arc::new(Parked::new());
         let mut ticked = w.clock.now();
         // Nothing else notices in time that one of the first four slots is late.
-        let mut pause = if w.options.stagger { LATE } else { AGAIN };
+        let mut backoff = Backoff::new(if w.options.stagger { LATE } else { AGAIN }, AGAIN);
         loop {
             if w.tickets.ask_for_check(awaited) {
                 self.pump_soon(w);
@@ -254,8 +255,7 @@ impl Replication {
             // The replicator may have gone idle just before the append was published.
             self.pump_soon(w);
             if !w.tickets.has_reached(awaited) {
-                parked.park((deadline - now).min(pause));
-                pause = AGAIN.min(2 * pause);
+                parked.park((deadline - now).min(backoff.advance()));
             }
             w.tickets.forget(key);
         }

@@ -1,5 +1,6 @@
 //! A slot becomes unavailable, is tried again after a pause, rejoins with gaps, and becomes a full copy again.
 
+use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::format::superblock::ScrubMark;
@@ -17,6 +18,7 @@ use std::time::Duration;
 /// The pause after the first failure. It is doubled after each further one.
 pub const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+pub const BACKOFF: Backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
 /// The longest pause for a slot whose directory is gone, so that a blank disk in its place is found within seconds.
 const PAUSE_ABSENT_MAX: Duration = Duration::from_secs(2);
 /// A slot that was live for this number of pauses begins with the first pause again.
@@ -52,9 +54,9 @@ impl Replicator {
         let replica = &mut replicas[slot];
         replica.may_be_stale |= matches!(why, Away::Absent | Away::Error);
         replica.rejoin_failed = false;
-        let was_steady = |at: Duration| now > at + replica.pause * STEADY_PAUSES;
+        let was_steady = |at: Duration| now > at + replica.backoff.peek() * STEADY_PAUSES;
         if replica.rejoined_at.take().is_some_and(was_steady) {
-            replica.pause = PAUSE_MIN;
+            replica.backoff.reset();
         }
         replicas.events.push(Event::SlotLeft { slot, why });
         replicas.publish_space();
@@ -121,7 +123,7 @@ impl Replicator {
     /// The slot's directory has been replaced, or not. The slot is tried at once.
     pub fn end_replacement(&mut self, slot: Slot, now: Duration) {
         self.replicas[slot].in_replacement = false;
-        self.replicas[slot].pause = PAUSE_MIN;
+        self.replicas[slot].backoff.reset();
         self.replicas.directory_changed(slot, now);
     }
 }
@@ -138,8 +140,8 @@ impl ReplicaSet {
     pub fn retry_later(&mut self, slot: Slot, now: Duration) {
         let is_absent = self.quorum.away(slot) == Some(Away::Absent);
         let replica = &mut self[slot];
-        replica.retry_at = now + replica.pause;
-        replica.pause = (replica.pause * 2).min(if is_absent { PAUSE_ABSENT_MAX } else { PAUSE_MAX });
+        replica.retry_at = now + replica.backoff.advance();
+        replica.backoff.set_limit(if is_absent { PAUSE_ABSENT_MAX } else { PAUSE_MAX });
     }
 
     /// The slot is to be tried now.

@@ -1,6 +1,7 @@
 //! The six slots as the writer sees them. All parts of the replicator read and change this state; it makes no
 //! decisions.
 
+use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::base::sync::Arc;
@@ -14,7 +15,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::mounts::SlotMounts;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::writer_disk::WriterDisk;
-use crate::engine::writer::replicator::rejoin::PAUSE_MIN;
+use crate::engine::writer::replicator::rejoin::BACKOFF;
 use crate::engine::writer::replicator::space::ALLOCATION_MAX;
 use crate::engine::writer::tickets::CommitTickets;
 use crate::health::Gap;
@@ -56,8 +57,8 @@ pub struct Replica {
     /// The superblock that is being written removes its join point.
     pub join_ends: bool,
     pub retry_at: Duration,
-    /// The pause after the next failure.
-    pub pause: Duration,
+    /// The pauses after failures.
+    pub backoff: Backoff,
     pub rejoined_at: Option<Duration>,
 }
 
@@ -80,7 +81,7 @@ impl Replica {
             not_mounted: false,
             join_ends: false,
             retry_at: Duration::ZERO,
-            pause: PAUSE_MIN,
+            backoff: BACKOFF,
             rejoined_at: None,
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! To renew a replica, a new one is started. The old one serves until that is ready, and then drains.
 
-use super::{ClusterAction, ClusterLoad, ClusterPolicy, ReplicaLoad, doubled};
+use super::{ClusterAction, ClusterLoad, ClusterPolicy, ReplicaLoad};
 use crate::cluster::report::ReplicaState;
+use quorate::backoff::Backoff;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// A replica that has lagged for this time is renewed. It may have lost its place in the writer's log.
 const LAGGING_MAX: Duration = Duration::from_secs(60);
 /// The pause after a failure. It doubles with each further one.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), PAUSE_MAX);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Failures are forgotten when all replicas have run for this time.
 const STEADY: Duration = Duration::from_secs(30);
@@ -109,7 +110,7 @@ impl ReplicaPlanner {
     pub fn ended(&mut self, now: Duration, number: u32, is_refusal: bool) {
         let state = self.all.remove(&number).map(|replica| replica.state);
         if !matches!(state, Some(ReplicaState::Stopping | ReplicaState::Draining)) {
-            self.next_start = now + if is_refusal { PAUSE_MAX } else { doubled(PAUSE_MIN, self.failures, PAUSE_MAX) };
+            self.next_start = now + if is_refusal { PAUSE_MAX } else { BACKOFF.after(self.failures) };
             self.failures = self.failures.saturating_add(1);
             self.is_failing = true;
         }

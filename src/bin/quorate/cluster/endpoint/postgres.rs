@@ -9,6 +9,7 @@ use super::refusal::LoginRefusal;
 use super::routes::{Destination, EndpointKind, REPLICA_PAUSE};
 use super::sockets::{Wire, send};
 use super::visit::{ClientVisit, JoinedSession, ReachedServer, ServerAnswer};
+use quorate::backoff::Backoff;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -114,15 +115,14 @@ async fn read_opening(client: &mut TcpStream) -> Result<ClientOpening, LoginRefu
 async fn check_direct_tls(client: &TcpStream) -> Result<(), LoginRefusal> {
     let mut hello = vec![0; HELLO_MAX];
     // The socket stays readable, so no event reports more bytes.
-    let mut pause = Duration::from_millis(1);
+    let mut backoff = Backoff::new(Duration::from_millis(1), Duration::MAX);
     loop {
         let len = client.peek(&mut hello).await?;
         match packets::names_postgres(&hello[..len]) {
             Some(true) => return Ok(()),
-            None if len < HELLO_MAX => tokio::time::sleep(pause).await,
+            None if len < HELLO_MAX => tokio::time::sleep(backoff.advance()).await,
             _ => return Err(LoginRefusal::BadPacket),
         }
-        pause *= 2;
     }
 }
 

@@ -9,6 +9,7 @@ use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
 use crate::commands::ties;
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
+use quorate::backoff::Backoff;
 use quorate::backup::Backup;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::PipeReader;
@@ -159,13 +160,13 @@ impl ServiceThread {
 }
 
 fn repeat(name: &str, stopped: &PipeReader, work: impl Fn(&PipeReader) -> Result<(), CliError>) {
-    let mut pause = RETRY_MIN;
+    let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     let mut told = None;
     loop {
         let begun = Instant::now();
         let Err(e) = work(stopped) else { return };
         if begun.elapsed() > 2 * RETRY_MAX {
-            pause = RETRY_MIN;
+            backoff.reset();
             told = None;
         }
         if told.as_ref() != Some(&e.message) {
@@ -173,10 +174,9 @@ fn repeat(name: &str, stopped: &PipeReader, work: impl Fn(&PipeReader) -> Result
             warn(format!("{name}: {}{next}", e.message));
             told = Some(e.message);
         }
-        if is_stopped(stopped, pause) {
+        if is_stopped(stopped, backoff.advance()) {
             return;
         }
-        pause = RETRY_MAX.min(2 * pause);
     }
 }
 

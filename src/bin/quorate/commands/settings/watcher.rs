@@ -5,6 +5,7 @@ use super::{Settings, mend, read};
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
 use crate::input::volume_path::VolumePath;
+use quorate::backoff::Backoff;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use std::io::{PipeReader, PipeWriter};
@@ -43,7 +44,7 @@ pub fn watch(
     let follow = move || {
         let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
         let mut trouble = None;
-        let mut pause = MEND_MIN;
+        let mut backoff = Backoff::new(MEND_MIN, QUIET_MAX);
         loop {
             // The watches come first, so that no change is missed.
             let events = events.as_ref().filter(|events| add_watches(events, &path));
@@ -59,11 +60,15 @@ pub fn watch(
                 _ => (),
             }
             let most = if events.is_some() && trouble.is_none() { QUIET_MAX } else { BLIND_MAX };
-            let is_uneven = is_uneven(&path);
-            if !wait(events, &stopped, if is_uneven { most.min(pause) } else { most }) {
+            let pause = if is_uneven(&path) {
+                most.min(backoff.advance())
+            } else {
+                backoff.reset();
+                most
+            };
+            if !wait(events, &stopped, pause) {
                 return;
             }
-            pause = if is_uneven { QUIET_MAX.min(2 * pause) } else { MEND_MIN };
         }
     };
     let thread = std::thread::Builder::new().name("settings".into()).spawn(follow).map_err(failed)?;
