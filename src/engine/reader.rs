@@ -29,6 +29,7 @@ use crate::engine::recovery::open::{Recovered, RecoveredState, fence_check, reco
 use crate::engine::recovery::redo::redo_map;
 use crate::engine::recovery::unsettled::LastChanges;
 use crate::engine::recovery::{rescue, verify};
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::placement::{Azs, az_health, cold_health, device_bytes};
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{condition_files, locks, possible_gaps, superblock_io};
@@ -99,6 +100,8 @@ impl Fleet for SlotsInTurn {
         self.0.clone()
     }
 }
+
+impl VolumeAccess for SlotsInTurn {}
 
 /// How often the volume is read again because a writer has opened it meanwhile.
 const TRIES: usize = 8;
@@ -225,7 +228,7 @@ impl ReadOnlyVolume {
 
     /// Opens a volume on simulated disks for reading.
     #[cfg(feature = "sim")]
-    pub(crate) fn simulated<F: Fleet>(
+    pub(crate) fn simulated<F: VolumeAccess>(
         fleet: &F,
         recovered: Recovered,
         options: &Options,

@@ -13,6 +13,7 @@ use crate::engine::format::superblock::PLACE;
 use crate::engine::format::tail_file;
 use crate::engine::reader;
 use crate::engine::recovery::open;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::{read_around, rejoin, slot_files};
 use crate::fuzzing::memory::{FileImage, MemoryDir, Slots};
@@ -39,6 +40,8 @@ impl Fleet for Reach {
         self.0.dirs()
     }
 }
+
+impl VolumeAccess for Reach {}
 
 /// A slot's files.
 fn files(world: &SharedState, disk: &Disk, slot: Slot) -> BTreeMap<FileName, FileImage> {

@@ -3,6 +3,7 @@
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
+use crate::engine::slot::access::VolumeAccess;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -105,3 +106,5 @@ impl Fleet for Slots {
         Slot::ALL.map(|slot| Some(self.0[slot.index()].clone() as Arc<dyn SlotDir>))
     }
 }
+
+impl VolumeAccess for Slots {}

@@ -9,6 +9,7 @@ use crate::engine::page::views::ReadPoint;
 use crate::engine::recovery::open::recover;
 use crate::engine::recovery::recover::Witness;
 use crate::engine::seal::vault::Vault;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::writer::Writer;
 use crate::error::{CommitId, FollowError, ReadError};
 use crate::sim::model::{Model, PageImages};
@@ -40,7 +41,9 @@ impl Fleet for MemberFleet<'_> {
     fn dirs(&self) -> SlotDirs {
         self.0.dirs()
     }
+}
 
+impl VolumeAccess for MemberFleet<'_> {
     fn vault(&self) -> Option<Arc<Vault>> {
         Some(self.1.clone())
     }

@@ -17,6 +17,7 @@ use crate::engine::recovery::open::{self, Opened, Recovered};
 use crate::engine::recovery::redo::redo_map;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::seal::vault::Vault;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::superblock_io;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
@@ -66,14 +67,6 @@ impl Fleet for SimFleet<'_> {
         out
     }
 
-    fn vault(&self) -> Option<Arc<Vault>> {
-        self.sim.profile.seals.then(|| {
-            let vault = Vault::new(&crate::Options::default());
-            *vault.user_keys.lock() = Some(user_key());
-            vault
-        })
-    }
-
     fn dirs(&self) -> SlotDirs {
         Slot::ALL.map(|slot| {
             let dir = SimDir { world: self.sim.world.clone(), process: self.process, slot };
@@ -88,6 +81,16 @@ impl Fleet for SimFleet<'_> {
 
     fn next_epoch(&self, highest: u64) -> io::Result<u64> {
         Ok(EpochNumber::after(highest, self.sim.world.lock().draws.next()).0)
+    }
+}
+
+impl VolumeAccess for SimFleet<'_> {
+    fn vault(&self) -> Option<Arc<Vault>> {
+        self.sim.profile.seals.then(|| {
+            let vault = Vault::new(&crate::Options::default());
+            *vault.user_keys.lock() = Some(user_key());
+            vault
+        })
     }
 }
 

@@ -14,6 +14,7 @@ use crate::engine::recovery::redo::redo_map;
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::standby::Following;
+use crate::engine::slot::access::VolumeAccess;
 use crate::sim::dir::SimDir;
 use crate::sim::fragments::whole_fragment;
 use crate::sim::random::Random;
@@ -125,6 +126,8 @@ impl Fleet for StandbySlots {
         Slot::ALL.map(|slot| self.visible.contains(slot).then(|| dir(slot)))
     }
 }
+
+impl VolumeAccess for StandbySlots {}
 
 struct StandbyRun {
     world: World,

@@ -35,8 +35,6 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::SuperblockCopies;
 use crate::engine::format::tail_file::{self, Seeds, Stretches};
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
-use crate::engine::remote::seventh::SeventhCopy;
-use crate::engine::seal::vault::Vault;
 use crate::error::SlotFault;
 use std::io;
 use std::ops::Range;
@@ -256,21 +254,6 @@ pub(crate) trait Fleet {
     /// first release does.
     fn next_epoch(&self, highest: u64) -> io::Result<u64> {
         Ok(highest + 1)
-    }
-
-    /// The keys of the process. None in tests that know only plain volumes.
-    fn vault(&self) -> Option<Arc<Vault>> {
-        None
-    }
-
-    /// The buckets that have a copy of the log. None on simulated disks.
-    fn seventh(&self) -> Option<Arc<SeventhCopy>> {
-        None
-    }
-
-    /// The epoch whose history a reader wants; none for the one in work.
-    fn branch(&self) -> Option<u64> {
-        None
     }
 }
 

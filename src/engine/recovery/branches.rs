@@ -36,17 +36,18 @@ impl<'a> Evidence<'a> {
         Evidence { newest, superblocks: files.into_iter().flatten().flat_map(|f| &f.superblocks).collect(), dirs }
     }
 
-    /// Chooses the history that goes on. None if all slots have one decision, so that there is nothing to choose.
-    pub fn judge<F: Fleet>(&self, fleet: &F) -> Result<Option<Judgement>, OpenError> {
+    /// Chooses the history that goes on, or the one with the epoch `branch`. None if all slots have one decision,
+    /// so that there is nothing to choose.
+    pub fn judge<F: Fleet>(&self, fleet: &F, branch: Option<u64>) -> Result<Option<Judgement>, OpenError> {
         let mut known = self.newest.iter().flatten().map(|s| (s.number, &s.history));
         let first = known.next();
-        if fleet.branch().is_none() && known.all(|other| Some(other) == first) {
+        if branch.is_none() && known.all(|other| Some(other) == first) {
             return Ok(None);
         }
         let decisions = self.decisions();
         let testimonies = self.testimonies(fleet, &decisions);
         let found = choose(&testimonies, &decisions);
-        let chosen = match fleet.branch() {
+        let chosen = match branch {
             None => found.chosen.clone().ok_or_else(|| OpenError::Diverged(Branches(self.listed(&found)))),
             Some(epoch) => {
                 let wanted = found.all.iter().find(|b| decisions[&b.number].contains_epoch(epoch));

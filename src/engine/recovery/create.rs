@@ -2,7 +2,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, SlotSet, format};
-use crate::engine::disk::{Fleet, SlotDir};
+use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Durability, Geometry, ScrubMark, Superblock};
 use crate::engine::quorum::epochs::EpochHistory;
@@ -11,22 +11,27 @@ use crate::engine::recovery::answers::{succeeded, too_few};
 use crate::engine::recovery::open::{Opened, fence_check};
 use crate::engine::recovery::recover::Recovered;
 use crate::engine::recovery::survey::Survey;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::superblock_io;
 use crate::error::OpenError;
 use crate::health::Gap;
 use std::io;
 
 /// Formats the slots, and opens the new volume for writing.
-pub fn create<F: Fleet>(fleet: &F, geometry: Geometry, durability: Durability) -> Result<Opened, OpenError> {
+pub fn create<F: VolumeAccess>(fleet: &F, geometry: Geometry, durability: Durability) -> Result<Opened, OpenError> {
     create_as(fleet, geometry, durability, false)
 }
 
 /// Does the same for a clone, which is marked as unfinished until it has all pages.
-pub fn create_clone<F: Fleet>(fleet: &F, geometry: Geometry, durability: Durability) -> Result<Opened, OpenError> {
+pub fn create_clone<F: VolumeAccess>(
+    fleet: &F,
+    geometry: Geometry,
+    durability: Durability,
+) -> Result<Opened, OpenError> {
     create_as(fleet, geometry, durability, true)
 }
 
-fn create_as<F: Fleet>(
+fn create_as<F: VolumeAccess>(
     fleet: &F,
     geometry: Geometry,
     durability: Durability,

@@ -20,6 +20,7 @@ use crate::engine::recovery::recover::{Witness, recover_any};
 use crate::engine::recovery::survey::Survey;
 use crate::engine::recovery::unlock;
 use crate::engine::seal::sealer::Sealer;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::{reserve, superblock_io};
 use crate::error::OpenError;
 
@@ -75,12 +76,15 @@ pub const EPOCHS_KEPT: usize = 2;
 /// Opens the volume for writing, after a clean close, after a kill, or by taking over from a living writer.
 ///
 /// `lock` is called at each [`LockStep`].
-pub fn open<F: Fleet>(fleet: &F, lock: impl FnMut(LockStep) -> Result<(), OpenError>) -> Result<Opened, OpenError> {
+pub fn open<F: VolumeAccess>(
+    fleet: &F,
+    lock: impl FnMut(LockStep) -> Result<(), OpenError>,
+) -> Result<Opened, OpenError> {
     open_warm(fleet, &|| None, lock)
 }
 
 /// The same for a process that has followed the last writer. `witness` is called after the claim.
-pub fn open_warm<F: Fleet>(
+pub fn open_warm<F: VolumeAccess>(
     fleet: &F,
     witness: &dyn Fn() -> Option<Witness>,
     lock: impl FnMut(LockStep) -> Result<(), OpenError>,
@@ -96,14 +100,14 @@ pub fn open_warm<F: Fleet>(
 }
 
 /// Opens a clone that is not finished, to finish it; or a standby, to promote it.
-pub fn open_clone<F: Fleet>(
+pub fn open_clone<F: VolumeAccess>(
     fleet: &F,
     lock: impl FnMut(LockStep) -> Result<(), OpenError>,
 ) -> Result<Opened, OpenError> {
     open_any(fleet, Survey::take(fleet)?, &|| None, lock)
 }
 
-fn open_any<F: Fleet>(
+fn open_any<F: VolumeAccess>(
     fleet: &F,
     before: Survey,
     witness: &dyn Fn() -> Option<Witness>,
@@ -243,7 +247,7 @@ pub fn fence_check<F: Fleet>(fleet: &F, number: u64, slots: SlotSet) -> Result<(
 }
 
 #[cfg(quorate_bugs)]
-fn claim_after_reading<F: Fleet>(
+fn claim_after_reading<F: VolumeAccess>(
     fleet: &F,
     before: &Survey,
     writable: SlotSet,

@@ -17,6 +17,7 @@ use crate::engine::quorum::vote::{self, ChosenDecision};
 use crate::engine::recovery::scan::{Groups, LoggedChange, Scanner};
 use crate::engine::recovery::survey::Survey;
 use crate::engine::recovery::unlock;
+use crate::engine::slot::access::VolumeAccess;
 use crate::error::{OpenError, ReadError, SlotFaults};
 
 /// The volume as all slots together hold it: the log up to its end, and the states that are made from it.
@@ -139,7 +140,7 @@ const TRIES: usize = 8;
 ///
 /// # Errors
 /// [`OpenError::UnfinishedClone`], with an empty path, and those of a volume that cannot be read.
-pub fn recover<F: Fleet>(fleet: &F) -> Result<Recovered, OpenError> {
+pub fn recover<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     let survey = Survey::take(fleet)?;
     if survey.is_unfinished_clone() {
         return Err(OpenError::UnfinishedClone(std::path::PathBuf::new()));
@@ -148,7 +149,11 @@ pub fn recover<F: Fleet>(fleet: &F) -> Result<Recovered, OpenError> {
 }
 
 /// [`recover`], also for a clone that is not finished.
-pub fn recover_any<F: Fleet>(fleet: &F, mut survey: Survey, witness: Option<&Witness>) -> Result<Recovered, OpenError> {
+pub fn recover_any<F: VolumeAccess>(
+    fleet: &F,
+    mut survey: Survey,
+    witness: Option<&Witness>,
+) -> Result<Recovered, OpenError> {
     let newest_manifest = |survey: &Survey| survey.manifests().last().map(|(lsn, ..)| *lsn);
     for _ in 1..TRIES {
         let before = newest_manifest(&survey);

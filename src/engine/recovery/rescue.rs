@@ -8,11 +8,12 @@ use crate::engine::quorum::vote::{ChosenDecision, Votes};
 use crate::engine::recovery::recover::{self, NamedManifest, Recovered, ScannedLog};
 use crate::engine::recovery::scan::{Groups, Scanner};
 use crate::engine::recovery::survey::Survey;
+use crate::engine::slot::access::VolumeAccess;
 use crate::error::OpenError;
 
 /// Reads what the reachable slots hold. If `log_end.vdl_floor` lies above `log_end.end`, commits were acknowledged that
 /// no slot in reach has.
-pub fn rescue<F: Fleet>(fleet: &F) -> Result<Recovered, OpenError> {
+pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     let survey = Survey::take(fleet)?;
     if survey.is_of_several_volumes() {
         return Err(

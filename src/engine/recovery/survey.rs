@@ -14,6 +14,7 @@ use crate::engine::quorum::vote::{Decision, Join, SlotVote, Votes};
 use crate::engine::recovery::branches::Evidence;
 use crate::engine::remote::seventh::SeventhCopy;
 use crate::engine::seal::vault::Vault;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::slot_files::{SlotFiles, read_files};
 use crate::engine::slot::superblock_io::highest_claim;
 use crate::error::{OpenError, SlotFault, SlotFaults, SuperFault};
@@ -55,14 +56,14 @@ impl Survey {
     /// [`OpenError::NoVolume`], with an empty path, if all reachable slots are blank; [`OpenError::Quorum`] if the
     /// slots do not tell which volume this is.
     /// [`OpenError::Diverged`] if the slots do not tell which history is in work.
-    pub fn take(fleet: &impl Fleet) -> Result<Survey, OpenError> {
+    pub fn take(fleet: &impl VolumeAccess) -> Result<Survey, OpenError> {
         let mut survey = Survey::take_all(fleet)?;
         survey.leave_out_apart(fleet)?;
         Ok(survey)
     }
 
     /// As [`Survey::take`], with slots that went on apart among the others.
-    pub fn take_all(fleet: &impl Fleet) -> Result<Survey, OpenError> {
+    pub fn take_all(fleet: &impl VolumeAccess) -> Result<Survey, OpenError> {
         // Where a superblock cannot be read the names of files may still tell the claims.
         let both = fleet.each(SlotSet::ALL, |_, dir| {
             let files = read_files(dir);
@@ -147,8 +148,8 @@ impl Survey {
     }
 
     /// Slots that went on apart take no part, and decisions that the volume's history passes over do not count.
-    fn leave_out_apart(&mut self, fleet: &impl Fleet) -> Result<(), OpenError> {
-        let Some(judgement) = self.evidence(fleet).judge(fleet)? else { return Ok(()) };
+    fn leave_out_apart(&mut self, fleet: &impl VolumeAccess) -> Result<(), OpenError> {
+        let Some(judgement) = self.evidence(fleet).judge(fleet, fleet.branch())? else { return Ok(()) };
         for status in &mut self.statuses {
             if let SlotStatus::Ours(files) = status {
                 files.superblocks.retain(|s| s.number <= judgement.number);

@@ -7,7 +7,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::config::options::Options;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
-use crate::engine::disk::{Fleet, SlotDir};
+use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{ColdSetting, Durability, Geometry, ScrubMark, Superblock};
@@ -25,6 +25,7 @@ use crate::engine::repair::judge::judge;
 use crate::engine::repair::scheduler::part_at;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::judge::common_end;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
@@ -64,7 +65,7 @@ pub struct Mirror<F = Workers> {
     pub coding: cold::MirrorCoding,
 }
 
-impl<F: Fleet> Mirror<F> {
+impl<F: VolumeAccess> Mirror<F> {
     /// A mirror that shows nothing yet. `geometry` has the volume's own identity.
     pub fn new(
         workers: Arc<F>,

@@ -6,7 +6,6 @@ use crate::base::lsn::{Lsn, SlotSet};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
-use crate::engine::disk::Fleet;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::{ColdSetting, Geometry};
 use crate::engine::recovery::forks_kept;
@@ -20,6 +19,7 @@ use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
 use crate::engine::shipping::mirror::{Mirror, Target};
 use crate::engine::shipping::states::StoredState;
 use crate::engine::shipping::{Outcome, judge};
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{backup_files, condition_files, fork_places};
@@ -80,7 +80,7 @@ impl StoredState {
 
 impl Local {
     /// None if the directories are blank.
-    fn read(azs: &Azs, workers: &impl Fleet) -> Outcome<Option<Local>> {
+    fn read(azs: &Azs, workers: &impl VolumeAccess) -> Outcome<Option<Local>> {
         let survey = match Survey::take_all(workers) {
             Err(OpenError::NoVolume(_)) => return Ok(None),
             survey => survey?,
@@ -119,7 +119,7 @@ impl Following {
     }
 }
 
-impl<F: Fleet> Following<F> {
+impl<F: VolumeAccess> Following<F> {
     /// The same on the slots that `start` gives.
     pub fn start_on(
         at: &Placement,

@@ -9,6 +9,7 @@ use crate::engine::disk::{Fleet, SlotDir, SlotDirs, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::seal::vault::Vault;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::job::{self, Job};
 use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite, WriterDisk};
 use std::io;
@@ -36,7 +37,9 @@ impl Fleet for MemorySlots {
     fn dirs(&self) -> SlotDirs {
         self.files.clone().map(|files| Some(files as Arc<dyn SlotDir>))
     }
+}
 
+impl VolumeAccess for MemorySlots {
     fn vault(&self) -> Option<Arc<Vault>> {
         Some(self.vault.clone())
     }

@@ -12,6 +12,7 @@
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
 //! | `testimony`, `set_aside` | what a slot witnesses of the volume's history; making room for another one |
 
+pub(crate) mod access;
 pub(crate) mod az_files;
 pub(crate) mod backup_files;
 pub(crate) mod blank;

@@ -18,6 +18,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::mounts::SlotMounts;
 use crate::engine::remote::seventh::SeventhCopy;
 use crate::engine::seal::vault::Vault;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::boxed_answer::BoxedAnswer;
 use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::placement::Azs;
@@ -276,6 +277,13 @@ impl Fleet for Workers {
         self.each(SlotSet::ALL, |_, dir| dir.site()).map(|site| site?.ok()?.mount)
     }
 
+    fn next_epoch(&self, highest: u64) -> io::Result<u64> {
+        let random = getrandom::u64().map_err(io::Error::other)?;
+        Ok(EpochNumber::after(highest, random).0)
+    }
+}
+
+impl VolumeAccess for Workers {
     fn seventh(&self) -> Option<Arc<SeventhCopy>> {
         Some(self.seventh.clone())
     }
@@ -286,11 +294,6 @@ impl Fleet for Workers {
 
     fn branch(&self) -> Option<u64> {
         self.branch
-    }
-
-    fn next_epoch(&self, highest: u64) -> io::Result<u64> {
-        let random = getrandom::u64().map_err(io::Error::other)?;
-        Ok(EpochNumber::after(highest, random).0)
     }
 }
 

@@ -6,6 +6,7 @@ use crate::engine::disk::{Fleet, SlotDir, SlotDirs, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::mounts::SlotMounts;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::job::Job;
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::engine::writer::clock::VolumeClock;
@@ -68,6 +69,8 @@ impl Fleet for TestbedFleet {
         Ok(EpochNumber::after(highest, *draw).0)
     }
 }
+
+impl VolumeAccess for TestbedFleet {}
 
 /// One slot's directory for one process.
 pub struct TestbedDir {

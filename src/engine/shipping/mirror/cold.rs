@@ -11,6 +11,7 @@ use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, Pass
 use crate::engine::repair::scheduler::part_at;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::mirror::Mirror;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob, slot_without_holes};
@@ -39,7 +40,7 @@ fn run(workers: &impl Fleet, slots: SlotSet, job: StripeJob) -> Vec<(Slot, io::R
     Slot::ALL.into_iter().zip(answers).filter_map(|(slot, answer)| Some((slot, answer?))).collect()
 }
 
-impl<F: Fleet> Mirror<F> {
+impl<F: VolumeAccess> Mirror<F> {
     /// Refuses fragments if the file system of one of the slots has no holes. It makes a slot's directory if that is missing.
     pub fn check_holes(&self, slots: SlotSet, wanted: Cold) -> Result<(), OpenError> {
         let without = slot_without_holes(&*self.workers, slots, wanted);

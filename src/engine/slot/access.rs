@@ -1,0 +1,24 @@
+//! The access of one process to a volume: its slots, and the keys, bucket and branch with which it reads them.
+
+use crate::engine::disk::Fleet;
+use crate::engine::remote::seventh::SeventhCopy;
+use crate::engine::seal::vault::Vault;
+use std::sync::Arc;
+
+/// A survey of the slots takes this. The steps that follow it take only a [`Fleet`].
+pub(crate) trait VolumeAccess: Fleet {
+    /// The keys of the process. None in tests that know only plain volumes.
+    fn vault(&self) -> Option<Arc<Vault>> {
+        None
+    }
+
+    /// The buckets that have a copy of the log. None on simulated disks.
+    fn seventh(&self) -> Option<Arc<SeventhCopy>> {
+        None
+    }
+
+    /// The epoch whose history a reader wants; none for the one in work.
+    fn branch(&self) -> Option<u64> {
+        None
+    }
+}
