@@ -9,7 +9,7 @@ use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{KEEP, Line};
 use crate::engine::remote::prune::Needed;
-use crate::engine::seal::vault::Vault;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::states::{OpenState, StoredState, StoredStates};
@@ -50,7 +50,8 @@ impl Archive {
         Archive::of(&calls, line, options)
     }
 
-    /// Opens a branch that another copy of the volume has cut off: see [`ArchiveStatus::branches`](super::ArchiveStatus).
+    /// Opens a branch that another copy of the volume has cut off: see
+    /// [`ArchiveStatus::branches`](super::ArchiveStatus).
     ///
     /// # Errors
     /// [`BackupError::NotKept`] if the bucket has no such branch.
@@ -125,10 +126,10 @@ impl Archive {
     pub fn sealing(&self) -> Result<Option<Sealing>, BackupError> {
         let (log, newest) = (&self.states.log, &self.states.newest);
         let Some((outline, keyring)) = newest.outline.as_ref().zip(newest.keyring()) else { return Ok(None) };
-        let vault = Vault::default();
-        vault.unlock(log.line.geometry.log, keyring)?;
+        let key_store = KeyStore::default();
+        key_store.unlock(log.line.geometry.log, keyring)?;
         let kept = Needed::at(log, newest.base)?;
-        Ok(report::sealing(&vault, kept.ranges(), &outline.manifest.past, newest.lsn))
+        Ok(report::sealing(&key_store, kept.ranges(), &outline.manifest.past, newest.lsn))
     }
 
     /// Finds a state. It needs the key of an encrypted volume.

@@ -24,19 +24,19 @@ impl Archive {
     /// checkpoint's log, whatever the volume's size.
     ///
     /// The rest is read from the bucket when it is needed, and repair fetches it in the background: see
-    /// [`Volume::wait_repaired`] and [`Health::upstream`](crate::Health::upstream). Later opens go on with that. It must
-    /// end before the backup's retention deletes the state.
+    /// [`Volume::wait_repaired`] and [`Health::upstream`](crate::Health::upstream). Later opens go on with that. It
+    /// must end before the backup's retention deletes the state.
     ///
     /// The new volume has an identity of its own, and the snapshots that the state had. It is encrypted if the options
     /// have keys. It keeps cold log as the original did, unless [`Options::cold`] says otherwise.
     ///
     /// # Errors
-    /// Those of [`Archive::find`] and [`Volume::create`]. After an error or a kill the directories may hold an unfinished
-    /// volume, which every open refuses. Restoring to them again begins anew.
+    /// Those of [`Archive::find`] and [`Volume::create`]. After an error or a kill the directories may hold an
+    /// unfinished volume, which every open refuses. Restoring to them again begins anew.
     pub fn restore(&self, at: Option<Point>, to: impl Into<Placement>) -> Result<Volume, BackupError> {
         let (to, log, way) = (to.into(), &self.states.log, self.way_to(at)?);
         let state = if let Way::Direct(Some(state)) = &way { state } else { &self.states.newest };
-        let vault = self.states.vault(state.keyring())?;
+        let key_store = self.states.key_store(state.keyring())?;
         let keys = self.options.keys.clone();
         let options = Options { upstream: Some(log.calls.0.clone()), caretaker: false, ..self.options.clone() };
         let options = Options { keys: keys.clone().filter(|_| state.keyring().is_some()), ..options };
@@ -54,7 +54,7 @@ impl Archive {
         mirror.choose_cold(self.states.newest.cold())?;
         mirror.show(target, Lsn::NONE, true, log)?;
         log.forget_pieces();
-        let mode = OpenMode { overrules: BY_FORCE, is_clone: true, keys: Some(&vault), ..OpenMode::default() };
+        let mode = OpenMode { overrules: BY_FORCE, is_clone: true, keys: Some(&key_store), ..OpenMode::default() };
         let opened = OpenVolume::open_as(&to, &options, mode)?;
         let w = &opened.writer;
         if mirror.has_all_slots() {
@@ -64,7 +64,7 @@ impl Archive {
         drop((mirror, first_locks));
 
         let fits = |list: KeyList| list.unwrap(keys.as_ref()).is_ok();
-        if let Some(keys) = keys.as_ref().filter(|_| !w.vault().list().is_some_and(fits)) {
+        if let Some(keys) = keys.as_ref().filter(|_| !w.key_store().list().is_some_and(fits)) {
             w.rekey(keys)?;
         }
         if let Way::Kept(_, found) = way {
@@ -87,11 +87,11 @@ impl Volume {
         let w = &self.clone().into_handle().writer;
         let url = bucket.own_url();
         let is_needed = w.replicator().upstream().is_some();
-        let Some(seventh) = w.reads.pages.reader.seventh().filter(|_| is_needed) else { return Ok(()) };
-        seventh.move_to(bucket)?;
+        let Some(fallback) = w.reads.pages.reader.fallback().filter(|_| is_needed) else { return Ok(()) };
+        fallback.move_to(bucket)?;
         w.fetch_trouble.lock().take();
         w.replicator().upstream_moved(&url);
-        w.pump();
+        w.poll();
         w.background.wake_now();
         Ok(())
     }

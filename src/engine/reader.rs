@@ -1,5 +1,5 @@
 //! A volume that is open for reading only. It works beside a running writer, on a damaged volume, and with three of the
-//! six slots. Opening and reading are done by the rooms below; this file decides what of the log is settled, and
+//! six slots. Opening and reading are done by the modules below; this file decides what of the log is settled, and
 //! reports health.
 
 pub(crate) mod parent;
@@ -144,7 +144,7 @@ pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, 
     let missing = missing(&*workers, &recovered, recovered.survey.ours());
     workers.finish_open();
     let dirs = recovered.survey.own_dirs(&*workers);
-    let base = parent::base_of(&recovered.survey.geometry, &azs, &recovered.survey.vault, options)?;
+    let base = parent::base_of(&recovered.survey.geometry, &azs, &recovered.survey.key_store, options)?;
     let mut volume = ReadOnlyVolume::new(recovered, settled, dirs, ReaderSlots::Real { workers, azs }, options)?;
     volume.reads.base.store(base);
     volume.reads.pages.reader.source.set_read_last(SlotSet::ALL.minus(volume.recovered.survey.ours()));
@@ -303,7 +303,7 @@ impl ReadOnlyVolume {
 
     /// The keys, and the identity of the log.
     pub fn keys(&self) -> (Option<Arc<crate::engine::seal::keyring::Keyring>>, uuid::Uuid) {
-        (self.recovered.survey.vault.ring(), self.recovered.survey.geometry.log)
+        (self.recovered.survey.key_store.ring(), self.recovered.survey.geometry.log)
     }
 
     /// The past states that are kept, as far as the log is shown.
@@ -358,7 +358,7 @@ impl ReadOnlyVolume {
             let freed = self.reads.pages.reader.newest_freed();
             verify::drop_freed(&mut found, &freed);
         }
-        if self.recovered.survey.vault.is_locked() {
+        if self.recovered.survey.key_store.is_locked() {
             return found;
         }
         let view = self.view();
@@ -443,7 +443,7 @@ impl ReadOnlyVolume {
         let allocated = freed::bytes_in(&self.recovered.kept(), Lsn::NONE, self.recovered.log_end.end);
         let page = record::encoded_len(self.recovered.survey.geometry.page_size as usize, false);
         let RecoveredState { manifest, lsn, .. } = self.recovered.newest();
-        let live = match lsn.is_none() || self.recovered.survey.vault.is_locked() {
+        let live = match lsn.is_none() || self.recovered.survey.key_store.is_locked() {
             true => allocated,
             false => {
                 let since_redo = self.recovered.log_end.end - manifest.redo.min(self.recovered.log_end.end);
@@ -555,7 +555,7 @@ impl ReadOnlyVolume {
             bad_copies: self.reads.pages.reader.source.bad_copies.load(Ordering::Relaxed),
             repair: r.survey.newest_superblock().map(|s| repair_health(s, &slots, &r.kept())).unwrap_or_default(),
             recovery_bytes: r.bytes_read,
-            sealing: report::sealing(&r.survey.vault, &r.kept(), &self.past, r.log_end.end),
+            sealing: report::sealing(&r.survey.key_store, &r.kept(), &self.past, r.log_end.end),
             rescue: self.is_rescue.then(|| self.rescue()),
             limits: real.map_or_else(Vec::new, |(workers, _)| workers.limits().now()),
             ended: None,

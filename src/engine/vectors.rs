@@ -149,8 +149,8 @@ fn the_log_buffer_seals_the_groups_of_the_vectors() {
     let cpl = Cpl { wall_us: 1_764_000_000_000_001, vdl: Lsn(0x4000_0F00) };
     log.fill(&reservation, 1, &delta, Some(cpl), b"hello");
     log.publish(reservation);
-    assert!(log.seal());
-    let sealed = log.next_sealed().unwrap();
+    assert!(log.close_group());
+    let sealed = log.next_closed().unwrap();
     let frame = log.ring.get(sealed.begin).unwrap();
     // SAFETY: the group was published.
     #[allow(unsafe_code)]

@@ -1,11 +1,12 @@
-//! Copies of slots that are put back, so that a volume has several histories. The rule of witnessing is restated here; the
-//! choice between histories is the engine's own function.
+//! Copies of slots that are put back, so that a volume has several histories. The rule of witnessing is restated here;
+//! the choice between histories is the engine's own function.
 
 use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
 use crate::config::options::EPOCHS_LISTED;
-use crate::engine::quorum::branches::{self, Testimony};
+use crate::engine::quorum::branches::{self, SlotEvidence};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::engine::slot::testimony::{self, EpochEnds};
+use crate::engine::slot::evidence;
+use crate::engine::slot::evidence::EpochEnds;
 use crate::explore::disk::{Disk, GroupState, OpenerId};
 use crate::explore::rules::{Rule, Setting};
 use crate::explore::state::{LoggedGroup, SearchState, SeenOutcome};
@@ -26,8 +27,8 @@ fn engine_history(history: &EpochHistory) -> Option<EpochHistory> {
 }
 
 impl SearchState {
-    /// The number of the opening that follows `highest`: the draw is lower, or higher, than those of earlier openings with
-    /// the same count.
+    /// The number of the opening that follows `highest`: the draw is lower, or higher, than those of earlier openings
+    /// with the same count.
     pub fn draw(&self, highest: u64, setting: &Setting) -> u64 {
         if setting.bounds.copies == 0 {
             return highest + 1;
@@ -67,16 +68,16 @@ impl SearchState {
         let history = |by: OpenerId| engine_history(self.world.openers[usize::from(by)].history.as_ref()?);
         let decisions: BTreeMap<u64, EpochHistory> =
             supers.filter_map(|s| Some((engine_number(self.world.number(s.by)), history(s.by)?))).collect();
-        let ends = testimony::ends(decisions.values());
-        let testimonies: [Option<Testimony>; SLOTS] =
-            Slot::ALL.map(|slot| ours.contains(slot).then(|| self.testimony(&self.slot(slot).disk, &ends)).flatten());
+        let ends = evidence::ends(decisions.values());
+        let slot_evidence: [Option<SlotEvidence>; SLOTS] =
+            Slot::ALL.map(|slot| ours.contains(slot).then(|| self.evidence(&self.slot(slot).disk, &ends)).flatten());
         let decisions: Vec<_> = decisions.iter().map(|(number, history)| (*number, history)).collect();
-        let chosen = branches::choose_history(&testimonies, &decisions).chosen;
+        let chosen = branches::choose_history(&slot_evidence, &decisions).chosen;
         chosen.map(|b| b.apart).ok_or_else(|| "the volume has two histories".into())
     }
 
-    /// Restates the engine's `testimony::read`.
-    fn testimony(&self, disk: &Disk, ends: &EpochEnds) -> Option<Testimony> {
+    /// Restates the engine's `evidence::read`.
+    fn evidence(&self, disk: &Disk, ends: &EpochEnds) -> Option<SlotEvidence> {
         let newest = disk.newest()?;
         let opener = &self.world.openers[usize::from(newest.by)];
         let history = engine_history(opener.history.as_ref()?)?;
@@ -93,7 +94,7 @@ impl SearchState {
             let behind = |end: Lsn| groups.iter().filter(|g| g.begin >= end && g.cpl.is_some()).map(|g| g.vdl).max();
             known.max(ends.get(&entry.epoch).and_then(|end| behind(*end)).filter(|vdl| !vdl.is_none()))
         };
-        Some(Testimony::new(engine_number(opener.number), history, EPOCHS_LISTED, known))
+        Some(SlotEvidence::new(engine_number(opener.number), history, EPOCHS_LISTED, known))
     }
 
     /// Whether the slot witnesses something that `history` lacks.
@@ -103,7 +104,7 @@ impl SearchState {
             return false;
         }
         let Some(history) = engine_history(history) else { return false };
-        self.testimony(disk, &testimony::ends([&history])).is_some_and(|t| t.is_apart_from(&history))
+        self.evidence(disk, &evidence::ends([&history])).is_some_and(|t| t.is_apart_from(&history))
     }
 
     /// Whether a fence check of epoch `own` passes over the slot's claims: the slot went on apart, and not with a

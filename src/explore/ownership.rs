@@ -25,12 +25,12 @@ use std::time::Instant;
 /// A rule that a search can take out, to show that a promise depends on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum OwnershipRule {
-    /// A piece counts only after a look that finds no higher claim.
-    LookAfterPiece,
+    /// A piece counts only after a fence check that finds no higher claim.
+    FenceCheckAfterPiece,
     /// The same for a line.
-    LookAfterLine,
-    /// A standby believes what a poll has read only after a look.
-    LookAfterReading,
+    FenceCheckAfterLine,
+    /// A standby believes what a poll has read only after a fence check.
+    FenceCheckAfterReading,
     /// A new owner goes on from a log that it has read after its claim.
     ClaimBeforeReading,
     /// A create never replaces an object.
@@ -43,10 +43,10 @@ enum OwnershipRule {
     CutAboveHorizon,
     /// Deleting begins only when the line with the new horizon counts.
     CountBeforeDeleting,
-    /// A standby looks before it shows its first state.
-    LookAtStart,
-    /// A standby looks after each piece that it reads to catch up.
-    LookInCatchUp,
+    /// A standby checks the fence before it shows its first state.
+    FenceCheckAtStart,
+    /// A standby checks the fence after each piece that it reads to catch up.
+    FenceCheckInCatchUp,
     /// An adopter compares the bytes of the piece from which it goes on, and not only its epoch.
     AdopterComparesBytes,
     /// A standby whose last piece has left the log does not trust equal epochs. The engine then copies again all that a
@@ -61,7 +61,7 @@ enum OwnershipRule {
 /// The rules that the engine does not keep, because a claim that never gets its line would stop every start and
 /// promotion. So a standby that starts or promotes during a takeover may show a commit that the next owner does not
 /// take, and drops it then. The tests have a scenario for each rule; the scenarios below leave those cases out.
-const NOT_IN_ENGINE: &[OwnershipRule] = &[OwnershipRule::LookAtStart, OwnershipRule::ShowAfterLine];
+const NOT_IN_ENGINE: &[OwnershipRule] = &[OwnershipRule::FenceCheckAtStart, OwnershipRule::ShowAfterLine];
 
 /// The actors, and how often each thing may happen. An actor without a part does not exist.
 #[derive(Clone, Copy, Default, Debug)]

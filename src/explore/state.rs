@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 /// A group takes one block, except in lockstep.
 pub const BLOCK: u64 = 4096;
-/// The end of a group's last record, counted from its last block. It is no multiple of the block size, as real ends are.
+/// The end of a group's last record, counted from its last block. It is no multiple of the block size, as real ends
+/// are.
 pub const CPL: u64 = 200;
 
 /// A process that has opened the volume, or tries to.
@@ -25,7 +26,7 @@ pub struct OpenerState {
     pub opened: bool,
 }
 
-/// A group that a writer has sealed. Its bytes never change, whichever process writes them.
+/// A group that a writer has closed. Its bytes never change, whichever process writes them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct LoggedGroup {
     pub by: OpenerId,

@@ -3,9 +3,9 @@
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::quorum::closed_group::ClosedGroup;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::epochs::EpochHistory;
-use crate::engine::quorum::sealed::SealedGroup;
 use crate::engine::quorum::vote::Join;
 use crate::engine::slot::rejoin;
 use crate::explore::disk::{Disk, EpochFile, GroupId, GroupState, LateWrite, LogCell};
@@ -31,10 +31,10 @@ pub enum MtrPart {
 impl SearchState {
     pub fn append(&mut self, p: usize, piece: MtrPart, setting: &Setting) {
         let Some(r) = self.running(p) else { return };
-        let (by, begin, vdl) = (r.by, r.writer.sealed_end(), r.writer.vdl());
+        let (by, begin, vdl) = (r.by, r.writer.closed_end(), r.writer.vdl());
         let end = setting.group_end(begin);
         let cpl = (piece != MtrPart::First).then_some(Lsn(end.0 - BLOCK + CPL));
-        r.writer.seal(SealedGroup { begin, end, cpl });
+        r.writer.close_group(ClosedGroup { begin, end, cpl });
         let first = r.half.take().unwrap_or(begin);
         if piece == MtrPart::First {
             r.half = Some(begin);
@@ -164,7 +164,7 @@ impl SearchState {
     pub fn rejoin(&mut self, p: usize, slot: Slot, apart: bool, setting: &Setting) {
         let world = self.world.clone();
         let ProcessState::Running(r) = &self.processes[p] else { return };
-        let (by, read, tail) = (r.by, r.writer.rejoin_read(slot), r.writer.sealed_end());
+        let (by, read, tail) = (r.by, r.writer.rejoin_read(slot), r.writer.closed_end());
         let (number, vdl) = (world.number(by), r.writer.vdl());
         let Some(read) = read else { return };
         let Some(history) = &world.openers[usize::from(by)].history else { return };

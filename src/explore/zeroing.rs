@@ -1,5 +1,5 @@
-//! Zeroing ahead of the log. The engine's own code decides whether a range may be zeroed. The zeros are a late write from
-//! their first moment on: they may land at any time, also after their writer's end.
+//! Zeroing ahead of the log. The engine's own code decides whether a range may be zeroed. The zeros are a late write
+//! from their first moment on: they may land at any time, also after their writer's end.
 
 use crate::base::lsn::Slot;
 use crate::engine::quorum::epochs::reach;
@@ -26,7 +26,7 @@ impl ZeroedRange {
     pub const ALL: [ZeroedRange; 3] = [ZeroedRange::Near, ZeroedRange::Far, ZeroedRange::TooFar];
 
     fn of(self, r: &WritingProcess, setting: &Setting) -> Gap {
-        let (tail, most) = (r.writer.sealed_end(), reach(r.writer.vcl()));
+        let (tail, most) = (r.writer.closed_end(), reach(r.writer.vcl()));
         let second = setting.group_end(tail);
         match self {
             ZeroedRange::Near => Gap { from: tail, to: setting.group_end(second) },
@@ -59,8 +59,8 @@ impl SearchState {
         Ok(())
     }
 
-    /// The zeros land, and their writer hears of it if it lives. They may spoil only a copy that repair has made and will
-    /// read again, and only if they were sent before its writer's claim (I6, I34).
+    /// The zeros land, and their writer hears of it if it lives. They may spoil only a copy that repair has made and
+    /// will read again, and only if they were sent before its writer's claim (I6, I34).
     pub fn land_zeros(&mut self, slot: Slot, zeros: ZerosInFlight) -> Upheld {
         let ZerosInFlight { by, range, was_claimed } = zeros;
         let s = self.slot_mut(slot);

@@ -87,7 +87,7 @@ impl Alone {
         let shared = Arc::new(Writer::new(parts, engine));
         let _ = hand.shared.set(Arc::downgrade(&shared));
         shared.replicator().remove_old_epochs(obsolete);
-        shared.pump();
+        shared.poll();
         (OpenVolume::simulated(shared.clone(), 0), Background(shared, hand))
     }
 }
@@ -172,7 +172,7 @@ impl Driver for StepWorkers {
         let Some(shared) = self.shared.get().and_then(Weak::upgrade) else { return };
         self.steps.0.fetch_add(1, Ordering::Relaxed);
         loop {
-            shared.pump();
+            shared.poll();
             let jobs = std::mem::take(&mut self.disks.queue.lock().jobs);
             if jobs.is_empty() {
                 break;

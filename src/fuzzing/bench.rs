@@ -25,9 +25,9 @@ impl BenchAppender {
     /// An empty log.
     #[allow(clippy::new_without_default, reason = "a bench makes one")]
     pub fn new() -> BenchAppender {
-        let front = LogBuffer::new(7, 1, format::BLOCK_MIN, Lsn(format::BLOCK_MIN));
-        front.set_space(Lsn::MAX);
-        BenchAppender(front)
+        let log_buffer = LogBuffer::new(7, 1, format::BLOCK_MIN, Lsn(format::BLOCK_MIN));
+        log_buffer.set_space(Lsn::MAX);
+        BenchAppender(log_buffer)
     }
 
     /// Reserves, fills and publishes an MTR of one record.
@@ -38,8 +38,8 @@ impl BenchAppender {
             match reserved {
                 Ok(reservation) => break reservation,
                 Err(ReserveError::Ring) => {
-                    self.0.seal();
-                    while self.0.next_sealed().is_some() {}
+                    self.0.close_group();
+                    while self.0.next_closed().is_some() {}
                     self.0.set_vdl(self.0.tail());
                 }
                 Err(refused) => panic!("{refused:?}"),

@@ -27,8 +27,8 @@ pub fn bucket(data: &[u8]) {
 }
 
 fn names(text: &str) {
-    if let Some((name, is_witness)) = PieceName::parse(text) {
-        assert_eq!(if is_witness { name.witness() } else { name.to_string() }, text);
+    if let Some((name, is_end_marker)) = PieceName::parse(text) {
+        assert_eq!(if is_end_marker { name.end_marker() } else { name.to_string() }, text);
     }
     assert!(number_of(LINES, text).is_none_or(|term| numbered(LINES, term) == text));
 }

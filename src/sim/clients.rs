@@ -46,7 +46,7 @@ impl Sim {
             for _ in 0..12 {
                 do_job(&self.world, running.process);
             }
-            running.shared.pump();
+            running.shared.poll();
             prepared = running.shared.prepare(content);
         }
         let prepared = match prepared {
@@ -60,7 +60,7 @@ impl Sim {
         let mut model = self.model.borrow_mut();
         let index = model.mtrs.len();
         self.world.lock().note(format_args!("p{} reserves MTR {index}, ends at {end}", running.process));
-        let epoch = running.shared.number;
+        let epoch = running.shared.epoch;
         model.mtrs.push(ModelMtr { epoch, end, effects, acknowledged: false, seen: None });
         running.mtrs.push(index);
         running.newest = state;
@@ -71,7 +71,7 @@ impl Sim {
 
     /// Makes some MTRs so large that they span several groups, because a crash may then leave half of one.
     fn rewrite_many_pages(&self, running: &Running, mtr: &mut Mtr, state: &mut PageImages, effects: &mut Vec<Effect>) {
-        let near_edge = self.profile.extent_edge && running.shared.front.tail() < EXTENT_EDGE;
+        let near_edge = self.profile.extent_edge && running.shared.log_buffer.tail() < EXTENT_EDGE;
         let large = (self.profile.large_log || near_edge) && self.one_in(if near_edge { 2 } else { 4 })
             || self.profile.large && self.one_in(40);
         let rewrites = self.profile.reclaims && self.one_in(if self.profile.long_writers { 2 } else { 4 });
@@ -99,7 +99,7 @@ impl Sim {
         let Ok(version) = running.shared.read_newest(page) else { return false };
         mtr.expect(&version);
         let model = self.model.borrow();
-        let published = running.shared.front.published();
+        let published = running.shared.log_buffer.published();
         let unpublished = running.mtrs.iter().map(|i| &model.mtrs[*i]).filter(|m| m.end > published);
         unpublished.flat_map(|m| &m.effects).any(|e| e.touches(page))
     }
@@ -188,7 +188,7 @@ impl Sim {
         let now = running.shared.clock.now().as_micros() as u64;
         running.shared.appender.last_commit_us.store(now, Ordering::Relaxed);
         self.world.lock().note(format_args!("p{} publishes MTR {index}, ends at {end}", running.process));
-        running.shared.pump();
+        running.shared.poll();
     }
 
     /// Commits an MTR without changes, or asks for a sync.
@@ -219,7 +219,7 @@ impl Sim {
         let slot = self.running[which].borrow();
         let Some(running) = slot.as_ref() else { return Ok(()) };
         let shared = &running.shared;
-        let at = if shared.tickets.is_over() { shared.tickets.vdl() } else { shared.front.published() };
+        let at = if shared.tickets.is_over() { shared.tickets.vdl() } else { shared.log_buffer.published() };
         let at = shared.timeline.cap(at);
         let page = PageId(self.below(30) as u64);
         self.drop_cached_pages(running);

@@ -65,7 +65,7 @@ impl Sim {
         if base.superblocks.len() < WRITE_QUORUM || !is_in {
             return Ok(());
         }
-        let (own, end) = (shared.number, base.end);
+        let (own, end) = (shared.epoch, base.end);
         let there = |m: &&ModelMtr| m.epoch < own && m.seen == Some(true) || m.epoch == own && m.end <= end;
         let (mtrs, opened) = {
             let model = self.model.borrow();
@@ -92,7 +92,7 @@ impl Sim {
             return Ok(());
         }
         if let Some(slot) = cloning.slots_left.pop() {
-            if self.share(slot, shared.number, &mut cloning) {
+            if self.share(slot, shared.epoch, &mut cloning) {
                 running.cloning = Some(cloning);
             }
             return Ok(());

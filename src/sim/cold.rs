@@ -1,5 +1,5 @@
-//! Runs with cold log in fragments. Each epoch after a kill begins in another stripe, so short runs have several. Writers
-//! change the form at any moment, and die in the middle of swaps.
+//! Runs with cold log in fragments. Each epoch after a kill begins in another stripe, so short runs have several.
+//! Writers change the form at any moment, and die in the middle of swaps.
 
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
@@ -108,7 +108,7 @@ impl Sim {
     pub fn await_coded(&self) -> Passed {
         let Some((writer, process)) = self.writer(0).filter(|_| self.profile.codes) else { return Ok(()) };
         // A claim of another history stops swaps. It would end a real writer, but simulated fence checks pass over it.
-        let is_outbid = self.world.lock().highest_claim() > writer.number;
+        let is_outbid = self.world.lock().highest_claim() > writer.epoch;
         if is_outbid || writer.replicator().quorum().live() != SlotSet::ALL {
             return Ok(());
         }

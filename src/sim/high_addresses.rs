@@ -52,7 +52,7 @@ fn users_get_no_address_above_the_log_end() {
         assert!(commits < 10_000);
     };
     assert!(commits > 300 && matches!(refused, WriteError::VolumeFull { .. }), "{commits} {refused:?}");
-    let tail = sim.running[0].borrow().as_ref().unwrap().shared.front.tail();
+    let tail = sim.running[0].borrow().as_ref().unwrap().shared.log_buffer.tail();
     assert!(tail <= Lsn(format::LOG_END), "{tail}");
 
     for begin in [format::LOG_END, format::LOG_END + PG] {
@@ -88,7 +88,7 @@ fn commit(sim: &Sim) -> Result<(), WriteError> {
     let prepared = match shared.prepare(mtr.content()?) {
         Ok(prepared) => prepared,
         Err(AppendError::Wrong(e)) => return Err(e),
-        Err(AppendError::Full) => return Err(shared.replication.volume_full(shared, shared.front.tail())),
+        Err(AppendError::Full) => return Err(shared.replication.volume_full(shared, shared.log_buffer.tail())),
         Err(e) => panic!("{e:?}"),
     };
     shared.finish(prepared);

@@ -77,7 +77,7 @@ impl Sim {
             let ended = self.running[0]
                 .borrow()
                 .as_ref()
-                .is_some_and(|r| r.shared.tickets.is_over() || r.closing.is_some() || r.shared.number < newest);
+                .is_some_and(|r| r.shared.tickets.is_over() || r.closing.is_some() || r.shared.epoch < newest);
             if ended {
                 self.kill_one(0);
                 self.poll_writer(0)?;
@@ -227,7 +227,7 @@ impl Sim {
         if w.atlas.damaged().len() > 0 {
             return Ok(());
         }
-        let numbered = running.shared.number;
+        let numbered = running.shared.epoch;
         for slot in Slot::ALL {
             for name in w.files[slot.index()].keys() {
                 let needed = match name {
@@ -253,7 +253,7 @@ impl Sim {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref() else { return Ok(()) };
         let engine = running.shared.replicator();
-        let (seed, epoch) = (running.shared.geometry.seed(), running.shared.number);
+        let (seed, epoch) = (running.shared.geometry.seed(), running.shared.epoch);
         for slot in engine.quorum().live().iter() {
             let whole = engine.quorum().gaps(slot).iter().all(|g| g.to <= engine.quorum().begin());
             let end = engine.quorum().cursor(slot).unwrap_or(Lsn::NONE);
@@ -272,10 +272,10 @@ impl Sim {
                 }
                 let (name, offset) = FileName::segment_of(at, PG);
                 // Blocks above the cursor may be unreadable, because nothing was written there yet.
-                let room = (format::FRAME - at.0 % format::FRAME).min(end - at) as usize;
+                let frame_rest = (format::FRAME - at.0 % format::FRAME).min(end - at) as usize;
                 let mut verified = Ok(None);
                 let check = |bytes: &[u8]| verified = group::verify(bytes, at, seed, |_| ()).map(Some);
-                dir.read_written(name, offset, room, check)
+                dir.read_written(name, offset, frame_rest, check)
                     .map_err(|e| format!("L1: slot {slot} cannot be read at {at}: {e}"))?;
                 match verified {
                     Ok(None) => return Err(format!("L1: slot {slot} was not read at {at}")),

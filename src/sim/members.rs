@@ -8,7 +8,7 @@ use crate::engine::log::board::Board;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::recovery::open::recover;
 use crate::engine::recovery::recover::Witness;
-use crate::engine::seal::vault::Vault;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::writer::Writer;
 use crate::error::{CommitId, FollowError, ReadError};
@@ -27,7 +27,7 @@ pub struct SimMember {
 }
 
 /// The slots for a process that keeps its keys.
-struct MemberFleet<'a>(SimFleet<'a>, Arc<Vault>);
+struct MemberFleet<'a>(SimFleet<'a>, Arc<KeyStore>);
 
 impl Fleet for MemberFleet<'_> {
     fn each<T: Send + 'static>(
@@ -44,7 +44,7 @@ impl Fleet for MemberFleet<'_> {
 }
 
 impl VolumeAccess for MemberFleet<'_> {
-    fn vault(&self) -> Option<Arc<Vault>> {
+    fn key_store(&self) -> Option<Arc<KeyStore>> {
         Some(self.1.clone())
     }
 }
@@ -94,7 +94,7 @@ impl Sim {
         let (follower, process, before) = (&member.follower, member.process, member.follower.seen());
         let fleet = SimFleet { sim: self, process, visible: SlotSet::ALL };
         let refresh =
-            || follower.refresh(&MemberFleet(SimFleet { ..fleet }, follower.reads.pages.reader.vault.clone()));
+            || follower.refresh(&MemberFleet(SimFleet { ..fleet }, follower.reads.pages.reader.key_store.clone()));
         let result = match (self.below(8), &*self.running[self.below(2)].borrow()) {
             (0, _) => refresh(),
             (1..3, Some(writer)) => attach(follower, &writer.shared).map(drop),

@@ -15,8 +15,8 @@ use crate::engine::quorum::vote::Join;
 use crate::engine::reader;
 use crate::engine::recovery::open::{self, Opened, Recovered};
 use crate::engine::recovery::redo::redo_map;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::Keyring;
-use crate::engine::seal::vault::Vault;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::superblock_io;
 use crate::engine::writer::Writer;
@@ -85,11 +85,11 @@ impl Fleet for SimFleet<'_> {
 }
 
 impl VolumeAccess for SimFleet<'_> {
-    fn vault(&self) -> Option<Arc<Vault>> {
+    fn key_store(&self) -> Option<Arc<KeyStore>> {
         self.sim.profile.seals.then(|| {
-            let vault = Vault::new(&crate::Options::default());
-            *vault.user_keys.lock() = Some(user_key());
-            vault
+            let key_store = KeyStore::new(&crate::Options::default());
+            *key_store.user_keys.lock() = Some(user_key());
+            key_store
         })
     }
 }
@@ -131,10 +131,10 @@ impl Sim {
         content.changes.push(MtrChange { page: PageId::ROOT, what: ChangeKind::Zero, fresh: true });
         // The slots' workers must allocate space first.
         for _ in 0..100 {
-            running.shared.pump();
+            running.shared.poll();
             while do_job(&self.world, process) {}
         }
-        running.shared.pump();
+        running.shared.poll();
         let prepared = running.shared.prepare(&content).map_err(|e| format!("the root page: {e:?}"))?;
         let effects = vec![Effect::Put(PageId::ROOT, vec![0; PAGE].into())];
         let end = running.shared.finish(prepared);
@@ -245,8 +245,8 @@ impl Sim {
                 w.note(format_args!("p{process} cannot open: {e}"));
                 w.kill(process);
                 let promised = w.atlas.is_promised_to_write(w.unavailable());
-                // A slot that returns meanwhile may have the claim of an opener that has died. This one cannot tell it from
-                // a living one, and gives way; the next one sees the claim, and takes a higher number.
+                // A slot that returns meanwhile may have the claim of an opener that has died. This one cannot tell it
+                // from a living one, and gives way; the next one sees the claim, and takes a higher number.
                 let is_unseen_claim = matches!(e, OpenError::Outbid { epoch } if Some(epoch) > highest_claim);
                 if promised && !self.raced.get() && !is_unseen_claim {
                     Err(format!("A1: an open within the promise is refused: {e}"))
@@ -276,10 +276,10 @@ impl Sim {
         parts.earlier = Box::new(SimEarlier { world, process });
         let shared = Arc::new(Writer::new(parts, engine));
         shared.replicator().remove_old_epochs(obsolete);
-        if self.profile.seals && (shared.vault().ring().is_none() || self.one_in(2)) {
+        if self.profile.seals && (shared.key_store().ring().is_none() || self.one_in(2)) {
             let begun = Keyring::new(geometry.log, &user_key()).and_then(|ring| shared.keys.begin(&shared, &ring));
             begun.map_err(|e| format!("a change of keys: {e}"))?;
-        } else if let Some(list) = shared.vault().list().filter(|list| list.newest_from() != Lsn::MAX) {
+        } else if let Some(list) = shared.key_store().list().filter(|list| list.newest_from() != Lsn::MAX) {
             shared.cleaner.reseal_step(&shared, list.newest_from().floor(crate::base::lsn::format::FRAME));
         }
         for page in 0..30 {

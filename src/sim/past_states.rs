@@ -159,10 +159,10 @@ impl Sim {
 
     /// The state at the end of an MTR, as a writer must show it.
     fn state_of(&self, running: &Running, model: &Model, at: Lsn) -> PageImages {
-        if at >= running.shared.front_begin() {
+        if at >= running.shared.epoch_begin() {
             return running.state_at(model, at);
         }
-        let own = running.shared.number;
+        let own = running.shared.epoch;
         let mut below: Vec<&ModelMtr> =
             model.mtrs.iter().filter(|m| m.seen == Some(true) && m.epoch < own && m.end <= at).collect();
         below.sort_by_key(|m| m.end);
@@ -179,7 +179,7 @@ impl Sim {
             let point = if pin.is_undo() { Point::Lsn(pin.lsn) } else { Point::Snapshot(pin.name) };
             return Some((point, pin.lsn));
         }
-        let own = running.shared.number;
+        let own = running.shared.epoch;
         let oldest = past.bases.first().map_or(Lsn::NONE, |b| b.redo);
         let vdl = running.shared.timeline.cap(running.shared.tickets.vdl());
         let model = self.model.borrow();
@@ -286,7 +286,7 @@ impl Sim {
         let index = model.mtrs.len();
         self.world.lock().note(format_args!("p{} has MTR {index}, a rewind, ends at {end}", running.process));
         let effects = vec![Effect::Rewind(rewind.state.clone())];
-        let epoch = running.shared.number;
+        let epoch = running.shared.epoch;
         model.mtrs.push(ModelMtr { epoch, end, effects, acknowledged: false, seen: None });
         running.mtrs.push(index);
         running.newest = (*rewind.state).clone();

@@ -325,7 +325,7 @@ impl Sim {
             end_writer(slot.take());
             return Ok(());
         }
-        running.shared.pump();
+        running.shared.poll();
         self.continue_rewind(running)?;
         self.continue_clone(running)?;
         if !self.world.lock().is_alive(running.process) {

@@ -24,9 +24,9 @@ impl View {
     /// than four slots have all of the log.
     ///
     /// The clone has the origin's page size, whatever `options` says. A clone that shares blocks has the origin's
-    /// protection group size as well. The clone of an encrypted volume is encrypted: with the keys in `options`, or else
-    /// with those of this handle. It shares blocks only if these are keys of the origin. It has no backup until it is
-    /// opened with one.
+    /// protection group size as well. The clone of an encrypted volume is encrypted: with the keys in `options`, or
+    /// else with those of this handle. It shares blocks only if these are keys of the origin. It has no backup until it
+    /// is opened with one.
     ///
     /// ```
     /// # use quorate::{Options, PageId, Volume};
@@ -63,9 +63,9 @@ impl View {
 
     /// A clone has the page size of its origin, and its keys unless it is given others.
     fn options_of_clone(&self, options: &Options) -> Result<Options, KeyError> {
-        let vault = &self.state().reads().pages.reader.vault;
-        vault.check_key()?;
-        let keys = if options.keys.is_some() { options.keys.clone() } else { vault.fitting_keys()? };
+        let key_store = &self.state().reads().pages.reader.key_store;
+        key_store.check_key()?;
+        let keys = if options.keys.is_some() { options.keys.clone() } else { key_store.fitting_keys()? };
         Ok(Options { page_size: self.page_size() as u32, keys, backup: None, ..options.clone() })
     }
 
@@ -79,7 +79,7 @@ impl View {
         let Some(origin) = self.origin() else { return Ok(None) };
         // Shared blocks stay sealed as they are, so a clone with other keys is a copy.
         let Ok(options) = self.options_of_clone(options) else { return Ok(None) };
-        let list = origin.writer.vault().list();
+        let list = origin.writer.key_store().list();
         let opens =
             |key: &KeySource| list.as_ref().is_some_and(|list| list.unwrap(Some(&Keys(vec![key.clone()]))).is_ok());
         if !options.keys.iter().flat_map(|keys| &keys.0).all(opens) {

@@ -83,7 +83,7 @@ impl Commit {
     /// crash. A commit that changed nothing has the identity of the one before it, so `outcome` does not tell whether
     /// it was acknowledged. If in doubt, run it again.
     pub fn id(&self) -> CommitId {
-        CommitId { lsn: self.lsn(), epoch: self.writer.number }
+        CommitId { lsn: self.lsn(), epoch: self.writer.epoch }
     }
 
     /// The same as [`id`](Commit::id).
@@ -91,8 +91,8 @@ impl Commit {
         self.id()
     }
 
-    /// Begins to write what is appended to the slots, after an [`append`](crate::Mtr::append). If neither this is called
-    /// nor the commit waited for, the write begins within 20 ms.
+    /// Begins to write what is appended to the slots, after an [`append`](crate::Mtr::append). If neither this is
+    /// called nor the commit waited for, the write begins within 20 ms.
     pub(crate) fn send(&self) {
         if self.writer.reads.is_here() {
             self.writer.send();
@@ -169,7 +169,7 @@ impl Future for Commit {
         }
         if self.decided().is_none() {
             self.key = self.writer.tickets.register(self.awaited, Waiter::Task(context.waker().clone()));
-            self.writer.pump_elsewhere();
+            self.writer.poll_elsewhere();
             self.writer.background.wake();
             if self.writer.drive() && self.decided().is_none() {
                 // In the simulator nothing else wakes the task.

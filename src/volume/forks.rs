@@ -21,11 +21,11 @@ use crate::volume::reader::Reader;
 use uuid::Uuid;
 
 impl Volume {
-    /// Opens a scratch fork of a kept state, or of the newest one: a writable volume that copies nothing, and is gone once it
-    /// is closed or its process ends. It costs a checkpoint of this volume, whatever the size of the data.
+    /// Opens a scratch fork of a kept state, or of the newest one: a writable volume that copies nothing, and is gone
+    /// once it is closed or its process ends. It costs a checkpoint of this volume, whatever the size of the data.
     ///
-    /// Its writes go to six unnamed files in this volume's directories. If this volume is encrypted, they are sealed with a
-    /// key that only this process knows. It reads all else through this handle, which must stay open.
+    /// Its writes go to six unnamed files in this volume's directories. If this volume is encrypted, they are sealed
+    /// with a key that only this process knows. It reads all else through this handle, which must stay open.
     ///
     /// ```
     /// # use quorate::{Options, PageId, Volume};
@@ -47,8 +47,8 @@ impl Volume {
         open_scratch(id, base, self.handle.scratch_directories(), options)
     }
 
-    /// Makes a named fork of a kept state, or of the newest one. It lasts until it is [removed](Volume::remove_fork), and this
-    /// volume holds that state so long. Open it like any volume, at [`Placement::fork`], with the same keys.
+    /// Makes a named fork of a kept state, or of the newest one. It lasts until it is [removed](Volume::remove_fork),
+    /// and this volume holds that state so long. Open it like any volume, at [`Placement::fork`], with the same keys.
     ///
     /// ```
     /// # use quorate::{Options, Placement, Volume};
@@ -114,12 +114,13 @@ impl Volume {
 }
 
 impl Reader {
-    /// Does what [`Volume::scratch_fork`] does, beside a writer or without one. `options` need the keys of the volume. The
-    /// fork does not need this reader.
+    /// Does what [`Volume::scratch_fork`] does, beside a writer or without one. `options` need the keys of the volume.
+    /// The fork does not need this reader.
     ///
-    /// The writer is asked to hold the state. If there is none, the volume is opened for writing for a moment. Where neither
-    /// works, as on a standby, the fork is opened all the same, and [`Volume::why_unheld`] tells the cause. Its reads then
-    /// fail with [`ReadError::ParentGone`](crate::ReadError::ParentGone) once a writer has freed what they need.
+    /// The writer is asked to hold the state. If there is none, the volume is opened for writing for a moment. Where
+    /// neither works, as on a standby, the fork is opened all the same, and [`Volume::why_unheld`] tells the cause. Its
+    /// reads then fail with [`ReadError::ParentGone`](crate::ReadError::ParentGone) once a writer has freed what they
+    /// need.
     ///
     /// # Errors
     /// Those of [`Reader::find`]; no file can be made in the volume's directories.
@@ -144,8 +145,8 @@ impl Reader {
         Ok(newer.inner.held_base(id, locks).ok_or_else(lost)??)
     }
 
-    /// Does what [`Volume::create_fork`] does. The writer is asked; if there is none, the volume is opened for writing for a
-    /// moment, with `options`.
+    /// Does what [`Volume::create_fork`] does. The writer is asked; if there is none, the volume is opened for writing
+    /// for a moment, with `options`.
     ///
     /// # Errors
     /// Those of `Volume::create_fork`; the writer cannot be asked.
@@ -154,8 +155,8 @@ impl Reader {
         Parent::Elsewhere(self, options).create(name, at)
     }
 
-    /// Does what [`Volume::remove_fork`] does, in the same way. A volume that was given up for a standby cannot release the
-    /// state, so there only the fork's files are deleted.
+    /// Does what [`Volume::remove_fork`] does, in the same way. A volume that was given up for a standby cannot release
+    /// the state, so there only the fork's files are deleted.
     ///
     /// # Errors
     /// Those of `Volume::remove_fork`; the writer cannot be asked.
@@ -194,7 +195,8 @@ fn open_scratch(
     options: &Options,
 ) -> Result<Volume, ForkError> {
     let reader = &base.state().reads().pages.reader;
-    let keys = reader.vault.list().map(|_| reader.vault.drawn_keys()).transpose().map_err(HistoryError::from)?;
+    let keys =
+        reader.key_store.list().map(|_| reader.key_store.drawn_keys()).transpose().map_err(HistoryError::from)?;
     let options = Options { page_size: reader.page_size(), keys, ..options.of_fork() };
     Ok(OpenVolume::scratch_fork(id, base, &directories, &options)?.into())
 }

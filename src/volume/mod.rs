@@ -46,8 +46,8 @@ use std::sync::{Arc, Weak};
 /// [`close`](Volume::close) to learn whether that succeeded.
 ///
 /// Open the volume after a `fork`, not before: in a forked child calls on the parent's handles fail with
-/// [`ReadError::Forked`] or [`WriteError::Forked`](crate::WriteError::Forked), those that return no error do nothing, and
-/// the parent goes on. Closing or dropping a handle there leaves the parent's volume open.
+/// [`ReadError::Forked`] or [`WriteError::Forked`](crate::WriteError::Forked), those that return no error do nothing,
+/// and the parent goes on. Closing or dropping a handle there leaves the parent's volume open.
 ///
 /// ```
 /// use quorate::{Options, PageId, Volume};
@@ -107,8 +107,8 @@ impl Volume {
         Ok(Reader { inner: engine::reader::open(&at.into(), options)? })
     }
 
-    /// The ways in which the volume has gone on, the one in work first. There is more than one after older copies of some
-    /// slots were put back while others were away. Changes nothing.
+    /// The ways in which the volume has gone on, the one in work first. There is more than one after older copies of
+    /// some slots were put back while others were away. Changes nothing.
     ///
     /// # Errors
     /// No slot can be read, or the placement is wrong.
@@ -183,8 +183,8 @@ impl Volume {
         self.handle.writer.is_driven()
     }
 
-    /// A view of the newest durable state, which later commits do not change. A handle that was taken over shows its own
-    /// last state. To be sure that the view was the newest one, wait for [`sync`](Volume::sync) afterwards.
+    /// A view of the newest durable state, which later commits do not change. A handle that was taken over shows its
+    /// own last state. To be sure that the view was the newest one, wait for [`sync`](Volume::sync) afterwards.
     pub fn view(&self) -> View {
         View::of_volume(self.handle.writer.view(), &self.handle)
     }
@@ -195,7 +195,7 @@ impl Volume {
         make: impl FnOnce(View) -> Result<T, E>,
     ) -> Result<T, E> {
         let writer = &self.handle.writer;
-        let vdl = writer.front.vdl();
+        let vdl = writer.log_buffer.vdl();
         if writer.reads.is_here()
             && let Some(shared) = &*writer.view_limits.shared.load()
             && shared.view.lsn() >= vdl
@@ -302,10 +302,10 @@ impl Volume {
     pub fn outcome(&self, commit: CommitId) -> Result<bool, ReadError> {
         let writer = &self.handle.writer;
         writer.reads.check_open()?;
-        if commit.epoch == writer.number {
+        if commit.epoch == writer.epoch {
             return if writer.tickets.vdl() >= commit.lsn { Ok(true) } else { Err(ReadError::NotKnownYet(commit.lsn)) };
         }
-        if commit.epoch > writer.number {
+        if commit.epoch > writer.epoch {
             // The commit of a writer that took over from this handle, which cannot know its outcome.
             return Err(ReadError::NotKnownYet(commit.lsn));
         }
@@ -346,7 +346,7 @@ impl Volume {
             return;
         }
         writer.replicator().scrub_now(writer.clock.wall_us());
-        writer.pump();
+        writer.poll();
         writer.background.wake_now();
     }
 
@@ -375,8 +375,8 @@ impl Volume {
     /// relocated, and the extents are freed. Returns whether nothing is left to reclaim. If not, a call within the next
     /// two seconds goes on with the same work.
     ///
-    /// You need not call this: space is reclaimed in the background once the log is larger than its live part by a fifth
-    /// and one extent.
+    /// You need not call this: space is reclaimed in the background once the log is larger than its live part by a
+    /// fifth and one extent.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -391,8 +391,9 @@ impl Volume {
         self.handle.writer.compact(most) && is_released
     }
 
-    /// Makes `keys` the volume's only user keys, beside commits. That adds, removes or rotates keys, or encrypts a plain
-    /// volume. A new data key seals all that is written from now on. Nothing is rewritten: see [`reseal`](Volume::reseal).
+    /// Makes `keys` the volume's only user keys, beside commits. That adds, removes or rotates keys, or encrypts a
+    /// plain volume. A new data key seals all that is written from now on. Nothing is rewritten: see
+    /// [`reseal`](Volume::reseal).
     ///
     /// # Errors
     /// [`HistoryError::Key`] if a key cannot be used: then nothing has changed. After another error, or a crash, either
@@ -401,9 +402,9 @@ impl Volume {
         self.handle.writer.rekey(&keys)
     }
 
-    /// Rewrites all that is older than the last [`rekey`](Volume::rekey), and frees the old log. Returns whether that has
-    /// ended within `most`; call it again if not. [`Health::sealing`] tells the progress. Open views hold it up, and
-    /// snapshots and the history window keep their part of the old log until they end.
+    /// Rewrites all that is older than the last [`rekey`](Volume::rekey), and frees the old log. Returns whether that
+    /// has ended within `most`; call it again if not. [`Health::sealing`] tells the progress. Open views hold it up,
+    /// and snapshots and the history window keep their part of the old log until they end.
     ///
     /// # Errors
     /// The volume is not encrypted, or cannot be written.
@@ -459,7 +460,8 @@ impl Volume {
     /// repaired. It returns at once. A time of zero ends a drill.
     ///
     /// # Errors
-    /// [`ReplaceError::TooFew`] if fewer than four slots would be left. If another slot fails meanwhile, the drill ends.
+    /// [`ReplaceError::TooFew`] if fewer than four slots would be left. If another slot fails meanwhile, the drill
+    /// ends.
     pub fn drill(&self, slots: &[Slot], time: std::time::Duration) -> Result<(), ReplaceError> {
         self.notice_successor();
         self.handle.drill(slots, time)

@@ -1,18 +1,18 @@
 //! The calls for a mount that answers writes before it appends them.
 
-use crate::engine::writer::append::prepare::reserved_room;
+use crate::engine::writer::append::prepare::reserved_space;
 use crate::error::WriteError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl super::Volume {
     /// Keeps so many more bytes of allocated log from all appends but those of
-    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside). If four slots do not have them, it returns false, and asks
-    /// them for more. It waits for no disk.
+    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside). If four slots do not have them, it returns false, and
+    /// asks them for more. It waits for no disk.
     pub(crate) fn set_aside(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
-        let mut append = w.front.lock();
-        let headroom = reserved_room(append.tail());
+        let mut append = w.log_buffer.lock();
+        let headroom = reserved_space(append.tail());
         let Err(wanted) = append.set_aside(bytes, headroom) else { return true };
         let end = append.tail() + headroom + 2 * wanted;
         drop(append);
@@ -23,7 +23,7 @@ impl super::Volume {
     /// Lets all appends have bytes again that were set aside.
     pub(crate) fn release_set_aside(&self, bytes: u64) {
         if self.is_here() {
-            self.handle.writer.front.release_set_aside(bytes);
+            self.handle.writer.log_buffer.release_set_aside(bytes);
         }
     }
 

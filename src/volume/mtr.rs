@@ -8,7 +8,7 @@ use crate::engine::format::patch::{Patch, WrongRanges};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, KnownPage, MtrChange, MtrContent};
-use crate::engine::writer::append::prepare::reserved_room;
+use crate::engine::writer::append::prepare::reserved_space;
 use crate::error::{ReadError, WriteError};
 use crate::volume::commit::Commit;
 use bytes::{Bytes, BytesMut};
@@ -51,7 +51,7 @@ impl super::Volume {
     /// Whether the log can probably grow by so many bytes: within its limit, and on four slots. It waits for no disk.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
-        let tail = w.front.tail();
+        let tail = w.log_buffer.tail();
         let (held, most) = w.replication.log_bytes(w, tail);
         // All slots may share one disk.
         let shares = Slot::ALL.map(|slot| self.handle.disk_free(slot).map_or(u64::MAX, |free| free / SLOTS as u64));
@@ -59,7 +59,7 @@ impl super::Volume {
         let live = engine.quorum().live();
         let has_room = |slot: &Slot| {
             let ahead = engine.quorum().allocated_to(*slot).0.saturating_sub(tail.0);
-            ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_room(tail)
+            ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_space(tail)
         };
         let with_room = live.minus(engine.full()).iter().filter(has_room).count();
         held + bytes <= most && with_room >= WRITE_QUORUM.min(live.len())
@@ -69,7 +69,7 @@ impl super::Volume {
     pub(crate) fn free_unused_near_limit(&self) {
         let w = &self.handle.writer;
         let is_near = || {
-            let (held, most) = w.replication.log_bytes(w, w.front.tail());
+            let (held, most) = w.replication.log_bytes(w, w.log_buffer.tail());
             held >= most
         };
         w.cleaner.free_unused_while(w, w.appended(), w.options.stall_max, is_near);
@@ -167,9 +167,9 @@ impl Mtr {
         self.change_bytes(page, Patch::one(offset, bytes), None)
     }
 
-    /// Replaces several ranges of the page, as [`patch`](Mtr::patch) does with one. Each is an offset and the bytes from
-    /// there on; they must be in ascending order and not overlap. One record takes less of the log than a patch for each
-    /// range, and the page is read faster.
+    /// Replaces several ranges of the page, as [`patch`](Mtr::patch) does with one. Each is an offset and the bytes
+    /// from there on; they must be in ascending order and not overlap. One record takes less of the log than a patch
+    /// for each range, and the page is read faster.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -325,8 +325,8 @@ impl Mtr {
         Ok(commit)
     }
 
-    /// Appends the MTR as [`commit`](Mtr::commit) does, for a caller that holds a lock of its own: no write to the disks
-    /// is begun under it. Call [`Commit::send`] after the lock is released. A wait for the commit does the same.
+    /// Appends the MTR as [`commit`](Mtr::commit) does, for a caller that holds a lock of its own: no write to the
+    /// disks is begun under it. Call [`Commit::send`] after the lock is released. A wait for the commit does the same.
     ///
     /// # Errors
     /// As [`commit`](Mtr::commit).

@@ -128,8 +128,8 @@ impl Reader {
     /// Returns the new path of the old directory, which the volume no longer uses.
     ///
     /// # Errors
-    /// [`ReplaceError::NotThere`] if a slot lies elsewhere, and [`ReplaceError::TooFew`] unless the other four slots are
-    /// available.
+    /// [`ReplaceError::NotThere`] if a slot lies elsewhere, and [`ReplaceError::TooFew`] unless the other four slots
+    /// are available.
     pub fn replace_az(
         &self,
         az: usize,
@@ -138,8 +138,8 @@ impl Reader {
         self.inner.replace_az(az, directory.as_ref())
     }
 
-    /// The state of the slots and the log when the reader was opened, as plain numbers. A process that writes the volume
-    /// or keeps the standby is asked for its present conditions. If it hangs, that takes four seconds.
+    /// The state of the slots and the log when the reader was opened, as plain numbers. A process that writes the
+    /// volume or keeps the standby is asked for its present conditions. If it hangs, that takes four seconds.
     pub fn health(&self) -> Health {
         let mut health = self.inner.health();
         #[cfg(feature = "backup")]
@@ -157,7 +157,7 @@ impl Reader {
             return;
         };
         let view = self.inner.view();
-        let Some(loss) = view.reads().pages.reader.seventh().and_then(|seventh| seventh.loss_in_directory()) else {
+        let Some(loss) = view.reads().pages.reader.fallback().and_then(|fallback| fallback.loss_in_directory()) else {
             return;
         };
         upstream.trouble = Some(loss.to_string());

@@ -148,7 +148,7 @@ impl Volume {
     }
 
     pub(crate) fn epoch(&self) -> u64 {
-        self.handle.writer.number
+        self.handle.writer.epoch
     }
 
     /// False once the volume has ended, or another process has taken over.
@@ -231,7 +231,7 @@ pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String,
             volume.handle.writer.check_keys_may_change().map_err(|e| e.to_string())?;
             let (writer, message) =
                 (&volume.handle.writer, message.split(' ').flat_map(str::parse).collect::<Vec<u8>>());
-            let ring = Keyring::from_message(writer.geometry.log, &message, writer.vault().ring().as_deref());
+            let ring = Keyring::from_message(writer.geometry.log, &message, writer.key_store().ring().as_deref());
             let ring = ring.ok_or(
                 "the request was not made with the volume's present key, or this process lacks the feature `encrypt`",
             )?;
@@ -243,7 +243,7 @@ pub(crate) fn answer(volume: &Weak<OpenVolume>, request: &str) -> Result<String,
             done.map(|done| numbers(&[done.into()])).map_err(|e| e.to_string())
         }
         ["let_go"] | ["let_go", "idle"] => {
-            let epoch = volume.handle.writer.number;
+            let epoch = volume.handle.writer.epoch;
             drop(volume);
             Ok(numbers(&[ON_LET_GO.get().is_some_and(|let_go| let_go(epoch, words.len() > 1)).into()]))
         }
@@ -369,8 +369,8 @@ fn decode_point(kind: &str, to: &str) -> Result<Point, String> {
     }
 }
 
-/// The process that has a volume open for writing, seen from another process. It does what the methods of the same names
-/// of [`Volume`] do there.
+/// The process that has a volume open for writing, seen from another process. It does what the methods of the same
+/// names of [`Volume`] do there.
 ///
 /// Only the user of that process and root may ask; if it runs as root, the volume's owner, too.
 /// [`Options::door`](crate::Options::door) switches this off for the process that answers.
@@ -499,9 +499,9 @@ impl RunningWriter {
         Ok(Backtrack { lsn: moment.lsn, time: moment.time, clock: moment.clock, undo: Lsn(undo) })
     }
 
-    /// Has the process call [`View::share_to`](crate::View::share_to) for a past state, or for the newest one, and close
-    /// the clone. Returns the state's address. None if the pages would have to be copied, if the process does not own
-    /// the volume's directories, or if a path is not one line of UTF-8.
+    /// Has the process call [`View::share_to`](crate::View::share_to) for a past state, or for the newest one, and
+    /// close the clone. Returns the state's address. None if the pages would have to be copied, if the process does not
+    /// own the volume's directories, or if a path is not one line of UTF-8.
     ///
     /// # Errors
     /// The process cannot be asked, or the call has failed there.
@@ -568,7 +568,8 @@ impl RunningWriter {
         self.ask(&["upstream", url]).map(drop)
     }
 
-    /// See [`Volume::wait_repaired`]. Waits for half a second at most, and enters into `health` how repair stands there.
+    /// See [`Volume::wait_repaired`]. Waits for half a second at most, and enters into `health` how repair stands
+    /// there.
     ///
     /// # Errors
     /// [`AskError`].
@@ -592,8 +593,8 @@ impl RunningWriter {
         self.ask(&["set_cold", &cold.to_string()]).map(drop)
     }
 
-    /// See [`Volume::wait_cold`]; it is for the log below `health.tail`. Waits for half a second at most, and enters the
-    /// progress into `health`. Its `bytes_left` leaves out later log.
+    /// See [`Volume::wait_cold`]; it is for the log below `health.tail`. Waits for half a second at most, and enters
+    /// the progress into `health`. Its `bytes_left` leaves out later log.
     ///
     /// # Errors
     /// [`AskError`].

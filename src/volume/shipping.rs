@@ -37,7 +37,7 @@ impl Volume {
     pub(super) fn recorded(action: Action, opened: OpenVolume) -> Volume {
         let w = &opened.writer;
         w.record(action, &w.geometry.volume.to_string(), None);
-        w.vault().ring().inspect(|ring| w.record(Action::KeyUsed, &ring.list.ids().join(" "), None));
+        w.key_store().ring().inspect(|ring| w.record(Action::KeyUsed, &ring.list.ids().join(" "), None));
         Volume::from(opened)
     }
 

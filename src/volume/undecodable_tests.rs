@@ -50,7 +50,7 @@ fn a_manifest_that_cannot_be_decoded_is_not_appended() {
         let mut checkpoint = Checkpoint::begin(w).unwrap();
         while checkpoint.step(w).is_ok_and(|step| step != CheckpointStep::Done) {
             assert!(begun.elapsed() < PATIENCE);
-            w.pump();
+            w.poll();
         }
     });
 }
@@ -76,7 +76,7 @@ fn a_superblock_that_cannot_be_decoded_is_not_written() {
                 replicator.begin_round(Some((Lsn(format::NUMBER_LIMIT), redo)), None);
             }
             drop(replicator);
-            w.pump();
+            w.poll();
         }
     });
 }

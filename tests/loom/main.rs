@@ -31,7 +31,7 @@ mod engine {
     }
 
     pub(crate) mod quorum {
-        pub(crate) mod sealed;
+        pub(crate) mod closed_group;
     }
 
     pub(crate) mod slot {

@@ -12,7 +12,7 @@ use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
 use crate::engine::log::buffer::{LogBuffer, Reservation};
 use crate::engine::log::ring::Frame;
 use crate::engine::page::entry_cache::EntryCache;
-use crate::engine::quorum::sealed::SealedGroup;
+use crate::engine::quorum::closed_group::ClosedGroup;
 use crate::engine::slot::submit_queue::SubmitQueue;
 use crate::engine::writer::tickets::{CommitStatus, CommitTickets, EndReason, Parked, Waiter};
 use crate::engine::writer::wake::{BackgroundWaker, Progress};
@@ -53,11 +53,11 @@ fn append(log: &LogBuffer, len: usize) -> Lsn {
     lsn
 }
 
-/// Checks every record of a sealed group, in the bytes that the kernel would write. Returns the number of records that
+/// Checks every record of a closed group, in the bytes that the kernel would write. Returns the number of records that
 /// are no fillers.
-fn check(frame: &Frame, s: SealedGroup) -> usize {
+fn check(frame: &Frame, s: ClosedGroup) -> usize {
     let len = (s.end - s.begin) as usize;
-    // SAFETY: `next_sealed` returned the group, so all of it is published. loom checks that.
+    // SAFETY: `next_closed` returned the group, so all of it is published. loom checks that.
     #[allow(unsafe_code)]
     let bytes = unsafe { frame.read(s.begin, len, <[u8]>::to_vec) };
     let mut records = 0;
@@ -72,11 +72,11 @@ fn check(frame: &Frame, s: SealedGroup) -> usize {
     records
 }
 
-/// Takes all groups that are sealed and published now, and checks them. `at` is where the next group must begin.
+/// Takes all groups that are closed and published now, and checks them. `at` is where the next group must begin.
 /// Returns the number of records.
 fn take(log: &LogBuffer, at: &mut Lsn) -> usize {
     let mut records = 0;
-    while let Some(s) = log.next_sealed() {
+    while let Some(s) = log.next_closed() {
         assert_eq!(s.begin, *at, "groups tile the log");
         records += check(&log.ring.get(s.begin).expect("in the ring"), s);
         *at = s.end;
@@ -84,7 +84,7 @@ fn take(log: &LogBuffer, at: &mut Lsn) -> usize {
     records
 }
 
-/// Two threads append while a third one seals groups and takes them.
+/// Two threads append while a third one closes groups and takes them.
 #[test]
 fn a_group_that_is_taken_is_whole() {
     loom::model(|| {
@@ -94,12 +94,12 @@ fn a_group_that_is_taken_is_whole() {
             thread::spawn(move || append(&log, 8))
         });
         let (mut at, mut records) = (BEGIN, 0);
-        log.seal();
+        log.close_group();
         records += take(&log, &mut at);
         for appender in appenders {
             appender.join().unwrap();
         }
-        log.seal();
+        log.close_group();
         records += take(&log, &mut at);
         assert_eq!((records, at, log.published()), (2, log.tail(), log.tail()));
     });
@@ -123,7 +123,7 @@ fn records_are_published_in_order() {
                 }
             })
         };
-        log.seal();
+        log.close_group();
         let mut at = BEGIN;
         assert_eq!(take(&log, &mut at), 0, "the first record is not filled");
         fill(&log, &first, 8);
@@ -134,7 +134,7 @@ fn records_are_published_in_order() {
     });
 }
 
-/// A thread reads the newest records while others append and seal.
+/// A thread reads the newest records while others append and close.
 #[test]
 fn a_published_record_is_read_whole() {
     loom::model(|| {
@@ -146,9 +146,9 @@ fn a_published_record_is_read_whole() {
                 append(&log, 8);
             })
         };
-        let sealer = {
+        let closer = {
             let log = log.clone();
-            thread::spawn(move || log.seal())
+            thread::spawn(move || log.close_group())
         };
         let first = BEGIN + group::HEADER as u64;
         let len = record::encoded_len(8, true);
@@ -161,7 +161,7 @@ fn a_published_record_is_read_whole() {
             }
         }
         appender.join().unwrap();
-        sealer.join().unwrap();
+        closer.join().unwrap();
         assert!(log.with_record(first, |r| r.payload == payload(first, 8)).unwrap());
     });
 }
@@ -193,11 +193,11 @@ fn a_held_frame_is_not_written() {
     loom::model(|| {
         let log = log_buffer();
         append(&log, 8);
-        log.seal();
-        let group = log.next_sealed().unwrap();
+        log.close_group();
+        let group = log.next_closed().unwrap();
         let frame = log.ring.get(group.begin).unwrap();
         let hung = thread::spawn(move || {
-            assert_eq!(check(&frame, group), 1, "the bytes are still those that were sealed");
+            assert_eq!(check(&frame, group), 1, "the bytes are still those that were closed");
             assert_eq!(frame.base(), group.begin.floor(format::FRAME));
         });
         // The group is durable on other slots, so the log goes on, twice around the ring.
@@ -205,8 +205,8 @@ fn a_held_frame_is_not_written() {
             log.set_vdl(log.tail());
             let lsn = append(&log, 200);
             assert!(log.with_record(lsn, |r| r.payload == payload(lsn, 200)).unwrap());
-            log.seal();
-            while log.next_sealed().is_some() {}
+            log.close_group();
+            while log.next_closed().is_some() {}
         }
         assert!(log.ring.bytes() <= 3 * format::FRAME);
         hung.join().unwrap();

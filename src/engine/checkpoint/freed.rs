@@ -86,7 +86,7 @@ impl FreedRanges {
     }
 
     /// Extends each range over neighbouring addresses that belong to no epoch. Nothing was ever written there, and two
-    /// ranges may become one, which saves room in the manifest.
+    /// ranges may become one, which saves space in the manifest.
     pub fn absorb(&mut self, history: &EpochHistory) {
         // An epoch without a record has no addresses.
         let entries: Vec<&EpochEntry> = history.entries().iter().filter(|e| e.begin < e.end).collect();

@@ -112,7 +112,8 @@ impl Retention {
     pub fn base_of(&self, pin: &Pin) -> RestoreBase {
         let (lowest_stamp, highest_stamp) = (0, u64::MAX);
         let (lsn, redo, rewound) = (pin.base, pin.redo, Lsn::NONE);
-        // The base's own time is not known any more. If no commit lies between it and the pin, that of the pin is right.
+        // The base's own time is not known any more. If no commit lies between it and the pin, that of the pin is
+        // right.
         let (wall_us, age_us) = (pin.wall_us, pin.age_us);
         let own = RestoreBase { lsn, redo, rewound, wall_us, age_us, lowest_stamp, highest_stamp };
         self.bases.iter().find(|b| b.redo == pin.redo).copied().unwrap_or(own)
@@ -161,9 +162,9 @@ impl Retention {
         self.bases.push(base);
     }
 
-    /// The volume's own clock for a writer that opens when the wall clock shows `wall_us`. Only the wall clock tells how
-    /// long the volume was closed, and it may be wrong. So the pause ages the bases by half of the window at most, and the
-    /// states before rewinds by half of [`UNDO_TIME`].
+    /// The volume's own clock for a writer that opens when the wall clock shows `wall_us`. Only the wall clock tells
+    /// how long the volume was closed, and it may be wrong. So the pause ages the bases by half of the window at most,
+    /// and the states before rewinds by half of [`UNDO_TIME`].
     pub fn resume(&mut self, wall_us: u64) -> u64 {
         let Some(newest) = self.bases.last().copied().filter(|base| !base.lsn.is_none()) else { return 0 };
         // The last writer's clock may have been behind.
@@ -209,7 +210,7 @@ impl Retention {
     }
 
     /// Moves the retained ranges that no state needs into `freed`, and returns them. Those for which `freed` has no
-    /// room wait.
+    /// space wait.
     pub fn release(&mut self, freed: &mut FreedRanges) -> Vec<LogRange> {
         let mut released = Vec::new();
         for r in std::mem::take(&mut self.retained) {
@@ -814,7 +815,7 @@ mod tests {
         }
     }
 
-    /// The ranges are free at once, as after a snapshot was deleted, and a manifest has no room for all of them.
+    /// The ranges are free at once, as after a snapshot was deleted, and a manifest has no space for all of them.
     #[test]
     fn ranges_beyond_a_manifests_limit_are_freed_later() {
         let range = |i: u64| LogRange { from: Lsn(i * 2 * UNIT), to: Lsn((i * 2 + 1) * UNIT) };

@@ -10,7 +10,7 @@ pub const KEPT_PER_LIVE: (u64, u64) = (6, 5);
 /// An extent is cleaned only if at least 1/`LEAST_DEAD` of it is dead.
 pub const LEAST_DEAD: u64 = 8;
 /// The same for single frames: a frame must free more than the checkpoint takes that frees it.
-pub const LEAST_DEAD_NARROW: u64 = 6;
+pub const LEAST_DEAD_LOW_SPACE: u64 = 6;
 
 /// How much space is needed.
 pub struct SpacePressure {
@@ -22,7 +22,7 @@ pub struct SpacePressure {
     /// A caller waits for the extents of which at least one part in this many is dead.
     pub requested: Option<u64>,
     /// Space is so short that single frames are cleaned.
-    pub narrow: bool,
+    pub low_space: bool,
     /// The log grows faster than it is sampled, or is in too many pieces.
     pub is_urgent: bool,
 }
@@ -30,7 +30,7 @@ pub struct SpacePressure {
 impl SpacePressure {
     /// Cleaning is due, but by so little that it may wait for a pause between commits.
     pub fn may_put_off(&self) -> bool {
-        self.is_due() && !self.is_over(self.largest_unit) && !self.is_urgent && !self.narrow
+        self.is_due() && !self.is_over(self.largest_unit) && !self.is_urgent && !self.low_space
     }
 
     fn is_due(&self) -> bool {
@@ -44,7 +44,7 @@ impl SpacePressure {
 
     fn least_dead(&self) -> u64 {
         match self.requested {
-            Some(_) if self.narrow => LEAST_DEAD_NARROW,
+            Some(_) if self.low_space => LEAST_DEAD_LOW_SPACE,
             Some(least) => least,
             None => LEAST_DEAD,
         }
@@ -107,12 +107,12 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     let pressure = &facts.pressure;
     let requested = pressure.requested.is_some();
     // Without space little is relocated before it is freed.
-    let most = if pressure.narrow { 1 } else { facts.waiting_max };
+    let most = if pressure.low_space { 1 } else { facts.waiting_max };
     let full = facts.waiting >= most || facts.retention_is_full;
     let can_free = |run: LogRange| !facts.unreadable.contains(&run.from) && !facts.freed.is_full_for(run);
     let old = facts.old.filter(|run| run.to <= facts.held_from && can_free(*run));
     // A volume that is short of space reclaims first.
-    if let Some(run) = old.filter(|_| !full && !pressure.narrow && !facts.is_throttled) {
+    if let Some(run) = old.filter(|_| !full && !pressure.low_space && !facts.is_throttled) {
         return CleanerJob::Reseal(run);
     }
     let wanted = pressure.is_urgent || pressure.is_due() && !facts.put_off;
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn the_facts_decide_the_job() {
         let old: Change = |f| f.old = Some(RUN);
-        let narrow: Change = |f| f.pressure.narrow = true;
+        let low_space: Change = |f| f.pressure.low_space = true;
         let within_bound: Change = |f| f.pressure.sum.live = EXTENT - FRAME;
         let requested: Change = |f| f.pressure.requested = Some(LEAST_DEAD);
         let clean = Clean { run: RUN, dead: 128 };
@@ -156,7 +156,7 @@ mod tests {
             (&[|f| f.spared = RUN.from], Idle),
             (&[|f| f.retention_is_full = true], Idle),
             (&[|f| f.waiting = 1], clean),
-            (&[|f| f.waiting = 1, narrow], FreeCleaned),
+            (&[|f| f.waiting = 1, low_space], FreeCleaned),
             (&[|f| f.waiting = 2, |f| f.samples_are_due = true, old], FreeCleaned),
             (&[within_bound, |f| f.redo_lags = true], Idle),
             (&[within_bound, requested], clean),
@@ -166,7 +166,7 @@ mod tests {
             (&[|f| f.costly_below = RUN.to], Idle),
             (&[|f| f.costly_below = RUN.from], clean),
             (&[old], Reseal(RUN)),
-            (&[old, narrow], clean),
+            (&[old, low_space], clean),
             (&[old, |f| f.is_throttled = true], clean),
             (&[old, |f| f.held_from = RUN.from, |f| f.extents = &[]], Idle),
         ];
@@ -180,7 +180,7 @@ mod tests {
                     unit: FRAME,
                     largest_unit: EXTENT,
                     requested: None,
-                    narrow: false,
+                    low_space: false,
                     is_urgent: false,
                 },
                 put_off: false,

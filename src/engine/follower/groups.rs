@@ -31,7 +31,8 @@ impl GroupSource {
     /// The group of `epoch` at `at`. The log below `exists` is known to be there; above it only one slot is asked.
     pub fn find(&mut self, pages: &Pages, at: Lsn, epoch: u64, exists: Lsn) -> Result<Option<ScannedGroup>, ReadError> {
         let (seed, block) = (self.geometry.seed(), self.geometry.block());
-        let verify = |bytes: &[u8]| check(&pages.reader.vault, bytes, at, seed, epoch).map_err(|broken| broken.fault);
+        let verify =
+            |bytes: &[u8]| check(&pages.reader.key_store, bytes, at, seed, epoch).map_err(|broken| broken.fault);
         let len_of = |bytes: &[u8]| group::decode_header(bytes, at, seed).ok().map(|header| header.len as usize);
         let posted = pages.board.load().as_ref().and_then(|b| b.read(at, len_of(&b.read(at, group::HEADER)?)?));
         let ahead = at.0.checked_sub(self.ahead.0.0).and_then(|from| self.ahead.1.get(from as usize..));
@@ -39,12 +40,12 @@ impl GroupSource {
             return Ok(Some(found));
         }
         let (name, offset) = FileName::segment_of(at, self.geometry.pg_size);
-        let room = (format::FRAME - at.0 % format::FRAME) as usize;
-        let len = (exists.ceil(block).max(at + block) - at).min(room as u64) as usize;
+        let frame_rest = (format::FRAME - at.0 % format::FRAME) as usize;
+        let len = (exists.ceil(block).max(at + block) - at).min(frame_rest as u64) as usize;
         let mut faults = Vec::new();
         for _ in 0..SLOTS {
             if let Some(dir) = &self.dirs[self.slot] {
-                let read = |len: usize| read_in_time(&**dir, name, offset, len.min(room));
+                let read = |len: usize| read_in_time(&**dir, name, offset, len.min(frame_rest));
                 let bytes = read(len).and_then(|bytes| match len_of(&bytes) {
                     // More groups are likely behind this one.
                     Some(whole) if whole > len || at >= exists => read(whole + (64 << 10)),
@@ -77,7 +78,7 @@ impl GroupSource {
         }
         let attempt = |place: &LogPlace<'_>| {
             let mut bytes = Vec::new();
-            place.read_with(room, &mut |read| bytes = read.to_vec()).map_err(SlotFault::Io)?;
+            place.read_with(frame_rest, &mut |read| bytes = read.to_vec()).map_err(SlotFault::Io)?;
             Ok((verify(&bytes).map_err(|_| SlotFault::NoCopy)?, bytes))
         };
         let lost = |_| ReadError::Lost { page: PageId::ROOT, lsn: at, slots: SlotFaults(faults) };

@@ -58,7 +58,7 @@ impl Follower {
     /// A follower that shows the settled state.
     pub fn new(fleet: &impl Fleet, recovered: &Recovered, options: &Options) -> Result<Follower, FollowError> {
         let (survey, first) = (&recovered.survey, recovered.history.entries()[0]);
-        survey.vault.check_key().map_err(ReadError::Key)?;
+        survey.key_store.check_key().map_err(ReadError::Key)?;
         let dirs = survey.own_dirs(fleet);
         let reader = survey.reader(dirs.clone(), &recovered.history.up_to(Lsn::NONE));
         let replay = Replay::new(GroupSource::new(survey.geometry, dirs), first);

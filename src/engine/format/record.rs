@@ -1,5 +1,6 @@
-//! Encodes, decodes and verifies one record of the redo log. A record has a fixed header, a consistency point if it ends
-//! a mini-transaction (MTR), links to the page's earlier records if it is a delta, a payload, and zeros to a multiple of 8.
+//! Encodes, decodes and verifies one record of the redo log. A record has a fixed header, a consistency point if it
+//! ends a mini-transaction (MTR), links to the page's earlier records if it is a delta, a payload, and zeros to a
+//! multiple of 8.
 //!
 //! Each record verifies alone: its CRC-32 is seeded from the log's identity, and the header names the record's own LSN,
 //! which exposes a misdirected or stale block.
@@ -327,12 +328,12 @@ pub fn claimed_lsn(header: &[u8]) -> Option<Lsn> {
 }
 
 /// The page that a damaged record at `at` probably belongs to, for error messages. None unless the header's address,
-/// epoch and kind are those of a page's record there, and its length fits into `room` bytes.
-pub fn claimed_page(header: &[u8], at: Lsn, epoch: u64, room: usize) -> Option<PageId> {
+/// epoch and kind are those of a page's record there, and its length fits into `space` bytes.
+pub fn claimed_page(header: &[u8], at: Lsn, epoch: u64, frame_rest: usize) -> Option<PageId> {
     let (raw, _) = RawHeader::read_from_prefix(header).ok()?;
     let of_a_page =
         matches!(RecordKind::from_byte(raw.kind), Some(RecordKind::Image | RecordKind::Delta | RecordKind::Free));
-    let fits = claimed_len(header).is_some_and(|len| len <= room as u64);
+    let fits = claimed_len(header).is_some_and(|len| len <= frame_rest as u64);
     let is_it = raw.lsn.get() == at.0 && raw.epoch.get() == epoch && of_a_page && fits;
     (is_it && raw.page.get() < PageId::LIMIT).then(|| PageId(raw.page.get()))
 }
@@ -483,14 +484,18 @@ mod tests {
         // The page is named although the record does not verify, if address, epoch and length fit.
         let mut bad = good.clone();
         bad[95] ^= 1;
-        for (at, epoch, room, is_named) in [
+        for (at, epoch, frame_rest, is_named) in [
             (8192, 2, 96, true),
             (8192, 2, 95, false),
             (8200, 2, 96, false),
             (8192, 3, 96, false),
             (8192, 2, 4096, true),
         ] {
-            assert_eq!(claimed_page(&bad, Lsn(at), epoch, room), is_named.then_some(PageId(5)), "{at} {epoch} {room}");
+            assert_eq!(
+                claimed_page(&bad, Lsn(at), epoch, frame_rest),
+                is_named.then_some(PageId(5)),
+                "{at} {epoch} {frame_rest}"
+            );
         }
         // (offset in the header, the byte there, the page that is named)
         for (at, byte, page) in [

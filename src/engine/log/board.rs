@@ -10,7 +10,7 @@ use crate::base::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use crate::base::sync::atomic::{AtomicU64, fence};
 
 /// The words of the header. The log follows as a ring: address `a` lies in word `a / 8` modulo the ring's length.
-const HEART: usize = 0;
+const LIVENESS_FUTEX: usize = 0;
 const BELL: usize = 1;
 const VDL: usize = 2;
 const FROM: usize = 3;
@@ -53,8 +53,8 @@ impl Board {
     }
 
     /// A futex that tells when the writer has ended.
-    pub fn heart(&self) -> &AtomicU64 {
-        &self.words()[HEART]
+    pub fn liveness_futex(&self) -> &AtomicU64 {
+        &self.words()[LIVENESS_FUTEX]
     }
 
     /// A futex that changes with VDL.

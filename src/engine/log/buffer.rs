@@ -1,7 +1,7 @@
 //! The log buffer: MTRs get their addresses, are encoded into the ring side by side, and become visible in order.
 //!
 //! Under the append lock an MTR reserves its addresses; threads then fill their reservations without the lock;
-//! publishing makes a record readable once all before it are filled. Records are sealed into groups here, which the
+//! publishing makes a record readable once all before it are filled. Records are closed into groups here, which the
 //! replicator takes and writes to the slots.
 
 use crate::base::bugs::seeded_bug;
@@ -12,7 +12,7 @@ use crate::engine::format::group;
 use crate::engine::format::record::{self, Cpl, RecordFields};
 use crate::engine::log::board::Board;
 use crate::engine::log::ring::{self, Frame, Ring};
-use crate::engine::quorum::sealed::SealedGroup;
+use crate::engine::quorum::closed_group::ClosedGroup;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -39,8 +39,8 @@ pub struct BufferState {
     /// Reservations that are not published yet, oldest first.
     pending: VecDeque<PendingReservation>,
     next_ticket: u64,
-    /// Sealed groups that the replicator has not taken yet.
-    sealed: VecDeque<SealedGroup>,
+    /// Closed groups that the replicator has not taken yet.
+    closed: VecDeque<ClosedGroup>,
     /// Four slots have allocated the space below.
     space: Lsn,
     /// The end of the log that [`Headroom::limited`] appends must not pass.
@@ -115,7 +115,7 @@ impl Headroom {
 /// Why nothing was reserved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReserveError {
-    /// The ring is full. There is room again once VDL has moved.
+    /// The ring is full. There is space again once VDL has moved.
     Ring,
     /// Four slots must first allocate space up to this address.
     Space(Lsn),
@@ -142,7 +142,7 @@ impl LogBuffer {
                 group: None,
                 pending: VecDeque::new(),
                 next_ticket: 0,
-                sealed: VecDeque::new(),
+                closed: VecDeque::new(),
                 space: Lsn::NONE,
                 limit: Lsn::MAX,
                 set_aside: 0,
@@ -227,15 +227,15 @@ impl LogBuffer {
         let frame = self.ring.get(lsn)?;
         // Only the record's own bytes may be read: the header of an open group may lie behind it, and is not written
         // yet.
-        let room = published.min(frame.base() + format::FRAME) - lsn;
-        if room < record::HEADER as u64 {
+        let frame_rest = published.min(frame.base() + format::FRAME) - lsn;
+        if frame_rest < record::HEADER as u64 {
             return None;
         }
         // SAFETY: both ranges lie below `published`, which this thread has read, and hold no group header. The frame is
         // held, so it is not reused.
         #[allow(unsafe_code)]
         unsafe {
-            let len = frame.read(lsn, record::HEADER, record::claimed_len).filter(|len| *len <= room)?;
+            let len = frame.read(lsn, record::HEADER, record::claimed_len).filter(|len| *len <= frame_rest)?;
             frame.read(lsn, len as usize, |bytes| record::decode(bytes, lsn, self.seed).ok().map(|r| f(&r)))
         }
     }
@@ -243,29 +243,29 @@ impl LogBuffer {
     /// Copies the groups from `from` to `to` to the board, as far as the ring has them.
     ///
     /// # Safety
-    /// The caller has taken these groups by [`LogBuffer::next_sealed`].
+    /// The caller has taken these groups by [`LogBuffer::next_closed`].
     #[allow(unsafe_code)]
     pub unsafe fn post(&self, mut from: Lsn, to: Lsn, board: &Board) {
         while from < to {
             let end = to.min(from.floor(format::FRAME) + format::FRAME);
             if let Some(frame) = self.ring.get(from) {
-                // SAFETY: sealed groups are published, and the frame is held.
+                // SAFETY: closed groups are published, and the frame is held.
                 unsafe { frame.read(from, (end - from) as usize, |bytes| board.append(from, bytes)) };
             }
             from = end;
         }
     }
 
-    /// Seals the open group, with a filler up to the end of its last block. False if no group is open.
-    pub fn seal(&self) -> bool {
-        self.lock().seal()
+    /// Closes the open group, with a filler up to the end of its last block. False if no group is open.
+    pub fn close_group(&self) -> bool {
+        self.lock().close_group()
     }
 
-    /// Takes the next sealed group of which everything is published.
-    pub fn next_sealed(&self) -> Option<SealedGroup> {
+    /// Takes the next closed group of which everything is published.
+    pub fn next_closed(&self) -> Option<ClosedGroup> {
         let mut state = self.state.lock();
         let filled_to = state.filled_to();
-        state.sealed.pop_front_if(|s| s.end <= filled_to)
+        state.closed.pop_front_if(|s| s.end <= filled_to)
     }
 
     /// The number of MTRs that were appended.
@@ -273,7 +273,7 @@ impl LogBuffer {
         self.state.lock().next_ticket
     }
 
-    /// Whether there are records that no sealed group holds.
+    /// Whether there are records that no closed group holds.
     pub fn has_open_group(&self) -> bool {
         self.state.lock().group.is_some()
     }
@@ -312,8 +312,8 @@ impl LogBuffer {
         self.state.lock().tail
     }
 
-    /// Seals a group at `end`: writes its header, and a filler from `filler_at` on unless that is the end already.
-    fn close_group(&self, state: &mut BufferState, group: OpenGroup, filler_at: Lsn, end: Lsn) {
+    /// Closes a group at `end`: writes its header, and a filler from `filler_at` on unless that is the end already.
+    fn close_group_at(&self, state: &mut BufferState, group: OpenGroup, filler_at: Lsn, end: Lsn) {
         let OpenGroup { begin, cpl } = group;
         let Some(frame) = self.ring.get(begin) else { unreachable!("the newest frame is in the ring") };
         let filler = (end - filler_at) as usize;
@@ -332,7 +332,7 @@ impl LogBuffer {
             });
         }
         state.group = None;
-        state.sealed.push_back(SealedGroup { begin, end, cpl });
+        state.closed.push_back(ClosedGroup { begin, end, cpl });
     }
 }
 
@@ -369,8 +369,8 @@ impl AppendGuard<'_> {
         if are_lost && !is_limited { 0 } else { self.state.set_aside }
     }
 
-    /// Sets more bytes aside, if they lie within the limit and leave `headroom` of the allocated space. The error has all
-    /// bytes that would be set aside then.
+    /// Sets more bytes aside, if they lie within the limit and leave `headroom` of the allocated space. The error has
+    /// all bytes that would be set aside then.
     pub fn set_aside(&mut self, bytes: u64, headroom: u64) -> Result<(), u64> {
         let all = self.state.set_aside + bytes;
         let end = self.state.tail + all;
@@ -386,12 +386,12 @@ impl AppendGuard<'_> {
         self.state.vdl
     }
 
-    /// [`LogBuffer::seal`] under this lock. Afterwards the tail is at the begin of a block.
-    pub fn seal(&mut self) -> bool {
+    /// [`LogBuffer::close_group`] under this lock. Afterwards the tail is at the begin of a block.
+    pub fn close_group(&mut self) -> bool {
         let (log, state) = (self.log, &mut *self.state);
         let Some(group) = state.group else { return false };
         let (filler_at, end) = (state.tail, state.tail.ceil(log.block));
-        log.close_group(state, group, filler_at, end);
+        log.close_group_at(state, group, filler_at, end);
         state.tail = end;
         log.published.store(state.filled_to().0, Ordering::Release);
         true
@@ -419,9 +419,9 @@ impl AppendGuard<'_> {
         let begin = state.tail;
         for (i, &len) in lengths.iter().enumerate() {
             let placed = layout.place(len, block);
-            if let Some((filler_at, end)) = placed.seals {
+            if let Some((filler_at, end)) = placed.closes {
                 let group = state.group.unwrap_or(OpenGroup { begin: filler_at.floor(block), cpl: None });
-                log.close_group(state, group, filler_at, end);
+                log.close_group_at(state, group, filler_at, end);
             }
             let (lsn, len) = placed.record;
             let mut group = state.group.unwrap_or(OpenGroup { begin: lsn.floor(block), cpl: None });
@@ -431,7 +431,7 @@ impl AppendGuard<'_> {
             state.group = Some(group);
             if placed.ends_frame {
                 let end = lsn + len;
-                log.close_group(state, group, end, end);
+                log.close_group_at(state, group, end, end);
             }
             records.push((lsn, len));
         }
@@ -491,12 +491,12 @@ struct Layout {
 }
 
 struct PlacedRecord {
-    /// Set if the open group must be sealed first, because the record does not fit into its frame: where the group's
+    /// Set if the open group must be closed first, because the record does not fit into its frame: where the group's
     /// filler begins, and where the group ends.
-    seals: Option<(Lsn, Lsn)>,
+    closes: Option<(Lsn, Lsn)>,
     /// Address and length of the record, padding included.
     record: (Lsn, u64),
-    /// The record ends where its frame does, so its group is sealed without a filler.
+    /// The record ends where its frame does, so its group is closed without a filler.
     ends_frame: bool,
 }
 
@@ -513,11 +513,11 @@ impl Layout {
     /// Places the next record, of `len` bytes.
     fn place(&mut self, len: u64, block: u64) -> PlacedRecord {
         let frame_end = |at: Lsn| at.floor(format::FRAME) + format::FRAME;
-        let mut seals = None;
+        let mut closes = None;
         let mut at = self.next_begin();
         if at + len > frame_end(at) {
             let end = frame_end(at);
-            seals = Some((at, end));
+            closes = Some((at, end));
             at = end + group::HEADER as u64;
         }
         // If the rest of the block is too short for a filler it becomes padding of this record.
@@ -526,7 +526,7 @@ impl Layout {
         self.tail = at + len;
         let ends_frame = self.tail == frame_end(at);
         self.has_open_group = !ends_frame;
-        PlacedRecord { seals, record: (at, len), ends_frame }
+        PlacedRecord { closes, record: (at, len), ends_frame }
     }
 }
 
@@ -558,10 +558,10 @@ mod tests {
         Ok(reservation)
     }
 
-    /// Takes all sealed groups, and checks that they verify, tile the log from `at` on, and hold the records that were
+    /// Takes all closed groups, and checks that they verify, tile the log from `at` on, and hold the records that were
     /// appended, whose payload lengths are `lens`. Returns where the last group ends.
     fn check(log: &LogBuffer, mut at: Lsn, lens: &mut VecDeque<usize>) -> Lsn {
-        while let Some(s) = log.next_sealed() {
+        while let Some(s) = log.next_closed() {
             assert_eq!(s.begin, at);
             let frame = log.ring.get(s.begin).expect("in the ring");
             let bytes = {
@@ -588,15 +588,15 @@ mod tests {
         fn groups_tile_the_log_and_verify(mtrs in prop::collection::vec((prop::collection::vec(0usize..70_000, 1..6), any::<bool>()), 1..60)) {
             let log = log_buffer();
             let (mut at, mut lens) = (Lsn(BLOCK), VecDeque::new());
-            for (payloads, seal) in mtrs {
+            for (payloads, closes) in mtrs {
                 let r = append(&log, &payloads).expect("room");
                 lens.extend(&payloads);
                 log.publish(r);
-                if seal { log.seal(); }
+                if closes { log.close_group(); }
                 at = check(&log, at, &mut lens);
                 log.set_vdl(at);
             }
-            log.seal();
+            log.close_group();
             let at = check(&log, at, &mut lens);
             prop_assert_eq!(at, log.tail());
             prop_assert!(lens.is_empty());
@@ -611,11 +611,11 @@ mod tests {
         let end = second.end;
         log.publish(second);
         assert_eq!(log.published(), Lsn(BLOCK));
-        assert!(log.seal());
-        assert_eq!(log.next_sealed(), None, "the first record is not filled");
+        assert!(log.close_group());
+        assert_eq!(log.next_closed(), None, "the first record is not filled");
         log.publish(first);
         assert!(log.published() >= end);
-        assert_eq!(log.next_sealed().map(|s| (s.begin, s.end, s.cpl)), Some((Lsn(BLOCK), Lsn(2 * BLOCK), Some(end))));
+        assert_eq!(log.next_closed().map(|s| (s.begin, s.end, s.cpl)), Some((Lsn(BLOCK), Lsn(2 * BLOCK), Some(end))));
     }
 
     #[test]

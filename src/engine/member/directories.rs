@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(super) struct Directories {
     /// None where inotify is refused.
     pub events: Option<Arc<OwnedFd>>,
-    /// A look holds one of these while it is in an AZ, so that threads do not pile up on a disk that hangs.
+    /// A check holds one of these while it is in an AZ, so that threads do not pile up on a disk that hangs.
     turns: Arc<[parking_lot::Mutex<()>; 3]>,
 }
 
@@ -42,7 +42,7 @@ impl Directories {
     }
 
     /// The highest claim, and the writer. The directories are watched from before they are read.
-    pub fn look(&self, m: &Membership) -> (u64, Option<FoundWriter>) {
+    pub fn check(&self, m: &Membership) -> (u64, Option<FoundWriter>) {
         let (events, turns, paths, slots) =
             (self.events.clone(), self.turns.clone(), m.azs.paths.clone(), m.azs.slots());
         let is_ours = |az: usize| m.follower.claimable.iter().any(|slot| slot.az() == az);
@@ -53,7 +53,7 @@ impl Directories {
             for (path, flags) in
                 [(az, names | WatchFlags::CLOSE_WRITE), (&slots[2 * i], names), (&slots[2 * i + 1], names)]
             {
-                // A directory that is missing is watched from a later look on.
+                // A directory that is missing is watched from a later check on.
                 let _ = events.as_ref().map(|events| inotify::add_watch(events, path, flags));
             }
             highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()))

@@ -112,21 +112,21 @@ impl Link {
         start_thread("quorate-follow", 512 << 10, PATIENCE, move || member.or_give_up(|| link.follow(&member)))?;
         let (link, alarm) = (self.clone(), m.alarm.clone());
         start_thread("quorate-heart", 64 << 10, PATIENCE, move || {
-            let heart = link.board.heart();
+            let liveness_futex = link.board.liveness_futex();
             while let Some(seen) =
-                Some(heart.load(Relaxed)).filter(|seen| !has_stopped(*seen) && !link.has_ended.load(SeqCst))
+                Some(liveness_futex.load(Relaxed)).filter(|seen| !has_stopped(*seen) && !link.has_ended.load(SeqCst))
             {
-                link.sleep_on(heart, seen, NEVER);
+                link.sleep_on(liveness_futex, seen, NEVER);
             }
             alarm.ring();
             // The kernel wakes only one sleeper.
-            wake_all(heart);
+            wake_all(liveness_futex);
         })?;
         Ok(())
     }
 
     pub fn is_writer_gone(&self) -> bool {
-        has_stopped(self.board.heart().load(Relaxed))
+        has_stopped(self.board.liveness_futex().load(Relaxed))
     }
 
     pub fn bell(&self) -> u64 {
@@ -156,7 +156,7 @@ impl Link {
         let mut backoff = Backoff::new(Duration::from_micros(50), Duration::MAX);
         for _ in (0..16).take_while(|_| self.sleepers.load(SeqCst) > 0) {
             wake_all(self.board.bell());
-            wake_all(self.board.heart());
+            wake_all(self.board.liveness_futex());
             std::thread::sleep(backoff.advance());
         }
     }

@@ -119,7 +119,12 @@ impl Membership {
             FollowError::Read(e) => e.into(),
             other => refusal(other.to_string()),
         })?;
-        follower.reads.base.store(base_of(&follower.reads.pages.reader.geometry(), &azs, &workers.vault, &options)?);
+        follower.reads.base.store(base_of(
+            &follower.reads.pages.reader.geometry(),
+            &azs,
+            &workers.key_store,
+            &options,
+        )?);
         if options.tier.is_some() {
             directories::check_writable(&azs)?;
         }
@@ -291,12 +296,12 @@ impl Membership {
     /// Brings the follower to the state of the volume that this member has written.
     fn follow_own(&self, volume: &OpenVolume) -> Result<(), FollowError> {
         let (w, follower) = (&volume.writer, &self.follower);
-        if follower.seen() < w.tickets.vdl() || follower.history().last().epoch < w.number {
-            self.workers.vault.copy_keys(w.vault());
+        if follower.seen() < w.tickets.vdl() || follower.history().last().epoch < w.epoch {
+            self.workers.key_store.copy_keys(w.key_store());
             follower.attach(w.reads.pages.reader.history(), None)?;
             self.refresh()?;
             let (seen, history) = (w.tickets.vdl(), follower.history());
-            if let Some(own) = history.entries().iter().find(|entry| entry.epoch == w.number && entry.end < seen) {
+            if let Some(own) = history.entries().iter().find(|entry| entry.epoch == w.epoch && entry.end < seen) {
                 return Err(FollowError::Diverged { seen, end: own.end });
             }
             follower.reach(seen, NEVER)?;
@@ -354,8 +359,8 @@ impl Membership {
         Ok((seen >= lsn).then_some(seen))
     }
 
-    /// The address of the newest state that is known. Unlike [`reached`](Membership::reached) it applies no log, and waits
-    /// for nothing.
+    /// The address of the newest state that is known. Unlike [`reached`](Membership::reached) it applies no log, and
+    /// waits for nothing.
     pub fn known(&self) -> Result<Lsn, FollowError> {
         self.check_open()?;
         self.check_following()?;
@@ -415,7 +420,8 @@ impl Membership {
         }
     }
 
-    /// Waits for the state at `lsn`. No record proves the last one in the files, so after a while its copies are counted.
+    /// Waits for the state at `lsn`. No record proves the last one in the files, so after a while its copies are
+    /// counted.
     pub fn wait_until(&self, lsn: Lsn, most: Duration) -> Result<Lsn, FollowError> {
         let begun = Instant::now();
         loop {
@@ -434,7 +440,7 @@ impl Membership {
     pub fn fresh(&self) -> Result<Option<Lsn>, FollowError> {
         self.check_following()?;
         let own = self.writer().ok();
-        let epoch = own.as_ref().map_or_else(|| self.follower.history().last().epoch, |volume| volume.writer.number);
+        let epoch = own.as_ref().map_or_else(|| self.follower.history().last().epoch, |volume| volume.writer.epoch);
         let vdl = own.map_or_else(|| self.follower.board_vdl(), |volume| Some(volume.writer.tickets.vdl()));
         let vdl = vdl.or_else(|| self.follower.closed_at(epoch));
         if vdl.is_none() && !self.status.lock().expects_board {
@@ -450,7 +456,7 @@ impl Membership {
     fn killed_epoch(&self) -> Option<u64> {
         let epoch = self.follower.history().last().epoch;
         let board = self.follower.reads.pages.board.load();
-        board.as_ref().filter(|board| was_killed(board.heart().load(Ordering::Acquire))).map(|_| epoch)
+        board.as_ref().filter(|board| was_killed(board.liveness_futex().load(Ordering::Acquire))).map(|_| epoch)
     }
 
     /// The writer was killed, and the slots were not read since. They may have a commit that the board lacks, and that
@@ -460,16 +466,16 @@ impl Membership {
         killed.is_some() && self.own_writer().is_none() && self.status.lock().read_after_kill != killed
     }
 
-    /// Waits until a living writer's board has reached `lsn`. A member that has read the slots may be ahead of it, and other
-    /// members go by the board.
+    /// Waits until a living writer's board has reached `lsn`. A member that has read the slots may be ahead of it, and
+    /// other members go by the board.
     pub fn wait_for_board(&self, lsn: Lsn, most: Duration) -> Result<(), FollowError> {
         let is_behind =
             || self.follower.board_vdl().is_some_and(|vdl| vdl < lsn) && matches!(self.role(), Role::Linked(_));
         if is_behind() { self.wait(most, || Ok((!is_behind()).then_some(()))) } else { Ok(()) }
     }
 
-    /// Reaches every commit that was acknowledged before this call. It waits for no writer: without the board of the newest
-    /// one it reads the slots. That can fail beside an open or a close, and is tried again for `most`.
+    /// Reaches every commit that was acknowledged before this call. It waits for no writer: without the board of the
+    /// newest one it reads the slots. That can fail beside an open or a close, and is tried again for `most`.
     #[cfg(feature = "sqlite")]
     pub fn reach_acknowledged(&self, most: Duration) -> Result<(), FollowError> {
         let begun = Instant::now();
@@ -581,7 +587,7 @@ impl Membership {
                 return MemberHealth {
                     conditions: in_order(v.conditions().into_iter().chain(self.conditions())),
                     via: Via::Itself,
-                    epoch: v.writer.number,
+                    epoch: v.writer.epoch,
                     seen: v.writer.tickets.vdl(),
                     memory_bytes: v.writer.memory().0,
                     ..health

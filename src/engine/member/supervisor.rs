@@ -63,19 +63,19 @@ pub(super) struct Supervisor {
     vdl: Lsn,
     /// The writers up to this epoch are dead or given up, although they may hold their locks.
     gone: u64,
-    /// The highest claim and the writer's epoch: at the last look, and when the superblocks were last read.
+    /// The highest claim and the writer's epoch: at the last check, and when the superblocks were last read.
     found: (u64, Option<u64>),
     refreshed: Option<(u64, Option<u64>)>,
     /// The time since which `found` is the same, and the writer has given no sign of life.
     found_at: Duration,
-    /// The member's state at the last look for a board.
+    /// The member's state at the last check for a board.
     seen: Lsn,
     /// A writer has had a door here, so one without a door is still opening the volume.
     knows_doors: bool,
     /// The volume that this member has written, while the follower has not reached its last state.
     unreached: Option<Arc<OpenVolume>>,
     opener_max: Duration,
-    look: Retry,
+    check: Retry,
     poll: Retry,
     refresh: Retry,
     /// Set while this heir wants to open the volume.
@@ -119,7 +119,7 @@ impl Supervisor {
             knows_doors: false,
             unreached: None,
             opener_max: OPENER_MAX,
-            look: Retry::at(Duration::ZERO),
+            check: Retry::at(Duration::ZERO),
             poll: Retry::poll(),
             refresh: Retry::at(Duration::ZERO),
             attempt: None,
@@ -130,7 +130,7 @@ impl Supervisor {
     pub fn step(&mut self, m: &Arc<Membership>) -> Duration {
         if self.directories.have_changed() {
             // An opener makes many files in a row.
-            self.look = Retry::at(self.look.at.min(m.now() + 5 * MILLISECOND));
+            self.check = Retry::at(self.check.at.min(m.now() + 5 * MILLISECOND));
         }
         let next = match m.role() {
             Role::Writer(volume) => return self.as_writer(m, &volume),
@@ -148,10 +148,10 @@ impl Supervisor {
             return Duration::ZERO;
         }
         let attempt = self.attempt.as_ref().filter(|_| !is_stuck).map_or(NEVER, |attempt| attempt.at);
-        next.min(self.refresh_if_needed(m)).min(self.look.at).min(attempt)
+        next.min(self.refresh_if_needed(m)).min(self.check.at).min(attempt)
     }
 
-    /// The pause between two looks while nothing changes.
+    /// The pause between two checks while nothing changes.
     fn calm(&self) -> Duration {
         if self.directories.events.is_some() { MINUTE } else { SECOND }
     }
@@ -160,12 +160,12 @@ impl Supervisor {
         let w = &volume.writer;
         m.follower.reads.pages.move_cache(&w.reads.pages);
         if !w.tickets.is_over() {
-            if self.look.at <= m.now() {
-                let is_claimed = self.directories.look(m).0 > w.number;
-                self.look.at = m.now() + if is_claimed { POLL_MAX } else { self.calm() };
+            if self.check.at <= m.now() {
+                let is_claimed = self.directories.check(m).0 > w.epoch;
+                self.check.at = m.now() + if is_claimed { POLL_MAX } else { self.calm() };
                 is_claimed.then(|| w.check_fence());
             }
-            return self.look.at;
+            return self.check.at;
         }
         volume.retire();
         m.follower.reads.inherit_structure(&w.reads);
@@ -176,7 +176,7 @@ impl Supervisor {
         } else {
             return m.now() + POLL_MAX;
         }
-        self.gone = w.number;
+        self.gone = w.epoch;
         self.lose_writer(m);
         // All other heirs come first.
         self.attempt = m.options.tier.map(|_| attempt_of(m, TIER_MAX + 1));
@@ -189,9 +189,9 @@ impl Supervisor {
             return Duration::ZERO;
         }
         let mut is_claimed = false;
-        if self.look.at <= m.now() && !link.is_writer_gone() {
-            is_claimed = self.directories.look(m).0 > link.epoch;
-            self.look.at = m.now() + self.calm();
+        if self.check.at <= m.now() && !link.is_writer_gone() {
+            is_claimed = self.directories.check(m).0 > link.epoch;
+            self.check.at = m.now() + self.calm();
         }
         // A member that has come unstuck connects again, for the board.
         if link.is_writer_gone() || is_claimed || !is_connected || !link.is_attached() && !m.is_failing() {
@@ -230,7 +230,7 @@ impl Supervisor {
                     send_message(&link.socket, &MemberMessage::Failed(m.health().trouble.unwrap_or_default()));
                 }
                 MemberMessage::Take(until) => match self.promote(m, link.epoch, Some(time_of(until))) {
-                    Ok(volume) => send_message(&link.socket, &MemberMessage::Took(volume.writer.number)),
+                    Ok(volume) => send_message(&link.socket, &MemberMessage::Took(volume.writer.epoch)),
                     Err(e) => send_message(&link.socket, &MemberMessage::Failed(e.to_string())),
                 },
                 _ => (),
@@ -243,7 +243,7 @@ impl Supervisor {
         m.catch_up();
         m.set_role(Role::Vacant(Instant::now()));
         self.silence.replaced(m.now());
-        (self.look, self.attempt, self.found_at) = (Retry::at(Duration::ZERO), None, m.now());
+        (self.check, self.attempt, self.found_at) = (Retry::at(Duration::ZERO), None, m.now());
         self.refresh = Retry::at(m.now() + HEIR_FIRST);
     }
 
@@ -253,7 +253,7 @@ impl Supervisor {
     }
 
     fn without_link(&mut self, m: &Arc<Membership>) -> Duration {
-        if self.look.at <= m.now() {
+        if self.check.at <= m.now() {
             self.find_writer(m);
         }
         match m.role() {
@@ -275,13 +275,13 @@ impl Supervisor {
     }
 
     fn find_writer(&mut self, m: &Arc<Membership>) {
-        let (claim, writer) = self.directories.look(m);
+        let (claim, writer) = self.directories.check(m);
         let writer = writer.filter(|writer| writer.epoch > self.gone);
         let found = (claim, writer.as_ref().map(|writer| writer.epoch));
         if std::mem::replace(&mut self.found, found) != found {
             self.found_at = m.now();
         }
-        self.look.later(m.now(), if writer.is_some() { SECOND } else { self.calm() });
+        self.check.later(m.now(), if writer.is_some() { SECOND } else { self.calm() });
         self.want_volume(m, writer.is_none());
         let Some(writer) = writer else {
             if let Role::Files(..) = m.role() {
@@ -296,7 +296,7 @@ impl Supervisor {
             m.set_role(Role::Files(writer.epoch, writer.address));
         }
         // Log that was freed or damaged before this member read it looks like the log's end.
-        if self.look.pauses.last() == SECOND {
+        if self.check.pauses.last() == SECOND {
             let (manifest, freed) = m.follower.reads.pages.reader.newest_manifest();
             let freed_to = freed.ranges().last().map_or(Lsn::NONE, |range| range.to);
             if freed_to > m.follower.seen() || manifest > m.follower.seen() && self.seen == m.follower.seen() {
@@ -329,7 +329,7 @@ impl Supervisor {
         m.progress.moved();
         if !works && m.options.tier.is_some() && is_overdue(self.opener_max.max(m.options.silent_after)) {
             (self.gone, self.opener_max) = (epoch, (self.opener_max * 2).min(MINUTE));
-            self.look = Retry::at(Duration::ZERO);
+            self.check = Retry::at(Duration::ZERO);
         }
     }
 

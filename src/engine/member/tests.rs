@@ -91,8 +91,8 @@ fn a_fresh_view_after_a_kill_has_what_only_the_slots_have() {
     writer.replicator().post_to(Arc::new(Board::over(SharedMemory::create(BOARD_BYTES).unwrap().0)));
     let commit = append(&volume).unwrap();
     commit.wait().unwrap();
-    board.heart().fetch_or(libc::FUTEX_OWNER_DIED.into(), Ordering::SeqCst);
-    wake_all(board.heart());
+    board.liveness_futex().fetch_or(libc::FUTEX_OWNER_DIED.into(), Ordering::SeqCst);
+    wake_all(board.liveness_futex());
     assert!(board.vdl() < commit.lsn() && member.view_fresh(MOST).unwrap().lsn() >= commit.lsn());
 }
 
@@ -207,7 +207,8 @@ fn a_slot_that_lags_has_no_bad_copy() {
 fn a_forked_child_cannot_reach_the_board() {
     with_heir(|volume, _| {
         let mut status = -1;
-        // SAFETY: the child takes no lock but the allocator's, which the C library resets, and ends without destructors.
+        // SAFETY: the child takes no lock but the allocator's, which the C library resets, and ends without
+        // destructors.
         unsafe {
             let child = libc::fork();
             if child == 0 {

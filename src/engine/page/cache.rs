@@ -227,7 +227,7 @@ impl Pages {
     /// The page's newest record below `at`; none if the page does not exist there. `at` is a function because a read
     /// point that no view pins may advance meanwhile: see [`Layer::below`].
     pub fn head(&self, map: &PageIndex, page: PageId, at: impl Fn() -> Lsn) -> Result<Option<PageHead>, ReadError> {
-        self.reader.vault.check_key()?;
+        self.reader.key_store.check_key()?;
         let layers = [Some(&map.current), map.frozen.as_ref()];
         if let Some(v) = layers.into_iter().flatten().find_map(|l| l.below(page, &at)) {
             return Ok(head_of(v));
@@ -262,8 +262,8 @@ impl Pages {
         Ok(Some(leaf).filter(|leaf| !leaf.is_none()))
     }
 
-    /// The page table's leaves for some pages, with reads that are in flight at the same time. A leaf that was never written
-    /// is empty.
+    /// The page table's leaves for some pages, with reads that are in flight at the same time. A leaf that was never
+    /// written is empty.
     pub fn leaves(&self, root: &TableRoot, pages: &[PageId]) -> Result<Vec<Bytes>, ReadError> {
         let addresses = pages.iter().map(|page| self.leaf_address(root, *page)).collect::<Result<Vec<_>, _>>()?;
         let cold = addresses.iter().flatten().filter(|lsn| !self.is_cached(**lsn) && !self.is_in_buffer(**lsn));
@@ -301,8 +301,9 @@ impl Pages {
     /// [`ReadError::ReadPointGone`] if a newer manifest has freed the address, [`ReadError::Lost`] if no slot has a
     /// good copy.
     pub fn record(&self, page: PageId, lsn: Lsn, hint: usize) -> Result<OwnedRecord, ReadError> {
-        if let Some(Ok(record)) =
-            self.buffer(lsn).and_then(|buffer| buffer.with_record(lsn, |r| OwnedRecord::open(r, &self.reader.vault)))
+        if let Some(Ok(record)) = self
+            .buffer(lsn)
+            .and_then(|buffer| buffer.with_record(lsn, |r| OwnedRecord::open(r, &self.reader.key_store)))
         {
             return Ok(record);
         }
@@ -380,7 +381,8 @@ impl Pages {
         Ok((cached.contents.into_bytes(), if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn }))
     }
 
-    /// The page as it was after the record at `head`, which is not cached afterwards. Its records probably lie in the window.
+    /// The page as it was after the record at `head`, which is not cached afterwards. Its records probably lie in the
+    /// window.
     pub(super) fn read_once(&self, page: PageId, head: PageHead, window: &mut LogWindow) -> Result<Bytes, ReadError> {
         if let Some(cached) = self.cached(head.lsn) {
             return Ok(cached.contents.into_bytes());
@@ -537,8 +539,9 @@ mod tests {
     /// The addresses of a page's chain, oldest first. The third delta is longer than a reader expects.
     const CHAIN: [u64; 5] = [8192, 20_000, 24_000, 40_000, 50_000];
 
-    /// Reads the page from two slots that hold [`CHAIN`]. Its newest record names `steps`, and the second slot's copy of
-    /// the record at `bad` is damaged. Returns the offsets that each call has read, and the bad copies that were met.
+    /// Reads the page from two slots that hold [`CHAIN`]. Its newest record names `steps`, and the second slot's copy
+    /// of the record at `bad` is damaged. Returns the offsets that each call has read, and the bad copies that were
+    /// met.
     fn read(steps: ChainSteps, bad: Option<u64>) -> (Vec<Vec<u64>>, Vec<Lsn>) {
         let id = uuid::Uuid::from_u128(5);
         let geometry = Geometry {

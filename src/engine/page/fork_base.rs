@@ -118,7 +118,7 @@ impl Reads {
 
     /// None if the volume is no fork.
     pub fn needed_base(&self) -> Result<Option<Arc<ForkBase>>, ReadError> {
-        self.pages.reader.vault.check_key()?;
+        self.pages.reader.key_store.check_key()?;
         self.base().map_or_else(|| self.check_not_detached().map(|()| None), |base| Ok(Some(base)))
     }
 }
@@ -148,8 +148,8 @@ impl ReadPoint {
         }
     }
 
-    /// Reads pages that were written one after the other, each in many small parts. It reads their part of the log once, in
-    /// place of each record, and caches nothing.
+    /// Reads pages that were written one after the other, each in many small parts. It reads their part of the log
+    /// once, in place of each record, and caches nothing.
     pub fn read_in_order<E: From<ReadError>>(
         &self,
         ids: &[PageId],

@@ -13,8 +13,8 @@ use crate::engine::format::{group, pack, patch};
 use crate::engine::page::log_source::{LogLookup, LogPlace, LogSource, ReadFaults, rest_of_frame};
 use crate::engine::page::newest_freed;
 use crate::engine::quorum::epochs::EpochHistory;
-use crate::engine::remote::seventh::SeventhCopy;
-use crate::engine::seal::vault::Vault;
+use crate::engine::remote::fallback::BucketFallback;
+use crate::engine::seal::key_store::KeyStore;
 use crate::error::{ReadError, SlotFault, SlotFaults};
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -30,8 +30,8 @@ pub struct LogReader {
     seed: u32,
     pub source: LogSource,
     history: RwLock<EpochHistory>,
-    pub vault: Arc<Vault>,
-    seventh: Option<Arc<SeventhCopy>>,
+    pub key_store: Arc<KeyStore>,
+    fallback: Option<Arc<BucketFallback>>,
     /// The form of cold log that was chosen when the volume was opened. A copy of the volume takes it over.
     pub cold: Cold,
 }
@@ -46,8 +46,8 @@ pub struct OwnedRecord {
 
 impl OwnedRecord {
     /// Opens the record if it is sealed, and unpacks it if it is packed.
-    pub fn open(r: &record::Record<'_>, vault: &Vault) -> Result<OwnedRecord, RecordFault> {
-        vault.open_in_buffer(r, OwnedRecord::of)?
+    pub fn open(r: &record::Record<'_>, key_store: &KeyStore) -> Result<OwnedRecord, RecordFault> {
+        key_store.open_in_buffer(r, OwnedRecord::of)?
     }
 
     fn of(r: &record::Record<'_>, buffer: Option<&Bytes>) -> Result<OwnedRecord, RecordFault> {
@@ -86,7 +86,7 @@ pub struct ReadPart {
     from: Lsn,
     bytes: Arc<Vec<u8>>,
     pub records: Vec<RecordBrief>,
-    vault: Arc<Vault>,
+    key_store: Arc<KeyStore>,
     seed: u32,
 }
 
@@ -95,7 +95,7 @@ impl ReadPart {
     pub fn record(&self, lsn: Lsn) -> Option<OwnedRecord> {
         self.records.binary_search_by_key(&lsn, |r| r.lsn).ok()?;
         let bytes = self.bytes.get((lsn - self.from) as usize..)?;
-        record::decode(bytes, lsn, self.seed).and_then(|r| OwnedRecord::open(&r, &self.vault)).ok()
+        record::decode(bytes, lsn, self.seed).and_then(|r| OwnedRecord::open(&r, &self.key_store)).ok()
     }
 }
 
@@ -109,8 +109,8 @@ impl LogReader {
             seed: geometry.seed(),
             source: LogSource::new(geometry, dirs),
             history: RwLock::new(history),
-            vault: Arc::default(),
-            seventh: None,
+            key_store: Arc::default(),
+            fallback: None,
             cold: Cold::Off,
         }
     }
@@ -120,13 +120,13 @@ impl LogReader {
     }
 
     /// A reader that opens sealed records.
-    pub fn with_keys(self, vault: &Arc<Vault>) -> LogReader {
-        LogReader { vault: vault.clone(), ..self }
+    pub fn with_keys(self, key_store: &Arc<KeyStore>) -> LogReader {
+        LogReader { key_store: key_store.clone(), ..self }
     }
 
     /// A reader that asks a bucket for log that no slot has.
-    pub fn with_seventh(self, seventh: Option<Arc<SeventhCopy>>) -> LogReader {
-        LogReader { seventh, ..self }
+    pub fn with_fallback(self, fallback: Option<Arc<BucketFallback>>) -> LogReader {
+        LogReader { fallback, ..self }
     }
 
     pub fn geometry(&self) -> Geometry {
@@ -181,10 +181,10 @@ impl LogReader {
     }
 
     /// The buckets, if a record is on no slot of a volume that may have log only there.
-    pub fn only_source_of(&self, lsn: Lsn) -> Option<&Arc<SeventhCopy>> {
+    pub fn only_source_of(&self, lsn: Lsn) -> Option<&Arc<BucketFallback>> {
         let lookup = self.source.lookup();
         let may_lack = self.is_restoring() || self.source.dirs.iter().all(Option::is_none);
-        self.seventh.as_ref().filter(|_| may_lack && lookup.find(lsn, &|place| self.record_in(place, lsn, 0)).is_err())
+        self.fallback.as_ref().filter(|_| may_lack && lookup.find(lsn, &|place| self.record_in(place, lsn, 0)).is_err())
     }
 
     fn record_by(&self, lookup: &LogLookup<'_>, lsn: Lsn, hint: usize) -> Result<OwnedRecord, ReadFaults> {
@@ -205,8 +205,8 @@ impl LogReader {
             self.source.bad_copies.fetch_add(faults.len() as u64, Ordering::Relaxed);
             return Ok(record);
         }
-        let in_bucket = self.seventh.as_ref().map(|seventh| {
-            seventh.ask(lsn, |log| Ok(log.record(lsn, hint)?.and_then(|bytes| self.check(&bytes, lsn).ok())))
+        let in_bucket = self.fallback.as_ref().map(|fallback| {
+            fallback.ask(lsn, |log| Ok(log.record(lsn, hint)?.and_then(|bytes| self.check(&bytes, lsn).ok())))
         });
         match in_bucket {
             Some(Ok(Some(record))) => {
@@ -225,7 +225,7 @@ impl LogReader {
             }
         }
         if faults.iter().all(|(_, fault)| matches!(fault, SlotFault::NoCopy)) {
-            let lack = self.seventh.as_ref().and_then(|seventh| seventh.lack());
+            let lack = self.fallback.as_ref().and_then(|fallback| fallback.lack());
             faults.extend(lack.map(|e| (Slot(0), SlotFault::Bucket(e))));
         }
         faults.sort_by_key(|(slot, _)| *slot);
@@ -269,12 +269,12 @@ impl LogReader {
 
     /// A part of the log may be only in a bucket.
     pub fn is_restoring(&self) -> bool {
-        self.seventh.as_ref().is_some_and(|seventh| seventh.has_upstream())
+        self.fallback.as_ref().is_some_and(|fallback| fallback.has_upstream())
     }
 
     #[cfg(feature = "backup")]
-    pub fn seventh(&self) -> Option<&SeventhCopy> {
-        self.seventh.as_deref()
+    pub fn fallback(&self) -> Option<&BucketFallback> {
+        self.fallback.as_deref()
     }
 
     /// Whether an epoch has an address in `[from, to)`.
@@ -301,7 +301,7 @@ impl LogReader {
         while at < to {
             let brief = |r: &record::Record<'_>| records.push(RecordBrief::of(r));
             let sum = self
-                .vault
+                .key_store
                 .verify(bytes.get(pos..).unwrap_or_default(), at, self.seed, brief)
                 .map_err(|b| SlotFault::Damaged(b.fault.to_string()))?;
             // A volume that has left a branch may still have its groups in a gap.
@@ -312,11 +312,11 @@ impl LogReader {
             pos += sum.header.len as usize;
         }
         records.retain(|r| r.lsn < to);
-        Ok(ReadPart { from, bytes, records, vault: self.vault.clone(), seed: self.seed })
+        Ok(ReadPart { from, bytes, records, key_store: self.key_store.clone(), seed: self.seed })
     }
 
-    /// The records from `from` to `to`, which lie in one frame, and the address up to which they were read. That is lower
-    /// if no slot has all groups whole. The caller goes on up to `until`.
+    /// The records from `from` to `to`, which lie in one frame, and the address up to which they were read. That is
+    /// lower if no slot has all groups whole. The caller goes on up to `until`.
     pub fn stretch(&self, from: Lsn, to: Lsn, until: Lsn) -> Result<(Vec<RecordBrief>, Lsn), ReadFaults> {
         let faults = match self.part(from, to) {
             Ok(part) => return Ok((part.records, to)),
@@ -393,7 +393,7 @@ impl LogReader {
         mut faults: ReadFaults,
         accept: &dyn Fn(Vec<u8>) -> Option<T>,
     ) -> Result<T, ReadFaults> {
-        let frame = self.seventh.as_ref().map_or(Ok(None), |seventh| seventh.frame(from, to, until));
+        let frame = self.fallback.as_ref().map_or(Ok(None), |fallback| fallback.frame(from, to, until));
         let frame = frame.map_err(|e| faults.push((Slot(0), SlotFault::Bucket(e)))).ok().flatten();
         let groups = frame.and_then(|frame| self.valid_groups(&frame[(from.0 % format::FRAME) as usize..], from, to));
         groups.and_then(accept).ok_or(faults)
@@ -429,18 +429,18 @@ impl LogReader {
 
     /// The record at `lsn` from one place.
     fn record_in(&self, place: &LogPlace<'_>, lsn: Lsn, hint: usize) -> Result<OwnedRecord, SlotFault> {
-        let room = rest_of_frame(lsn);
-        if room < record::HEADER {
+        let frame_rest = rest_of_frame(lsn);
+        if frame_rest < record::HEADER {
             // No record begins so close to the end of a frame: the address is wrong.
             return Err(SlotFault::NoCopy);
         }
-        let mut len = hint.clamp(record::HEADER, room);
+        let mut len = hint.clamp(record::HEADER, frame_rest);
         let mut is_guess = true;
         loop {
             let (mut claimed, mut found) = (0, Err(SlotFault::NoCopy));
             let read = place.read_with(len, &mut |bytes| {
                 claimed = record::claimed_len(bytes).map_or(0, |l| l as usize);
-                if !bytes.is_empty() && (claimed <= len || claimed > room) {
+                if !bytes.is_empty() && (claimed <= len || claimed > frame_rest) {
                     found = self.check(bytes, lsn);
                 }
             });
@@ -453,7 +453,7 @@ impl LogReader {
                 }
                 Err(e) => return Err(SlotFault::Io(e)),
                 // The record is longer than the guess: it is read again, whole.
-                Ok(()) if claimed > len && claimed <= room => (len, is_guess) = (claimed, false),
+                Ok(()) if claimed > len && claimed <= frame_rest => (len, is_guess) = (claimed, false),
                 Ok(()) => return found,
             }
         }
@@ -468,6 +468,6 @@ impl LogReader {
         if !self.history.read().holds(record.epoch, lsn) {
             return Err(SlotFault::Damaged(format!("epoch {} does not hold it", EpochNumber(record.epoch))));
         }
-        OwnedRecord::open(&record, &self.vault).map_err(|fault| SlotFault::Damaged(fault.to_string()))
+        OwnedRecord::open(&record, &self.key_store).map_err(|fault| SlotFault::Damaged(fault.to_string()))
     }
 }

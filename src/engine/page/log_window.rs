@@ -2,7 +2,7 @@
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::page::log_reader::{LogReader, OwnedRecord};
-use crate::engine::remote::seventh::SeventhCopy;
+use crate::engine::remote::fallback::BucketFallback;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub struct LogWindow {
     /// The record that was asked for last.
     last: Lsn,
     /// The buckets, once frames have come from them.
-    buckets: Option<Arc<SeventhCopy>>,
+    buckets: Option<Arc<BucketFallback>>,
 }
 
 struct KeptFrame {
@@ -34,7 +34,8 @@ impl KeptFrame {
 }
 
 impl LogWindow {
-    /// The record at `lsn`, if its frame is worth reading and has a good copy on the slot that was asked, or only in a bucket.
+    /// The record at `lsn`, if its frame is worth reading and has a good copy on the slot that was asked, or only in a
+    /// bucket.
     pub fn record(&mut self, reader: &LogReader, lsn: Lsn) -> Option<OwnedRecord> {
         let at = lsn.floor(format::FRAME);
         let is_close = std::mem::replace(&mut self.last, lsn).0.abs_diff(lsn.0) <= CLOSE;

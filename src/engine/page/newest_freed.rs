@@ -31,12 +31,12 @@ pub fn newest(dirs: &SlotDirs, geometry: &Geometry) -> (Lsn, FreedRanges) {
 /// The manifest at `at` on one slot. Its epoch is not checked, because the caller's history may not know it yet.
 fn read_manifest(dir: &dyn SlotDir, at: Lsn, geometry: &Geometry) -> Option<Manifest> {
     let (name, offset) = FileName::segment_of(at, geometry.pg_size);
-    let room = (format::FRAME - at.0 % format::FRAME) as usize;
+    let frame_rest = (format::FRAME - at.0 % format::FRAME) as usize;
     let mut found = None;
     let mut decode = |bytes: &[u8]| {
         let record = record::decode(bytes, at, geometry.seed()).ok().map(|r| sealed::without_key(&r));
         found = record.and_then(|r| Manifest::of_record(&r.fields, r.payload));
     };
-    dir.read_with(name, offset, room, &mut decode).ok()?;
+    dir.read_with(name, offset, frame_rest, &mut decode).ok()?;
     found
 }

@@ -336,8 +336,8 @@ impl ReadPoint {
         self.check_not_revoked().map(|()| changed)
     }
 
-    /// The number of pages that the volume's own log has in this state. The manifest counts those in the leaves of the page
-    /// table, so only leaves with later changes are read.
+    /// The number of pages that the volume's own log has in this state. The manifest counts those in the leaves of the
+    /// page table, so only leaves with later changes are read.
     pub fn own_page_count(&self) -> Result<u64, ReadError> {
         let map = self.map()?;
         let (pages, changed, pending) = (&self.0.reads.pages, self.changed(&map)?, &map.root.pending);
@@ -427,14 +427,14 @@ impl ReadPoint {
     #[inline]
     pub fn check(&self) -> Result<(), ReadError> {
         self.0.reads.check_open()?;
-        self.0.reads.pages.reader.vault.check_key()?;
+        self.0.reads.pages.reader.key_store.check_key()?;
         self.check_not_revoked().map_err(|_| self.0.reads.why_gone(self.0.lsn))
     }
 
     /// The index that the view reads, or the reason why it cannot be read.
     pub fn map(&self) -> Result<Arc<PageIndex>, ReadError> {
         self.0.reads.check_open()?;
-        self.0.reads.pages.reader.vault.check_key()?;
+        self.0.reads.pages.reader.key_store.check_key()?;
         self.0.map().ok_or_else(|| self.0.reads.why_gone(self.0.lsn))
     }
 }

@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 
 /// The facts that a slot witnesses: which epochs of its newest decision wrote something, and how far that was durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Testimony {
+pub struct SlotEvidence {
     /// The number of the decision.
     pub number: u64,
     /// Its history.
@@ -34,18 +34,19 @@ pub enum Containment {
     Older,
 }
 
-impl Testimony {
-    /// `known` tells how far an epoch was durable, as far as the slot knows; none if the slot has nothing of that epoch.
+impl SlotEvidence {
+    /// `known` tells how far an epoch was durable, as far as the slot knows; none if the slot has nothing of that
+    /// epoch.
     ///
     /// The epochs that a decision closes count once its own has written something. Before that it is a proposal: its
-    /// opener may have died, and the next one need not have seen it. Epochs without a draw always count, because two openers may
-    /// have used one number for different histories.
+    /// opener may have died, and the next one need not have seen it. Epochs without a draw always count, because two
+    /// openers may have used one number for different histories.
     pub fn new(
         number: u64,
         history: EpochHistory,
         epochs_listed: usize,
         known: impl Fn(&EpochEntry) -> Option<Lsn>,
-    ) -> Testimony {
+    ) -> SlotEvidence {
         let entries = history.entries();
         let mut newest = entries.len() - 1;
         let mut used = known(&entries[newest]);
@@ -53,7 +54,7 @@ impl Testimony {
             newest -= 1;
             used = known(&entries[newest]);
         }
-        Testimony { number, history, newest, used, epochs_listed }
+        SlotEvidence { number, history, newest, used, epochs_listed }
     }
 
     /// Whether `history` has all that the slot witnesses: each epoch that wrote something, up to where that was known
@@ -70,8 +71,8 @@ impl Testimony {
             };
             match (to, listed) {
                 (Some(to), Some(e)) if to > e.end => return Containment::Lacks,
-                // Nobody else has the number, so this epoch stands for all that came before it. Manifests may have dropped
-                // some of that.
+                // Nobody else has the number, so this epoch stands for all that came before it. Manifests may have
+                // dropped some of that.
                 (_, Some(e)) if EpochNumber(e.epoch).is_drawn() => return Containment::Contains,
                 (_, Some(_)) => is_joined |= to.is_some(),
                 (None, None) => (),
@@ -114,16 +115,19 @@ pub struct ChosenHistory {
     pub chosen: Option<PossibleHistory>,
 }
 
-/// Chooses the history that goes on. `testimonies` are those of the slots that belong to the volume, and `decisions`
+/// Chooses the history that goes on. `slot_evidence` are those of the slots that belong to the volume, and `decisions`
 /// the numbers and histories of all superblocks on them.
 ///
 /// Without copies that were put back the highest decision has everything of every slot, and is chosen. Otherwise each
 /// history is taken for the one in work in turn: the fewest slots must then have been lost or put back (I62, see the
 /// protocol page).
-pub fn choose_history(testimonies: &[Option<Testimony>; SLOTS], decisions: &[(u64, &EpochHistory)]) -> ChosenHistory {
-    let voters: SlotSet = Slot::ALL.into_iter().filter(|s| testimonies[s.index()].is_some()).collect();
+pub fn choose_history(
+    slot_evidence: &[Option<SlotEvidence>; SLOTS],
+    decisions: &[(u64, &EpochHistory)],
+) -> ChosenHistory {
+    let voters: SlotSet = Slot::ALL.into_iter().filter(|s| slot_evidence[s.index()].is_some()).collect();
     let mut branches: Vec<PossibleHistory> =
-        decisions.iter().map(|(number, h)| branch(*number, h, testimonies)).collect();
+        decisions.iter().map(|(number, h)| branch(*number, h, slot_evidence)).collect();
     branches.sort_by_key(|b| std::cmp::Reverse(b.number));
     branches.dedup_by_key(|b| b.number);
     let whole = branches.iter().find(|b| b.apart == SlotSet::NONE).cloned();
@@ -153,10 +157,10 @@ pub fn choose_history(testimonies: &[Option<Testimony>; SLOTS], decisions: &[(u6
     ChosenHistory { all, chosen }
 }
 
-fn branch(number: u64, history: &EpochHistory, testimonies: &[Option<Testimony>; SLOTS]) -> PossibleHistory {
+fn branch(number: u64, history: &EpochHistory, slot_evidence: &[Option<SlotEvidence>; SLOTS]) -> PossibleHistory {
     let mut branch = PossibleHistory { number, slots: SlotSet::NONE, apart: SlotSet::NONE };
-    for (slot, testimony) in Slot::ALL.into_iter().zip(testimonies) {
-        match testimony.as_ref().map(|t| t.is_apart_from(history)) {
+    for (slot, evidence) in Slot::ALL.into_iter().zip(slot_evidence) {
+        match evidence.as_ref().map(|t| t.is_apart_from(history)) {
             Some(false) => branch.slots.insert(slot),
             Some(true) => branch.apart.insert(slot),
             None => (),
@@ -184,14 +188,14 @@ mod tests {
         history
     }
 
-    fn slot(epochs: &[u64]) -> Option<Testimony> {
+    fn slot(epochs: &[u64]) -> Option<SlotEvidence> {
         let history = history(epochs);
-        Some(Testimony::new(history.last().epoch, history, EPOCHS_LISTED, |e| Some(e.begin)))
+        Some(SlotEvidence::new(history.last().epoch, history, EPOCHS_LISTED, |e| Some(e.begin)))
     }
 
-    fn chosen(testimonies: &[Option<Testimony>; SLOTS]) -> Result<(u64, SlotSet), Vec<u64>> {
-        let decisions: Vec<_> = testimonies.iter().flatten().map(|t| (t.number, &t.history)).collect();
-        let ChosenHistory { all, chosen } = choose_history(testimonies, &decisions);
+    fn chosen(slot_evidence: &[Option<SlotEvidence>; SLOTS]) -> Result<(u64, SlotSet), Vec<u64>> {
+        let decisions: Vec<_> = slot_evidence.iter().flatten().map(|t| (t.number, &t.history)).collect();
+        let ChosenHistory { all, chosen } = choose_history(slot_evidence, &decisions);
         chosen.map(|b| (b.number, b.apart)).ok_or_else(|| all.iter().map(|b| b.number).collect())
     }
 
@@ -201,7 +205,7 @@ mod tests {
 
     #[test]
     fn a_history_lacks_what_it_does_not_know() {
-        let own = |used| Testimony::new(3, history(&[1, 2, 3]), EPOCHS_LISTED, |_| used);
+        let own = |used| SlotEvidence::new(3, history(&[1, 2, 3]), EPOCHS_LISTED, |_| used);
         let (written, empty) = (own(Some(Lsn(300))), own(None));
         // The same epochs, and another one behind that ended epoch 3 at 350.
         assert_eq!(written.is_in(&history(&[1, 2, 3, 4])), Containment::Contains);
@@ -230,11 +234,11 @@ mod tests {
             (2, false, Containment::Lacks),
         ] {
             let known = |e: &EpochEntry| (e.epoch == 1 || wrote).then_some(e.begin);
-            let own = Testimony::new(next, ends_at(150, next), EPOCHS_LISTED, known);
+            let own = SlotEvidence::new(next, ends_at(150, next), EPOCHS_LISTED, known);
             assert_eq!(own.is_in(&ends_at(120, DRAWN + 1)), contained, "{next} {wrote}");
         }
         // The facts that the slot itself knows of epoch 1 count.
-        let own = Testimony::new(DRAWN, ends_at(150, DRAWN), EPOCHS_LISTED, |e| (e.epoch == 1).then_some(Lsn(121)));
+        let own = SlotEvidence::new(DRAWN, ends_at(150, DRAWN), EPOCHS_LISTED, |e| (e.epoch == 1).then_some(Lsn(121)));
         assert_eq!(own.is_in(&ends_at(120, DRAWN + 1)), Containment::Lacks);
         // A history that goes on from the proposal has all that came before, also if it lists only later epochs.
         let later = EpochHistory::from_entries(ends_at(150, DRAWN).since(Lsn(200)).to_vec()).unwrap();
@@ -244,11 +248,11 @@ mod tests {
     #[test]
     fn a_history_need_not_list_what_came_before_a_drawn_epoch() {
         const DRAWN: u64 = 1 << 36;
-        // The second epoch acknowledged nothing, and manifests have dropped it. The slot has a group of it, and none of the
-        // third.
+        // The second epoch acknowledged nothing, and manifests have dropped it. The slot has a group of it, and none of
+        // the third.
         let first = EpochHistory::first(Lsn(100));
         let own = first.succeed(Lsn(150), DRAWN, Lsn(200)).succeed(Lsn(200), 2 * DRAWN, Lsn(300));
-        let own = Testimony::new(2 * DRAWN, own, EPOCHS_LISTED, |e| (e.epoch <= DRAWN).then_some(e.begin));
+        let own = SlotEvidence::new(2 * DRAWN, own, EPOCHS_LISTED, |e| (e.epoch <= DRAWN).then_some(e.begin));
         let third = first.succeed(Lsn(150), 2 * DRAWN, Lsn(300));
         assert_eq!(own.is_in(&third.succeed(Lsn(300), 3 * DRAWN, Lsn(400))), Containment::Contains);
         assert_eq!(own.is_in(&first.succeed(Lsn(150), 3 * DRAWN, Lsn(400))), Containment::Lacks);
@@ -256,7 +260,7 @@ mod tests {
 
     #[test]
     fn a_slot_from_before_what_manifests_list_is_only_older() {
-        let own = |epochs, listed| Testimony::new(9, history(epochs), listed, |e| Some(e.begin));
+        let own = |epochs, listed| SlotEvidence::new(9, history(epochs), listed, |e| Some(e.begin));
         // Manifests that list four epochs have dropped epoch 2, or epochs 1 and 2, but never 5 or 6.
         let listed = history(&[1, 3, 5, 6]);
         let later = EpochHistory::from_entries(history(&[1, 2, 3, 4, 5, 6]).entries()[2..].to_vec()).unwrap();
@@ -283,7 +287,7 @@ mod tests {
                 _ => None,
             };
             let all: Vec<_> = names.chars().map(slot).collect();
-            <[Option<Testimony>; SLOTS]>::try_from(all).unwrap()
+            <[Option<SlotEvidence>; SLOTS]>::try_from(all).unwrap()
         };
         let tie = Err(vec![5, 4]);
         for (names, want) in [
@@ -334,7 +338,7 @@ mod tests {
             rival.iter().for_each(|step| other.push(other.last().unwrap() + 7 * step + 1));
             prop_assume!(!other[1..].iter().any(|e| e % 10_000 == 0));
             let four = slot(&line);
-            let mut forked: [Option<Testimony>; SLOTS] = std::array::from_fn(|_| four.clone());
+            let mut forked: [Option<SlotEvidence>; SLOTS] = std::array::from_fn(|_| four.clone());
             (forked[0], forked[5]) = (slot(&other), slot(&other));
             prop_assert_eq!(chosen(&forked), Ok((*line.last().unwrap(), set(&[0, 5]))));
             // The same if one of the two is away.

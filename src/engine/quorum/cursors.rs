@@ -5,9 +5,9 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use crate::engine::quorum::closed_group::ClosedGroup;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::quorum::gaps::Gaps;
-use crate::engine::quorum::sealed::SealedGroup;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use crate::health::{Away, Gap};
 use std::collections::VecDeque;
@@ -21,9 +21,9 @@ pub struct QuorumState {
     begin: Lsn,
     vcl: Lsn,
     vdl: Lsn,
-    sealed_end: Lsn,
-    /// Sealed groups, from the one that holds VDL on.
-    sealed: VecDeque<SealedGroup>,
+    closed_end: Lsn,
+    /// Closed groups, from the one that holds VDL on.
+    closed: VecDeque<ClosedGroup>,
     slots: [SlotState; SLOTS],
     /// The higher epoch that a fence check found: this writer was overtaken.
     fenced: Option<u64>,
@@ -80,7 +80,7 @@ pub struct RejoinRead {
     pub from: Lsn,
     /// The end of all that this epoch submitted to the slot; equal to `from` if there is nothing to read.
     pub to: Lsn,
-    /// The end of the sealed log.
+    /// The end of the closed log.
     pub end: Lsn,
 }
 
@@ -102,8 +102,8 @@ impl QuorumState {
             begin,
             vcl: begin,
             vdl: begin,
-            sealed_end: begin,
-            sealed: VecDeque::new(),
+            closed_end: begin,
+            closed: VecDeque::new(),
             slots: Slot::ALL.map(slot),
             fenced: None,
         }
@@ -147,23 +147,23 @@ impl QuorumState {
         self.slots[slot.index()].write
     }
 
-    // Sealed groups, and VCL and VDL, which follow them.
+    // Closed groups, and VCL and VDL, which follow them.
 
-    /// Takes the next sealed group, which can be written to the slots from now on.
-    pub fn seal(&mut self, group: SealedGroup) {
-        assert!(group.begin == self.sealed_end && group.end > group.begin, "groups tile the log");
-        self.sealed_end = group.end;
-        self.sealed.push_back(group);
+    /// Takes the next closed group, which can be written to the slots from now on.
+    pub fn close_group(&mut self, group: ClosedGroup) {
+        assert!(group.begin == self.closed_end && group.end > group.begin, "groups tile the log");
+        self.closed_end = group.end;
+        self.closed.push_back(group);
     }
 
-    /// The end of the last sealed group.
-    pub fn sealed_end(&self) -> Lsn {
-        self.sealed_end
+    /// The end of the last closed group.
+    pub fn closed_end(&self) -> Lsn {
+        self.closed_end
     }
 
-    /// Whether to seal what was appended since the last group: four slots have nothing left to write.
+    /// Whether to close what was appended since the last group: four slots have nothing left to write.
     pub fn wants_group(&self) -> bool {
-        let idle = |s: &SlotState| s.unavailable.is_none() && s.write.is_none() && s.cursor == self.sealed_end;
+        let idle = |s: &SlotState| s.unavailable.is_none() && s.write.is_none() && s.cursor == self.closed_end;
         self.slots.iter().filter(|s| idle(s)).count() >= WRITE_QUORUM
     }
 
@@ -185,12 +185,12 @@ impl QuorumState {
             FenceCheck::Clear if self.fenced.is_some() => false,
             FenceCheck::Clear => {
                 self.vcl = self.vcl.max(quorum);
-                let n = self.sealed.partition_point(|g| g.end <= self.vcl);
-                let vdl = self.sealed.iter().take(n).rev().find_map(|g| g.cpl);
+                let n = self.closed.partition_point(|g| g.end <= self.vcl);
+                let vdl = self.closed.iter().take(n).rev().find_map(|g| g.cpl);
                 let before = self.vdl;
                 self.vdl = self.vdl.max(vdl.unwrap_or(before));
-                while self.sealed.front().is_some_and(|g| g.end <= self.vdl) {
-                    self.sealed.pop_front();
+                while self.closed.front().is_some_and(|g| g.end <= self.vdl) {
+                    self.closed.pop_front();
                 }
                 self.vdl > before
             }
@@ -199,7 +199,7 @@ impl QuorumState {
 
     /// The begin of the group that holds VDL, or of the next one if VDL is where a group ends.
     pub fn vdl_group(&self) -> Lsn {
-        self.sealed.front().map_or(self.sealed_end, |g| g.begin)
+        self.closed.front().map_or(self.closed_end, |g| g.begin)
     }
 
     /// The fourth highest value of the live slots; none if fewer than four are live.
@@ -228,11 +228,11 @@ impl QuorumState {
         seeded_bug!(WriteUnderZeroing: zeroing_from = Lsn::MAX);
         let limit = (self.vcl + format::LAL).min(s.allocated).min(zeroing_from);
         let frame_end = s.cursor.floor(format::FRAME) + format::FRAME;
-        let mut to = frame_end.min(self.sealed_end);
+        let mut to = frame_end.min(self.closed_end);
         if to > limit {
             // The last group that ends at or below the limit.
-            let n = self.sealed.partition_point(|g| g.end <= limit);
-            to = self.sealed.get(n.checked_sub(1)?)?.end;
+            let n = self.closed.partition_point(|g| g.end <= limit);
+            to = self.closed.get(n.checked_sub(1)?)?.end;
         }
         (to > s.cursor).then_some((s.cursor, to))
     }
@@ -257,12 +257,12 @@ impl QuorumState {
 
     /// Whether the log may get a clean mark: every live slot has all of it, and nothing is in flight to any slot.
     pub fn is_clean(&self) -> bool {
-        self.vcl == self.sealed_end
+        self.vcl == self.closed_end
             && self.slots.iter().all(|s| {
                 let drained = s.write.is_none() && s.zeroing.is_none();
                 seeded_bug!(CleanUnderWrite: drained = s.zeroing.is_none());
                 seeded_bug!(CleanUnderZeroing: drained = s.write.is_none());
-                drained && (s.unavailable.is_some() || s.cursor == self.sealed_end)
+                drained && (s.unavailable.is_some() || s.cursor == self.closed_end)
             })
     }
 
@@ -289,12 +289,12 @@ impl QuorumState {
         (s.allocated, s.zeroed) = (s.cursor, (s.cursor, s.cursor));
     }
 
-    /// The range `from..to`, if it can be zeroed on the slot now: its space is allocated, nothing in it is sealed, and
+    /// The range `from..to`, if it can be zeroed on the slot now: its space is allocated, nothing in it is closed, and
     /// it ends within reach(VCL) (I6, see the protocol page). The caller starts the zeroing, and reports it to
     /// [`QuorumState::zeroes`].
     pub fn next_zeroing(&self, slot: Slot, from: Lsn, to: Lsn) -> Option<(Lsn, Lsn)> {
         let s = &self.slots[slot.index()];
-        if s.unavailable.is_some() || s.zeroing.is_some() || self.fenced.is_some() || from < self.sealed_end {
+        if s.unavailable.is_some() || s.zeroing.is_some() || self.fenced.is_some() || from < self.closed_end {
             return None;
         }
         let limit = s.allocated.min(reach(self.vcl));
@@ -306,8 +306,8 @@ impl QuorumState {
     pub fn zeroes(&mut self, slot: Slot, from: Lsn, to: Lsn) {
         let s = &mut self.slots[slot.index()];
         assert!(
-            s.zeroing.is_none() && from >= self.sealed_end,
-            "a slot zeroes one range at a time, behind the sealed log"
+            s.zeroing.is_none() && from >= self.closed_end,
+            "a slot zeroes one range at a time, behind the closed log"
         );
         s.zeroing = Some((from, to));
     }
@@ -353,7 +353,7 @@ impl QuorumState {
         let drained = s.write.is_none() && s.zeroing.is_none();
         seeded_bug!(RejoinUnderWrite: drained = s.zeroing.is_none());
         let from = self.vdl_group();
-        let read = RejoinRead { from, to: s.submitted.max(from), end: self.sealed_end };
+        let read = RejoinRead { from, to: s.submitted.max(from), end: self.closed_end };
         (s.unavailable.is_some() && drained && self.fenced.is_none()).then_some(read)
     }
 
@@ -361,20 +361,20 @@ impl QuorumState {
     /// read back and flushed. False if VDL has moved past what was read: it must be read again.
     pub fn rejoin(&mut self, slot: Slot, verified: Lsn) -> bool {
         let group = self.vdl_group();
-        let sealed_end = self.sealed_end;
+        let closed_end = self.closed_end;
         let s = &mut self.slots[slot.index()];
         seeded_bug!(RejoinUnderWrite: s.write = None;);
         if s.unavailable.is_none() || s.write.is_some() || s.zeroing.is_some() {
             return false;
         }
-        let cursor = if verified >= group && verified <= sealed_end {
+        let cursor = if verified >= group && verified <= closed_end {
             Some(verified)
         } else if s.submitted <= group {
             Some(group)
         } else {
             None
         };
-        seeded_bug!(RejoinAtTail: cursor = Some(sealed_end));
+        seeded_bug!(RejoinAtTail: cursor = Some(closed_end));
         seeded_bug!(RejoinRewrites: cursor = Some(group));
         let Some(cursor) = cursor else { return false };
         // Only what was read back is known to be there. Log that the slot acknowledged beyond that is part of the gap,
@@ -396,7 +396,7 @@ impl QuorumState {
         let s = &self.slots[slot.index()];
         let mut gaps = s.gaps.clone();
         if s.unavailable.is_some() {
-            gaps.add(Gap { from: s.missing_from, to: self.sealed_end });
+            gaps.add(Gap { from: s.missing_from, to: self.closed_end });
         }
         gaps.as_slice().to_vec()
     }
@@ -438,8 +438,8 @@ impl QuorumState {
     }
 
     pub fn hash_rest(&self, hasher: &mut impl std::hash::Hasher) {
-        let QuorumState { begin, vcl, vdl, sealed_end, sealed, slots: _, fenced } = self;
-        std::hash::Hash::hash(&(begin, vcl, vdl, sealed_end, sealed, fenced), hasher);
+        let QuorumState { begin, vcl, vdl, closed_end, closed, slots: _, fenced } = self;
+        std::hash::Hash::hash(&(begin, vcl, vdl, closed_end, closed, fenced), hasher);
     }
 }
 
@@ -456,8 +456,8 @@ mod tests {
     }
 
     fn group(w: &mut QuorumState, cpl: bool) -> Lsn {
-        let begin = w.sealed_end();
-        w.seal(SealedGroup { begin, end: begin + B, cpl: cpl.then_some(begin + 100) });
+        let begin = w.closed_end();
+        w.close_group(ClosedGroup { begin, end: begin + B, cpl: cpl.then_some(begin + 100) });
         begin + B
     }
 
@@ -553,7 +553,7 @@ mod tests {
         }
         w.wants_fence_check().map(|q| w.fence_checked(q, FenceCheck::Clear));
         (0..6).for_each(|s| while write(&mut w, s) {});
-        assert!(w.slots.iter().all(|s| s.cursor == w.sealed_end));
+        assert!(w.slots.iter().all(|s| s.cursor == w.closed_end));
     }
 
     #[test]
@@ -614,7 +614,7 @@ mod tests {
         assert_eq!(
             w.gaps_below(Slot(5), first),
             [listed, Gap { from: Lsn(B), to: second }],
-            "an unavailable slot lacks all that was sealed since"
+            "an unavailable slot lacks all that was closed since"
         );
     }
 
@@ -667,7 +667,7 @@ mod tests {
     }
 
     #[test]
-    fn four_slots_must_be_idle_before_a_group_is_sealed() {
+    fn four_slots_must_be_idle_before_a_group_is_closed() {
         let mut w = writer();
         group(&mut w, true);
         for s in 0..4 {
@@ -679,9 +679,9 @@ mod tests {
 
     #[test]
     fn a_write_ends_at_the_end_of_its_frame_or_of_the_allocated_space() {
-        // (sealed blocks, allocated blocks, written before; the end of the next write), in blocks from the first.
+        // (closed blocks, allocated blocks, written before; the end of the next write), in blocks from the first.
         let frame = format::FRAME / B;
-        for (sealed, space, cursor, to) in [
+        for (closed, space, cursor, to) in [
             (3, 1000, 1, Some(3)),
             (1, 1000, 1, None),
             (frame + 5, 1000, 2, Some(frame)),
@@ -697,11 +697,11 @@ mod tests {
             // Allocated space never shrinks.
             w.allocated(Slot(0), Lsn(B));
             assert_eq!(w.allocated_to(Slot(0)), Lsn(space * B));
-            (1..sealed).for_each(|_| {
+            (1..closed).for_each(|_| {
                 group(&mut w, true);
             });
             w.slots[0].cursor = Lsn(cursor * B);
-            assert_eq!(w.next_write(Slot(0)), to.map(|to| (Lsn(cursor * B), Lsn(to * B))), "{sealed} {space} {cursor}");
+            assert_eq!(w.next_write(Slot(0)), to.map(|to| (Lsn(cursor * B), Lsn(to * B))), "{closed} {space} {cursor}");
         }
     }
 
@@ -711,10 +711,10 @@ mod tests {
         let mut w = QuorumState::new(Lsn(B), SlotSet::ALL);
         (0..5).for_each(|s| w.allocated(Slot(s), Lsn(9 * B)));
         w.allocated(Slot(5), Lsn(2 * B));
-        w.seal(SealedGroup { begin: Lsn(B), end: Lsn(2 * B), cpl: Some(Lsn(2 * B)) });
+        w.close_group(ClosedGroup { begin: Lsn(B), end: Lsn(2 * B), cpl: Some(Lsn(2 * B)) });
         (0..5).for_each(|s| assert!(write(&mut w, s)));
         assert!(check_fence(&mut w));
-        assert_eq!((w.sealed.len(), w.next_write(Slot(5))), (0, Some((Lsn(B), Lsn(2 * B)))));
+        assert_eq!((w.closed.len(), w.next_write(Slot(5))), (0, Some((Lsn(B), Lsn(2 * B)))));
     }
 
     #[test]
@@ -738,11 +738,12 @@ mod tests {
             group(&mut w, true);
             std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| f(&mut w))).is_err()
         };
-        let seal =
-            |w: &mut QuorumState, begin, end| w.seal(SealedGroup { begin: Lsn(begin), end: Lsn(end), cpl: None });
-        assert!(!broken(&|w| seal(w, 2 * B, 3 * B)));
-        assert!(broken(&|w| seal(w, 2 * B, 2 * B)), "an empty group");
-        assert!(broken(&|w| seal(w, 3 * B, 4 * B)), "a hole in the log");
+        let close_group = |w: &mut QuorumState, begin, end| {
+            w.close_group(ClosedGroup { begin: Lsn(begin), end: Lsn(end), cpl: None })
+        };
+        assert!(!broken(&|w| close_group(w, 2 * B, 3 * B)));
+        assert!(broken(&|w| close_group(w, 2 * B, 2 * B)), "an empty group");
+        assert!(broken(&|w| close_group(w, 3 * B, 4 * B)), "a hole in the log");
         assert!(!broken(&|w| w.submitted(Slot(0), Lsn(B), Lsn(2 * B))));
         assert!(broken(&|w| w.submitted(Slot(0), Lsn(2 * B), Lsn(3 * B))), "not at the cursor");
         assert!(
@@ -755,7 +756,7 @@ mod tests {
     fn zeroing_and_log_writes_never_touch_the_same_blocks() {
         let mut w = writer();
         let (end, slot) = (group(&mut w, true), Slot(5));
-        assert_eq!(w.next_zeroing(slot, Lsn(B), end + B), None, "sealed groups lie there");
+        assert_eq!(w.next_zeroing(slot, Lsn(B), end + B), None, "closed groups lie there");
         assert_eq!(w.next_zeroing(slot, end + B, reach(w.vcl()) + B), None, "the next epoch may begin there");
         assert_eq!(w.next_zeroing(slot, end + B, end + B), None, "an empty range");
         let range = (end + B, end + 3 * B);
@@ -767,7 +768,7 @@ mod tests {
             group(&mut w, true);
         });
         assert_eq!(w.next_write(slot), Some((Lsn(B), range.0)));
-        assert_eq!(w.next_write(Slot(0)), Some((Lsn(B), w.sealed_end())));
+        assert_eq!(w.next_write(Slot(0)), Some((Lsn(B), w.closed_end())));
         assert!(write(&mut w, 5) && w.next_write(slot).is_none() && !w.is_clean());
         // The zeroing goes on after the slot became unavailable, and the slot does not rejoin before it ends.
         w.mark_unavailable(slot, Away::Error);
@@ -775,7 +776,7 @@ mod tests {
         w.zeroed(slot, true);
         assert!(w.rejoin_read(slot).is_some() && w.zeroed_to(slot) == Lsn(B), "it may be another disk by now");
         assert!(w.rejoin(slot, Lsn(B)));
-        let range = (w.sealed_end(), w.sealed_end() + B);
+        let range = (w.closed_end(), w.closed_end() + B);
         w.zeroes(slot, range.0, range.1);
         w.zeroed(slot, true);
         assert_eq!(w.zeroed_to(slot), range.1);
@@ -837,13 +838,13 @@ mod tests {
             (ends[1], false, ends[2], Lsn(2 * B + 100), 2),
         ] {
             assert_eq!(w.fence_checked(quorum, FenceCheck::Clear), moved, "{quorum}");
-            assert_eq!((w.vcl(), w.vdl(), w.sealed.len()), (vcl, vdl, kept), "{quorum}");
+            assert_eq!((w.vcl(), w.vdl(), w.closed.len()), (vcl, vdl, kept), "{quorum}");
         }
         assert_eq!(w.wants_fence_check(), None);
     }
 
     #[test]
-    fn a_slot_rejoins_when_unavailable_and_drained_within_the_sealed_log() {
+    fn a_slot_rejoins_when_unavailable_and_drained_within_the_closed_log() {
         let mut w = writer();
         let end = group(&mut w, true);
         assert!(!w.rejoin(Slot(0), end), "the slot is live");
@@ -853,14 +854,14 @@ mod tests {
         assert!(!w.rejoin(Slot(0), end), "a write is in flight");
         w.wrote(Slot(0), Some(Away::Error));
         assert_eq!(w.rejoin_read(Slot(0)), Some(RejoinRead { from, to, end }));
-        // A group that this writer did not seal cannot verify.
+        // A group that this writer did not close cannot verify.
         assert!(!w.rejoin(Slot(0), end + B));
         assert!(w.rejoin(Slot(0), from), "nothing verified: from VDL's group on");
         assert_eq!((w.cursor(Slot(0)), w.away(Slot(0))), (Some(from), None));
     }
 
     #[test]
-    fn an_unavailable_slot_lacks_the_groups_sealed_since() {
+    fn an_unavailable_slot_lacks_the_groups_closed_since() {
         let mut w = writer();
         let end = group(&mut w, true);
         (0..5).for_each(|s| assert!(write(&mut w, s)));

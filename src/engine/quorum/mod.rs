@@ -5,6 +5,8 @@
 
 /// Recovery's decision: which of two histories goes on.
 pub(crate) mod branches;
+/// The groups that the cursors count in.
+pub(crate) mod closed_group;
 /// The writer's side: each slot's cursor, VCL and VDL.
 pub(crate) mod cursors;
 /// The addresses that each writer's epoch holds.
@@ -15,8 +17,6 @@ pub(crate) mod gaps;
 pub(crate) mod log_end;
 /// Whether a blank slot may be formatted where it lies.
 pub(crate) mod mounts;
-/// The groups that the cursors count in.
-pub(crate) mod sealed;
 /// Recovery's decision: which superblock is right, and which slots have a vote.
 pub(crate) mod vote;
 

@@ -6,7 +6,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::reader::{ReadOnlyVolume, open};
 use crate::engine::recovery::choose::branches;
-use crate::engine::seal::vault::Vault;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
@@ -22,10 +22,10 @@ const NOT_HELD: &str = "its parent does not hold its state: it was removed, neve
 pub(crate) fn base_of(
     geometry: &Geometry,
     azs: &Azs,
-    vault: &Vault,
+    key_store: &KeyStore,
     options: &Options,
 ) -> Result<Option<Arc<ForkBase>>, OpenError> {
-    if !geometry.is_fork || vault.is_locked() {
+    if !geometry.is_fork || key_store.is_locked() {
         return Ok(None);
     }
     let refuse = |why: String| OpenError::Fork { path: azs.paths[0].clone(), why };
@@ -68,8 +68,8 @@ impl ReadOnlyVolume {
         self.recovered.survey.geometry
     }
 
-    pub fn vault(&self) -> &Vault {
-        &self.recovered.survey.vault
+    pub fn key_store(&self) -> &KeyStore {
+        &self.recovered.survey.key_store
     }
 
     /// The state that is held for a fork. None if there is no such pin.

@@ -94,7 +94,7 @@ impl ReadOnlyVolume {
             .filter_map(|number| layout.sample(number))
             .filter_map(|range| Some((range, self.share_of_padding(range)?)))
             .collect();
-        let live = (!self.recovered.survey.vault.is_locked()).then(|| self.live_bytes(&layout));
+        let live = (!self.recovered.survey.key_store.is_locked()).then(|| self.live_bytes(&layout));
         SpaceUsage {
             live,
             history: live.map(|live| self.bytes_of_past_states(&layout).min(layout.bytes().saturating_sub(live))),

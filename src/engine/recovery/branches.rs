@@ -8,10 +8,10 @@ use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::disk::{Fleet, SlotDirs};
 use crate::engine::format::superblock::Superblock;
 use crate::engine::page::log_reader::LogReader;
-use crate::engine::quorum::branches::{self, ChosenHistory, Containment, PossibleHistory, Testimony};
+use crate::engine::quorum::branches::{self, ChosenHistory, Containment, PossibleHistory, SlotEvidence};
 use crate::engine::quorum::epochs::EpochHistory;
+use crate::engine::slot::evidence;
 use crate::engine::slot::slot_files::SlotFiles;
-use crate::engine::slot::testimony;
 use crate::error::{Branches, OpenError, SlotFault};
 use std::collections::BTreeMap;
 
@@ -45,8 +45,8 @@ impl<'a> Evidence<'a> {
             return Ok(None);
         }
         let decisions = self.decisions();
-        let testimonies = self.testimonies(fleet, &decisions);
-        let found = choose(&testimonies, &decisions);
+        let slot_evidence = self.slot_evidence(fleet, &decisions);
+        let found = choose(&slot_evidence, &decisions);
         let chosen = match branch {
             None => found.chosen.clone().ok_or_else(|| OpenError::Diverged(Branches(self.listed(&found)))),
             Some(epoch) => {
@@ -65,15 +65,19 @@ impl<'a> Evidence<'a> {
     /// All histories, the one that goes on first.
     pub fn list<F: Fleet>(&self, fleet: &F) -> Vec<Branch> {
         let decisions = self.decisions();
-        self.listed(&choose(&self.testimonies(fleet, &decisions), &decisions))
+        self.listed(&choose(&self.slot_evidence(fleet, &decisions), &decisions))
     }
 
-    /// The testimony of each slot.
-    fn testimonies<F: Fleet>(&self, fleet: &F, decisions: &BTreeMap<u64, EpochHistory>) -> [Option<Testimony>; SLOTS] {
+    /// The evidence of each slot.
+    fn slot_evidence<F: Fleet>(
+        &self,
+        fleet: &F,
+        decisions: &BTreeMap<u64, EpochHistory>,
+    ) -> [Option<SlotEvidence>; SLOTS] {
         let slots: SlotSet = Slot::ALL.into_iter().filter(|s| self.newest[s.index()].is_some()).collect();
-        let (newest, ends) = (self.newest.map(|s| s.cloned()), testimony::ends(decisions.values()));
+        let (newest, ends) = (self.newest.map(|s| s.cloned()), evidence::ends(decisions.values()));
         let mut answers = fleet.each(slots, move |slot, dir| {
-            Ok(newest[slot.index()].as_ref().map(|newest| testimony::read(dir, newest, &ends)))
+            Ok(newest[slot.index()].as_ref().map(|newest| evidence::read(dir, newest, &ends)))
         });
         Slot::ALL.map(|slot| {
             let newest = self.newest[slot.index()]?;
@@ -149,11 +153,11 @@ impl<'a> Evidence<'a> {
 }
 
 /// All that a slot may witness, by its superblock alone.
-fn by_superblock(newest: &Superblock) -> Testimony {
-    Testimony::new(newest.number, newest.history.clone(), EPOCHS_LISTED, |entry| Some(entry.begin))
+fn by_superblock(newest: &Superblock) -> SlotEvidence {
+    SlotEvidence::new(newest.number, newest.history.clone(), EPOCHS_LISTED, |entry| Some(entry.begin))
 }
 
-fn choose(testimonies: &[Option<Testimony>; SLOTS], decisions: &BTreeMap<u64, EpochHistory>) -> ChosenHistory {
+fn choose(slot_evidence: &[Option<SlotEvidence>; SLOTS], decisions: &BTreeMap<u64, EpochHistory>) -> ChosenHistory {
     let numbered: Vec<(u64, &EpochHistory)> = decisions.iter().map(|(number, h)| (*number, h)).collect();
-    branches::choose_history(testimonies, &numbered)
+    branches::choose_history(slot_evidence, &numbered)
 }

@@ -49,7 +49,8 @@ fn last_commit(azs: &Azs, options: &Options, epoch: u64) -> Option<SystemTime> {
     stamp.filter(|stamp| *stamp > 0).map(time_of)
 }
 
-/// Sets the slots aside that went on apart from the branch that alone has `epoch`. Returns their directories' new paths.
+/// Sets the slots aside that went on apart from the branch that alone has `epoch`. Returns their directories' new
+/// paths.
 pub(crate) fn set_other_branches_aside(
     at: &Placement,
     options: &Options,
@@ -80,7 +81,7 @@ pub(crate) fn set_other_branches_aside(
         let chosen = rescue(&*workers)?;
         if !fork_places::names(&azs)?.is_empty() {
             // Without a key the manifest shows no pins.
-            chosen.survey.vault.check_key()?;
+            chosen.survey.key_store.check_key()?;
             forks_kept::check(&azs, &chosen.newest().past(), options)?;
         }
         crate::engine::slot::break_files::add(

@@ -26,7 +26,7 @@ pub fn write_decision<F: Fleet>(
 ) -> Result<Opened, OpenError> {
     let (log_end, geometry) = (&recovered.log_end, recovered.survey.geometry);
     let begin = log_end.next_begin;
-    let sealer = recovered.survey.vault.ring().map(|ring| Sealer::begin(&ring, number)).transpose()?;
+    let sealer = recovered.survey.key_store.ring().map(|ring| Sealer::begin(&ring, number)).transpose()?;
     let history = recovered.history.succeed(log_end.end, number, begin);
     let missing = possibly_missing(fleet, &recovered, took_part);
     let superblocks = superblocks(&recovered, &missing, &history, took_part, number);
@@ -57,7 +57,7 @@ fn superblocks(
     let lacking: SlotSet = possible.gaps.iter().map(|(slot, _)| *slot).collect();
     let upstream = recovered.survey.upstream().filter(|_| SLOTS - lacking.len() < WRITE_QUORUM);
     let upstream = upstream.map(|upstream| {
-        let moved = recovered.survey.seventh.as_ref().and_then(|seventh| seventh.moved_to(upstream));
+        let moved = recovered.survey.fallback.as_ref().and_then(|fallback| fallback.moved_to(upstream));
         Upstream { follows: false, url: moved.unwrap_or_else(|| upstream.url.clone()), ..upstream.clone() }
     });
     let superblock = |slot: Slot| {

@@ -67,8 +67,9 @@ fn page_of(r: &Record<'_>) -> Option<PageId> {
 /// The page that more than half of the damaged records at `lsn` name. A record counts if the address and the epoch in
 /// its header are right.
 fn claimed_page(copies: &[(Slot, &[u8])], at: Lsn, lsn: Lsn, epoch: u64) -> Option<PageId> {
-    let room = (format::FRAME - lsn.0 % format::FRAME) as usize;
-    let claim = |(_, bytes): &(Slot, &[u8])| record::claimed_page(bytes.get((lsn - at) as usize..)?, lsn, epoch, room);
+    let frame_rest = (format::FRAME - lsn.0 % format::FRAME) as usize;
+    let claim =
+        |(_, bytes): &(Slot, &[u8])| record::claimed_page(bytes.get((lsn - at) as usize..)?, lsn, epoch, frame_rest);
     let claims: Vec<PageId> = copies.iter().filter_map(claim).collect();
     let votes = |page: PageId| claims.iter().filter(|p| **p == page).count();
     let page = claims.iter().copied().max_by_key(|p| votes(*p))?;

@@ -24,7 +24,7 @@ use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::{reserve, superblock_io};
 use crate::error::OpenError;
 
-// Other rooms find all that an open offers here.
+// Other modules find all that an open offers here.
 pub use crate::engine::recovery::create::{create, create_clone};
 pub use crate::engine::recovery::recover::{Recovered, RecoveredState, recover};
 
@@ -62,8 +62,8 @@ impl Opened {
 pub enum LockStep {
     /// The epoch is claimed next, on these slots: the locks are taken now.
     Claim { epoch: u64, slots: SlotSet },
-    /// The decision is written next. From then on this process may be the last writer, as that of epoch `previous` was so
-    /// far. `whole`: that one closed the volume, and all six slots have everything.
+    /// The decision is written next. From then on this process may be the last writer, as that of epoch `previous` was
+    /// so far. `whole`: that one closed the volume, and all six slots have everything.
     Decide { previous: u64, whole: bool },
 }
 
@@ -119,7 +119,7 @@ fn open_any<F: VolumeAccess>(
         return Err(before.quorum_error(what));
     }
     let number = next_epoch(fleet, &before)?;
-    if fleet.vault().is_some() {
+    if fleet.key_store().is_some() {
         unlock::before_claim(fleet, &before)?;
     }
     lock(LockStep::Claim { epoch: number, slots: writable })?;

@@ -236,7 +236,7 @@ fn read_named_manifest(survey: &Survey, dirs: &SlotDirs, choice: &ChosenDecision
     match named_manifests(survey, &history).first() {
         Some(&lsn) => read_manifest(survey, dirs, history, lsn),
         None => {
-            survey.vault.set_ring(None);
+            survey.key_store.set_ring(None);
             Ok(no_manifest(history))
         }
     }
@@ -248,8 +248,9 @@ pub(super) fn no_manifest(history: EpochHistory) -> NamedManifest {
     NamedManifest { manifest, lsn: Lsn::NONE, end: Lsn::NONE, history }
 }
 
-/// The manifests that superblocks name, the newest one of the newest epoch first. They lie in the chosen history, and so
-/// do the epochs that named them. An overtaken writer may name a later one, whose keys do not open its successor's log.
+/// The manifests that superblocks name, the newest one of the newest epoch first. They lie in the chosen history, and
+/// so do the epochs that named them. An overtaken writer may name a later one, whose keys do not open its successor's
+/// log.
 pub(super) fn named_manifests(survey: &Survey, history: &EpochHistory) -> Vec<Lsn> {
     newest_first(survey.manifests(), history)
 }
@@ -270,7 +271,7 @@ pub(super) fn read_manifest(
     lsn: Lsn,
 ) -> Result<NamedManifest, OpenError> {
     let mut record = LogReader::new(survey.geometry, dirs.clone(), history.clone()).record(lsn, 4096);
-    if record.as_ref().is_ok_and(|record| record.fields.preamble_len() > 0 || survey.vault.insists) {
+    if record.as_ref().is_ok_and(|record| record.fields.preamble_len() > 0 || survey.key_store.insists) {
         unlock::by_manifest(survey, dirs, &history, lsn)?;
         record = survey.reader(dirs.clone(), &history).record(lsn, 4096);
     }
@@ -284,8 +285,8 @@ pub(super) fn read_manifest(
     })?;
     // The keys are those of this copy, whichever manifest was tried before.
     match preamble::keyring(&record.fields, &record.payload) {
-        Some(keyring) => survey.vault.unlock(survey.geometry.log, keyring)?,
-        None => survey.vault.set_ring(None),
+        Some(keyring) => survey.key_store.unlock(survey.geometry.log, keyring)?,
+        None => survey.key_store.set_ring(None),
     }
     let mut manifest = decode_manifest(lsn, &record)?;
     history.extend_back(&manifest.history);

@@ -1,5 +1,5 @@
 //! Scans the log group by group over all reachable slots together, from the redo point to its end: collects the page
-//! changes, and finds out which slots have which groups. The `quorum` room decides from that where the log ends.
+//! changes, and finds out which slots have which groups. The `quorum` module decides from that where the log ends.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
@@ -15,7 +15,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory, reach};
 use crate::engine::quorum::log_end::{self, FoundGroups, GroupCopies, LogEnd, Lost};
 use crate::engine::recovery::lost_record;
 use crate::engine::recovery::survey::{Survey, clone_fault};
-use crate::engine::seal::vault::Vault;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::read_around;
 use crate::error::{OpenError, SlotFault, SlotFaults};
 use bytes::Bytes;
@@ -28,7 +28,7 @@ pub struct Scanner<'a, F> {
     fleet: &'a F,
     geometry: Geometry,
     seed: u32,
-    vault: Arc<Vault>,
+    key_store: Arc<KeyStore>,
     slots: SlotSet,
     source: LogSource,
     /// The last bytes that came from fragments, and their address.
@@ -83,7 +83,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
             fleet,
             geometry,
             seed,
-            vault: survey.vault.clone(),
+            key_store: survey.key_store.clone(),
             slots,
             source: survey.source(fleet),
             decoded: Default::default(),
@@ -272,7 +272,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     /// A rescue may begin at an older checkpoint, and a running writer may overtake a reader. A coded stripe must not
     /// pass for the end of the log then.
     fn in_fragments(&mut self, at: Lsn, epoch: u64) -> Option<ScannedGroup> {
-        let verify = |bytes: &[u8]| check(&self.vault, bytes, at, self.seed, epoch).ok();
+        let verify = |bytes: &[u8]| check(&self.key_store, bytes, at, self.seed, epoch).ok();
         let at_hand = at.0.checked_sub(self.decoded.0.0).and_then(|from| self.decoded.1.get(from as usize..));
         if let Some(found) = at_hand.and_then(verify) {
             return Some(found);
@@ -288,36 +288,36 @@ impl<'a, F: Fleet> Scanner<'a, F> {
 
     /// The group of `epoch` at `at` on one slot, from a tail file or its segment.
     fn group_on(&mut self, slot: Slot, at: Lsn, epoch: u64) -> Result<ScannedGroup, GroupFault> {
-        let (seed, vault) = (self.seed, self.vault.clone());
+        let (seed, key_store) = (self.seed, self.key_store.clone());
         if let Some(bytes) = self.tails[slot.index()].get(&at)
-            && let Ok(found) = check(&vault, bytes, at, seed, epoch)
+            && let Ok(found) = check(&key_store, bytes, at, seed, epoch)
         {
             return Ok(found);
         }
         let frame = self.frame(slot, at).unwrap_or_default();
-        check(&vault, frame.get((at.0 % format::FRAME) as usize..).unwrap_or_default(), at, seed, epoch)
+        check(&key_store, frame.get((at.0 % format::FRAME) as usize..).unwrap_or_default(), at, seed, epoch)
     }
 
     /// The bytes of the group of `epoch` at `at` on one slot, if it is whole there.
     fn group_bytes(&mut self, slot: Slot, at: Lsn, epoch: u64) -> Option<Bytes> {
-        let (seed, vault) = (self.seed, self.vault.clone());
+        let (seed, key_store) = (self.seed, self.key_store.clone());
         if let Some(bytes) = self.tails[slot.index()].get(&at)
-            && check(&vault, bytes, at, seed, epoch).is_ok()
+            && check(&key_store, bytes, at, seed, epoch).is_ok()
         {
             return Some(bytes.clone());
         }
         let frame = self.frame(slot, at).ok()?;
         let bytes = frame.get((at.0 % format::FRAME) as usize..)?;
-        let found = check(&vault, bytes, at, seed, epoch).ok()?;
+        let found = check(&key_store, bytes, at, seed, epoch).ok()?;
         bytes.get(..found.sum.header.len as usize).map(Bytes::copy_from_slice)
     }
 
     /// Whether a slot has the group at `at` whole. `group` is another slot's copy: most copies are equal, and comparing
     /// them is cheaper than verifying.
     fn has_group(&mut self, slot: Slot, at: Lsn, epoch: u64, group: &[u8]) -> bool {
-        let (seed, vault) = (self.seed, self.vault.clone());
+        let (seed, key_store) = (self.seed, self.key_store.clone());
         let is_whole =
-            |bytes: &[u8]| bytes.get(..group.len()) == Some(group) || check(&vault, bytes, at, seed, epoch).is_ok();
+            |bytes: &[u8]| bytes.get(..group.len()) == Some(group) || check(&key_store, bytes, at, seed, epoch).is_ok();
         if self.tails[slot.index()].get(&at).is_some_and(|bytes| is_whole(bytes)) {
             return true;
         }
@@ -379,9 +379,9 @@ pub struct ScannedGroup {
 }
 
 /// The group at the start of `bytes`, if it is whole and of `epoch`.
-pub fn check(vault: &Vault, bytes: &[u8], at: Lsn, seed: u32, epoch: u64) -> Result<ScannedGroup, GroupFault> {
+pub fn check(key_store: &KeyStore, bytes: &[u8], at: Lsn, seed: u32, epoch: u64) -> Result<ScannedGroup, GroupFault> {
     let (mut changes, mut stamps) = (Vec::new(), NO_STAMPS);
-    let sum = vault.verify(bytes, at, seed, |r| {
+    let sum = key_store.verify(bytes, at, seed, |r| {
         changes.extend(logged_change(r));
         stamps = r.cpl.map_or(stamps, |c| (stamps.0.min(c.wall_us), stamps.1.max(c.wall_us)));
     })?;

@@ -12,8 +12,8 @@ use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::mounts::{BlankSlot, SlotMounts, judge_blank};
 use crate::engine::quorum::vote::{Decision, Join, SlotVote, Votes};
 use crate::engine::recovery::branches::Evidence;
-use crate::engine::remote::seventh::SeventhCopy;
-use crate::engine::seal::vault::Vault;
+use crate::engine::remote::fallback::BucketFallback;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::slot_files::{SlotFiles, read_files};
 use crate::engine::slot::superblock_io::highest_claim;
@@ -35,8 +35,8 @@ pub struct Survey {
     pub mounts: SlotMounts,
     /// Blank slots on disks that were mounted over the slots' former directories.
     pub covering: SlotSet,
-    pub vault: Arc<Vault>,
-    pub seventh: Option<Arc<SeventhCopy>>,
+    pub key_store: Arc<KeyStore>,
+    pub fallback: Option<Arc<BucketFallback>>,
 }
 
 #[derive(Debug)]
@@ -115,10 +115,10 @@ impl Survey {
             claims,
             mounts: [None; SLOTS],
             covering: SlotSet::NONE,
-            vault: fleet.vault().unwrap_or_default(),
-            seventh: fleet.seventh(),
+            key_store: fleet.key_store().unwrap_or_default(),
+            fallback: fleet.fallback(),
         };
-        survey.seventh.iter().for_each(|seventh| seventh.set_upstream(survey.upstream(), ours.log));
+        survey.fallback.iter().for_each(|fallback| fallback.set_upstream(survey.upstream(), ours.log));
         survey.judge_mounts(&sites);
         Ok(survey)
     }
@@ -169,8 +169,8 @@ impl Survey {
         Evidence::new(Slot::ALL.map(|s| self.files(s)), self.answering_dirs(fleet))
     }
 
-    /// The directories from which an open reads records: without those of slots that did not answer in time, so that none
-    /// is waited for twice.
+    /// The directories from which an open reads records: without those of slots that did not answer in time, so that
+    /// none is waited for twice.
     pub fn answering_dirs(&self, fleet: &impl Fleet) -> SlotDirs {
         self.dirs_but(fleet, |fault| matches!(fault, SlotFault::TimedOut(_) | SlotFault::Apart { .. }))
     }
@@ -192,8 +192,8 @@ impl Survey {
     pub fn reader(&self, dirs: SlotDirs, history: &EpochHistory) -> LogReader {
         LogReader::new(self.geometry, dirs, history.clone())
             .with_cold(self.cold().wanted)
-            .with_keys(&self.vault)
-            .with_seventh(self.seventh.clone())
+            .with_keys(&self.key_store)
+            .with_fallback(self.fallback.clone())
     }
 
     /// The source of the log for those who read the segments themselves, and need it only for fragments.

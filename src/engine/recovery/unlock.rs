@@ -17,7 +17,7 @@ const KEYLESS_EPOCHS_MAX: usize = 400;
 
 /// Unlocks by the manifest at `lsn`. One good copy is enough. Returns whether a copy could be read.
 pub fn by_manifest(survey: &Survey, dirs: &SlotDirs, history: &EpochHistory, lsn: Lsn) -> Result<bool, KeyError> {
-    let has_keys = survey.vault.user_keys.lock().is_some();
+    let has_keys = survey.key_store.user_keys.lock().is_some();
     let (mut seen, mut result) = (Vec::new(), Ok(false));
     for slot in Slot::ALL {
         let alone = Slot::ALL.map(|other| dirs[other.index()].clone().filter(|_| other == slot));
@@ -26,7 +26,7 @@ pub fn by_manifest(survey: &Survey, dirs: &SlotDirs, history: &EpochHistory, lsn
             None if has_keys => result = result.map(|_| true),
             None => return result.map(|_| true),
             Some(_) if seen.contains(&record.payload) => (),
-            Some(keyring) => match survey.vault.unlock(survey.geometry.log, keyring) {
+            Some(keyring) => match survey.key_store.unlock(survey.geometry.log, keyring) {
                 Ok(()) => return Ok(true),
                 Err(e) => result = Err(e),
             },
@@ -44,7 +44,7 @@ pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenErro
         Some(lsn) => by_manifest(survey, &dirs, history, *lsn)?,
         None => true,
     };
-    if survey.vault.is_locked() && history.entries().len() > KEYLESS_EPOCHS_MAX {
+    if survey.key_store.is_locked() && history.entries().len() > KEYLESS_EPOCHS_MAX {
         return Err(survey.quorum_error("the volume was opened too often without a key: open it once with one"));
     }
     if is_known { Ok(check_sealed(survey)?) } else { Ok(()) }
@@ -52,6 +52,6 @@ pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenErro
 
 /// Fails if keys were given for a plain volume.
 pub fn check_sealed(survey: &Survey) -> Result<(), KeyError> {
-    let vault = &survey.vault;
-    if vault.insists && vault.ring().is_none() { Err(KeyError::NotSealed) } else { Ok(()) }
+    let key_store = &survey.key_store;
+    if key_store.insists && key_store.ring().is_none() { Err(KeyError::NotSealed) } else { Ok(()) }
 }

@@ -302,7 +302,7 @@ pub fn each_record<F: Fleet>(
             let mut flow = ControlFlow::Continue(());
             let in_range = |r: record::Record<'_>| {
                 if flow.is_continue() && r.end() > from && r.lsn < end {
-                    flow = each(Ok(recovered.survey.vault.open(&r, log_record).unwrap_or_else(|_| log_record(&r))));
+                    flow = each(Ok(recovered.survey.key_store.open(&r, log_record).unwrap_or_else(|_| log_record(&r))));
                 }
             };
             let _ = group::verify(&group, at, geometry.seed(), in_range);

@@ -121,7 +121,7 @@ fn read_line(calls: &Calls, term: u64) -> Remote<Option<Line>> {
     if line.term == term { Ok(Some(line)) } else { Err(calls.damaged(&name, "it is another line")) }
 }
 
-/// The name of a term's newest piece, mark or witness.
+/// The name of a term's newest piece, mark or end marker.
 pub fn newest_name(calls: &Calls, term: u64) -> Remote<Option<PieceName>> {
     first_listed(calls, &PieceName::prefix(term), "", |text, _| Ok(PieceName::parse(text).map(|(name, _)| name)))
 }
@@ -243,9 +243,9 @@ impl RemoteLog {
         let (first, mut log) = (line.first(), RemoteLog::before_term(calls, line));
         let mut reached = first.from;
         let newest = first_listed(calls, &PieceName::prefix(first.term), "", |text, len| {
-            let Some((name, is_witness)) = PieceName::parse(text) else { return Ok(None) };
+            let Some((name, is_end_marker)) = PieceName::parse(text) else { return Ok(None) };
             reached = reached.max(name.from);
-            let is_mark = is_witness || len == MARK.len() as u64 && calls.need(text, 0..len)? == MARK;
+            let is_mark = is_end_marker || len == MARK.len() as u64 && calls.need(text, 0..len)? == MARK;
             Ok((!is_mark && name.from >= first.from).then_some(name))
         })?;
         log.head = newest.map(|name| log.header(name)).transpose()?;

@@ -2,6 +2,7 @@
 //! manual has the rules.
 
 pub(crate) mod calls;
+pub(crate) mod fallback;
 pub(crate) mod log;
 pub(crate) mod objects;
 #[cfg(feature = "backup")]
@@ -9,7 +10,6 @@ pub(crate) mod owner;
 pub(crate) mod piece;
 #[cfg(feature = "backup")]
 pub(crate) mod prune;
-pub(crate) mod seventh;
 
 /// The result of work with a bucket.
 pub(crate) type Remote<T> = Result<T, crate::error::RemoteError>;

@@ -48,12 +48,12 @@ impl PieceName {
         numbered(PIECES, term) + "/"
     }
 
-    /// The name of the witness that the log of the term has reached this position.
-    pub fn witness(&self) -> String {
+    /// The name of the end marker that the log of the term has reached this position.
+    pub fn end_marker(&self) -> String {
         format!("{self}.end")
     }
 
-    /// The name in a piece's or a witness's text, and whether it is a witness.
+    /// The name in a piece's or an end marker's text, and whether it is an end marker.
     pub fn parse(text: &str) -> Option<(PieceName, bool)> {
         let plain = text.strip_suffix(".end");
         let (term, from) = plain.unwrap_or(text).rsplit_once('/')?;

@@ -1,5 +1,5 @@
-//! The process that may add to a bucket. It claims a term, then reads, and counts an object only after a look that
-//! finds no higher claim (I73 to I76: see the protocol page).
+//! The process that may add to a bucket. It claims a term, then reads, and counts an object only after a fence check
+//! that finds no higher claim (I73 to I76: see the protocol page).
 
 use crate::base::lsn::Lsn;
 use crate::engine::remote::Remote;
@@ -129,7 +129,7 @@ impl Claimed {
         }
     }
 
-    /// Writes the line, and looks. Then it closes the term before, so that its standbys find this one.
+    /// Writes the line, and checks the fence. Then it closes the term before, so that its standbys find this one.
     pub fn own(self, line: Line, before: Option<&RemoteLog>) -> Remote<Owner> {
         // Since the claim another process may have written a whole term, and `line` then lists that one's log.
         if before.is_some_and(|log| log.line.term > self.term) {
@@ -138,7 +138,7 @@ impl Claimed {
         let owner = Owner { calls: self.calls, line };
         owner.add(&numbered(LINES, self.term), &owner.line.encode()?)?;
         if let Some(before) = before {
-            // A late piece may have the name. A standby's look after reading it finds this term as well.
+            // A late piece may have the name. A standby's fence check after reading it finds this term as well.
             owner.calls.create(&PieceName { term: before.line.term, from: before.end() }.to_string(), MARK)?;
         }
         Ok(owner)
@@ -149,7 +149,7 @@ impl Owner {
     /// Creates an object. It counts if this succeeds.
     fn add(&self, name: &str, bytes: &[u8]) -> Remote<()> {
         self.create(name, bytes)?;
-        self.look()
+        self.check_fence()
     }
 
     /// Creates an object that does not count yet.
@@ -158,19 +158,19 @@ impl Owner {
             return Ok(());
         }
         // A higher claim tells more than the name that is taken.
-        self.look()?;
+        self.check_fence()?;
         Err(outbid(&self.calls, self.line.term, None))
     }
 
     /// Looks for a higher claim. All objects that were created before count if this succeeds.
-    pub fn look(&self) -> Remote<()> {
+    pub fn check_fence(&self) -> Remote<()> {
         let next = self.line.term + 1;
         read_claim(&self.calls, next)?.map_or(Ok(()), |claim| Err(outbid(&self.calls, next, Some(claim))))
     }
 
-    /// Leaves a witness behind the newest piece, whose loss nothing else would show. Fails if the line is gone.
-    pub fn witness(&self, end: Lsn) -> Remote<()> {
-        self.calls.create(&PieceName { term: self.line.term, from: end }.witness(), MARK)?;
+    /// Leaves an end marker behind the newest piece, whose loss nothing else would show. Fails if the line is gone.
+    pub fn write_end_marker(&self, end: Lsn) -> Remote<()> {
+        self.calls.create(&PieceName { term: self.line.term, from: end }.end_marker(), MARK)?;
         self.check_line()
     }
 

@@ -31,8 +31,8 @@ impl Needed {
     }
 }
 
-/// Gives up the states that were shipped up to the age `cutoff`, in a line that is not written yet. `log` has the log of
-/// the line. Returns what is needed from then on, if something can be deleted.
+/// Gives up the states that were shipped up to the age `cutoff`, in a line that is not written yet. `log` has the log
+/// of the line. Returns what is needed from then on, if something can be deleted.
 pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Option<Needed>> {
     let (end, branches) = (line.first().from, line.branches.len());
     line.branches.retain(|(_, age)| *age > cutoff);
@@ -52,17 +52,18 @@ pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Opt
     Ok(Some(needed))
 }
 
-/// Deletes the objects of terms before that of `line` that are not needed, and lie below `spared`. Returns their number.
+/// Deletes the objects of terms before that of `line` that are not needed, and lie below `spared`. Returns their
+/// number.
 pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) -> Remote<u64> {
     // The list goes down the log, so each piece ends where the one before it in the list begins, or lower.
     let (mut above, mut unneeded, mut count) = (None::<PieceName>, Vec::new(), 0);
     calls.list_on(PIECES, "", |text, _| {
-        let Some((name, is_witness)) = PieceName::parse(text).filter(|(name, _)| name.term < line.term) else {
+        let Some((name, is_end_marker)) = PieceName::parse(text).filter(|(name, _)| name.term < line.term) else {
             return Ok(true);
         };
         let span = line.spans.iter().find(|span| span.term == name.term && (span.from..span.to).contains(&name.from));
         let is_needed = match span {
-            Some(span) if !is_witness => {
+            Some(span) if !is_end_marker => {
                 let next = above.replace(name).filter(|above| above.term == name.term);
                 needed.touches(name.from, next.map_or(span.to, |next| next.from))
             }

@@ -121,7 +121,7 @@ pub struct RepairInputs<'a> {
     /// Live slots that are not reading for repair.
     pub able: SlotSet,
     /// Those of them that have disk space for what they lack.
-    pub with_room: SlotSet,
+    pub with_space: SlotSet,
     /// A bucket may have what no slot has.
     pub has_bucket: bool,
     /// The job that is being written to the slots, while the next one is read. It must not begin again.
@@ -215,7 +215,7 @@ impl RepairScheduler {
         let why = RepairReason::Gap;
         let sources: Vec<Slot> = inputs.able.iter().filter(|slot| inputs.writer.past_gaps(*slot).is_empty()).collect();
         let mut lowest: Option<(Gap, LogPart, bool)> = None;
-        for slot in inputs.with_room.iter() {
+        for slot in inputs.with_space.iter() {
             'gaps: for gap in inputs.writer.past_gaps(slot).as_slice() {
                 let mut from = inputs.behind(why, gap.from);
                 let (part, survey) = loop {
@@ -244,7 +244,7 @@ impl RepairScheduler {
         }
         let (stretch, part, survey) = lowest?;
         let lacks = |slot: &Slot| inputs.writer.past_gaps(*slot).touches(part.from, part.to);
-        let targets: SlotSet = inputs.with_room.iter().filter(lacks).collect();
+        let targets: SlotSet = inputs.with_space.iter().filter(lacks).collect();
         // Slots without a gap take turns as the source, so that one does not bear all reads.
         let turn = (part.from.0 / (IDLE_FRAMES * format::FRAME)) as usize;
         let (read, keep) = match sources.get(turn % sources.len().max(1)) {
@@ -500,8 +500,8 @@ mod tests {
             if self.busy {
                 self.scheduler.active_at = Some(now);
             }
-            let (with_room, has_bucket) = (able, self.has_bucket);
-            let inputs = RepairInputs { history, writer, unchecked, able, with_room, has_bucket, in_hand, now };
+            let (with_space, has_bucket) = (able, self.has_bucket);
+            let inputs = RepairInputs { history, writer, unchecked, able, with_space, has_bucket, in_hand, now };
             self.scheduler.next(&inputs, &mut self.without_log)
         }
 

@@ -6,7 +6,7 @@ pub(crate) mod keyring;
 pub(crate) mod sealer;
 #[cfg(feature = "encrypt")]
 mod user_keys;
-pub(crate) mod vault;
 
+pub(crate) mod key_store;
 #[cfg(all(test, feature = "encrypt"))]
 mod tests;

@@ -1,8 +1,8 @@
 use super::cipher;
 use super::keyring::Keyring;
 use super::sealer::Sealer;
-use super::vault::Vault;
 use crate::engine::format::record::{self, Cpl, RecordFault, RecordFields, RecordKind};
+use crate::engine::seal::key_store::KeyStore;
 use crate::{KeyError, Keys, Lsn, Options, Secret};
 use uuid::Uuid;
 
@@ -58,14 +58,14 @@ fn a_thief_who_mends_checksums_can_change_nothing() {
     let next = |before, from| Keyring::new(LOG, &keys()).unwrap().after(before, Lsn::NONE).unwrap().switched(Lsn(from));
     let old = next(None, 8000);
     let new = next(Some(&old), 16_000);
-    let (vault, keyring) = (Vault::new(&Options::default().keys(keys())), new.encode(Lsn::NONE).unwrap());
+    let (key_store, keyring) = (KeyStore::new(&Options::default().keys(keys())), new.encode(Lsn::NONE).unwrap());
     for at in 0..keyring.len() {
         let mut changed = keyring.clone();
         changed[at] ^= 1;
-        assert!(matches!(vault.unlock(LOG, &changed), Err(KeyError::Damaged | KeyError::Wrong { .. })), "{at}");
+        assert!(matches!(key_store.unlock(LOG, &changed), Err(KeyError::Damaged | KeyError::Wrong { .. })), "{at}");
     }
-    assert!(vault.unlock(Uuid::from_u128(10), &keyring).is_err(), "the keyring of another volume");
-    vault.unlock(LOG, &keyring).unwrap();
+    assert!(key_store.unlock(Uuid::from_u128(10), &keyring).is_err(), "the keyring of another volume");
+    key_store.unlock(LOG, &keyring).unwrap();
 
     let (fields, cpl) =
         (RecordFields { kind: RecordKind::Delta, page: 77, ..RecordFields::filler() }, Some(Cpl::default()));
@@ -79,7 +79,7 @@ fn a_thief_who_mends_checksums_can_change_nothing() {
     };
     let read = |bytes: &[u8]| {
         let outer = record::decode(bytes, record::claimed_lsn(bytes).unwrap(), 7)?;
-        vault.open(&outer, |r| (r.fields, r.cpl, r.payload) == (fields, cpl, b"text"))
+        key_store.open(&outer, |r| (r.fields, r.cpl, r.payload) == (fields, cpl, b"text"))
     };
     for (ring, until) in [(None, 8000), (Some(&old), 16_000)] {
         assert_eq!([until - 200, until].map(|at| read(&written(ring, at))), [Ok(true), Err(RecordFault::Seal)]);

@@ -134,7 +134,7 @@ fn add(
         (at, groups) = (at + sum.header.len, rest);
     }
     if let Some(record) = last_commit {
-        let stamp = reader.vault.open(&record, |plain| plain.cpl.map_or(0, |cpl| cpl.wall_us));
+        let stamp = reader.key_store.open(&record, |plain| plain.cpl.map_or(0, |cpl| cpl.wall_us));
         position.stamp = stamp.unwrap_or(0) / 1_000_000;
     }
     position.end = at;

@@ -25,7 +25,7 @@ use std::time::Duration;
 /// The longest wait for a writer's answer to a note.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// How often a member asks its caller whether to finish.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The task of a shipper.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,7 +106,7 @@ impl Origin for OwnWriter {
     fn rest(&self, wanted: Lsn, order: Order, most: Duration) {
         let turn = self.writer.backup.bell.turn();
         if self.wanted() <= wanted && self.order() == order {
-            self.writer.backup.bell.wait(turn, most.min(LOOK));
+            self.writer.backup.bell.wait(turn, most.min(POLL_INTERVAL));
         }
     }
 
@@ -220,12 +220,13 @@ impl Origin for JoinedOrigin<'_> {
 
     fn wait_for_log(&self, above: Lsn, most: Duration) {
         // The next call of `durable` tells of an error.
-        let _: Result<_, FollowError> = self.member.wait(most.min(2 * LOOK), || self.member.reached(above + 1));
+        let _: Result<_, FollowError> =
+            self.member.wait(most.min(2 * POLL_INTERVAL), || self.member.reached(above + 1));
         self.tell_new_writer();
     }
 
     fn rest(&self, _: Lsn, _: Order, most: Duration) {
-        std::thread::sleep(most.min(LOOK));
+        std::thread::sleep(most.min(POLL_INTERVAL));
     }
 
     fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {

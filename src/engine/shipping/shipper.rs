@@ -1,8 +1,8 @@
 //! The loop of a backup: it waits for log, ships it when the objective demands it, and takes a term when it has none.
 //! Deleting and drills run beside it, so that they delay no piece.
 
+mod free_space;
 mod presence;
-mod room;
 mod term;
 
 pub use term::first_line;
@@ -35,9 +35,9 @@ const SECOND: Duration = Duration::from_secs(1);
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
 /// After this many pieces without a manifest the writer is asked for a checkpoint. A restore reads them all.
 const PIECES_MAX: u64 = 256;
-/// Pieces that follow each other closely share a look, and wait this long for it at most.
-const LOOK_EVERY: Duration = SECOND;
-/// A busy owner looks this often whether its line is still there.
+/// Pieces that follow each other closely share a fence check, and wait this long for it at most.
+const FENCE_CHECK_EVERY: Duration = SECOND;
+/// A busy owner checks this often whether its line is still there.
 const LINE_CHECK: Duration = Duration::from_secs(600);
 /// A backup that is to end ships up to the log's end this often, to get a state that can be restored.
 const LAST_PASSES: u32 = 8;
@@ -55,7 +55,8 @@ pub struct Shipper<'a> {
     note: BackupNote,
     /// The end of the bucket's log, once the bucket was read.
     position: Option<Position>,
-    /// The end of the pieces behind `position`, which wait for a look, and the time when the first of them arrived.
+    /// The end of the pieces behind `position`, which wait for a fence check, and the time when the first of them
+    /// arrived.
     uncounted: Option<(Position, Instant)>,
     /// The newest piece of this term that has arrived, and the newest that counts.
     sent_piece: Option<PieceName>,
@@ -69,8 +70,8 @@ pub struct Shipper<'a> {
     age: (u64, Instant),
     /// The usual time of an upload.
     upload: Duration,
-    /// The time of the last piece, until a witness follows it.
-    unwitnessed: Option<Instant>,
+    /// The time of the last piece, until an end marker follows it.
+    unmarked: Option<Instant>,
     line_checked: Instant,
     since_manifest: u64,
     /// No drill begins before this time, in seconds since 1970.
@@ -80,8 +81,8 @@ pub struct Shipper<'a> {
     chore_troubles: [Option<String>; 2],
     /// This process has found the bucket in order once.
     was_attached: bool,
-    /// The time of the last search for room that found none.
-    room_sought: Option<Instant>,
+    /// The time of the last search for space that found none.
+    space_sought: Option<Instant>,
 }
 
 /// The age of the oldest commit at which an upload begins.
@@ -106,14 +107,14 @@ impl<'a> Shipper<'a> {
             pending: None,
             age: (0, Instant::now()),
             upload: Duration::ZERO,
-            unwitnessed: None,
+            unmarked: None,
             line_checked: Instant::now(),
             since_manifest: 0,
             next_drill: u64::MAX,
             chores: Vec::new(),
             chore_troubles: Default::default(),
             was_attached: false,
-            room_sought: None,
+            space_sought: None,
         }
     }
 
@@ -128,7 +129,7 @@ impl<'a> Shipper<'a> {
             }
             let turned = match self.turn(order, &mut since) {
                 Err(BackupError::Remote(full)) if full.is_full() => {
-                    self.make_room().and_then(|has_room| if has_room { Ok(false) } else { Err(full.into()) })
+                    self.free_space().and_then(|has_space| if has_space { Ok(false) } else { Err(full.into()) })
                 }
                 turned => turned,
             };
@@ -146,8 +147,8 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Does the next thing, or waits for it. `since` is when log was first seen that is not shipped; none if that is not
-    /// known. True if the shipper has finished.
+    /// Does the next thing, or waits for it. `since` is when log was first seen that is not shipped; none if that is
+    /// not known. True if the shipper has finished.
     fn turn(&mut self, order: Order, since: &mut Option<Instant>) -> Outcome<bool> {
         self.count_if_due()?;
         let end = match self.position {
@@ -166,7 +167,7 @@ impl<'a> Shipper<'a> {
             since.map_or(Duration::ZERO, |since| due_after(self.backup.rpo, self.upload).saturating_sub(now - since));
         if order == Order::Finish {
             self.ship_rest(durable)?;
-            self.witness()?;
+            self.write_end_marker()?;
             self.reap(self.origin.is_awaited())?;
             if self.origin.is_awaited() {
                 self.read_back()?;
@@ -188,8 +189,8 @@ impl<'a> Shipper<'a> {
 
     fn idle(&mut self, durable: Lsn) -> Outcome<()> {
         let quiet = self.backup.rpo.clamp(2 * SECOND, 10 * SECOND);
-        match self.unwitnessed.map(|since| quiet.saturating_sub(since.elapsed())) {
-            Some(Duration::ZERO) => self.witness()?,
+        match self.unmarked.map(|since| quiet.saturating_sub(since.elapsed())) {
+            Some(Duration::ZERO) => self.write_end_marker()?,
             left => {
                 self.origin.wait_for_log(durable, left.unwrap_or(if self.chores.is_empty() { NEVER } else { SECOND }))
             }
@@ -197,17 +198,17 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    fn witness(&mut self) -> Outcome<()> {
-        if let (Some(_), Some(owner), Some(position)) = (self.unwitnessed, &self.owner, self.position) {
+    fn write_end_marker(&mut self) -> Outcome<()> {
+        if let (Some(_), Some(owner), Some(position)) = (self.unmarked, &self.owner, self.position) {
             self.check_piece(self.sent_piece)?;
-            owner.witness(position.end)?;
+            owner.write_end_marker(position.end)?;
         }
-        self.unwitnessed = None;
+        self.unmarked = None;
         Ok(())
     }
 
-    /// Ships until the bucket has a state at or above `durable`. That takes more log than lies below `durable` if a new line
-    /// has a later goal, or if the writer frees log meanwhile.
+    /// Ships until the bucket has a state at or above `durable`. That takes more log than lies below `durable` if a new
+    /// line has a later goal, or if the writer frees log meanwhile.
     fn ship_rest(&mut self, mut durable: Lsn) -> Outcome<()> {
         let wanted = durable;
         for _ in 0..LAST_PASSES {
@@ -278,7 +279,7 @@ impl<'a> Shipper<'a> {
         owner.create(&piece.header.name.to_string(), &piece.bytes)?;
         self.sent_piece = Some(piece.header.name);
         let (position, first_at) = (piece.header.position, self.uncounted.map_or_else(Instant::now, |(_, at)| at));
-        (self.pending, self.uncounted, self.unwitnessed) = (None, Some((position, first_at)), Some(Instant::now()));
+        (self.pending, self.uncounted, self.unmarked) = (None, Some((position, first_at)), Some(Instant::now()));
         self.upload = begun.elapsed().max((self.upload * 7 + begun.elapsed()) / 8);
         if self.line_checked.elapsed() > LINE_CHECK {
             owner.check_line()?;
@@ -298,13 +299,17 @@ impl<'a> Shipper<'a> {
     }
 
     fn count_if_due(&mut self) -> Outcome<()> {
-        if self.uncounted.is_some_and(|(_, since)| since.elapsed() >= LOOK_EVERY) { self.count() } else { Ok(()) }
+        if self.uncounted.is_some_and(|(_, since)| since.elapsed() >= FENCE_CHECK_EVERY) {
+            self.count()
+        } else {
+            Ok(())
+        }
     }
 
-    /// Looks, so that the pieces that have arrived count, and tells the writer.
+    /// Checks the fence, so that the pieces that have arrived count, and tells the writer.
     fn count(&mut self) -> Outcome<()> {
         let (Some(owner), Some((position, _))) = (&self.owner, self.uncounted) else { return Ok(()) };
-        owner.look()?;
+        owner.check_fence()?;
         self.check_piece(self.counted_piece)?;
         self.counted_piece = self.sent_piece;
         (self.position, self.uncounted) = (Some(position), None);

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// One poll in this many that find nothing also looks for a new term. The mark that closes a term may be deleted.
-const LOOK_EVERY: u64 = 60;
+const FENCE_CHECK_EVERY: u64 = 60;
 /// So does a poll that comes this much too late. The next piece may have come and been lost meanwhile.
 const LATE: Duration = Duration::from_secs(1);
 
@@ -257,11 +257,11 @@ impl<F: VolumeAccess> Following<F> {
             let found = calls.read(&text, 0..BYTES_MAX)?;
             let is_late = asked_before.elapsed() > self.mirror.options.poll.1.saturating_add(LATE);
             self.misses = if found.is_none() { self.misses + 1 } else { 0 };
-            // A piece is believed only after a look that began when it was read.
-            let is_due = is_late || self.misses.is_multiple_of(LOOK_EVERY);
-            let needs_look = found.as_ref().map_or(is_due, |bytes| bytes != MARK);
-            match (found, !needs_look || log::is_newest(&calls, name.term)?) {
-                (None, true) if self.ends_at(name, needs_look)? => {
+            // A piece is believed only after a fence check that began when it was read.
+            let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
+            let needs_fence_check = found.as_ref().map_or(is_due, |bytes| bytes != MARK);
+            match (found, !needs_fence_check || log::is_newest(&calls, name.term)?) {
+                (None, true) if self.ends_at(name, needs_fence_check)? => {
                     self.next = Some(name);
                     return Ok(false);
                 }
@@ -297,14 +297,14 @@ impl<F: VolumeAccess> Following<F> {
         Ok(false)
     }
 
-    /// Whether the log ends where no piece was found. That piece may also be lost, or the bucket emptied or not mounted.
-    /// A request costs money except in a directory, so elsewhere the store is asked only with a look.
-    fn ends_at(&self, next: PieceName, is_look: bool) -> Outcome<bool> {
+    /// Whether the log ends where no piece was found. That piece may also be lost, or the bucket emptied or not
+    /// mounted. A request costs money except in a directory, so elsewhere the store is asked only with a fence check.
+    fn ends_at(&self, next: PieceName, is_fence_check: bool) -> Outcome<bool> {
         let calls = &self.log.calls;
-        if is_look && log::newest_name(calls, next.term)?.is_some_and(|newest| newest > next) {
+        if is_fence_check && log::newest_name(calls, next.term)?.is_some_and(|newest| newest > next) {
             return Ok(false);
         }
-        Ok(!is_look && !calls.0.is_local() || calls.read(&numbered(LINES, next.term), 0..1)?.is_some())
+        Ok(!is_fence_check && !calls.0.is_local() || calls.read(&numbered(LINES, next.term), 0..1)?.is_some())
     }
 
     /// Nothing can be believed between a claim and a line that counts. Fails once that has lasted for `stall_max`.

@@ -13,10 +13,10 @@ use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::recovery::recover::decode_manifest;
+use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::remote::log::{Outline, RemoteLog};
 use crate::engine::remote::piece::{Piece, PieceHeader, Position};
-use crate::engine::remote::seventh::SeventhCopy;
-use crate::engine::seal::vault::Vault;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::error::KeyError;
@@ -122,33 +122,33 @@ pub struct StoredStates {
     pub log: Arc<RemoteLog>,
     pub newest: Arc<StoredState>,
     /// The keys of the newest manifest. They open older states although the user keys have changed since.
-    vault: Arc<Vault>,
+    key_store: Arc<KeyStore>,
     options: Options,
 }
 
 impl StoredStates {
     /// `known` has data keys that the process has already.
-    pub fn new(log: RemoteLog, options: &Options, known: Option<&Vault>) -> Outcome<StoredStates> {
-        let (newest, vault) = (Arc::new(StoredState::newest(&log)?), Vault::new(options));
-        known.inspect(|known| vault.copy_keys(known));
+    pub fn new(log: RemoteLog, options: &Options, known: Option<&KeyStore>) -> Outcome<StoredStates> {
+        let (newest, key_store) = (Arc::new(StoredState::newest(&log)?), KeyStore::new(options));
+        known.inspect(|known| key_store.copy_keys(known));
         match newest.keyring() {
             // Only an older state may open with these keys. Each state tells for itself.
-            Some(keyring) => drop(vault.unlock(log.line.geometry.log, keyring)),
-            None if vault.insists && known.is_none() => return Err(KeyError::NotSealed.into()),
+            Some(keyring) => drop(key_store.unlock(log.line.geometry.log, keyring)),
+            None if key_store.insists && known.is_none() => return Err(KeyError::NotSealed.into()),
             None => (),
         }
-        Ok(StoredStates { log: log.into(), newest, vault, options: options.clone() })
+        Ok(StoredStates { log: log.into(), newest, key_store, options: options.clone() })
     }
 
     /// The keys of a manifest.
-    pub fn vault(&self, keyring: Option<&[u8]>) -> Outcome<Arc<Vault>> {
-        let vault = Vault::new(&self.options);
-        vault.copy_keys(&self.vault);
+    pub fn key_store(&self, keyring: Option<&[u8]>) -> Outcome<Arc<KeyStore>> {
+        let key_store = KeyStore::new(&self.options);
+        key_store.copy_keys(&self.key_store);
         match keyring {
-            Some(keyring) => vault.unlock(self.log.line.geometry.log, keyring)?,
-            None => vault.set_ring(None),
+            Some(keyring) => key_store.unlock(self.log.line.geometry.log, keyring)?,
+            None => key_store.set_ring(None),
         }
-        Ok(vault.check_key().map(|()| vault)?)
+        Ok(key_store.check_key().map(|()| key_store)?)
     }
 
     /// The end and the time of each MTR in a piece.
@@ -156,17 +156,17 @@ impl StoredStates {
         let (piece, mut commits) = (self.log.piece_at(header.name.from, Lsn::NONE)?, Vec::new());
         // Manifests below the floor or the horizon may be gone, and no state of theirs is asked for.
         let oldest = header.position.floor.max(self.log.line.horizon);
-        let (mut base, mut vault, mut failed) = (header.base_before, None, None);
+        let (mut base, mut key_store, mut failed) = (header.base_before, None, None);
         each_commit(&self.log, &piece, |record| {
             if sealed::without_key(&record).fields.kind == RecordKind::Manifest {
-                (base, vault) = (record.lsn, None);
+                (base, key_store) = (record.lsn, None);
             }
             if base < oldest || failed.is_some() {
                 return;
             }
-            let keys = || self.vault(self.log.outline(base)?.and_then(|outline| outline.keyring).as_deref());
-            let stamp = vault.take().map_or_else(keys, Ok).and_then(|keys| {
-                let stamp = vault.insert(keys).open(&record, |plain| plain.cpl.map_or(0, |cpl| cpl.wall_us));
+            let keys = || self.key_store(self.log.outline(base)?.and_then(|outline| outline.keyring).as_deref());
+            let stamp = key_store.take().map_or_else(keys, Ok).and_then(|keys| {
+                let stamp = key_store.insert(keys).open(&record, |plain| plain.cpl.map_or(0, |cpl| cpl.wall_us));
                 Ok(stamp.map_err(|fault| self.log.calls.damaged(&header.name.to_string(), fault))?)
             });
             stamp.map_or_else(|e| failed = Some(e), |stamp| commits.push((record.end(), stamp)));
@@ -187,8 +187,8 @@ impl StoredStates {
 
     /// The state that has the pages of a volume's view. None if the bucket does not keep it.
     ///
-    /// A view of the first state after a rewind has an address below the rewind's manifest. In the bucket that address is
-    /// still the state before the rewind.
+    /// A view of the first state after a rewind has an address below the rewind's manifest. In the bucket that address
+    /// is still the state before the rewind.
     pub fn of_view(&self, own: &ReadPoint) -> Outcome<Option<StoredState>> {
         let state = StoredState::at(&self.log, own.lsn().min(self.log.end()))?;
         let redo = own.map()?.redo;
@@ -206,7 +206,8 @@ impl StoredStates {
     /// Opens a state for reading.
     pub fn open(&self, state: &StoredState) -> Outcome<OpenState> {
         let reader = LogReader::new(self.log.line.geometry, Default::default(), state.history.clone());
-        let reader = reader.with_keys(&self.vault(state.keyring())?).with_seventh(Some(SeventhCopy::of(&self.log)));
+        let reader =
+            reader.with_keys(&self.key_store(state.keyring())?).with_fallback(Some(BucketFallback::of(&self.log)));
         let mut manifest = Manifest::first(state.redo());
         let empty = crate::engine::recovery::redo::index_of(&manifest, &[], Lsn::MAX);
         let reads = Arc::new(Reads::new(Pages::new(reader, None, self.options.cache_bytes, empty)));

@@ -1,19 +1,19 @@
 //! The access of one process to a volume: its slots, and the keys, bucket and branch with which it reads them.
 
 use crate::engine::disk::Fleet;
-use crate::engine::remote::seventh::SeventhCopy;
-use crate::engine::seal::vault::Vault;
+use crate::engine::remote::fallback::BucketFallback;
+use crate::engine::seal::key_store::KeyStore;
 use std::sync::Arc;
 
 /// A survey of the slots takes this. The steps that follow it take only a [`Fleet`].
 pub(crate) trait VolumeAccess: Fleet {
     /// The keys of the process. None in tests that know only plain volumes.
-    fn vault(&self) -> Option<Arc<Vault>> {
+    fn key_store(&self) -> Option<Arc<KeyStore>> {
         None
     }
 
     /// The buckets that have a copy of the log. None on simulated disks.
-    fn seventh(&self) -> Option<Arc<SeventhCopy>> {
+    fn fallback(&self) -> Option<Arc<BucketFallback>> {
         None
     }
 

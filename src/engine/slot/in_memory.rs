@@ -8,7 +8,7 @@ use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::cursors::FenceCheck;
-use crate::engine::seal::vault::Vault;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::job::{self, Job};
 use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite, WriterDisk};
@@ -21,7 +21,7 @@ pub(crate) struct MemorySlots {
     pub files: [Arc<dyn TemporaryDir>; SLOTS],
     /// They count log writes.
     pub meters: [IoMeter; SLOTS],
-    pub vault: Arc<Vault>,
+    pub key_store: Arc<KeyStore>,
     pub completions: Completions,
 }
 
@@ -40,8 +40,8 @@ impl Fleet for MemorySlots {
 }
 
 impl VolumeAccess for MemorySlots {
-    fn vault(&self) -> Option<Arc<Vault>> {
-        Some(self.vault.clone())
+    fn key_store(&self) -> Option<Arc<KeyStore>> {
+        Some(self.key_store.clone())
     }
 }
 

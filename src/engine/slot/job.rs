@@ -24,8 +24,8 @@ use uuid::Uuid;
 
 /// A task for a slot's worker.
 pub enum Job {
-    /// Allocates space for the addresses, and creates segments where they are missing. A full disk gives up its reserve for
-    /// log that makes room. `cold_size`: the bytes that the reserve should have for fragments.
+    /// Allocates space for the addresses, and creates segments where they are missing. A full disk gives up its reserve
+    /// for log that frees space. `cold_size`: the bytes that the reserve should have for fragments.
     Allocate { from: Lsn, to: Lsn, need: SpaceNeed, cold_size: u64, pg_size: u64, epoch: u64 },
     /// Gives back the space of these addresses, which lie ahead of a log that is shut.
     GiveBack { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },

@@ -28,8 +28,8 @@ const PIECE: u64 = 64 << 10;
 /// How often the files are looked at, because a running writer has swapped a stripe meanwhile.
 const TRIES: usize = 8;
 
-/// The gaps of the slot in `kept`, the parts of the log that hold something, below `end`. The rest of the log up to `end`
-/// may still be damaged: that is for the scrub to find. `coded` is the slot's number if its fragments count (K9).
+/// The gaps of the slot in `kept`, the parts of the log that hold something, below `end`. The rest of the log up to
+/// `end` may still be damaged: that is for the scrub to find. `coded` is the slot's number if its fragments count (K9).
 pub fn missing(
     dir: &dyn SlotDir,
     kept: &[EpochEntry],
@@ -91,8 +91,8 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
     Ok(lacks.as_slice().to_vec())
 }
 
-/// The frames before gaps whose groups do not verify. A file that is older than the log has no hole where its writer had
-/// zeroed ahead.
+/// The frames before gaps whose groups do not verify. A file that is older than the log has no hole where its writer
+/// had zeroed ahead.
 fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
     let mut looks = 0..ZEROED_MAX;
     let mut found = Vec::new();
@@ -162,8 +162,8 @@ fn widened(hole: Gap, part: &EpochEntry) -> Gap {
     Gap { from: from.max(part.begin), to: hole.to }
 }
 
-/// Looks for the first groups in the first and the last frame of a segment's `parts`. Returns the frame in which there is
-/// none, or all parts if there are none at all.
+/// Looks for the first groups in the first and the last frame of a segment's `parts`. Returns the frame in which there
+/// is none, or all parts if there are none at all.
 fn foreign(dir: &dyn SlotDir, parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
     let ([first, ..], [.., last]) = (parts, parts) else { return Vec::new() };
     let last_frame = Lsn(last.end.0 - 1).floor(format::FRAME).max(last.begin);
@@ -195,9 +195,9 @@ pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, 
     let (mut at, mut most) = (from, PIECE);
     while at < to {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);
-        let room = format::FRAME - at.0 % format::FRAME;
+        let frame_rest = format::FRAME - at.0 % format::FRAME;
         // Groups that cannot be read count as those that do not verify.
-        let bytes = read_or_empty(dir, name, offset, most.min(room) as usize).unwrap_or_default();
+        let bytes = read_or_empty(dir, name, offset, most.min(frame_rest) as usize).unwrap_or_default();
         let mut pos = 0;
         while let Ok(sum) = group::verify(&bytes[pos..], at, geometry.seed(), |_| ())
             && sum.header.epoch == epoch
@@ -205,7 +205,8 @@ pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, 
             at = at + sum.header.len;
             pos += sum.header.len as usize;
         }
-        let is_longer = |header: group::GroupHeader| (most + 1..=room).contains(&header.len) && header.epoch == epoch;
+        let is_longer =
+            |header: group::GroupHeader| (most + 1..=frame_rest).contains(&header.len) && header.epoch == epoch;
         match pos {
             0 if group::decode_header(&bytes, at, geometry.seed()).is_ok_and(is_longer) => most = format::FRAME,
             0 => break,

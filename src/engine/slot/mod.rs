@@ -10,7 +10,7 @@
 //! | `cold` | fragments in place of copies: the jobs for a stripe, and their order |
 //! | `reserve` | space that a full disk gives back to an open |
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
-//! | `testimony`, `set_aside` | what a slot witnesses of the volume's history; making room for another one |
+//! | `evidence`, `set_aside` | what a slot witnesses of the volume's history; making space for another one |
 
 pub(crate) mod access;
 pub(crate) mod az_files;
@@ -21,6 +21,7 @@ pub(crate) mod break_files;
 pub(crate) mod cold;
 pub(crate) mod condition_files;
 pub(crate) mod earlier_writes;
+pub(crate) mod evidence;
 pub(crate) mod fork_places;
 pub(crate) mod frames;
 pub(crate) mod in_memory;
@@ -47,7 +48,6 @@ pub(crate) mod slot_files;
 #[cfg(feature = "io-uring")]
 pub(crate) mod submit_queue;
 pub(crate) mod superblock_io;
-pub(crate) mod testimony;
 #[cfg(feature = "io-uring")]
 pub(crate) mod uring;
 pub(crate) mod workers;

@@ -15,7 +15,7 @@ use crate::engine::slot::blank::{check_site, refused};
 use crate::engine::slot::cold::places::coded_ranges;
 use crate::engine::slot::read_around::read_or_empty;
 use crate::engine::slot::superblock_io::{read_super, write_super};
-use crate::engine::slot::{missing, possible_gaps, testimony};
+use crate::engine::slot::{evidence, missing, possible_gaps};
 use crate::error::{SlotFault, SuperFault};
 use crate::health::Gap;
 use std::io;
@@ -66,7 +66,7 @@ pub fn rejoin(
         return Err(refused(SlotFault::NoSuperblock));
     }
     // Nothing is written before this: the slot may hold the only copy of commits.
-    if let Some(fault) = own.as_ref().and_then(|own| testimony::apart(dir, own, &superblock.history)) {
+    if let Some(fault) = own.as_ref().and_then(|own| evidence::apart(dir, own, &superblock.history)) {
         return Err(refused(fault));
     }
     let (mount, covers) = check_site(dir, superblock.slot, own.is_none(), &superblock.mounts)?;

@@ -1,4 +1,4 @@
-//! The reserve: a file in each slot's directory whose space a full disk gives back, to what makes room again.
+//! The reserve: a file in each slot's directory whose space a full disk gives back, to what frees space again.
 //!
 //! | part | for |
 //! |---|---|
@@ -74,8 +74,8 @@ pub fn allocate_for(need: SpaceNeed, dir: &dyn SlotDir, name: FileName, offset: 
     with_cold_parts(dir, need, || allocate_in_steps(dir, name, offset..offset + len))
 }
 
-/// Allocates the parts for fragments beside so many bytes of log. A disk that is nearly full refuses that. It gives only the
-/// part for swaps, because its other slot needs one, too.
+/// Allocates the parts for fragments beside so many bytes of log. A disk that is nearly full refuses that. It gives
+/// only the part for swaps, because its other slot needs one, too.
 pub fn refill_after_swap(dir: &dyn SlotDir, log_bytes: u64) -> io::Result<()> {
     if dir.allocate(FileName::Reserve, COLD_AT, cold_size(log_bytes).max(FOR_SWAPS)).is_ok() {
         return Ok(());
@@ -147,7 +147,7 @@ pub fn give_up(dir: &dyn SlotDir) -> io::Result<()> {
     dir.remove(FileName::Reserve)
 }
 
-/// Allocates space for the log by `call`. `urgent`: the log will make room, so on a full disk it gets the rest of the
+/// Allocates space for the log by `call`. `urgent`: the log will free space, so on a full disk it gets the rest of the
 /// reserve. Other log gets space only beside a whole reserve.
 pub fn allocate_beside(
     dir: &dyn SlotDir,

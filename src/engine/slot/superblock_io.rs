@@ -10,7 +10,7 @@ use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::Join;
 use crate::engine::slot::cold::places;
 use crate::engine::slot::read_around::read_whole;
-use crate::engine::slot::{reserve, testimony};
+use crate::engine::slot::{evidence, reserve};
 use std::io;
 use uuid::Uuid;
 
@@ -103,7 +103,7 @@ pub fn claim_of(dir: &dyn SlotDir, volume: Uuid, history: &EpochHistory) -> io::
     {
         let is_successors = newest.history.contains_epoch(own);
         seeded_bug!(SuccessorPassedOver: is_successors = false);
-        let is_apart = || highest > own && !is_successors && testimony::apart(dir, &newest, history).is_some();
+        let is_apart = || highest > own && !is_successors && evidence::apart(dir, &newest, history).is_some();
         if newest.geometry.volume != volume || is_apart() {
             return Ok(0);
         }

@@ -16,8 +16,8 @@ use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::mounts::SlotMounts;
-use crate::engine::remote::seventh::SeventhCopy;
-use crate::engine::seal::vault::Vault;
+use crate::engine::remote::fallback::BucketFallback;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::boxed_answer::BoxedAnswer;
 use crate::engine::slot::job::{self, Job, JobOutput};
@@ -52,8 +52,8 @@ pub struct Workers {
     opener: Opener,
     /// See [`Options::branch`].
     branch: Option<u64>,
-    pub vault: Arc<Vault>,
-    pub seventh: Arc<SeventhCopy>,
+    pub key_store: Arc<KeyStore>,
+    pub fallback: Arc<BucketFallback>,
 }
 
 struct Worker {
@@ -101,8 +101,8 @@ impl Workers {
             rejoined: Arc::default(),
             opener: Opener::new(),
             branch: None,
-            vault: Arc::default(),
-            seventh: Arc::default(),
+            key_store: Arc::default(),
+            fallback: Arc::default(),
         })
     }
 
@@ -284,12 +284,12 @@ impl Fleet for Workers {
 }
 
 impl VolumeAccess for Workers {
-    fn seventh(&self) -> Option<Arc<SeventhCopy>> {
-        Some(self.seventh.clone())
+    fn fallback(&self) -> Option<Arc<BucketFallback>> {
+        Some(self.fallback.clone())
     }
 
-    fn vault(&self) -> Option<Arc<Vault>> {
-        Some(self.vault.clone())
+    fn key_store(&self) -> Option<Arc<KeyStore>> {
+        Some(self.key_store.clone())
     }
 
     fn branch(&self) -> Option<u64> {
@@ -304,8 +304,8 @@ pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenEr
     workers.leave_out(azs.silent);
     workers.slots.iter().for_each(|slot| slot.dir.mode.store(azs.file_mode, Ordering::Relaxed));
     workers.branch = options.branch;
-    workers.vault = Vault::new(options);
-    workers.seventh = SeventhCopy::new(options);
+    workers.key_store = KeyStore::new(options);
+    workers.fallback = BucketFallback::new(options);
     Ok(Arc::new(workers))
 }
 

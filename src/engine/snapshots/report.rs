@@ -6,8 +6,8 @@ use crate::base::time::time_of;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::checkpoint::retention::{Pin, Retention};
 use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::PLAIN;
-use crate::engine::seal::vault::Vault;
 use crate::health::{HistoryHealth, Sealing};
 use std::time::Duration;
 
@@ -50,13 +50,13 @@ pub(crate) fn health(past: &Retention) -> HistoryHealth {
 }
 
 /// The keys, and the log below `tail` that the newest data key has not sealed. None for a plain volume.
-pub fn sealing(vault: &Vault, kept: &[EpochEntry], past: &Retention, tail: Lsn) -> Option<Sealing> {
-    let list = vault.list()?;
+pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail: Lsn) -> Option<Sealing> {
+    let list = key_store.list()?;
     let (from, below) = (list.newest_from().min(tail), |end: Lsn| bytes_in(kept, Lsn::NONE, end.min(tail)));
     let held = past.retained.iter().map(|r| bytes_in(kept, r.range.from.min(from), r.range.to.min(from)));
     Some(Sealing {
         data_key: list.newest,
-        unlocked: !vault.is_locked(),
+        unlocked: !key_store.is_locked(),
         old_bytes: below(from),
         plain_bytes: list.older.iter().find(|(number, _)| *number == PLAIN).map_or(0, |(_, until)| below(*until)),
         held_bytes: held.sum(),

@@ -26,7 +26,7 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
         let first_commit =
             |r: &crate::engine::format::record::Record<'_>| stamp = stamp.or(r.cpl.map(|cpl| cpl.wall_us));
         // Without the key the time of the note stands in.
-        let _ = reader.vault.verify(&groups, first.begin, reader.geometry().seed(), first_commit);
+        let _ = reader.key_store.verify(&groups, first.begin, reader.geometry().seed(), first_commit);
     }
     let since = stamp.into_iter().chain([note.told_us]).find(|time| *time > 0).unwrap_or(wall_us);
     // A clock that was ahead must not make old commits look young for weeks.

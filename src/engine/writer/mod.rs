@@ -72,7 +72,7 @@ pub(crate) struct WriterCore {
     pub options: Options,
     pub clock: Arc<dyn VolumeClock>,
     /// The log in memory.
-    pub front: Arc<LogBuffer>,
+    pub log_buffer: Arc<LogBuffer>,
     /// The reading side: pages and views.
     pub reads: Arc<Reads>,
     /// Commits that wait for VDL.
@@ -86,12 +86,12 @@ pub(crate) struct WriterCore {
 pub(crate) struct Writer {
     pub core: WriterCore,
     /// This writer's epoch.
-    pub number: u64,
+    pub epoch: u64,
     pub opened_at: Duration,
     /// Watches and members that wait for a newer state.
     pub notices: Notices,
     /// Runs the replicator for tasks.
-    pumper: Arc<pool::Pool>,
+    poller: Arc<pool::Pool>,
     pub appender: Appender,
     pub packer: Packer,
     pub replication: Replication,
@@ -129,9 +129,9 @@ impl std::ops::Deref for Writer {
 /// An open's result, from which [`Writer::new`] makes a writer.
 pub(crate) struct WriterParts {
     pub geometry: Geometry,
-    pub number: u64,
+    pub epoch: u64,
     pub options: Options,
-    pub front: Arc<LogBuffer>,
+    pub log_buffer: Arc<LogBuffer>,
     pub reads: Arc<Reads>,
     pub tickets: Arc<CommitTickets>,
     pub next_page: u64,
@@ -159,20 +159,20 @@ impl Writer {
     pub fn new(parts: WriterParts, replicator: Replicator) -> Writer {
         let begin = replicator.quorum().begin();
         Writer {
-            number: parts.number,
+            epoch: parts.epoch,
             opened_at: parts.clock.now(),
             core: WriterCore {
                 geometry: parts.geometry,
                 options: parts.options,
                 clock: parts.clock,
-                front: parts.front,
+                log_buffer: parts.log_buffer,
                 reads: parts.reads,
                 tickets: parts.tickets,
                 progress: Progress::new(),
                 background: BackgroundWaker::new(),
             },
             notices: Notices::new(),
-            pumper: pool::Pool::new("quorate-pump", 1),
+            poller: pool::Pool::new("quorate-pump", 1),
             appender: Appender::new(begin, parts.next_page),
             packer: Default::default(),
             replication: Replication::new(replicator),
@@ -240,7 +240,7 @@ impl Writer {
     /// version at VDL.
     pub fn read_newest(&self, page: PageId) -> Result<Page, ReadError> {
         self.reads.check_open()?;
-        self.reads.read(page, || if self.tickets.is_over() { self.tickets.vdl() } else { self.front.published() })
+        self.reads.read(page, || if self.tickets.is_over() { self.tickets.vdl() } else { self.log_buffer.published() })
     }
 
     /// Pins the newest durable state.
@@ -253,7 +253,7 @@ impl Writer {
         self.pin(|append| match self.tickets.is_over() {
             true => append.vdl(),
             // A volume that ends from now on revokes the view, because that takes the append lock as well.
-            false => self.appended().min(self.front.published()),
+            false => self.appended().min(self.log_buffer.published()),
         })
     }
 
@@ -265,7 +265,7 @@ impl Writer {
             return self.reads.view_at(Lsn::NONE, now);
         }
         // Under the append lock no version is dropped between reading the address and pinning it.
-        let append = self.front.lock();
+        let append = self.log_buffer.lock();
         let view = self.reads.view_at(self.timeline.cap(at(&append)), now);
         drop(append);
         // From the first view on the background thread watches them.
@@ -277,7 +277,7 @@ impl Writer {
 
     /// The first address of this writer's epoch.
     #[cfg(feature = "sim")]
-    pub fn front_begin(&self) -> Lsn {
+    pub fn epoch_begin(&self) -> Lsn {
         self.replication.lock(self).quorum().begin()
     }
 
@@ -291,7 +291,7 @@ impl Writer {
         let map = self.reads.pages.map();
         let layers = map.current.bytes() + map.frozen.as_ref().map_or(0, |l| l.bytes());
         let layers = layers + map.root.pending.bytes();
-        let used = self.front.ring.bytes() + self.reads.memory() + layers;
+        let used = self.log_buffer.ring.bytes() + self.reads.memory() + layers;
         let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
         let cache = self.reads.pages.cache_max();
         // Two layers, versions for views, and pending changes of the page table.
@@ -308,8 +308,8 @@ impl Writer {
         self.replication.lock(self)
     }
 
-    pub fn pump(&self) {
-        self.replication.pump(self)
+    pub fn poll(&self) {
+        self.replication.poll(self)
     }
 
     /// Has the background thread deliver an event.
@@ -321,33 +321,32 @@ impl Writer {
     /// Records an action in the audit trail, if there is one.
     pub fn record(&self, action: crate::health::event::Action, subject: &str, failure: Option<String>) {
         if self.reads.is_here() {
-            self.options
-                .record(action, (self.number, self.tickets.vdl()), subject, failure, |event| self.report(event));
+            self.options.record(action, (self.epoch, self.tickets.vdl()), subject, failure, |event| self.report(event));
         }
     }
 
     /// Ends the volume soon if another process has claimed it.
     pub fn check_fence(&self) {
         self.replicator().want_fence_check();
-        self.pump();
+        self.poll();
     }
 
-    pub fn pump_soon(&self) {
-        self.replication.pump_soon(self)
+    pub fn poll_soon(&self) {
+        self.replication.poll_soon(self)
     }
 
     /// Has another thread run the replicator, which checks the fence and begins writes. A task must not wait for that,
     /// nor for the background thread, which may be reading a disk.
-    pub fn pump_elsewhere(self: &Arc<Self>) {
+    pub fn poll_elsewhere(self: &Arc<Self>) {
         if self.is_driven() {
-            return self.pump_soon();
+            return self.poll_soon();
         }
-        if self.pumper.has_queue() {
+        if self.poller.has_queue() {
             return;
         }
         let weak = Arc::downgrade(self);
-        let pump = move || background::or_end(&weak, || weak.upgrade().iter().for_each(|w| w.pump_soon()));
-        if self.pumper.submit(Box::new(pump)).is_err() {
+        let poll = move || background::or_end(&weak, || weak.upgrade().iter().for_each(|w| w.poll_soon()));
+        if self.poller.submit(Box::new(poll)).is_err() {
             self.background.wake_now();
         }
     }

@@ -172,7 +172,7 @@ impl ModelBucket {
         self.claims.iter().rposition(|token| *token != 0).unwrap_or(0) as u8
     }
 
-    /// The look: whether nobody has claimed the term after this one.
+    /// The fence check: whether nobody has claimed the term after this one.
     pub fn is_newest(&self, term: u8) -> bool {
         self.claims.get(usize::from(term) + 1).is_none_or(|token| *token == 0)
     }

@@ -9,10 +9,10 @@ impl Ownership {
     pub fn has_read_log(&mut self, who: usize, rules: Rules) -> Kept {
         let process = &mut self.all[who];
         let (promotes, starts) = (process.memory.term != 0, process.log.end() == 0);
-        if promotes || starts && !rules.has(OwnershipRule::LookAtStart) {
+        if promotes || starts && !rules.has(OwnershipRule::FenceCheckAtStart) {
             return self.compare(who, rules);
         }
-        process.phase = NextCall::LookAfterLog;
+        process.phase = NextCall::FenceCheckAfterLog;
         Ok(())
     }
 
@@ -21,26 +21,26 @@ impl Ownership {
         let (bucket, process) = (&self.bucket, &mut self.all[who]);
         let (VolatileState { line, term, .. }, at) = (process.memory, process.log.end());
         let is_newest = bucket.is_newest(line.term.max(term));
-        let believes = is_newest || !rules.has(OwnershipRule::LookAfterReading);
+        let believes = is_newest || !rules.has(OwnershipRule::FenceCheckAfterReading);
         match process.phase {
             NextCall::Poll => match bucket.piece(line.term, at) {
                 MARK => process.fail(),
-                found => process.phase = NextCall::LookAfterPoll(found),
+                found => process.phase = NextCall::FenceCheckAfterPoll(found),
             },
-            NextCall::LookAfterPoll(0) if is_newest => process.phase = NextCall::Poll,
-            NextCall::LookAfterPoll(author) if author != 0 && believes => {
+            NextCall::FenceCheckAfterPoll(0) if is_newest => process.phase = NextCall::Poll,
+            NextCall::FenceCheckAfterPoll(author) if author != 0 && believes => {
                 process.phase = NextCall::Poll;
                 return self.write(who, author);
             }
-            NextCall::LookAfterLog if believes => return self.compare(who, rules),
+            NextCall::FenceCheckAfterLog if believes => return self.compare(who, rules),
             NextCall::CatchUp => match bucket.author(&line, at) {
-                Some(author) if rules.has(OwnershipRule::LookInCatchUp) => {
-                    process.phase = NextCall::LookInCatchUp(author)
+                Some(author) if rules.has(OwnershipRule::FenceCheckInCatchUp) => {
+                    process.phase = NextCall::FenceCheckInCatchUp(author)
                 }
                 Some(author) => return self.write(who, author).and_then(|()| self.catch_up(who)),
                 None => process.fail(),
             },
-            NextCall::LookInCatchUp(author) if is_newest => {
+            NextCall::FenceCheckInCatchUp(author) if is_newest => {
                 return self.write(who, author).and_then(|()| self.catch_up(who));
             }
             _ => process.fail(),

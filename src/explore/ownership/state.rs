@@ -34,19 +34,19 @@ pub enum NextCall {
     /// It reads headers to find the piece from which it goes on.
     Judge,
     CreateLine,
-    LookAfterLine,
+    FenceCheckAfterLine,
     Close,
     ListOldLines,
     RemoveLines(u8),
     /// It owns a term, and may create the next piece.
     Own,
-    LookAfterPiece,
+    FenceCheckAfterPiece,
     /// A standby asks for the next piece of its term.
     Poll,
-    LookAfterPoll(u8),
-    LookAfterLog,
+    FenceCheckAfterPoll(u8),
+    FenceCheckAfterLog,
     CatchUp,
-    LookInCatchUp(u8),
+    FenceCheckInCatchUp(u8),
 }
 
 #[derive(Clone, Copy, Default, Hash)]
@@ -112,8 +112,8 @@ pub enum Turn {
     /// A process makes its next call.
     Step(u8),
     Commit(u8),
-    /// An owner goes on with its next piece, whose look serves the last one, too.
-    PutOffLook(u8),
+    /// An owner goes on with its next piece, whose fence check serves the last one, too.
+    PutOffFenceCheck(u8),
     /// A process lists the claims to take the next term.
     Bid(u8),
     /// A process judges the log, gives up its oldest branches, and moves the horizon.
@@ -211,8 +211,8 @@ impl Ownership {
         if rests && left.claims > 0 && log.end() > 0 && self.bucket.highest_claim() + 1 < TERMS {
             out.push(Turn::Bid(who));
         }
-        if phase == NextCall::LookAfterPiece && process.memory.end + 1 < log.end() {
-            out.push(Turn::PutOffLook(who));
+        if phase == NextCall::FenceCheckAfterPiece && process.memory.end + 1 < log.end() {
+            out.push(Turn::PutOffFenceCheck(who));
         }
         if phase == NextCall::Judge && !follows && self.prunes > 0 {
             self.prunes_of(who, out);
@@ -232,7 +232,7 @@ impl Ownership {
                 process.log.set(process.log.end(), who + 1);
                 process.left.commits -= 1;
             }
-            Turn::PutOffLook(who) => {
+            Turn::PutOffFenceCheck(who) => {
                 let process = &mut self.all[usize::from(who)];
                 (process.memory.end, process.phase) = (process.memory.end + 1, NextCall::Own);
             }
@@ -270,7 +270,7 @@ impl Ownership {
         match next {
             Turn::Step(who) => format!("{} {}", name(who), call(who)),
             Turn::Commit(who) => format!("{} commits at {}", name(who), self.all[usize::from(who)].log.end()),
-            Turn::PutOffLook(who) => format!("{} puts off its look", name(who)),
+            Turn::PutOffFenceCheck(who) => format!("{} puts off its look", name(who)),
             Turn::Bid(who) => format!("{} lists the claims", name(who)),
             Turn::Prune { who, branches, horizon } => {
                 format!("{} judges the log, gives up {branches} branches, and takes the horizon {horizon}", name(who))
@@ -304,11 +304,11 @@ impl Shipping {
             NextCall::ListOldLines => "lists the old lines".into(),
             NextCall::RemoveLines(_) => "removes the old lines".into(),
             NextCall::Poll | NextCall::CatchUp => format!("reads piece {}/{at}", line.term_at(at)),
-            NextCall::LookAfterLine
-            | NextCall::LookAfterPiece
-            | NextCall::LookAfterPoll(_)
-            | NextCall::LookAfterLog
-            | NextCall::LookInCatchUp(_) => format!("looks for claim {}", line.term.max(self.memory.term) + 1),
+            NextCall::FenceCheckAfterLine
+            | NextCall::FenceCheckAfterPiece
+            | NextCall::FenceCheckAfterPoll(_)
+            | NextCall::FenceCheckAfterLog
+            | NextCall::FenceCheckInCatchUp(_) => format!("looks for claim {}", line.term.max(self.memory.term) + 1),
         }
     }
 }

@@ -60,9 +60,9 @@ fn a_promise_breaks_without_each_rule() {
     let (twins, pruning) = (Actors { owner: part(1, 0), twin: some(1, 1), ..BASE }, Actors { prunes: 1, ..BASE });
     let rivals = Actors { shipped: 2, owner: part(0, 1), adopter: some(0, 1), ..pruning };
     for (rule, limits, promise) in [
-        (OwnershipRule::LookAfterPiece, twins, LOST),
-        (OwnershipRule::LookAfterLine, rivals, DELETED),
-        (OwnershipRule::LookAfterReading, Actors { standby: some(0, 0), ..twins }, CHANGED),
+        (OwnershipRule::FenceCheckAfterPiece, twins, LOST),
+        (OwnershipRule::FenceCheckAfterLine, rivals, DELETED),
+        (OwnershipRule::FenceCheckAfterReading, Actors { standby: some(0, 0), ..twins }, CHANGED),
         (OwnershipRule::ClaimBeforeReading, twins, LOST),
         (OwnershipRule::CreateOnly, twins, LOST),
         (OwnershipRule::KeepOwnTerm, Actors { shipped: 2, owner: part(2, 1), ..pruning }, LOST),
@@ -79,7 +79,7 @@ fn a_promise_breaks_without_each_rule() {
 fn a_promise_breaks_without_each_rule_for_twins_and_standbys() {
     let twins = Actors { owner: part(1, 0), twin: some(1, 0), ..BASE };
     for (rule, limits, promise) in [
-        (OwnershipRule::LookAtStart, Actors { twin: some(1, 1), newcomer: some(0, 0), ..twins }, CHANGED),
+        (OwnershipRule::FenceCheckAtStart, Actors { twin: some(1, 1), newcomer: some(0, 0), ..twins }, CHANGED),
         (OwnershipRule::AdopterComparesBytes, Actors { owner: part(2, 0), adopter: some(0, 1), ..twins }, FORKED),
     ] {
         assert_needs(rule, limits, &[], promise);
@@ -95,7 +95,7 @@ fn a_promise_breaks_without_each_rule_for_twins_and_standbys() {
     // The twin sleeps before its first piece, the owner ships two, and the standby has to catch up with them.
     let prefix = [Restart(3), Fork, Commit(1), Commit(0), Step(0), Step(0), Commit(0), Step(0), Step(0)];
     let limits = Actors { owner: part(2, 1), standby: some(0, 0), prunes: 1, faults: 1, ..twins };
-    assert_needs(OwnershipRule::LookInCatchUp, limits, &prefix, CHANGED);
+    assert_needs(OwnershipRule::FenceCheckInCatchUp, limits, &prefix, CHANGED);
 }
 
 #[test]

@@ -19,7 +19,7 @@ impl Ownership {
     /// Makes the next call of a process.
     pub fn step(&mut self, who: usize, rules: Rules) -> Kept {
         let (bucket, process) = (&mut self.bucket, &mut self.all[who]);
-        // The look after a create that has lost changes only the words of the error.
+        // The fence check after a create that has lost changes only the words of the error.
         let is_own = process.creates().is_none_or(|object| bucket.create(object, rules));
         let memory = &mut process.memory;
         match process.phase {
@@ -58,16 +58,18 @@ impl Ownership {
             },
             NextCall::Judge => self.judge(who, rules),
             NextCall::CreateLine => {
-                process.phase = NextCall::LookAfterLine;
+                process.phase = NextCall::FenceCheckAfterLine;
                 if !rules.has(OwnershipRule::CountBeforeDeleting) {
                     self.begin_deleting(who);
                 }
             }
-            NextCall::LookAfterLine if rules.has(OwnershipRule::LookAfterLine) && !bucket.is_newest(memory.term) => {
+            NextCall::FenceCheckAfterLine
+                if rules.has(OwnershipRule::FenceCheckAfterLine) && !bucket.is_newest(memory.term) =>
+            {
                 process.fail()
             }
-            NextCall::LookAfterLine if memory.before.0 == 0 => return self.own(who),
-            NextCall::LookAfterLine => process.phase = NextCall::Close,
+            NextCall::FenceCheckAfterLine if memory.before.0 == 0 => return self.own(who),
+            NextCall::FenceCheckAfterLine => process.phase = NextCall::Close,
             NextCall::Close => (memory.before, process.phase) = ((0, 0), NextCall::ListOldLines),
             NextCall::ListOldLines => {
                 let old = (1..memory.term).filter(|term| bucket.line(*term).is_some());
@@ -80,11 +82,13 @@ impl Ownership {
                 }
                 return self.own(who);
             }
-            NextCall::Own => process.phase = NextCall::LookAfterPiece,
-            NextCall::LookAfterPiece if rules.has(OwnershipRule::LookAfterPiece) && !bucket.is_newest(memory.term) => {
+            NextCall::Own => process.phase = NextCall::FenceCheckAfterPiece,
+            NextCall::FenceCheckAfterPiece
+                if rules.has(OwnershipRule::FenceCheckAfterPiece) && !bucket.is_newest(memory.term) =>
+            {
                 process.fail();
             }
-            NextCall::LookAfterPiece => {
+            NextCall::FenceCheckAfterPiece => {
                 (memory.end, process.phase) = (memory.end + 1, NextCall::Own);
                 return self.tell(who);
             }

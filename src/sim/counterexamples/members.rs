@@ -27,8 +27,8 @@ pub fn the_board_moves_only_after_a_clear_fence_check() -> Passed {
     testbed.follow(&member, None)
 }
 
-/// The member reads x from A, and the next opener does not reach A. The second time the member gets a board while x is in
-/// flight.
+/// The member reads x from A, and the next opener does not reach A. The second time the member gets a board while x is
+/// in flight.
 pub fn a_group_in_the_files_counts_only_with_a_proof() -> Passed {
     for gets_board in [false, true] {
         let (testbed, w, member) = followed(false)?;
@@ -162,7 +162,7 @@ fn a_full_volume_ends_the_holds_of_members() -> Passed {
     w.shared.members.holds.lock().insert(1, Hold { redo: Lsn::NONE, said_at: crate::base::time::NEVER });
     reclaim(&w, ALL, || false)?;
     ensure(has_first_frame(&testbed, "A"), "G2: a frame that is held was punched")?;
-    w.shared.cleaner.request_room(&w.shared);
+    w.shared.cleaner.request_free_space(&w.shared);
     reclaim(&w, ALL, || !has_first_frame(&testbed, "A"))?;
     ensure(!has_first_frame(&testbed, "A"), "G1: a member holds space on a full volume")
 }

@@ -36,7 +36,7 @@ pub fn nothing_is_settled_behind_a_gap() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     let x = w.append_open(&[(1, 1)])?;
-    w.shared.front.seal();
+    w.shared.log_buffer.close_group();
     let y = w.append(&[(2, 2)])?;
     w.land_on("AB")?;
     w.kill();

@@ -27,9 +27,9 @@ pub fn dead_frames(w: &ScriptedWriter, frames: u64) -> Passed {
 
 /// As `dead_frames`, while writes land on the slots in `lands`.
 fn dead_frames_on(w: &ScriptedWriter, frames: u64, lands: &str) -> Passed {
-    let end = w.shared.front.tail() + frames * format::FRAME;
+    let end = w.shared.log_buffer.tail() + frames * format::FRAME;
     let mut byte = 0;
-    while w.shared.front.tail() < end {
+    while w.shared.log_buffer.tail() < end {
         byte = byte % 200 + 1;
         w.append(&[(2, byte); 40])?;
         w.land_on(lands)?;
@@ -274,7 +274,7 @@ pub fn nodes_of_the_page_table_are_relocated() -> Passed {
     let others: Vec<(u64, u8)> = (90_000..90_020).map(|page| (page, page as u8)).collect();
     w.append(&others)?;
     w.land_on("ABCDEF")?;
-    ensure(w.shared.front.tail() > Lsn(format::FRAME), "script: the frame is not full")?;
+    ensure(w.shared.log_buffer.tail() > Lsn(format::FRAME), "script: the frame is not full")?;
     dead_frames(&w, 1)?;
     w.checkpoint("ABCDEF")?;
     dead_frames(&w, 3)?;

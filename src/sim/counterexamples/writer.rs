@@ -247,11 +247,11 @@ pub fn the_clean_mark_waits_for_reserved_records() -> Passed {
     w.append(&[(1, 1)])?;
     w.land_on("ABCDEF")?;
     let (x, _) = w.reserve(&[(2, 2)])?;
-    w.shared.front.seal();
-    w.shared.pump();
+    w.shared.log_buffer.close_group();
+    w.shared.poll();
     ensure(!w.shared.replicator().is_clean(), "W2: the log counts as clean although a reserved record is not filled")?;
     w.shared.finish(x);
-    w.shared.pump();
+    w.shared.poll();
     w.land_on("ABCDEF")?;
     ensure(w.shared.replicator().is_clean(), "script: the log does not become clean")
 }

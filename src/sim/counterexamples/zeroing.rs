@@ -111,8 +111,8 @@ pub fn nothing_is_zeroed_on_a_slot_that_a_successor_claimed() -> Passed {
     ensure(testbed.verifies("F", x.begin, n.number - 1), "R1: x is lost on F")
 }
 
-/// F's segment is copied while it has zeros far ahead of the log. The log grows over them, in this epoch and the next, and
-/// the copy is put back.
+/// F's segment is copied while it has zeros far ahead of the log. The log grows over them, in this epoch and the next,
+/// and the copy is put back.
 pub fn zeros_in_an_older_segment_are_a_gap() -> Passed {
     let testbed = Testbed::new();
     let mut w = testbed.create()?;
@@ -210,13 +210,13 @@ fn a_pause_zeroes_as_far_ahead_as_small_commits_have_come_and_then_nothing() {
             .map(|slot| engine.quorum().zeroed_to(slot).0.saturating_sub(engine.quorum().vcl().0))
     };
     let burst = || {
-        let begin = w.shared.front.tail();
+        let begin = w.shared.log_buffer.tail();
         for n in 0..100 {
             w.append(&[(1, n)]).unwrap();
             w.land_on("ABCDEF").unwrap();
             w.tick(1).unwrap();
         }
-        w.shared.front.tail() - begin
+        w.shared.log_buffer.tail() - begin
     };
     let bytes = burst();
     assert!(ahead().iter().all(|ahead| *ahead <= 48 << 10), "{:?}", ahead());
@@ -244,6 +244,6 @@ fn a_pause_takes_no_space_from_a_disk_that_is_nearly_full() {
         let space = || w.shared.replicator().quorum().space();
         let before = space();
         (0..3).for_each(|_| w.tick(20).unwrap());
-        assert_eq!(space() > before, takes, "{before}, then {} at {}", space(), w.shared.front.tail());
+        assert_eq!(space() > before, takes, "{before}, then {} at {}", space(), w.shared.log_buffer.tail());
     }
 }

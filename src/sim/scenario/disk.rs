@@ -291,16 +291,16 @@ impl WriterDisk for TestbedDisk {
     }
 
     fn fence_check(&mut self, quorum: Lsn) -> Option<FenceCheck> {
-        let look = self.testbed.fence_check(self.process, self.number);
+        let check = self.testbed.fence_check(self.process, self.number);
         self.testbed.process_io(self.process, |h| {
             if h.fence_checks_by_workers {
                 return Some(FenceCheck::Unsure);
             }
             if h.holds_fence_checks {
-                h.held_answers.push(Completion::FenceChecked { quorum, result: look });
+                h.held_answers.push(Completion::FenceChecked { quorum, result: check });
                 return None;
             }
-            Some(look)
+            Some(check)
         })
     }
 

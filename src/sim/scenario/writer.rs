@@ -39,8 +39,8 @@ impl ScriptedWriter {
     /// Appends an MTR that fills each of these pages with one byte, as a group of its own, and submits the writes.
     pub fn append(&self, pages: &[(u64, u8)]) -> Passed<Appended> {
         let made = self.append_open(pages)?;
-        self.shared.front.seal();
-        self.shared.pump();
+        self.shared.log_buffer.close_group();
+        self.shared.poll();
         Ok(made)
     }
 
@@ -57,8 +57,8 @@ impl ScriptedWriter {
         content.changes.push(MtrChange { page: PageId(page), what: ChangeKind::Zero, fresh: true });
         let (prepared, made) = self.reserve_content(&content, vec![Effect::Put(PageId(page), vec![0; PAGE].into())])?;
         self.shared.finish(prepared);
-        self.shared.front.seal();
-        self.shared.pump();
+        self.shared.log_buffer.close_group();
+        self.shared.poll();
         Ok(made)
     }
 
@@ -79,7 +79,7 @@ impl ScriptedWriter {
     fn reserve_content(&self, content: &MtrContent, effects: Vec<Effect>) -> Passed<(PreparedMtr, Appended)> {
         let content = &MtrContent { timeline: self.shared.timeline.timeline(), ..content.clone() };
         for _ in 0..50 {
-            let begin = self.shared.front.tail();
+            let begin = self.shared.log_buffer.tail();
             match self.shared.prepare(content) {
                 Ok(prepared) => {
                     let (epoch, end) = (self.number, prepared.end());
@@ -98,7 +98,7 @@ impl ScriptedWriter {
 
     /// Allocates space for `bytes` more of log. Otherwise waiting for space would submit what is appended.
     pub fn allocate_ahead(&self, bytes: u64) -> Passed {
-        let end = self.shared.front.tail() + bytes;
+        let end = self.shared.log_buffer.tail() + bytes;
         let now = self.shared.clock.now();
         self.shared.replicator().want_space(end, false, now);
         self.run_jobs()
@@ -111,7 +111,7 @@ impl ScriptedWriter {
     /// Lets everything land on these slots that is in flight or will be submitted meanwhile.
     pub fn land(&self, set: SlotSet) -> Passed {
         while set.iter().any(|slot| self.testbed.land_one(self.process, slot)) {
-            self.shared.pump();
+            self.shared.poll();
         }
         self.take_completions()
     }
@@ -144,7 +144,7 @@ impl ScriptedWriter {
             };
             self.testbed.complete_write(&f, Err(io::Error::from_raw_os_error(errno)));
         }
-        self.shared.pump();
+        self.shared.poll();
         self.take_completions()
     }
 
@@ -188,7 +188,7 @@ impl ScriptedWriter {
 
     /// Runs the jobs of the slots' workers until none is left.
     pub fn run_jobs(&self) -> Passed {
-        self.shared.pump();
+        self.shared.poll();
         for n in 0.. {
             ensure(n < JOBS_MAX, "L1: the workers' jobs do not end")?;
             let next = self.testbed.process_io(self.process, |h| {
@@ -199,7 +199,7 @@ impl ScriptedWriter {
             let kind = job.kind();
             let output = job::run(&self.testbed.dir(self.process, slot), job);
             self.testbed.process_io(self.process, |h| h.done.push(Completion::Job { slot, kind, output }));
-            self.shared.pump();
+            self.shared.poll();
         }
         self.take_completions()
     }
@@ -241,7 +241,7 @@ impl ScriptedWriter {
     /// Reports the result of a job.
     pub fn complete_job(&self, done: Completion) {
         self.testbed.process_io(self.process, |h| h.done.push(done));
-        self.shared.pump();
+        self.shared.poll();
     }
 
     /// Its disks report so many free bytes from now on.
@@ -350,7 +350,7 @@ impl ScriptedWriter {
         if !self.testbed.is_alive(self.process) {
             return Ok(());
         }
-        self.shared.pump();
+        self.shared.poll();
         let vdl = self.shared.tickets.vdl();
         let mut model = self.testbed.0.model.lock();
         for index in self.mine.lock().iter() {
@@ -380,8 +380,8 @@ impl ScriptedWriter {
         let (prepared, made) =
             self.reserve_content(&content, vec![Effect::Patch(PageId(page), at as usize, vec![byte])])?;
         self.shared.finish(prepared);
-        self.shared.front.seal();
-        self.shared.pump();
+        self.shared.log_buffer.close_group();
+        self.shared.poll();
         Ok(made)
     }
 

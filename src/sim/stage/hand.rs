@@ -127,7 +127,7 @@ impl Stagehand {
         let shared = Arc::new(Writer::new(parts, engine));
         shared.replicator().remove_old_epochs(obsolete);
         scene.options.cold.into_iter().for_each(|cold| shared.replicator().set_cold(cold));
-        shared.pump();
+        shared.poll();
         scene.processes += 1;
         *scene.sim.running[0].borrow_mut() = Some(running(process, shared.clone()));
         OpenVolume::simulated(shared, bytes_read)

@@ -1,7 +1,7 @@
 //! Creates and removes named forks, with a parent that this process or another one writes.
 //!
-//! The parent's pin decides whether a fork exists. It comes after the fork's directories, and goes before them. Directories
-//! without a pin are refused by every open, and deleted by the next creation or removal of that name.
+//! The parent's pin decides whether a fork exists. It comes after the fork's directories, and goes before them.
+//! Directories without a pin are refused by every open, and deleted by the next creation or removal of that name.
 
 use crate::ErrorKind;
 use crate::base::lsn::Lsn;
@@ -10,7 +10,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::recovery::choose::branches;
-use crate::engine::seal::vault::Vault;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::lifecycle::open::OpenVolume;
@@ -37,7 +37,7 @@ impl<'a> Parent<'a> {
     pub fn create(self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         let azs = self.azs()?;
         let place = Placement::from(azs.paths.clone()).fork(name)?;
-        let data_key = self.vault().newest_number();
+        let data_key = self.key_store().newest_number();
         let options = self.options_of_fork(azs)?;
         let _alone = DirectoryLocks::of_change(azs)?;
         // Directories without a pin may be those of a fork that another branch holds.
@@ -112,10 +112,10 @@ impl<'a> Parent<'a> {
         azs.ok_or(ForkError::NoDirectories)
     }
 
-    fn vault(self) -> &'a Vault {
+    fn key_store(self) -> &'a KeyStore {
         match self {
-            Parent::Here(volume) => volume.handle.writer.vault(),
-            Parent::Elsewhere(reader, _) => reader.inner.vault(),
+            Parent::Here(volume) => volume.handle.writer.key_store(),
+            Parent::Elsewhere(reader, _) => reader.inner.key_store(),
         }
     }
 
@@ -132,7 +132,7 @@ impl<'a> Parent<'a> {
             cold: Some(cold),
             page_size: geometry.page_size,
             pg_size: geometry.pg_size,
-            keys: self.vault().fitting_keys()?,
+            keys: self.key_store().fitting_keys()?,
             file_mode: if azs.file_mode & 0o004 == 0 { azs.file_mode } else { 0o644 },
             window: None,
             on_event: None,
@@ -141,13 +141,13 @@ impl<'a> Parent<'a> {
         })
     }
 
-    /// The fork of this name, as the parent has it now. Directories are deleted if it finds none, so a handle that may not see
-    /// all pins is refused.
+    /// The fork of this name, as the parent has it now. Directories are deleted if it finds none, so a handle that may
+    /// not see all pins is refused.
     fn find(self, name: &str) -> Result<Option<(Uuid, Fork)>, ForkError> {
         let azs = self.azs()?;
         let past = match self {
             Parent::Here(volume) => {
-                volume.handle.writer.vault().check_key().map_err(HistoryError::from)?;
+                volume.handle.writer.key_store().check_key().map_err(HistoryError::from)?;
                 // It fails if another process has taken over.
                 volume.sync().wait().map_err(HistoryError::from)?;
                 volume.handle.writer.timeline.retention.lock().clone()
@@ -259,7 +259,7 @@ mod tests {
         let reader = Volume::open_read_only(dir.path(), &options).unwrap();
         let late = ForkPin { id: Uuid::from_u128(9), name: Some("trial".into()) };
         for parent in [Parent::Here(&volume), Parent::Elsewhere(&reader, &options)] {
-            let data_key = parent.vault().newest_number();
+            let data_key = parent.key_store().newest_number();
             let ended = parent.hold(late.clone(), None, Some(data_key)).unwrap_err();
             assert!(ended.to_string().contains("has ended"), "{ended}");
             let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
@@ -269,7 +269,7 @@ mod tests {
 
         let parent = Parent::Here(&volume);
         let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
-        parent.hold(late.clone(), None, Some(parent.vault().newest_number())).unwrap();
+        parent.hold(late.clone(), None, Some(parent.key_store().newest_number())).unwrap();
         assert_eq!((volume.forks().len(), parent.find("trial").unwrap().unwrap().0), (1, late.id));
     }
 }

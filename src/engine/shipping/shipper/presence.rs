@@ -1,5 +1,5 @@
-//! How a shipper notices that its bucket was emptied, unmounted or put back to an older copy. Such a place takes objects
-//! as well, and they would lie behind a hole.
+//! How a shipper notices that its bucket was emptied, unmounted or put back to an older copy. Such a place takes
+//! objects as well, and they would lie behind a hole.
 
 use super::{SECOND, Shipper};
 use crate::engine::remote::log::{self, RemoteLog};
@@ -35,7 +35,7 @@ impl Shipper<'_> {
     pub(super) fn check_before_upload(&self) -> Outcome<()> {
         let url = self.backup.bucket.own_url();
         let is_directory = url.starts_with("file://") || url.starts_with("ssh://");
-        let has_paused = self.unwitnessed.is_none_or(|since| since.elapsed() >= SECOND);
+        let has_paused = self.unmarked.is_none_or(|since| since.elapsed() >= SECOND);
         if is_directory || has_paused { self.check_piece(self.sent_piece) } else { Ok(()) }
     }
 

@@ -49,8 +49,8 @@ pub fn first_line(geometry: Geometry) -> Line {
     Line { term: 0, geometry, promoted: 0, horizon: Lsn::NONE, pruned: 0, begun: wall_seconds(), spans, branches, keep }
 }
 
-/// The part of the time since an upload that counts towards `keep`. A pause of more than a day may be a wrong clock, which
-/// must not delete all states.
+/// The part of the time since an upload that counts towards `keep`. A pause of more than a day may be a wrong clock,
+/// which must not delete all states.
 fn counted_pause(uploaded: u64, now: u64, keep: u64) -> u64 {
     let pause = now.saturating_sub(uploaded);
     if pause <= PRUNE_EVERY { pause } else { pause.min(keep.div_ceil(2)) }
@@ -59,7 +59,7 @@ fn counted_pause(uploaded: u64, now: u64, keep: u64) -> u64 {
 impl Shipper<'_> {
     /// Reads the bucket, and claims nothing.
     pub(super) fn attach(&mut self) -> Outcome<Position> {
-        if self.origin.reader().vault.list().is_none() && !self.backup.allows_plain() {
+        if self.origin.reader().key_store.list().is_none() && !self.backup.allows_plain() {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
         let (log, last) = self.footing()?;
@@ -67,7 +67,8 @@ impl Shipper<'_> {
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.line.begun);
         self.next_drill = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.line.geometry.volume == self.origin.reader().volume());
-        // The last process may have ended before its look. If that finds a claim now, only a new line makes its pieces count.
+        // The last process may have ended before its fence check. If that finds a claim now, only a new line makes its
+        // pieces count.
         let uncounted = log.as_ref().filter(|log| log.end() > self.note.position);
         let is_outbid = uncounted.map_or(Ok(false), |log| log::is_newest(&self.calls, log.line.term).map(|is| !is))?;
         // It may also have added to an older copy of the bucket, and so behind a hole.
@@ -170,8 +171,8 @@ impl Shipper<'_> {
         Ok((Some(log), last))
     }
 
-    /// Whether the line's owner was promoted over this volume in a bucket that has lost this volume's last term. Terms are
-    /// then given out twice, so their order tells nothing.
+    /// Whether the line's owner was promoted over this volume in a bucket that has lost this volume's last term. Terms
+    /// are then given out twice, so their order tells nothing.
     fn is_replaced_in_older_copy(&self, line: &Line) -> Outcome<bool> {
         let own = self.origin.reader().volume();
         let claimant = |term| owner::read_claim(&self.calls, term).map(|claim| claim.map(|claim| claim.volume));

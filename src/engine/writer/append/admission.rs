@@ -55,19 +55,19 @@ impl AppendWait {
     }
 }
 
-/// What an append without room needs of the slots and the cleaner. Their answers depend on the requests before, so
+/// What an append without space needs of the slots and the cleaner. Their answers depend on the requests before, so
 /// they cannot be gathered ahead.
 pub(super) trait SpaceSupply {
     /// Fails if the volume takes no writes.
     fn check_writable(&self) -> Result<(), WriteError>;
-    /// Asks the slots to allocate up to `end`. False if they have no room.
+    /// Asks the slots to allocate up to `end`. False if they have no space.
     fn want_space(&self, end: Lsn, uses_set_aside: bool) -> bool;
     /// Tells the slots that a commit waits for them.
     fn commit_waits(&self);
     /// Whether a slot's disk is full.
     fn has_full_disk(&self) -> bool;
     /// Asks the cleaner for space.
-    fn request_room(&self);
+    fn request_free_space(&self);
     /// Whether requested space may still be reclaimed.
     fn may_reclaim(&self) -> bool;
     /// Notes that the cleaner can gain nothing. Returns whether that was known.
@@ -80,11 +80,11 @@ pub(super) trait SpaceSupply {
 pub(super) struct AppendAdmission<'a> {
     core: &'a WriterCore,
     content: &'a MtrContent,
-    makes_room: bool,
+    frees_space: bool,
     bytes: u64,
     pub begun: Duration,
     deadline: Duration,
-    requested_room: bool,
+    requested_space: bool,
     log_is_full: bool,
     counted_wait: bool,
     is_last_try: bool,
@@ -93,18 +93,18 @@ pub(super) struct AppendAdmission<'a> {
 impl<'a> AppendAdmission<'a> {
     #[inline(always)]
     pub fn new(core: &'a WriterCore, content: &'a MtrContent) -> AppendAdmission<'a> {
-        let makes_room = content.makes_room(core.geometry.page_size as usize);
+        let frees_space = content.frees_space(core.geometry.page_size as usize);
         let bytes = content.bytes() as u64;
         let begun = core.clock.now();
         let deadline = begun.saturating_add(core.options.stall_max);
         AppendAdmission {
             core,
             content,
-            makes_room,
+            frees_space,
             bytes,
             begun,
             deadline,
-            requested_room: false,
+            requested_space: false,
             log_is_full: false,
             counted_wait: false,
             is_last_try: false,
@@ -159,7 +159,7 @@ impl<'a> AppendAdmission<'a> {
             AppendError::Wrong(e) => AppendVerdict::Refuse(e),
             AppendError::Again => AppendVerdict::Wait(AppendWait::Publication),
             AppendError::Paused => AppendVerdict::Wait(AppendWait::Pause),
-            AppendError::RingFull => self.without_room(0, supply),
+            AppendError::RingFull => self.without_space(0, supply),
             AppendError::Full => self.at_log_limit(supply),
             AppendError::Space(end) => {
                 if !std::mem::replace(&mut self.counted_wait, true) {
@@ -171,12 +171,12 @@ impl<'a> AppendAdmission<'a> {
     }
 
     fn at_log_limit(&mut self, supply: &impl SpaceSupply) -> AppendVerdict {
-        self.request_room_once(supply);
+        self.request_space_once(supply);
         if supply.may_reclaim() {
             self.log_is_full = true;
-            return self.without_room(1, supply);
+            return self.without_space(1, supply);
         }
-        // The cleaner may have made room and ended since the attempt.
+        // The cleaner may have freed space and ended since the attempt.
         if std::mem::replace(&mut self.is_last_try, true) {
             return AppendVerdict::Refuse(supply.volume_full());
         }
@@ -184,19 +184,19 @@ impl<'a> AppendAdmission<'a> {
     }
 
     fn not_allocated(&mut self, end: Lsn, supply: &impl SpaceSupply) -> AppendVerdict {
-        if !supply.want_space(end, self.makes_room || self.content.uses_set_aside) {
-            self.request_room_once(supply);
+        if !supply.want_space(end, self.frees_space || self.content.uses_set_aside) {
+            self.request_space_once(supply);
             if !supply.may_reclaim() && supply.mark_exhausted() {
                 return AppendVerdict::Refuse(WriteError::OutOfSpace { needed: self.missing(end) });
             }
         }
         supply.commit_waits();
         // Other threads may have appended past `end` meanwhile.
-        self.without_room(self.missing(end).max(1), supply)
+        self.without_space(self.missing(end).max(1), supply)
     }
 
     /// `needed` bytes of space are missing; 0 if only the ring is full.
-    fn without_room(&self, needed: u64, supply: &impl SpaceSupply) -> AppendVerdict {
+    fn without_space(&self, needed: u64, supply: &impl SpaceSupply) -> AppendVerdict {
         if let Err(e) = supply.check_writable() {
             return AppendVerdict::Refuse(e);
         }
@@ -207,20 +207,20 @@ impl<'a> AppendAdmission<'a> {
             return AppendVerdict::Refuse(supply.volume_full());
         }
         // Disks that are gone or hang allocate no space either.
-        if needed > 0 && (self.requested_room || supply.has_full_disk()) {
+        if needed > 0 && (self.requested_space || supply.has_full_disk()) {
             return AppendVerdict::Refuse(WriteError::OutOfSpace { needed });
         }
         self.stalled("fewer than four slots could be written for")
     }
 
-    fn request_room_once(&mut self, supply: &impl SpaceSupply) {
-        if !std::mem::replace(&mut self.requested_room, true) {
-            supply.request_room();
+    fn request_space_once(&mut self, supply: &impl SpaceSupply) {
+        if !std::mem::replace(&mut self.requested_space, true) {
+            supply.request_free_space();
         }
     }
 
     fn missing(&self, end: Lsn) -> u64 {
-        end.0.saturating_sub(self.core.front.tail().0)
+        end.0.saturating_sub(self.core.log_buffer.tail().0)
     }
 
     fn is_late(&self) -> bool {

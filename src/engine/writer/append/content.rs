@@ -76,7 +76,7 @@ pub(crate) struct MtrContent {
     pub expected: Vec<(PageId, Lsn)>,
     /// Pages that the cleaner relocates without a change. Empty for users' MTRs.
     pub moved: HashMap<PageId, RelocatedPage>,
-    /// The cleaner empties more than a frame: such an MTR leaves the room that is needed to empty one frame.
+    /// The cleaner empties more than a frame: such an MTR leaves the space that is needed to empty one frame.
     pub wide: bool,
     /// The MTR detaches pages: nothing leads to them afterwards, so that later MTRs can free them.
     pub detaches: bool,
@@ -142,8 +142,8 @@ impl MtrContent {
         all
     }
 
-    /// The MTR makes room: it frees pages, and writes less than they hold. Or it detaches pages that later ones free.
-    pub fn makes_room(&self, page_size: usize) -> bool {
+    /// The MTR frees space: it frees pages, and writes less than they hold. Or it detaches pages that later ones free.
+    pub fn frees_space(&self, page_size: usize) -> bool {
         if self.detaches && self.bytes() <= DETACHING_MAX {
             return true;
         }

@@ -81,7 +81,7 @@ pub fn fold(w: &Writer, content: &MtrContent, heads: &ByPage<Option<PageHead>>) 
             Folded::new(w, None, content.folded(page, BytesMut::zeroed(size as usize).freeze()), None)
         } else {
             let Some(head) = head else { continue };
-            if must && head.lsn >= w.front.published() {
+            if must && head.lsn >= w.log_buffer.published() {
                 // Another thread has reserved this record and not encoded it yet: it cannot be read anywhere.
                 return Err(AppendError::Again);
             }

@@ -143,7 +143,7 @@ fn with_whole_pages(
         changes: content.changes.iter().filter(|change| !first.contains_key(&change.page)).cloned().collect(),
         expected: content.expected.iter().filter(|(page, _)| !first.contains_key(page)).copied().collect(),
         // A full fork takes a removal, although the parent's pages give it no space.
-        detaches: content.makes_room(page_size),
+        detaches: content.frees_space(page_size),
         never_folds: content.never_folds,
         hands_over_images: content.hands_over_images,
         ..beside(content)

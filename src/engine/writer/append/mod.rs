@@ -73,7 +73,7 @@ impl Appender {
         let gathers =
             self.last_commit_us.load(Ordering::Relaxed) < w.replication.gathers_until_us.load(Ordering::Relaxed);
         if w.replication.idle.load(Ordering::SeqCst) && !gathers || w.is_driven() {
-            w.replication.pump_soon(w);
+            w.replication.poll_soon(w);
         }
         w.drive();
     }
@@ -103,7 +103,7 @@ impl Appender {
                     w.commit_timer.appended(begin, admission.begun);
                     let end = self.finish(w, prepared);
                     w.cleaner.throttle.appended(end - begin);
-                    w.front.wait_published(end, w.options.stall_max);
+                    w.log_buffer.wait_published(end, w.options.stall_max);
                     self.last_commit_us.store(w.clock.now().as_micros() as u64, Ordering::Relaxed);
                     w.background.wake();
                     return Ok(end);
@@ -132,7 +132,7 @@ impl Appender {
         }
         match reason {
             AppendWait::Publication => {
-                w.front.wait_published(w.front.tail(), reason.longest());
+                w.log_buffer.wait_published(w.log_buffer.tail(), reason.longest());
             }
             AppendWait::Ring => w.replication.wait_decided(w, w.tickets.vdl() + 1, reason.longest()),
             _ => w.wait_for_progress(turn, reason.longest()),
@@ -151,7 +151,7 @@ impl Appender {
             Ok(prepared) => {
                 let end = self.finish(w, prepared);
                 self.filler_covers.store(end.0, Ordering::Relaxed);
-                w.replication.pump(w);
+                w.replication.poll(w);
                 // Two slots may get it later.
                 w.background.wake();
                 Ok(end)
@@ -161,14 +161,14 @@ impl Appender {
         }
     }
 
-    /// Appends a filler with `len` zeros, and returns its end. If there is no room it asks for some, and returns none.
+    /// Appends a filler with `len` zeros, and returns its end. If there is no space it asks for some, and returns none.
     pub fn append_padding(&self, w: &Writer, len: usize) -> Option<Lsn> {
         let prepared = self.prepare_table(w, vec![(RecordFields::filler(), vec![0; len].into())]);
         if let Err(AppendError::Space(end)) = prepared {
             w.replication.lock(w).want_space(end, false, w.clock.now());
         }
         let end = prepared.ok().map(|prepared| self.finish(w, prepared));
-        w.replication.pump(w);
+        w.replication.poll(w);
         w.background.wake();
         end
     }
@@ -213,8 +213,8 @@ impl SpaceSupply for Writer {
         self.replicator().has_full_disk()
     }
 
-    fn request_room(&self) {
-        self.cleaner.request_room(self);
+    fn request_free_space(&self) {
+        self.cleaner.request_free_space(self);
     }
 
     fn may_reclaim(&self) -> bool {
@@ -226,6 +226,6 @@ impl SpaceSupply for Writer {
     }
 
     fn volume_full(&self) -> WriteError {
-        self.replication.volume_full(self, self.front.tail())
+        self.replication.volume_full(self, self.log_buffer.tail())
     }
 }

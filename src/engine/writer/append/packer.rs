@@ -1,7 +1,7 @@
 //! Decides which payloads are packed.
 //!
-//! [`Options::pack`](crate::Options::pack) has all of them tried, or none. Without it a store packs by default. That must
-//! cost little on data that does not pack, so it tries fewer payloads after each miss.
+//! [`Options::pack`](crate::Options::pack) has all of them tried, or none. Without it a store packs by default. That
+//! must cost little on data that does not pack, so it tries fewer payloads after each miss.
 
 use crate::engine::format::pack;
 use crate::engine::writer::Writer;
@@ -52,7 +52,7 @@ impl Writer {
     /// Whether payloads are packed.
     pub fn packs(&self) -> bool {
         // The length of a packed page would tell something of encrypted contents. An open volume can get a key.
-        self.options.pack.unwrap_or_else(|| self.packer.is_default.load(Relaxed) && self.vault().ring().is_none())
+        self.options.pack.unwrap_or_else(|| self.packer.is_default.load(Relaxed) && self.key_store().ring().is_none())
     }
 
     /// The packed payload, in a volume that [packs](Writer::packs).

@@ -30,17 +30,17 @@ use std::sync::atomic::Ordering;
 
 /// Space ahead of the log that all MTRs leave to checkpoints, so that a full volume of moderate size can still write
 /// its last one.
-pub(crate) const TABLE_ROOM: u64 = 256 << 10;
-/// Space that MTRs that only free pages leave to the cleaner as long as it can make room: enough to relocate the pages
+pub(crate) const TABLE_SPACE: u64 = 256 << 10;
+/// Space that MTRs that only free pages leave to the cleaner as long as it can free space: enough to relocate the pages
 /// of a frame.
-const RELOCATION_ROOM: u64 = format::FRAME + (128 << 10);
+const RELOCATION_SPACE: u64 = format::FRAME + (128 << 10);
 /// Space that other MTRs leave to those that only free pages.
-const FREE_ROOM: u64 = 512 << 10;
+const FREEING_SPACE: u64 = 512 << 10;
 
 /// The space ahead of the log that an ordinary MTR leaves to all others. It is less in a young volume, which has little
 /// to relocate.
-pub(crate) fn reserved_room(tail: Lsn) -> u64 {
-    TABLE_ROOM + (tail.0 / 4).min(RELOCATION_ROOM + FREE_ROOM)
+pub(crate) fn reserved_space(tail: Lsn) -> u64 {
+    TABLE_SPACE + (tail.0 / 4).min(RELOCATION_SPACE + FREEING_SPACE)
 }
 
 /// A record that is about to be appended.
@@ -188,7 +188,7 @@ impl Appender {
             let Some(head) = heads.get(page).copied().flatten() else { return Err(conflict.into()) };
             if head.lsn != *seen {
                 // The record is reserved and not encoded yet, so nothing is known about it.
-                if head.lsn >= w.front.published() {
+                if head.lsn >= w.log_buffer.published() {
                     return Err(AppendError::Again);
                 }
                 if w.reads.pages.original_version(*page, head.lsn)? != *seen {
@@ -243,7 +243,7 @@ impl Appender {
         let expected = self.expected_heads(w, content, &heads)?;
 
         spans::mark(At::Planned);
-        let mut append = w.front.lock();
+        let mut append = w.log_buffer.lock();
         spans::mark(At::Locked);
         w.check_open()?;
         match content.moved.is_empty() {
@@ -270,19 +270,19 @@ impl Appender {
         let planned = plan_records(content, &heads, &steps, &folds, &freed, packed)?;
         // A full volume must still free pages, reclaim space and close, so each kind of MTR leaves space to the more
         // urgent ones.
-        let makes_room = !content.moved.is_empty() || content.makes_room(w.geometry.page_size as usize);
+        let frees_space = !content.moved.is_empty() || content.frees_space(w.geometry.page_size as usize);
         let tail = append.tail();
         let exhausted = w.cleaner.exhausted.load(Ordering::Relaxed);
-        let bytes = match makes_room {
-            false => reserved_room(tail),
+        let bytes = match frees_space {
+            false => reserved_space(tail),
             // If nothing can be relocated any more, frees may use the cleaner's share.
-            true if !content.wide && (!content.moved.is_empty() || exhausted) => TABLE_ROOM,
-            true => TABLE_ROOM + (reserved_room(tail) - TABLE_ROOM).min(RELOCATION_ROOM),
+            true if !content.wide && (!content.moved.is_empty() || exhausted) => TABLE_SPACE,
+            true => TABLE_SPACE + (reserved_space(tail) - TABLE_SPACE).min(RELOCATION_SPACE),
         };
         let leaves = match content.uses_set_aside {
             // The headroom and the limit were checked when its space was set aside. Others may have used them since.
             true => Headroom { uses_set_aside: true, ..Headroom::NONE },
-            false => Headroom { bytes, limited: !makes_room, uses_set_aside: false },
+            false => Headroom { bytes, limited: !frees_space, uses_set_aside: false },
         };
         let placed = self.place(w, &mut append, planned, (&heads, &steps), &map_now, leaves)?;
         drop(append);
@@ -304,7 +304,7 @@ impl Appender {
     ) -> Result<PreparedMtr, AppendError> {
         assert!(!planned.is_empty(), "an MTR without records has no end");
         let last = planned.len() - 1;
-        w.vault().check_key().map_err(ReadError::from)?;
+        w.key_store().check_key().map_err(ReadError::from)?;
         let sealer = w.keys.sealer.load_full();
         let overhead = if sealer.is_some() { sealed::OVERHEAD } else { 0 };
         let length = |(i, p): (usize, &PlannedRecord)| {
@@ -381,7 +381,7 @@ impl Appender {
 
     /// Gives addresses to records of the page table, a manifest or a filler, as an MTR of their own.
     pub fn prepare_table(&self, w: &Writer, records: Vec<(RecordFields, Bytes)>) -> Result<PreparedMtr, AppendError> {
-        let mut append = w.front.lock();
+        let mut append = w.log_buffer.lock();
         if let Some(ended) = w.tickets.ended() {
             return Err(WriteError::ReadOnly(ended.to_string()).into());
         }
@@ -401,8 +401,8 @@ impl Appender {
         for (i, p) in planned.iter().enumerate() {
             let (fields, cpl) = (&p.fields, (i == last).then_some(cpl));
             match &sealer {
-                None => w.front.fill(&reservation, i, fields, cpl, p.logged()),
-                Some(sealer) => w.front.fill_with(&reservation, i, |out, seed, lsn| {
+                None => w.log_buffer.fill(&reservation, i, fields, cpl, p.logged()),
+                Some(sealer) => w.log_buffer.fill_with(&reservation, i, |out, seed, lsn| {
                     sealer.encode(out, seed, lsn, fields, cpl, p.logged())
                 }),
             }
@@ -416,7 +416,7 @@ impl Appender {
                 w.reads.pages.keep(*lsn, CachedPage::image(*lsn, new.clone(), Lsn::NONE));
             }
         }
-        w.front.publish(reservation);
+        w.log_buffer.publish(reservation);
         spans::mark(At::Encoded);
         self.cache_changed(w, &changed, &planned);
         end
@@ -494,8 +494,8 @@ fn plan_records(
     packed: &[Option<Bytes>],
 ) -> Result<Vec<PlannedRecord>, AppendError> {
     let mut planned = Vec::with_capacity(content.changes.len());
-    // The depth of each page's newest record within the MTR, and the number of steps down its chain that are known; none
-    // if the MTR freed the page.
+    // The depth of each page's newest record within the MTR, and the number of steps down its chain that are known;
+    // none if the MTR freed the page.
     let mut made: ByPage<Option<(u8, usize)>> = ByPage::default();
     for (i, change) in content.changes.iter().enumerate() {
         let before = heads.get(&change.page).copied().flatten();

@@ -18,7 +18,7 @@ const ACTIVE: Duration = Duration::from_millis(100);
 /// Bytes of a checkpoint that may be appended beside commits before they are durable.
 const BESIDE: u64 = 32 << 10;
 /// How often a thread that waits for a checkpoint looks again.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The changes that a checkpoint writes to the page table.
 pub(crate) struct FrozenLayer {
@@ -58,7 +58,7 @@ impl Checkpointer {
     /// Begins a checkpoint, unless one is under way.
     pub fn begin(&self, w: &Writer) {
         let mut running = self.running.lock();
-        if running.is_none() && !w.vault().is_locked() {
+        if running.is_none() && !w.key_store().is_locked() {
             *running = Checkpoint::begin(w);
         }
     }
@@ -72,8 +72,8 @@ impl Checkpointer {
             match checkpoint.step(w) {
                 // Commits that come now wait for what the checkpoint has appended, so it appends no more until that is
                 // durable.
-                Ok(CheckpointStep::More) if self.gives_way(w) && w.front.tail() > w.tickets.vdl() + BESIDE => {
-                    w.replication.pump_soon(w);
+                Ok(CheckpointStep::More) if self.gives_way(w) && w.log_buffer.tail() > w.tickets.vdl() + BESIDE => {
+                    w.replication.poll_soon(w);
                     return true;
                 }
                 Ok(CheckpointStep::More) => (),
@@ -100,7 +100,7 @@ impl Checkpointer {
     fn gives_way(&self, w: &Writer) -> bool {
         let last = Duration::from_micros(w.appender.last_commit_us.load(Ordering::Relaxed));
         let active = !last.is_zero() && w.clock.now() < last + ACTIVE;
-        let log = w.front.published().0.saturating_sub(self.redo.load(Ordering::Relaxed));
+        let log = w.log_buffer.published().0.saturating_sub(self.redo.load(Ordering::Relaxed));
         let late = log > 2 * w.options.checkpoint_bytes || self.overlay_is_full(w);
         active && !late && !w.timeline.is_on() && !w.reads.closed.load(Ordering::SeqCst)
     }
@@ -111,7 +111,7 @@ impl Checkpointer {
             return false;
         }
         let map = w.reads.pages.map();
-        let log = w.front.published().0.saturating_sub(self.redo.load(Ordering::Relaxed));
+        let log = w.log_buffer.published().0.saturating_sub(self.redo.load(Ordering::Relaxed));
         let pages = map.current.pages() > 0;
         pages && (log > w.options.checkpoint_bytes || map.current.bytes() > w.options.overlay_bytes / 2)
             || self.has_many_epochs(w)
@@ -133,14 +133,14 @@ impl Checkpointer {
     /// Freezes the current layer for a checkpoint, and puts an empty one in its place. The redo point is the log's end.
     /// None if a layer is frozen already.
     pub fn freeze(&self, w: &Writer) -> Option<FrozenLayer> {
-        let mut append = w.front.lock();
+        let mut append = w.log_buffer.lock();
         let map = w.reads.pages.map();
         if map.frozen.is_some() {
             return None;
         }
         seeded_bug!(RedoNotAtGroup: return Some(Self::replace_layer(w, &map, append.tail())));
         // The redo point must be the start of a group, because a scan can start nowhere else.
-        append.seal();
+        append.close_group();
         Some(Self::replace_layer(w, &map, append.tail()))
     }
 
@@ -182,19 +182,19 @@ impl Checkpointer {
         taken.map_err(|e| if before.is_some() { e.after_begin() } else { e })
     }
 
-    /// Calls `look` until it returns a value, while the background thread drives checkpoints.
+    /// Calls `check` until it returns a value, while the background thread drives checkpoints.
     pub fn wait<R>(
         &self,
         w: &Writer,
         deadline: Duration,
-        mut look: impl FnMut() -> Result<Option<R>, HistoryError>,
+        mut check: impl FnMut() -> Result<Option<R>, HistoryError>,
     ) -> Result<R, HistoryError> {
         let errors = self.errors.load(Ordering::Relaxed);
         loop {
             let turn = w.progress.turn();
             w.check_open()?;
-            w.vault().check_key()?;
-            if let Some(found) = look()? {
+            w.key_store().check_key()?;
+            if let Some(found) = check()? {
                 return Ok(found);
             }
             if w.clock.now() >= deadline {
@@ -207,9 +207,9 @@ impl Checkpointer {
             }
             w.background.wake_now();
             if w.tickets.vdl() < w.appender.appended() {
-                w.replication.wait_decided(w, w.appender.appended(), LOOK);
+                w.replication.wait_decided(w, w.appender.appended(), POLL_INTERVAL);
             } else {
-                w.wait_for_progress(turn, LOOK);
+                w.wait_for_progress(turn, POLL_INTERVAL);
             }
         }
     }

@@ -84,9 +84,9 @@ impl TableModel {
         let first = reserved.records[0].0;
         self.log.publish(reserved);
         if seal {
-            self.log.seal();
+            self.log.close_group();
         }
-        while self.log.next_sealed().is_some() {}
+        while self.log.next_closed().is_some() {}
         self.log.set_vdl(self.log.tail());
         (first, self.log.tail() - before)
     }
@@ -115,7 +115,7 @@ impl TableModel {
     }
 
     fn checkpoint(&mut self) {
-        self.log.seal();
+        self.log.close_group();
         let sorted = std::mem::replace(&mut self.layer, Layer::new()).sorted(Lsn::MAX);
         let changes: Vec<EntryChange> =
             sorted.into_iter().map(|(page, v)| (page, PageEntry::new(v.lsn, v.depth))).collect();

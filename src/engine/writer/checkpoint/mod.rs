@@ -169,8 +169,8 @@ impl Checkpoint {
     /// appended meanwhile, and the present state is in the page table already.
     pub fn rewind(w: &Writer, state: &PageIndex, at: Lsn) -> Checkpoint {
         let (wall_us, age_us) = (w.clock.wall_us(), w.timeline.age_us(w));
-        let mut append = w.front.lock();
-        append.seal();
+        let mut append = w.log_buffer.lock();
+        append.close_group();
         let (redo, stamps) = (append.tail(), w.timeline.take_stamps());
         drop(append);
         let mut past = w.timeline.retention.lock().clone();
@@ -240,7 +240,7 @@ impl Checkpoint {
                 let durable = w.tickets.vdl() >= end;
                 seeded_bug!(ManifestAboveVdl: durable = true);
                 if !durable {
-                    w.replication.pump(w);
+                    w.replication.poll(w);
                     return Ok(CheckpointStep::Wait);
                 }
                 // From now on every open starts from this manifest.
@@ -436,7 +436,7 @@ impl Checkpoint {
             past,
             cold: w.replicator().cold().wanted,
         };
-        let ring = w.vault().ring();
+        let ring = w.key_store().ring();
         let keyring = ring.as_ref().map(|ring| ring.encode(w.replication.kept_from())).transpose()?;
         self.keys = ring.map(|ring| ring.list.clone());
         let record = CheckpointRecord::manifest(&manifest, keyring.as_deref())?;
@@ -458,7 +458,7 @@ impl Checkpoint {
 
     /// Ends the checkpoint: the new root replaces the old one and the frozen layer.
     fn end(&self, w: &Writer) {
-        let append = w.front.lock();
+        let append = w.log_buffer.lock();
         let map = w.reads.pages.map();
         if !self.rewinds() {
             debug_assert!(matches!((&map.frozen, &self.frozen), (Some(a), Some(b)) if Arc::ptr_eq(a, b)));
@@ -499,7 +499,7 @@ impl Checkpoint {
     fn take_up(&mut self, w: &Writer) {
         // The cleaner's knowledge was about the state before.
         let mut reclaim = w.cleaner.state.lock();
-        let append = w.front.lock();
+        let append = w.log_buffer.lock();
         let map = w.reads.pages.map();
         debug_assert!(map.frozen.is_none() && map.current.pages() == 0);
         self.replace(w, &map, Arc::new(Layer::new()));
@@ -535,7 +535,7 @@ fn append(w: &Writer, records: Vec<CheckpointRecord>) -> Result<Option<(Vec<Lsn>
         }
         // The page table may pass the log's limit, so `Full` means no more than a full ring.
         Err(AppendError::RingFull | AppendError::Again | AppendError::Paused | AppendError::Full) => {
-            w.replication.pump(w);
+            w.replication.poll(w);
             Ok(None)
         }
         Err(AppendError::Space(end)) => {

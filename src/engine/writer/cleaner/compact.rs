@@ -87,7 +87,7 @@ impl Cleaner {
                 }
             }
             w.background.wake_now();
-            if w.clock.now() >= called_at.saturating_add(most) || w.tickets.is_over() || w.vault().is_locked() {
+            if w.clock.now() >= called_at.saturating_add(most) || w.tickets.is_over() || w.key_store().is_locked() {
                 leave(stage);
                 return false;
             }

@@ -2,7 +2,7 @@
 
 use super::sampling::{in_parallel, is_of_page};
 use super::throttle::GAINED;
-use super::{CleanerState, CleanerStep, LEAST_DEAD_NARROW, NARROW_FOR};
+use super::{CleanerState, CleanerStep, LEAST_DEAD_LOW_SPACE, LOW_SPACE_FOR};
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::{self, LogRange};
@@ -15,7 +15,7 @@ use crate::engine::page::log_reader::{OwnedRecord, ReadPart};
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent, RelocatedPage};
-use crate::engine::writer::append::prepare::{AppendError, PreparedMtr, TABLE_ROOM};
+use crate::engine::writer::append::prepare::{AppendError, PreparedMtr, TABLE_SPACE};
 use crate::engine::writer::cleaner::Cleaner;
 use crate::engine::writer::{Writer, WriterCore};
 use crate::error::{ReadError, WriteError};
@@ -25,7 +25,7 @@ use std::collections::{HashMap, HashSet};
 const BATCH_BYTES: usize = 512 << 10;
 /// The same where space may be short, or where commits would wait behind the MTR. With 512 KiB there, commits of
 /// whole pages are 12 % slower on a disk, and 16 % on RAM disks.
-const BATCH_NARROW: usize = 128 << 10;
+const BATCH_LOW_SPACE: usize = 128 << 10;
 /// Pages that one step looks up for each reading thread: many, so that the threads do not wait long for the slowest
 /// read.
 const PAGES_A_READER: usize = 16;
@@ -53,12 +53,12 @@ pub(super) struct ExtentCleaner {
     /// There is space for everything that must be relocated.
     fits: bool,
     /// It is a frame; or a stripe on full disks.
-    narrow: bool,
+    low_space: bool,
 }
 
 impl ExtentCleaner {
     pub(super) fn new(run: LogRange, dead: u64, kept: &[EpochEntry], block: u64, is_short: bool) -> ExtentCleaner {
-        let narrow = is_short || run.to - run.from <= format::FRAME;
+        let low_space = is_short || run.to - run.from <= format::FRAME;
         ExtentCleaner {
             run,
             dead,
@@ -68,8 +68,8 @@ impl ExtentCleaner {
             seen: HashSet::new(),
             planned: Vec::new(),
             batch: RelocationBatch::default(),
-            fits: !narrow,
-            narrow,
+            fits: !low_space,
+            low_space,
         }
     }
 
@@ -78,7 +78,7 @@ impl ExtentCleaner {
     fn needs(&self, block: u64) -> (u64, u64) {
         let of = |p: &PlannedPage| p.bytes as u64 + p.changes.len() as u64 * (record::HEADER as u64 + 32);
         let bytes = self.planned.iter().map(|(_, planned)| of(planned)).sum::<u64>();
-        let blocks = (bytes / BATCH_NARROW as u64 + 1) * block;
+        let blocks = (bytes / BATCH_LOW_SPACE as u64 + 1) * block;
         (bytes + blocks, blocks)
     }
 
@@ -149,10 +149,10 @@ impl Cleaner {
         r: &mut CleanerState,
         mut e: ExtentCleaner,
     ) -> Result<CleanerStep, WriteError> {
-        let narrow = e.narrow;
-        let most = if narrow || r.beside { BATCH_NARROW } else { BATCH_BYTES };
+        let low_space = e.low_space;
+        let most = if low_space || r.beside { BATCH_LOW_SPACE } else { BATCH_BYTES };
         // A frame that is cleaned in part frees nothing, so nothing is relocated before everything is known to fit.
-        let gathers = narrow && !(e.pages.is_empty() && e.parts.is_empty());
+        let gathers = low_space && !(e.pages.is_empty() && e.parts.is_empty());
         if !gathers && !e.fits {
             match self.fits(w, r, &e) {
                 Fits::Yes => e.fits = true,
@@ -160,7 +160,7 @@ impl Cleaner {
                     r.extent = Some(e);
                     return Ok(CleanerStep::Wait);
                 }
-                Fits::No => return Ok(self.no_room(w, r, e)),
+                Fits::No => return Ok(self.no_space(w, r, e)),
                 Fits::Worthless => return Ok(CleanerStep::More),
             }
         }
@@ -172,10 +172,10 @@ impl Cleaner {
         }
         let full = e.batch.bytes >= most;
         if full || e.pages.is_empty() && !e.batch.content.changes.is_empty() {
-            return self.append_batch(w, r, e, narrow);
+            return self.append_batch(w, r, e, low_space);
         }
         if !e.pages.is_empty() {
-            return self.look_up_pages(w, r, e, narrow, most);
+            return self.look_up_pages(w, r, e, low_space, most);
         }
         Ok(self.read_part(w, r, e))
     }
@@ -186,15 +186,15 @@ impl Cleaner {
         w: &Writer,
         r: &mut CleanerState,
         mut e: ExtentCleaner,
-        narrow: bool,
+        low_space: bool,
     ) -> Result<CleanerStep, WriteError> {
-        let tail = w.front.tail();
-        e.batch.content.wide = !narrow;
+        let tail = w.log_buffer.tail();
+        e.batch.content.wide = !low_space;
         let step = match w.appender.prepare(w, &e.batch.content) {
             Ok(prepared) => {
                 self.finish_relocated(w, prepared, &e.batch.content);
                 e.batch = RelocationBatch::default();
-                r.relocated_bytes += w.front.tail().0.saturating_sub(tail.0);
+                r.relocated_bytes += w.log_buffer.tail().0.saturating_sub(tail.0);
                 CleanerStep::More
             }
             // A page changed meanwhile: it is looked up again, and the others are appended without it.
@@ -211,12 +211,12 @@ impl Cleaner {
             }
             Err(AppendError::Again | AppendError::Paused | AppendError::Full) => CleanerStep::Wait,
             Err(AppendError::RingFull) => {
-                w.replication.pump(w);
+                w.replication.poll(w);
                 CleanerStep::Wait
             }
             Err(AppendError::Space(end)) => {
                 if !w.replication.lock(w).want_space_to_reclaim(end, r.requested, w.clock.now()) {
-                    return Ok(self.no_room(w, r, e));
+                    return Ok(self.no_space(w, r, e));
                 }
                 CleanerStep::Wait
             }
@@ -232,11 +232,11 @@ impl Cleaner {
         w: &Writer,
         r: &mut CleanerState,
         mut e: ExtentCleaner,
-        narrow: bool,
+        low_space: bool,
         most: usize,
     ) -> Result<CleanerStep, WriteError> {
         // If a caller waits for space, less is looked up at a time.
-        let bytes = if r.requested || narrow { most } else { PLANNED_BYTES };
+        let bytes = if r.requested || low_space { most } else { PLANNED_BYTES };
         let few = PAGES_A_READER * w.options.reclaim_readers;
         let now = (bytes / w.geometry.page_size as usize).clamp(1, few).min(e.pages.len());
         let pages = e.pages.split_off(e.pages.len() - now);
@@ -265,7 +265,7 @@ impl Cleaner {
     /// Reads the next part, and notes its pages. After the last part the extent counts as cleaned.
     fn read_part(&self, w: &Writer, r: &mut CleanerState, mut e: ExtentCleaner) -> CleanerStep {
         let Some((from, to)) = e.parts.pop() else {
-            r.queue.add_cleaned(e.run, w.front.tail());
+            r.queue.add_cleaned(e.run, w.log_buffer.tail());
             seeded_bug!(PunchEarly: w.replication.lock(w).punch_later(&[e.run]););
             return CleanerStep::More;
         };
@@ -299,9 +299,9 @@ impl Cleaner {
     fn fits(&self, w: &Writer, r: &mut CleanerState, e: &ExtentCleaner) -> Fits {
         let (needs, more) = e.needs(w.geometry.block());
         let now = w.clock.now();
-        if now < r.narrow_until || w.replication.lock(w).is_short_of_space() {
+        if now < r.low_space_until || w.replication.lock(w).is_short_of_space() {
             let kept = freed::bytes_in(w.replication.lock(w).kept(), e.run.from, e.run.to);
-            if needs > kept - kept / LEAST_DEAD_NARROW {
+            if needs > kept - kept / LEAST_DEAD_LOW_SPACE {
                 r.liveness.record(e.run.from, kept, needs.min(kept), self.progress(w));
                 return Fits::Worthless;
             }
@@ -313,13 +313,14 @@ impl Cleaner {
                 r.unreadable.insert(e.run.from);
                 return Fits::Worthless;
             }
-            // The reserve has room for a stripe. It is taken batch by batch, because commits would use space that is ahead.
+            // The reserve is enough for a stripe. It is taken batch by batch, because commits would use space that is
+            // ahead.
             return Fits::Yes;
         }
-        let front = w.front.lock();
-        let end = front.tail() + needs + more + TABLE_ROOM + front.kept_from(false);
-        let space = front.space();
-        drop(front);
+        let log_buffer = w.log_buffer.lock();
+        let end = log_buffer.tail() + needs + more + TABLE_SPACE + log_buffer.kept_from(false);
+        let space = log_buffer.space();
+        drop(log_buffer);
         match end <= space {
             true => Fits::Yes,
             false if w.replication.lock(w).want_space_to_reclaim(end, r.requested, now) => Fits::Later,
@@ -328,7 +329,7 @@ impl Cleaner {
     }
 
     /// There is no space for the pages that must be relocated.
-    fn no_room(&self, w: &Writer, r: &mut CleanerState, e: ExtentCleaner) -> CleanerStep {
+    fn no_space(&self, w: &Writer, r: &mut CleanerState, e: ExtentCleaner) -> CleanerStep {
         // Space that is already on its way is waited for.
         if r.queue.waiting().next().is_some() || r.queue.held() > 0 || w.replication.lock(w).has_new_ranges_to_punch() {
             r.extent = Some(e);
@@ -336,10 +337,10 @@ impl Cleaner {
         }
         // Pages that were relocated already stay where they are. Next a single frame is tried, which needs less; if
         // this was one, another frame.
-        if e.narrow {
+        if e.low_space {
             r.unreadable.insert(e.run.from);
         }
-        r.narrow_until = w.clock.now() + NARROW_FOR;
+        r.low_space_until = w.clock.now() + LOW_SPACE_FOR;
         CleanerStep::More
     }
 
@@ -352,7 +353,7 @@ impl Cleaner {
         part: Option<&ReadPart>,
     ) -> Result<RelocationPlan, ReadError> {
         let Some(found) = self.chain(w, page, extent, part)? else { return Ok(RelocationPlan::Nothing) };
-        if found.head.lsn >= w.front.published() {
+        if found.head.lsn >= w.log_buffer.published() {
             return Ok(RelocationPlan::NotNow);
         }
         let (head, original_lsn, page_size) = (found.head, found.original_lsn, w.geometry.page_size as usize);
@@ -409,7 +410,7 @@ impl Cleaner {
         };
         let mut found =
             LiveChain { head, original_lsn: head.lsn, chain: Chain { deltas: Vec::new(), image: head.lsn } };
-        if head.lsn >= w.front.published() {
+        if head.lsn >= w.log_buffer.published() {
             return Ok(Some(found));
         }
         if clears(head, extent) {

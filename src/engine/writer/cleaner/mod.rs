@@ -13,7 +13,7 @@ use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::{self, FreedRanges, LogRange};
 use crate::engine::checkpoint::retention;
 use crate::engine::cleaner::choice::{
-    self, CleanerFacts, CleanerJob, KEPT_PER_LIVE, LEAST_DEAD, LEAST_DEAD_NARROW, SpacePressure,
+    self, CleanerFacts, CleanerJob, KEPT_PER_LIVE, LEAST_DEAD, LEAST_DEAD_LOW_SPACE, SpacePressure,
 };
 use crate::engine::cleaner::liveness::{self, ExtentUsage, Liveness, LivenessSum};
 use crate::engine::cleaner::queue::CleanedQueue;
@@ -52,7 +52,7 @@ const CLEANED_SMALL: u64 = 4;
 /// The log that a page's deltas take beside its image, roughly.
 const CHAIN: u64 = 512;
 /// Samples that are taken before the most dead extent of those known is cleaned.
-const LOOKS: usize = 16;
+const SAMPLES_MIN: usize = 16;
 /// The most steps of one turn.
 const STEPS: usize = 16;
 /// The time after which a turn ends.
@@ -67,9 +67,9 @@ const CHECKPOINT_TURNS: u32 = 200;
 /// A writer without space waits for a checkpoint only if this much log lies above the redo point.
 const WORTH_A_CHECKPOINT: u64 = format::EXTENT;
 /// The same on full disks, which are cleaned frame by frame. Small ones may hold less than an extent.
-const WORTH_A_CHECKPOINT_NARROW: u64 = 4 * format::FRAME;
+const WORTH_A_CHECKPOINT_LOW_SPACE: u64 = 4 * format::FRAME;
 /// How long a volume without space is cleaned frame by frame.
-const NARROW_FOR: Duration = Duration::from_secs(10);
+const LOW_SPACE_FOR: Duration = Duration::from_secs(10);
 /// How soon the cleaner looks again whether tail files are merged.
 const SETTLING: Duration = Duration::from_millis(5);
 /// How long a close reclaims space first, if far too much log is kept.
@@ -107,7 +107,7 @@ pub struct CleanerState {
     checkpoints_asked_at: Option<u64>,
     /// There was no space to relocate the pages of an extent. Until this time single frames are cleaned, which need
     /// little.
-    narrow_until: Duration,
+    low_space_until: Duration,
     /// Nothing can be reclaimed before something else happens.
     stuck: bool,
     /// The cleaner's `progress` when it got stuck.
@@ -149,7 +149,7 @@ pub struct CleanerState {
 }
 
 /// The unit of cleaning on full disks. Fragments are freed only with their whole stripe.
-fn narrow_unit(w: &Writer) -> u64 {
+fn low_space_unit(w: &Writer) -> u64 {
     if w.replicator().coded_below().is_none() { format::FRAME } else { STRIPE }
 }
 
@@ -229,7 +229,7 @@ pub(crate) struct Cleaner {
     unfinished: Mutex<Option<compact::Unfinished>>,
     /// See [`Cleaner::free_unused`].
     pub free_step: Mutex<Option<compact::UnusedPagesStep>>,
-    /// No space can be gained by relocating pages, so MTRs that only free pages may use the cleaner's room.
+    /// No space can be gained by relocating pages, so MTRs that only free pages may use the cleaner's space.
     pub exhausted: AtomicBool,
     /// See [`Cleaner::spare_from`], and the time until which that holds.
     spared: Mutex<Option<(Lsn, Duration)>>,
@@ -248,8 +248,8 @@ impl Cleaner {
         }
     }
 
-    /// Many pages above this address are about to be freed, as those of a journal are. Relocating them would be in vain, so
-    /// that log is cleaned only if space is short.
+    /// Many pages above this address are about to be freed, as those of a journal are. Relocating them would be in
+    /// vain, so that log is cleaned only if space is short.
     pub fn spare_from(&self, from: Option<Lsn>, now: Duration) {
         *self.spared.lock() = from.map(|from| (from, now + SPARED_MAX));
     }
@@ -285,7 +285,7 @@ impl Cleaner {
         }
         let mut step = self.step(w, &mut reclaim);
         for _ in 1..STEPS {
-            let full = busy && w.front.tail() > w.tickets.vdl() + BESIDE;
+            let full = busy && w.log_buffer.tail() > w.tickets.vdl() + BESIDE;
             if full || !matches!(step, Ok(CleanerStep::More)) || w.clock.now() > now + TURN {
                 break;
             }
@@ -325,17 +325,17 @@ impl Cleaner {
     fn step(&self, w: &Writer, r: &mut CleanerState) -> Result<CleanerStep, WriteError> {
         // In this order, so that all deaths below the progress are counted when nothing is found.
         let progress = self.progress(w);
-        self.count_recently_dead(w, r, narrow_unit(w));
+        self.count_recently_dead(w, r, low_space_unit(w));
         let spared = r.spared.filter(|_| !r.requested && r.reseal_below.is_none()).unwrap_or(Lsn::MAX);
         if let Some(extent) = r.extent.take().filter(|extent| extent.run.to <= spared) {
             return self.clean(w, r, extent);
         }
-        let narrow = w.clock.now() < r.narrow_until || w.replication.lock(w).is_short_of_space();
-        // Relocated pages are full copies, so the room that coding makes is needed first.
-        if narrow && w.coding_makes_room() {
+        let low_space = w.clock.now() < r.low_space_until || w.replication.lock(w).is_short_of_space();
+        // Relocated pages are full copies, so the space that coding makes is needed first.
+        if low_space && w.coding_frees_space() {
             return Ok(CleanerStep::Wait);
         }
-        let unit = if narrow { narrow_unit(w) } else { self.unit(w, r) };
+        let unit = if low_space { low_space_unit(w) } else { self.unit(w, r) };
         let idle = r.idle_at.is_some_and(|at| progress < at + unit / IDLE);
         if idle && !r.requested && r.queue.waiting().next().is_none() {
             return Ok(CleanerStep::Idle);
@@ -372,7 +372,7 @@ impl Cleaner {
         };
         // A limit counts extents, so cleaning smaller units would not help. And a new estimate knows nothing about what
         // is live.
-        if !narrow && !more && w.options.extents_max() == format::EXTENTS_MAX {
+        if !low_space && !more && w.options.extents_max() == format::EXTENTS_MAX {
             let better = liveness::cleaning_unit(unit, r.estimate.live, w.options.reclaim_unit);
             if better != unit {
                 (r.unit, r.liveness) = (better, Liveness::default());
@@ -384,13 +384,13 @@ impl Cleaner {
             unit,
             largest_unit: w.options.reclaim_unit,
             requested: r.requested.then_some(r.least_dead),
-            narrow,
+            low_space,
             is_urgent: r.sampling_lags || self.has_many_pieces(w, &kept),
         };
         r.put_off = pressure.may_put_off() && self.can_wait(w, r);
         let freed = w.replication.freed(w);
         let stays_in_copies = !w.replicator().codes_new_log();
-        let costly_below = if stays_in_copies && !narrow { w.replicator().coded_below() } else { Lsn::NONE };
+        let costly_below = if stays_in_copies && !low_space { w.replicator().coded_below() } else { Lsn::NONE };
         let facts = CleanerFacts {
             pressure,
             put_off: r.put_off,
@@ -411,7 +411,7 @@ impl Cleaner {
             redo_lags: redo < r.redo_wanted && r.checkpoint_turns > 0,
         };
         let job = choice::choose(&facts);
-        Ok(Self::begin_job(w, r, job, &kept, progress, narrow))
+        Ok(Self::begin_job(w, r, job, &kept, progress, low_space))
     }
 
     /// Notes the chosen job in the state, for the next steps.
@@ -421,19 +421,19 @@ impl Cleaner {
         job: CleanerJob,
         kept: &[EpochEntry],
         progress: u64,
-        narrow: bool,
+        low_space: bool,
     ) -> CleanerStep {
         match job {
             CleanerJob::Reseal(run) => {
-                r.extent = Some(ExtentCleaner::new(run, 0, kept, w.geometry.block(), narrow));
+                r.extent = Some(ExtentCleaner::new(run, 0, kept, w.geometry.block(), low_space));
                 CleanerStep::More
             }
             CleanerJob::Clean { run, dead } => {
                 seeded_bug!(SampleTrusted: if dead == 256 {
-                    r.queue.add_cleaned(run, w.front.tail());
+                    r.queue.add_cleaned(run, w.log_buffer.tail());
                     return CleanerStep::More;
                 });
-                r.extent = Some(ExtentCleaner::new(run, dead, kept, w.geometry.block(), narrow));
+                r.extent = Some(ExtentCleaner::new(run, dead, kept, w.geometry.block(), low_space));
                 CleanerStep::More
             }
             CleanerJob::Sample => CleanerStep::More,
@@ -452,7 +452,7 @@ impl Cleaner {
         }
     }
 
-    /// Whether commits are being made, and the log's bound has room for a full queue of cleaned units.
+    /// Whether commits are being made, and the log's bound has space for a full queue of cleaned units.
     fn can_wait(&self, w: &Writer, r: &CleanerState) -> bool {
         let unit = self.unit(w, r);
         let queue = Self::cleaned_max(unit, r.estimate.live) * unit;
@@ -466,10 +466,10 @@ impl Cleaner {
     }
 
     /// Counts images that commits replaced or freed since the last step.
-    fn count_recently_dead(&self, w: &Writer, r: &mut CleanerState, narrow_unit: u64) {
+    fn count_recently_dead(&self, w: &Writer, r: &mut CleanerState, low_space_unit: u64) {
         for image in self.recently_dead.take() {
             // In the unit of cleaning, and in the frame, because a full volume is cleaned frame by frame.
-            let (extent, frame) = (image.floor(self.unit(w, r)), image.floor(narrow_unit));
+            let (extent, frame) = (image.floor(self.unit(w, r)), image.floor(low_space_unit));
             r.liveness.died(extent, u64::from(w.geometry.page_size));
             if frame != extent {
                 r.liveness.died(frame, u64::from(w.geometry.page_size));
@@ -511,7 +511,7 @@ impl Cleaner {
         r.sampling_lags = more && estimate.kept > 2 * pages + unit;
         // With all samples the best extent is known. But if sampling lags they never all are, so each sample counts
         // then.
-        if more && r.samples < if r.sampling_lags { 1 } else { LOOKS } {
+        if more && r.samples < if r.sampling_lags { 1 } else { SAMPLES_MIN } {
             return None;
         }
         (r.samples, r.estimate) = (0, estimate);
@@ -526,7 +526,7 @@ impl Cleaner {
         let held = r.queue.waiting().map(|run| freed::bytes_in(&kept, run.from, run.to)).sum::<u64>() + views;
         let past = w.timeline.retention.lock().retained_bytes();
         let held = held + past.window + past.pins;
-        let allocated = freed::bytes_in(&kept, Lsn::NONE, w.front.tail()) + views;
+        let allocated = freed::bytes_in(&kept, Lsn::NONE, w.log_buffer.tail()) + views;
         let dead = r.estimate.kept.saturating_sub(r.estimate.live).min(allocated.saturating_sub(held));
         let live = allocated.saturating_sub(dead + held);
         let (moved, given_back, reserve) = (r.relocated_bytes, r.freed_bytes, self.reserve(w, &r));
@@ -534,14 +534,14 @@ impl Cleaner {
     }
 
     /// A writer has no space: requests some, unless the last request found nothing and little has died since.
-    pub fn request_room(&self, w: &Writer) {
+    pub fn request_free_space(&self, w: &Writer) {
         w.view_limits.drop_shared();
         if w.members.end_holds(w) {
             self.punch_cleaned(w, &mut self.state.lock(), w.clock.now());
         }
         let progress = self.progress(w);
-        let narrow = w.replication.lock(w).is_short_of_space();
-        let worth = if narrow { WORTH_A_CHECKPOINT_NARROW } else { WORTH_A_CHECKPOINT };
+        let low_space = w.replication.lock(w).is_short_of_space();
+        let worth = if low_space { WORTH_A_CHECKPOINT_LOW_SPACE } else { WORTH_A_CHECKPOINT };
         let mut reclaim = self.state.lock();
         reclaim.requested_below = Lsn::MAX;
         if reclaim.stuck && progress > reclaim.stuck_at {
@@ -574,7 +574,7 @@ impl Cleaner {
 
     /// Requested space may still be reclaimed.
     pub fn may_reclaim(&self, w: &Writer) -> bool {
-        if w.coding_makes_room() {
+        if w.coding_frees_space() {
             return true;
         }
         let owed = w.replication.lock(w).has_ranges_to_punch();
@@ -592,7 +592,7 @@ impl Cleaner {
 
     /// A number that grows when log may have died: by appended bytes and freed pages.
     fn progress(&self, w: &Writer) -> u64 {
-        w.front.tail().0 + w.appender.freed_pages.load(Ordering::Relaxed) * u64::from(w.geometry.page_size)
+        w.log_buffer.tail().0 + w.appender.freed_pages.load(Ordering::Relaxed) * u64::from(w.geometry.page_size)
     }
 
     /// Hands freed ranges to the slots to be punched, unless a view needs them. Returns how long until the next
@@ -692,7 +692,7 @@ impl Cleaner {
             let turn = w.progress.turn();
             // Only log below the redo point can be freed.
             let redo = Lsn(w.checkpointer.redo.load(Ordering::Relaxed));
-            let behind_redo = freed::bytes_in(w.replication.lock(w).kept(), redo, w.front.tail());
+            let behind_redo = freed::bytes_in(w.replication.lock(w).kept(), redo, w.log_buffer.tail());
             let is_long = behind_redo > w.options.checkpoint_bytes / 4;
             if is_long {
                 w.checkpointer.begin(w);
@@ -738,12 +738,12 @@ impl Cleaner {
             return;
         }
         self.state.lock().is_last_chance = true;
-        let (mut from, mut look) = (begun, Duration::from_millis(2));
+        let (mut from, mut pause) = (begun, Duration::from_millis(2));
         if !quiet {
             if !settled {
                 from = begun.max(w.opened_at.saturating_add(w.options.merge_after));
             }
-            look = Duration::from_millis(20);
+            pause = Duration::from_millis(20);
             self.request_space();
         }
         let deadline =
@@ -756,7 +756,7 @@ impl Cleaner {
                 return;
             }
             w.background.wake_now();
-            w.wait_for_progress(turn, look);
+            w.wait_for_progress(turn, pause);
         }
     }
 }

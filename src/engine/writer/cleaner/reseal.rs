@@ -38,10 +38,10 @@ impl Cleaner {
     pub fn reseal(&self, w: &Writer, most: Duration) -> Result<bool, HistoryError> {
         let deadline = w.clock.now().saturating_add(most);
         w.check_open()?;
-        w.vault().check_key()?;
+        w.key_store().check_key()?;
         loop {
             let turn = w.progress.turn();
-            let from = w.vault().list().ok_or(KeyError::NotSealed)?.newest_from();
+            let from = w.key_store().list().ok_or(KeyError::NotSealed)?.newest_from();
             if from != Lsn::MAX && self.reseal_step(w, from.ceil(format::FRAME)) {
                 let is_writer = w.replication.is_still_writer(w, deadline.saturating_sub(w.clock.now()));
                 return Ok(w.check_open().map(|()| is_writer)?);
@@ -60,7 +60,7 @@ impl Cleaner {
     /// Has the log below `below` cleaned. Returns whether all of it is punched, or kept for past states.
     pub fn reseal_step(&self, w: &Writer, below: Lsn) -> bool {
         // Only whole frames below the redo point can be freed.
-        while w.front.tail() < below {
+        while w.log_buffer.tail() < below {
             if w.appender.append_padding(w, PADDING).is_none() {
                 return false;
             }

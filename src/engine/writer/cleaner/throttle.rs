@@ -78,7 +78,7 @@ impl Cleaner {
     /// The bytes by which the log is smaller than it may be.
     pub(super) fn below_bound(&self, w: &Writer, r: &CleanerState) -> u64 {
         // Appends do not wait for log that only views keep,
-        let all = freed::bytes_in(w.replication.lock(w).kept(), Lsn::NONE, w.front.tail());
+        let all = freed::bytes_in(w.replication.lock(w).kept(), Lsn::NONE, w.log_buffer.tail());
         let (of, per) = BEHIND_PER_LIVE;
         // nor for log that past states or the backup keep.
         let held = w.timeline.retention.lock().retained_bytes();

@@ -1,5 +1,5 @@
-//! Closes a volume in steps: waits until everything is durable, takes a checkpoint, waits for slots that lack something,
-//! writes the clean mark.
+//! Closes a volume in steps: waits until everything is durable, takes a checkpoint, waits for slots that lack
+//! something, writes the clean mark.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS};
@@ -48,8 +48,8 @@ enum ClosePhase {
     /// Waits until every live slot has everything, at most until the first time; then for superblocks under way, until
     /// the second.
     Stragglers(Duration, Option<Duration>),
-    /// Waits until the slots have given back the space ahead of the log, at most until this time. The next writer may write
-    /// there once there is a clean mark.
+    /// Waits until the slots have given back the space ahead of the log, at most until this time. The next writer may
+    /// write there once there is a clean mark.
     GivingBack(Duration),
     /// Waits for the clean mark on four slots, and until this time for the other live slots.
     Marking(Duration),
@@ -60,10 +60,10 @@ impl Closing {
     pub fn begin(w: &Writer, most: Duration) -> Closing {
         w.reads.closed.store(true, Ordering::SeqCst);
         // A thread that passed the check before holds the append lock. Once it is free the last MTR has its addresses.
-        drop(w.front.lock());
+        drop(w.log_buffer.lock());
         Closing {
             deadline: w.clock.now().saturating_add(most),
-            phase: ClosePhase::Drain(w.front.tail()),
+            phase: ClosePhase::Drain(w.log_buffer.tail()),
             starved: None,
             check: w.tickets.next_check(),
             only_drains: false,
@@ -74,7 +74,7 @@ impl Closing {
     pub fn step(&mut self, w: &Writer) -> Option<Result<(), CloseError>> {
         let now = w.clock.now();
         let late = now >= self.deadline;
-        w.replication.pump(w);
+        w.replication.poll(w);
         if let Some(ended) = w.tickets.ended() {
             let durable = w.tickets.vdl() >= w.appender.appended();
             return Some(Err(if durable {
@@ -87,7 +87,7 @@ impl Closing {
             match &mut self.phase {
                 ClosePhase::Drain(tail) => {
                     let appended = w.appender.appended();
-                    if w.front.published() < *tail || w.tickets.vdl() < appended {
+                    if w.log_buffer.published() < *tail || w.tickets.vdl() < appended {
                         return late.then(|| Err(CloseError::NotDurable("they were not acknowledged in time".into())));
                     }
                     if self.only_drains {
@@ -97,7 +97,7 @@ impl Closing {
                     self.phase = ClosePhase::Checkpoint;
                 }
                 ClosePhase::Checkpoint => {
-                    if needs_checkpoint(w) && !w.vault().is_locked() {
+                    if needs_checkpoint(w) && !w.key_store().is_locked() {
                         match self.drive_checkpoint(w, now) {
                             ControlFlow::Continue(()) => continue,
                             ControlFlow::Break(result) => return result,
@@ -122,7 +122,7 @@ impl Closing {
                         self.phase = next;
                         continue;
                     });
-                    w.front.lock().shut();
+                    w.log_buffer.lock().shut();
                     self.phase = next;
                 }
                 &mut ClosePhase::Stragglers(until, marks) => {
@@ -156,7 +156,7 @@ impl Closing {
                         continue;
                     }
                     // The clean mark says that the last checkpoint has all changes.
-                    if w.vault().is_locked() && !w.follows_clean {
+                    if w.key_store().is_locked() && !w.follows_clean {
                         return Some(Err(CloseError::NotClean("a checkpoint needs the key".into())));
                     }
                     engine.begin_round(None, Some(w.tickets.vdl()));
@@ -223,11 +223,15 @@ impl Writer {
     /// Fewer than four slots have space, and nothing is under way that could make some.
     fn is_starved(&self) -> bool {
         let engine = self.replication.lock(self);
-        let room = SLOTS - engine.full().len();
-        room < WRITE_QUORUM && !engine.is_busy() && !engine.has_jobs() && self.tickets.vdl() >= self.appender.appended()
+        let with_space = SLOTS - engine.full().len();
+        with_space < WRITE_QUORUM
+            && !engine.is_busy()
+            && !engine.has_jobs()
+            && self.tickets.vdl() >= self.appender.appended()
     }
 
-    /// Closes a volume that is never opened again, and so needs no checkpoint and no clean mark. Its tickets still resolve.
+    /// Closes a volume that is never opened again, and so needs no checkpoint and no clean mark. Its tickets still
+    /// resolve.
     pub fn close_for_good(&self, most: Duration) -> Result<(), CloseError> {
         let mut closing = Closing::begin(self, most);
         closing.only_drains = true;

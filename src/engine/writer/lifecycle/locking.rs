@@ -25,7 +25,7 @@ pub(crate) struct OpenMode<'a> {
     /// The volume is an unfinished clone, or a standby that is being promoted.
     pub is_clone: bool,
     /// Data keys that the process has already.
-    pub keys: Option<&'a crate::engine::seal::vault::Vault>,
+    pub keys: Option<&'a crate::engine::seal::key_store::KeyStore>,
     /// The member that opens, and the AZs as it has found them.
     pub heir: Option<(&'a Follower, &'a Azs)>,
     /// The keys that a volume gets if its creation was cut short before it had any.

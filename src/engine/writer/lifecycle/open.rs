@@ -42,7 +42,7 @@ use crate::engine::writer::clock::{SystemClock, VolumeClock};
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode, refusal};
 use crate::engine::writer::lifecycle::rekey::WriterKeys;
 use crate::engine::writer::members::hand_over::hand_over;
-use crate::engine::writer::members::server::Host;
+use crate::engine::writer::members::server::MemberServer;
 use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::past::rewind::RetentionChange;
 use crate::engine::writer::replicator::{Replicator, ReplicatorParts};
@@ -72,7 +72,7 @@ pub(crate) struct OpenVolume {
     real: Option<RealParts>,
     memory: Option<temporary::MemoryParts>,
     closing: AtomicBool,
-    pub(crate) host: Arc<Host>,
+    pub(crate) member_server: Arc<MemberServer>,
     /// See [`OpenVolume::retire`]. It is locked during a hand-over.
     retired: Mutex<bool>,
     io: &'static str,
@@ -111,7 +111,7 @@ struct RealParts {
 impl std::fmt::Debug for OpenVolume {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let volume = &self.writer.geometry.volume;
-        f.debug_struct("Handle").field("volume", volume).field("epoch", &self.writer.number).finish_non_exhaustive()
+        f.debug_struct("Handle").field("volume", volume).field("epoch", &self.writer.epoch).finish_non_exhaustive()
     }
 }
 
@@ -209,8 +209,8 @@ impl OpenVolume {
             azs.silent.iter().for_each(|slot| azs.probes[slot.az()].clone_from(&known.probes[slot.az()]));
         }
         let (workers, heir) = (start(&azs, options)?, mode.heir.map(|(heir, _)| heir));
-        heir.inspect(|heir| workers.vault.copy_keys(&heir.reads.pages.reader.vault));
-        mode.keys.inspect(|keys| workers.vault.set_ring(keys.ring().as_deref().cloned()));
+        heir.inspect(|heir| workers.key_store.copy_keys(&heir.reads.pages.reader.key_store));
+        mode.keys.inspect(|keys| workers.key_store.set_ring(keys.ring().as_deref().cloned()));
         let mut locking = Locking { mode, workers: &workers, options, reached: azs.clone(), taken: None };
         let lock = |step| locking.step(step);
         let opened = match heir {
@@ -227,11 +227,11 @@ impl OpenVolume {
         }
         let base = match heir {
             Some(heir) => heir.reads.base(),
-            None => base_of(&opened.geometry, &azs, &workers.vault, options)?,
+            None => base_of(&opened.geometry, &azs, &workers.key_store, options)?,
         };
         let handle = OpenVolume::assemble(opened, azs, workers, locks, options, heir.is_some(), base)?;
         let w = &*handle.writer;
-        if w.vault().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.vault().is_locked() {
+        if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {
             let ended = w.checkpointer.wait(w, w.history_deadline(), || Ok((!w.keys.step(w)).then_some(())));
             ended.map_err(|e| refusal(format!("an interrupted change of keys could not be finished: {e}")))?;
         }
@@ -286,7 +286,7 @@ impl OpenVolume {
             real: None,
             memory: None,
             closing: AtomicBool::new(false),
-            host: Arc::default(),
+            member_server: Arc::default(),
             retired: Mutex::default(),
             io,
             recovery_bytes,
@@ -362,7 +362,7 @@ impl OpenVolume {
         // The replicator is not locked meanwhile, so commits go on.
         let old = replacement.carry_out();
         writer.replicator().end_replacement(slot, writer.clock.now());
-        writer.pump();
+        writer.poll();
         writer.background.wake_now();
         old
     }
@@ -370,22 +370,23 @@ impl OpenVolume {
     /// Lets other processes ask this one, unless [`Options::door`] is off. A volume works without a door as well.
     pub fn open_door(&self, answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static) {
         let Some(real) = self.real.as_ref().filter(|_| self.writer.options.door) else { return };
-        let (epoch, mode) = (self.writer.number, real.azs.file_mode);
+        let (epoch, mode) = (self.writer.epoch, real.azs.file_mode);
         // An AZ without a lock may be a mount point without its disk, where nothing may be made.
         let azs = real.az_files.locks.lock().azs();
         let azs = real.azs.present().map(|az| az.filter(|az| azs.contains(az)));
         let (sockets, _) = each_az(azs, move |az| door::listen(az, epoch, mode));
         let sockets: Vec<_> = sockets.into_iter().flatten().flatten().collect();
         if !sockets.is_empty() {
-            let (host, writer) = (self.host.clone(), Arc::downgrade(&self.writer));
+            let (member_server, writer) = (self.member_server.clone(), Arc::downgrade(&self.writer));
             let admit = move |socket: &_, hello: &str| {
-                host.admit(&writer.upgrade().ok_or("it has closed the volume")?, socket, hello)
+                member_server
+                    .admit(&writer.upgrade().ok_or("it has closed the volume")?, socket, hello)
                     .map_err(|e| e.to_string())
             };
             let (surroundings, writer) = (self.surroundings(), Arc::downgrade(&self.writer));
             let answer = move |request: &str| match writer.upgrade().filter(|_| request == STATUS) {
                 Some(w) => {
-                    let conditions = w.conditions.look_for_other(&w, &surroundings);
+                    let conditions = w.conditions.check_for_other(&w, &surroundings);
                     Ok(ProcessStatus { conditions, caught_up: None }.encode())
                 }
                 None => answer(request),
@@ -454,7 +455,7 @@ impl OpenVolume {
         let clock: Arc<dyn VolumeClock> = Arc::new(SystemClock::new());
         let dirs = opened.recovered.survey.own_dirs(&*workers);
         let (mut parts, engine) = build(opened, dirs, disk, clock, options);
-        let number = parts.number;
+        let number = parts.epoch;
         let az_files = Arc::new(AzFiles::new(number, azs.file_mode, locks));
         let files = az_files.clone();
         parts.earlier = Box::new(EarlierProcesses { azs: azs.clone(), previous, own: number, files });
@@ -465,15 +466,15 @@ impl OpenVolume {
             writer.members.freed(0, Lsn(writer.checkpointer.redo.load(Ordering::Relaxed)), writer.opened_at);
         }
         // Repair can begin once another thread reaches the writer. Without the fetcher it would give a part up.
-        if workers.seventh.exists() {
-            let started = crate::engine::writer::replication::fetcher::start(&writer, workers.seventh.clone());
+        if workers.fallback.exists() {
+            let started = crate::engine::writer::replication::fetcher::start(&writer, workers.fallback.clone());
             started.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
         }
         let _ = weak.set(Arc::downgrade(&writer));
         let weak = Arc::downgrade(&writer);
         let hook = move || {
             if let Some(writer) = weak.upgrade() {
-                writer.pump();
+                writer.poll();
             }
         };
         let _ = workers.completions.hook.set(Box::new(hook));
@@ -486,7 +487,7 @@ impl OpenVolume {
             let kept = (!locks.is_quiet()).then_some(previous);
             locks.remove_old(number, kept);
         }
-        writer.pump();
+        writer.poll();
         let weak = Arc::downgrade(&writer);
         writer.reads.pages.reader.source.on_bad_copy(move || {
             if let Some(writer) = weak.upgrade() {
@@ -494,9 +495,12 @@ impl OpenVolume {
             }
         });
         let mine = writer.clone();
-        let host = Arc::<Host>::default();
-        let surroundings =
-            Surroundings { host: host.clone(), limits: workers.limits().clone(), azs: Some(azs.clone()) };
+        let member_server = Arc::<MemberServer>::default();
+        let surroundings = Surroundings {
+            member_server: member_server.clone(),
+            limits: workers.limits().clone(),
+            azs: Some(azs.clone()),
+        };
         let (guard, background) = WorkEnd::new();
         start_thread("quorate-bg", 512 << 10, PATIENCE, move || {
             guard.run(move || background::run(&mine, &surroundings))
@@ -510,7 +514,7 @@ impl OpenVolume {
             real,
             memory: None,
             closing: AtomicBool::new(false),
-            host,
+            member_server,
             retired: Mutex::default(),
             io,
             recovery_bytes,
@@ -540,7 +544,7 @@ impl OpenVolume {
         }
         self.close_door();
         // Nobody can commit until the close has ended, and an heir merges, frees and codes beside its commits.
-        if self.host.has_heir() {
+        if self.member_server.has_heir() {
             self.writer.cleaner.free_step.lock().take();
             self.writer.replicator().hold_coding(true);
         }
@@ -558,8 +562,8 @@ impl OpenVolume {
         queued.and(result).and(shipped)
     }
 
-    /// Waits until no thread has a file of the volume open, so that its disks can be unmounted. A disk may hang, so this
-    /// takes [`FILES_CLOSED_MAX`] at most. `release` is called once the slots' files are closed.
+    /// Waits until no thread has a file of the volume open, so that its disks can be unmounted. A disk may hang, so
+    /// this takes [`FILES_CLOSED_MAX`] at most. `release` is called once the slots' files are closed.
     fn free_disks(&self, release: impl FnOnce()) {
         if self.writer.reads.check_open().is_err() {
             self.writer.reads.base.store(None);
@@ -579,7 +583,7 @@ impl OpenVolume {
         }
         release();
         let removal = real.az_files.locks.lock().removal();
-        for end in [writes, removal, self.host.end(), Some(real.background.clone())].into_iter().flatten() {
+        for end in [writes, removal, self.member_server.end(), Some(real.background.clone())].into_iter().flatten() {
             end.wait(deadline);
         }
     }
@@ -600,7 +604,7 @@ impl OpenVolume {
             real.az_files.locks.lock().release(is_quiet);
             real.listener.lock().take();
         }
-        self.host.stop();
+        self.member_server.stop();
     }
 
     /// See [`Volume::hand_over`](crate::Volume::hand_over).
@@ -615,7 +619,7 @@ impl OpenVolume {
     fn hand_over_with_queued(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
         self.commit_queued()?;
         let alone = self.retired.try_lock_for(most).ok_or(HandOverError::Late)?;
-        let result = hand_over(&self.writer, &self.host, to, most);
+        let result = hand_over(&self.writer, &self.member_server, to, most);
         drop(alone);
         self.writer.record(
             crate::health::event::Action::HandedOver,
@@ -646,26 +650,26 @@ impl OpenVolume {
 
     /// All conditions that hold now.
     pub fn conditions(&self) -> Vec<Condition> {
-        self.writer.conditions.look(&self.writer, &self.surroundings())
+        self.writer.conditions.check(&self.writer, &self.surroundings())
     }
 
     fn surroundings(&self) -> Surroundings {
         let limits = self.real.as_ref().map(|real| real.workers.limits().clone()).unwrap_or_default();
-        Surroundings { host: self.host.clone(), limits, azs: self.azs().cloned() }
+        Surroundings { member_server: self.member_server.clone(), limits, azs: self.azs().cloned() }
     }
 
     pub fn health(&self) -> Health {
         let writer = &self.writer;
         if !writer.reads.is_here() {
-            return Health::in_forked_child(writer.geometry.volume, writer.number);
+            return Health::in_forked_child(writer.geometry.volume, writer.epoch);
         }
         // It is no open view once its readers have ended.
         writer.view_limits.drop_shared();
-        let tail = writer.front.tail();
+        let tail = writer.log_buffer.tail();
         let (log_bytes, log_bytes_max) = writer.replication.log_bytes(writer, tail);
         // If it is locked, a thread is driving a checkpoint.
         let checkpointing = writer.checkpointer.running.try_lock().is_none_or(|running| running.is_some());
-        let (space, members) = (writer.space(), self.host.members(writer.tickets.vdl()));
+        let (space, members) = (writer.space(), self.member_server.members(writer.tickets.vdl()));
         let engine = writer.replicator();
         let slots = Slot::ALL.map(|slot| {
             let meter = self.real.as_ref().map(|real| &real.workers.dir(slot).meter);
@@ -687,7 +691,7 @@ impl OpenVolume {
         });
         let (manifest, redo) = engine.manifest();
         let (memory_bytes, memory_bytes_max) = writer.memory();
-        let sealing = report::sealing(writer.vault(), engine.kept(), &writer.timeline.retention.lock(), tail);
+        let sealing = report::sealing(writer.key_store(), engine.kept(), &writer.timeline.retention.lock(), tail);
         let mut health = Health {
             conditions: Vec::new(),
             caught_up: None,
@@ -699,11 +703,11 @@ impl OpenVolume {
             shared_devices: self.real.as_ref().map(|real| real.azs.shared_devices()).unwrap_or_default(),
             holder: (!writer.tickets.is_over()).then(|| Holder {
                 pid: std::process::id(),
-                epoch: writer.number,
+                epoch: writer.epoch,
                 inherited: false,
             }),
             volume: writer.geometry.volume,
-            epoch: writer.number,
+            epoch: writer.epoch,
             vcl: engine.quorum().vcl(),
             vdl: engine.quorum().vdl(),
             tail,
@@ -843,7 +847,7 @@ pub(crate) fn build(
     options: &Options,
 ) -> (WriterParts, Replicator) {
     let Opened { geometry, number, history, begin, took_part, superblocks, covering, recovered, sealer } = opened;
-    let front = Arc::new(LogBuffer::new(geometry.seed(), number, geometry.block(), begin));
+    let log_buffer = Arc::new(LogBuffer::new(geometry.seed(), number, geometry.block(), begin));
     let map = redo_map(&recovered, Lsn::MAX, Lsn::MAX);
     // Page ids that were allocated before a rewind are not allocated again, because the rewind may be undone.
     let used = recovered.changes.iter().map(|c| c.page.0 + 1).max().unwrap_or(0);
@@ -853,7 +857,7 @@ pub(crate) fn build(
     for slot in Slot::ALL {
         gaps.iter().filter(|(s, _)| *s == slot).for_each(|(_, gap)| writer.mark_possible_gap(slot, *gap));
     }
-    let pages = Pages::new(reader, Some(front.clone()), options.cache_bytes, map);
+    let pages = Pages::new(reader, Some(log_buffer.clone()), options.cache_bytes, map);
     let tickets = Arc::new(CommitTickets::new(begin));
     // A slot that took no part in the open gets a superblock when it rejoins.
     let Some(any) = superblocks.iter().flatten().next().cloned() else { unreachable!("four slots took part") };
@@ -875,10 +879,10 @@ pub(crate) fn build(
     seeded_bug!(FreedUnnamed: freed = manifest.freed.clone());
     let kept = freed.kept(&history);
     past.retain_unnamed(&manifest.freed, &kept);
-    front.set_limit(log_limit(&kept, options.extents_max()));
+    log_buffer.set_limit(log_limit(&kept, options.extents_max()));
     let replicator = ReplicatorParts {
         quorum: writer,
-        log: front.clone(),
+        log: log_buffer.clone(),
         tickets: tickets.clone(),
         disk,
         superblocks: all,
@@ -890,11 +894,11 @@ pub(crate) fn build(
     let mut replicator = Replicator::new(replicator, options);
     let parts = WriterParts {
         geometry,
-        number,
-        options: Options { reclaim: options.reclaim && !recovered.survey.vault.is_locked(), ..options.clone() },
-        keys: WriterKeys::new(&recovered.survey.vault, sealer),
+        epoch: number,
+        options: Options { reclaim: options.reclaim && !recovered.survey.key_store.is_locked(), ..options.clone() },
+        keys: WriterKeys::new(&recovered.survey.key_store, sealer),
         follows_clean: recovered.clean,
-        front,
+        log_buffer,
         reads: Arc::new(Reads::new(pages)),
         tickets,
         next_page: manifest.next_page.max(used),

@@ -29,7 +29,7 @@ use uuid::Uuid;
 /// How long a clone waits for slots that are behind. Slots that do not have everything by then are repaired in the
 /// clone.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a clone waits for the proof that this process is still the writer. After that the pages are copied instead.
 const STILL_MAX: Duration = Duration::from_secs(5);
 
@@ -65,9 +65,9 @@ impl Writer {
             }
             if self.options.stagger {
                 self.replication.lock(self).hurry();
-                self.replication.pump(self);
+                self.replication.poll(self);
             }
-            self.wait_for_progress(self.progress.turn(), LOOK);
+            self.wait_for_progress(self.progress.turn(), POLL_INTERVAL);
         }
     }
 
@@ -146,7 +146,7 @@ impl OpenVolume {
         if !view.layers().is_some_and(|map| self.writer.is_in(&beginning, &map, view.lsn())) {
             return Ok(None);
         }
-        let (azs, locks) = new_directories(to, options, self.writer.number + 1, true)?;
+        let (azs, locks) = new_directories(to, options, self.writer.epoch + 1, true)?;
         let remove = || azs.remove(to).map_err(|(path, source)| OpenError::Io { path, source });
         // First of all, because of the mark.
         name(&azs, options, &beginning.superblocks)?;
@@ -154,7 +154,7 @@ impl OpenVolume {
         let mut shared = true;
         for slot in beginning.superblocks.iter().map(|s| s.slot) {
             let into = azs.slot(slot);
-            let done = reflink::segments(&origin.slot(slot), self.writer.number, &into, pg_size, beginning.end);
+            let done = reflink::segments(&origin.slot(slot), self.writer.epoch, &into, pg_size, beginning.end);
             shared = done.map_err(|source| OpenError::Io { path: into, source })?;
             if !shared {
                 break;

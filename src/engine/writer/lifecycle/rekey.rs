@@ -8,9 +8,9 @@
 use crate::base::lsn::Lsn;
 use crate::config::keys::Keys;
 use crate::engine::format::sealed::Run;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::{KeyList, Keyring, PLAIN};
 use crate::engine::seal::sealer::Sealer;
-use crate::engine::seal::vault::Vault;
 use crate::engine::writer::Writer;
 use crate::error::{HistoryError, KeyError};
 use crate::health::event::Action;
@@ -36,9 +36,9 @@ struct RekeyUnderWay {
 
 impl WriterKeys {
     /// A change that was cut begins again at step 1. `sealer` is of the newest key.
-    pub fn new(vault: &Vault, sealer: Option<Sealer>) -> WriterKeys {
-        let (mut sealer, mut named, mut change) = (sealer, vault.list(), None);
-        if let Some(ring) = vault.ring()
+    pub fn new(key_store: &KeyStore, sealer: Option<Sealer>) -> WriterKeys {
+        let (mut sealer, mut named, mut change) = (sealer, key_store.list(), None);
+        if let Some(ring) = key_store.ring()
             && let Some(&(key, _)) = ring.list.older.iter().find(|(_, until)| *until == Lsn::MAX)
             && let Some(new) = sealer.take()
         {
@@ -51,24 +51,24 @@ impl WriterKeys {
 
     /// Begins a change. False if another one is under way.
     pub fn begin(&self, w: &Writer, new: &Keyring) -> Result<bool, KeyError> {
-        w.vault().check_key()?;
+        w.key_store().check_key()?;
         let mut change = self.change.lock();
         if change.is_some() {
             return Ok(false);
         }
-        // No checkpoint can begin to pin a fork until the vault has the new keys.
+        // No checkpoint can begin to pin a fork until the key store has the new keys.
         let running = w.checkpointer.running.lock();
         w.check_no_named_forks(running.as_ref())?;
-        let ring = new.clone().after(w.vault().ring().as_deref(), w.replication.kept_from())?;
-        *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, w.number)?), filler: None });
-        w.vault().set_ring(Some(ring));
+        let ring = new.clone().after(w.key_store().ring().as_deref(), w.replication.kept_from())?;
+        *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, w.epoch)?), filler: None });
+        w.key_store().set_ring(Some(ring));
         Ok(true)
     }
 
     /// Does the next step without waiting. Returns whether a change is under way.
     pub fn step(&self, w: &Writer) -> bool {
         let mut change = self.change.lock();
-        let Some(ring) = w.vault().ring().filter(|_| !w.reads.closed.load(Ordering::SeqCst)) else { return false };
+        let Some(ring) = w.key_store().ring().filter(|_| !w.reads.closed.load(Ordering::SeqCst)) else { return false };
         if self.named.lock().as_ref() != Some(&ring.list) {
             w.checkpointer.begin(w);
             return true;
@@ -78,9 +78,9 @@ impl WriterKeys {
             None => *filler = w.appender.append_padding(w, 0),
             Some(end) if w.tickets.vdl() < *end => (),
             Some(_) => {
-                let append = w.front.lock();
+                let append = w.log_buffer.lock();
                 self.sealer.store(Some(sealer.clone()));
-                w.vault().set_ring(Some(ring.switched(append.tail())));
+                w.key_store().set_ring(Some(ring.switched(append.tail())));
                 *change = None;
             }
         }
@@ -89,8 +89,8 @@ impl WriterKeys {
 }
 
 impl Writer {
-    pub fn vault(&self) -> &Arc<Vault> {
-        &self.reads.pages.reader.vault
+    pub fn key_store(&self) -> &Arc<KeyStore> {
+        &self.reads.pages.reader.key_store
     }
 
     /// See [`Volume::rekey`](crate::Volume::rekey).
@@ -98,7 +98,7 @@ impl Writer {
         self.check_open()?;
         self.check_keys_may_change()?;
         self.rekey_to(&Keyring::new(self.geometry.log, keys)?)?;
-        *self.vault().user_keys.lock() = Some(keys.clone());
+        *self.key_store().user_keys.lock() = Some(keys.clone());
         Ok(())
     }
 

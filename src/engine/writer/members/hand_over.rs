@@ -5,7 +5,7 @@ use crate::base::bugs::seeded_bug;
 use crate::engine::disk::connection::send_message;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::writer::Writer;
-use crate::engine::writer::members::server::{Host, Seat};
+use crate::engine::writer::members::server::{Connection, MemberServer};
 use crate::error::HandOverError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,11 +15,16 @@ use std::time::Duration;
 const STRAGGLERS: Duration = Duration::from_millis(5);
 
 /// Returns the heir's epoch. `to` is its process, if it must be a certain one.
-pub(crate) fn hand_over(w: &Writer, host: &Host, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
+pub(crate) fn hand_over(
+    w: &Writer,
+    member_server: &MemberServer,
+    to: Option<u32>,
+    most: Duration,
+) -> Result<u64, HandOverError> {
     w.check_open()?;
     // Commits at the gate must not run out of time.
     let deadline = w.clock.now() + most.min(w.options.stall_max / 2).min(Duration::from_secs(3600));
-    let heir = ready_heir(w, host, to, deadline)?;
+    let heir = ready_heir(w, member_server, to, deadline)?;
     w.members.gate.store(true, Ordering::SeqCst);
     seeded_bug!(GateOpen: w.members.gate.store(false, Ordering::SeqCst));
     let result = behind_gate(w, &heir, deadline);
@@ -32,16 +37,25 @@ pub(crate) fn hand_over(w: &Writer, host: &Host, to: Option<u32>, most: Duration
 }
 
 /// The heir with the lowest tier that answers. Of equal ones it is the last to have joined, which is the new binary.
-fn ready_heir(w: &Writer, host: &Host, to: Option<u32>, deadline: Duration) -> Result<Arc<Seat>, HandOverError> {
-    let mut heirs: Vec<_> = host.seats().into_iter().rev().filter(|seat| seat.info.tier.is_some()).collect();
-    heirs.retain(|seat| to.is_none_or(|pid| pid == seat.info.pid) && seat.heard.lock().stuck.is_none());
-    heirs.sort_by_key(|seat| seat.info.tier);
+fn ready_heir(
+    w: &Writer,
+    member_server: &MemberServer,
+    to: Option<u32>,
+    deadline: Duration,
+) -> Result<Arc<Connection>, HandOverError> {
+    let mut heirs: Vec<_> =
+        member_server.connections().into_iter().rev().filter(|connection| connection.info.tier.is_some()).collect();
+    heirs.retain(|connection| {
+        to.is_none_or(|pid| pid == connection.info.pid) && connection.heard.lock().stuck.is_none()
+    });
+    heirs.sort_by_key(|connection| connection.info.tier);
     for (i, heir) in heirs.iter().enumerate() {
         heir.heard.lock().answer = None;
         send_message(&heir.socket, &MemberMessage::Ping);
         // After a quarter of the time that is left the next one is asked as well.
         let until = if i + 1 < heirs.len() { (w.clock.now() * 3 + deadline) / 4 } else { deadline };
-        let is_ready = |seat: &&Arc<Seat>| seat.heard.lock().answer.take() == Some(MemberMessage::Pong);
+        let is_ready =
+            |connection: &&Arc<Connection>| connection.heard.lock().answer.take() == Some(MemberMessage::Pong);
         if let Ok(ready) = wait(w, until, || heirs[..=i].iter().find(is_ready).cloned()) {
             return Ok(ready);
         }
@@ -49,12 +63,12 @@ fn ready_heir(w: &Writer, host: &Host, to: Option<u32>, deadline: Duration) -> R
     Err(if heirs.is_empty() { HandOverError::NoHeir } else { HandOverError::Late })
 }
 
-fn behind_gate(w: &Writer, heir: &Seat, deadline: Duration) -> Result<u64, HandOverError> {
+fn behind_gate(w: &Writer, heir: &Connection, deadline: Duration) -> Result<u64, HandOverError> {
     // This takes the append lock, so each commit that has passed the gate lies below.
-    let tail = w.front.tail();
-    wait(w, deadline, || (w.front.published() >= tail).then_some(()))?;
+    let tail = w.log_buffer.tail();
+    wait(w, deadline, || (w.log_buffer.published() >= tail).then_some(()))?;
     w.replicator().hurry();
-    w.pump();
+    w.poll();
     wait(w, deadline, || (w.tickets.is_over() || w.replicator().quorum().vcl() >= tail).then_some(()))?;
     w.check_open()?;
     drop(wait(w, w.clock.now() + STRAGGLERS, || (!w.replicator().is_busy()).then_some(())));

@@ -37,7 +37,7 @@ impl Members {
         let begin = || {
             let board = make();
             replicator.post_to(board.clone());
-            seeded_bug!(PublishedShown: board.set_vdl(w.front.published()));
+            seeded_bug!(PublishedShown: board.set_vdl(w.log_buffer.published()));
             board
         };
         self.board.get_or_init(begin).clone()
@@ -57,7 +57,7 @@ impl Members {
     }
 
     pub fn announce_end(&self) {
-        self.board.get().inspect(|board| stop_heart(board.heart()));
+        self.board.get().inspect(|board| stop_heart(board.liveness_futex()));
         self.on_end.get().inspect(|call| call());
     }
 

@@ -1,5 +1,5 @@
-//! The connections of a writer's members, and the thread that answers them. It runs from the first member on. It touches
-//! no file, so a kill ends it at once, and that stops the board's heart.
+//! The connections of a writer's members, and the thread that answers them. It runs from the first member on. It
+//! touches no file, so a kill ends it at once, and that stops the board's liveness futex.
 
 use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::Hold;
@@ -26,21 +26,21 @@ const MEMBERS_MAX: usize = 15;
 const MESSAGES_MAX: u32 = 1000;
 
 #[derive(Default)]
-pub(crate) struct Host(Mutex<HostState>, OnceLock<WorkEnd>);
+pub(crate) struct MemberServer(Mutex<ServerState>, OnceLock<WorkEnd>);
 
 #[derive(Default)]
-struct HostState {
+struct ServerState {
     /// The board's memory, and the thread's alarm.
     running: Option<(OwnedFd, Arc<Alarm>)>,
     is_stopped: bool,
-    seats: Vec<Arc<Seat>>,
+    connections: Vec<Arc<Connection>>,
     admitted: u64,
     /// The processes of heirs that have gone without a word. Each heir that joins replaces one.
     heirs_dead: Vec<u32>,
 }
 
 /// One member.
-pub(crate) struct Seat {
+pub(crate) struct Connection {
     number: u64,
     pub socket: OwnedFd,
     pub info: MemberInfo,
@@ -63,7 +63,7 @@ pub(crate) struct Heard {
     rate: (u64, u32),
 }
 
-impl Host {
+impl MemberServer {
     /// Answers a hello, and keeps the connection.
     pub fn admit(self: &Arc<Self>, w: &Arc<Writer>, socket: &OwnedFd, hello: &str) -> io::Result<()> {
         let Some(MemberMessage::Hello { volume, tier, address }) = MemberMessage::decode(hello) else {
@@ -73,10 +73,10 @@ impl Host {
         if volume != w.geometry.volume || state.is_stopped {
             return Err(io::Error::other("it does not write this volume"));
         }
-        if state.seats.len() >= MEMBERS_MAX {
+        if state.connections.len() >= MEMBERS_MAX {
             return Err(io::Error::other(format!("it has {MEMBERS_MAX} members")));
         }
-        let HostState { running, seats, admitted, .. } = &mut *state;
+        let ServerState { running, connections, admitted, .. } = &mut *state;
         let (memory, alarm) = match running {
             Some(running) => running,
             none => none.insert(self.start(w)?),
@@ -88,7 +88,7 @@ impl Host {
         let info =
             MemberInfo { pid: peer(socket)?.pid as u32, tier, address, bytes_behind: 0, seen: Lsn::NONE, stuck: None };
         let heard = Mutex::new(Heard::default());
-        seats.push(Arc::new(Seat { number: *admitted, socket: socket.try_clone()?, info, heard }));
+        connections.push(Arc::new(Connection { number: *admitted, socket: socket.try_clone()?, info, heard }));
         w.members.holds.lock().insert(*admitted, Hold { redo: Lsn::NONE, said_at: w.clock.now() });
         alarm.ring();
         let welcome = MemberMessage::Welcome(w.reads.pages.reader.history());
@@ -101,8 +101,8 @@ impl Host {
         let own = (self.clone(), w.clone(), board.clone(), alarm.clone());
         let (guard, end) = WorkEnd::new();
         start_thread("quorate-members", 512 << 10, Duration::ZERO, move || {
-            let (host, w, board, alarm) = own;
-            with_heart(board.heart(), || guard.run(|| host.serve(&w, &alarm)));
+            let (member_server, w, board, alarm) = own;
+            with_heart(board.liveness_futex(), || guard.run(|| member_server.serve(&w, &alarm)));
         })?;
         self.1.get_or_init(|| end);
         w.members.board(w, || board);
@@ -111,49 +111,55 @@ impl Host {
 
     fn serve(&self, w: &Writer, alarm: &Alarm) {
         while !self.0.lock().is_stopped {
-            alarm.sleep(self.seats().iter().map(|seat| seat.socket.as_fd()), None);
-            for seat in self.seats().iter().filter(|seat| seat.listen(self, w).is_err()) {
-                let has_died = seat.heard.lock().pause_max.is_some();
+            alarm.sleep(self.connections().iter().map(|connection| connection.socket.as_fd()), None);
+            for connection in self.connections().iter().filter(|connection| connection.listen(self, w).is_err()) {
+                let has_died = connection.heard.lock().pause_max.is_some();
                 let mut state = self.0.lock();
-                state.seats.retain(|other| other.number != seat.number);
+                state.connections.retain(|other| other.number != connection.number);
                 // Each was admitted, and a later one would have replaced it, so these are at most `MEMBERS_MAX`.
-                state.heirs_dead.extend(has_died.then_some(seat.info.pid));
+                state.heirs_dead.extend(has_died.then_some(connection.info.pid));
                 drop(state);
-                w.members.holds.lock().remove(&seat.number);
-                seat.heard.lock().answer.get_or_insert(MemberMessage::Failed("it has left".into()));
+                w.members.holds.lock().remove(&connection.number);
+                connection.heard.lock().answer.get_or_insert(MemberMessage::Failed("it has left".into()));
                 w.background.wake();
             }
         }
     }
 
-    pub fn seats(&self) -> Vec<Arc<Seat>> {
-        self.0.lock().seats.clone()
+    pub fn connections(&self) -> Vec<Arc<Connection>> {
+        self.0.lock().connections.clone()
     }
 
     /// Whether a member would take over now.
     pub fn has_heir(&self) -> bool {
-        self.seats().iter().any(|seat| seat.info.tier.is_some() && seat.heard.lock().stuck.is_none())
+        self.connections()
+            .iter()
+            .any(|connection| connection.info.tier.is_some() && connection.heard.lock().stuck.is_none())
     }
 
     /// The process of a member whose release knows no fragments.
     pub fn member_without_fragments(&self) -> Option<u32> {
-        self.seats().iter().find(|seat| seat.heard.lock().reads_fragments == Some(false)).map(|seat| seat.info.pid)
+        self.connections()
+            .iter()
+            .find(|connection| connection.heard.lock().reads_fragments == Some(false))
+            .map(|connection| connection.info.pid)
     }
 
     pub fn members(&self, vdl: Lsn) -> Vec<MemberInfo> {
-        let info = |seat: &Arc<Seat>| {
-            let heard = seat.heard.lock();
+        let info = |connection: &Arc<Connection>| {
+            let heard = connection.heard.lock();
             let bytes_behind = if heard.seen.is_none() { 0 } else { vdl.0.saturating_sub(heard.seen.0) };
-            MemberInfo { bytes_behind, seen: heard.seen, stuck: heard.stuck.clone(), ..seat.info.clone() }
+            MemberInfo { bytes_behind, seen: heard.seen, stuck: heard.stuck.clone(), ..connection.info.clone() }
         };
-        self.seats().iter().map(info).collect()
+        self.connections().iter().map(info).collect()
     }
 
     /// The processes of members that are stopped, and of heirs that have been silent for too long.
     pub fn silent(&self, now: Duration) -> Vec<u32> {
         let is_overdue = |heard: &Heard| heard.pause_max.is_some_and(|most| now.saturating_sub(heard.at) > most);
-        let is_silent = |seat: &Arc<Seat>| is_stopped(seat.info.pid) || is_overdue(&seat.heard.lock());
-        self.seats().into_iter().filter(is_silent).map(|seat| seat.info.pid).collect()
+        let is_silent =
+            |connection: &Arc<Connection>| is_stopped(connection.info.pid) || is_overdue(&connection.heard.lock());
+        self.connections().into_iter().filter(is_silent).map(|connection| connection.info.pid).collect()
     }
 
     pub fn heirs_dead(&self) -> Vec<u32> {
@@ -166,14 +172,14 @@ impl Host {
     }
 
     pub fn stop(&self) {
-        let before = std::mem::replace(&mut *self.0.lock(), HostState { is_stopped: true, ..HostState::default() });
+        let before = std::mem::replace(&mut *self.0.lock(), ServerState { is_stopped: true, ..ServerState::default() });
         before.running.inspect(|(_, alarm)| alarm.ring());
     }
 }
 
-impl Seat {
+impl Connection {
     /// Handles the messages that have arrived.
-    fn listen(&self, host: &Host, w: &Writer) -> io::Result<()> {
+    fn listen(&self, member_server: &MemberServer, w: &Writer) -> io::Result<()> {
         while let Some(message) = next_message(&self.socket)? {
             let (mut heard, now) = (self.heard.lock(), w.clock.now());
             heard.rate = (now.as_secs(), if heard.rate.0 == now.as_secs() { heard.rate.1 + 1 } else { 1 });
@@ -202,7 +208,7 @@ impl Seat {
                 MemberMessage::Stays(micros) => {
                     heard.pause_max = Some(Duration::from_micros(micros));
                     drop(heard);
-                    if host.0.lock().heirs_dead.pop().is_some() {
+                    if member_server.0.lock().heirs_dead.pop().is_some() {
                         w.background.wake();
                     }
                 }

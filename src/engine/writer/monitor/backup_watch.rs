@@ -75,8 +75,8 @@ impl Lag {
     }
 }
 
-/// The lowest address from `position` on above which no log is freed. Freed log above a note's position need not be a gap
-/// in the backup, because a power cut may bring an older note back.
+/// The lowest address from `position` on above which no log is freed. Freed log above a note's position need not be a
+/// gap in the backup, because a power cut may bring an older note back.
 fn unbroken_from(history: &[EpochEntry], kept: &[EpochEntry], position: Lsn, tail: Lsn) -> Lsn {
     let is_broken = |from: Lsn| bytes_in(kept, from, tail) < bytes_in(history, from, tail);
     if !is_broken(position) {
@@ -179,7 +179,7 @@ impl BackupWatch {
     /// The address from which the cleaner must leave the log alone. `kept` is the history without the freed ranges.
     pub fn held_from(&self, w: &Writer, kept: &[EpochEntry], is_full: bool) -> Lsn {
         let Some((position, most)) = self.state.lock().hold else { return Lsn::MAX };
-        let (history, tail) = (w.reads.pages.reader.history(), w.front.tail());
+        let (history, tail) = (w.reads.pages.reader.history(), w.log_buffer.tail());
         let from = unbroken_from(history.entries(), kept, position, tail);
         if bytes_in(kept, from, tail) <= most && !is_full {
             return from;

@@ -1,11 +1,12 @@
-//! The conditions of a writer: it gathers the facts of its parts, takes their reports, and tells each change as an event.
+//! The conditions of a writer: it gathers the facts of its parts, takes their reports, and tells each change as an
+//! event.
 
 use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::slot::condition_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::Writer;
-use crate::engine::writer::members::server::Host;
+use crate::engine::writer::members::server::MemberServer;
 use crate::engine::writer::monitor::damage_files::DamageFiles;
 use crate::error::WriteError;
 use crate::health::condition::{Condition, ConditionKind};
@@ -19,8 +20,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The background thread looks at most this often, and not at all while the volume is idle.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The background thread checks at most this often, and not at all while the volume is idle.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A commit that was refused for lack of space counts for this time, and for the shorter one once the log has grown.
 const REFUSAL_COUNTS: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(5));
 /// The background thread hangs if one turn takes longer.
@@ -30,8 +31,8 @@ const TURN_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct ConditionWatch {
     /// No other lock is taken under this one, so any thread may report.
     reports: Mutex<PartReports>,
-    /// It is held for a whole look, so that an older look never replaces a newer one.
-    looks: Mutex<WriterLooks>,
+    /// It is held for a whole check, so that an older check never replaces a newer one.
+    checks: Mutex<ConditionChecks>,
     /// It is held while the files are written. No other lock is held then, and no commit needs it.
     damage: Mutex<DamageFiles>,
     /// The findings of `verify` were read, and no other process has asked since.
@@ -45,16 +46,16 @@ struct PartReports {
     refusal: Option<(String, Duration, Lsn)>,
     /// The time at which the background thread began its present turn.
     turn_began: Option<Duration>,
-    /// A report has changed since the last look. It may be the last news of a process that is about to end.
+    /// A report has changed since the last check. It may be the last news of a process that is about to end.
     is_new: bool,
 }
 
 #[derive(Default)]
-struct WriterLooks {
+struct ConditionChecks {
     list: ConditionList,
-    /// The time of the last look of the background thread.
+    /// The time of the last check of the background thread.
     at: Option<Duration>,
-    /// The parts that were behind at the last look, each with its place and the time since which it stands there.
+    /// The parts that were behind at the last check, each with its place and the time since which it stands there.
     behind: BTreeMap<Laggard, (Lsn, Duration)>,
     /// A condition may begin or end only because time passes.
     is_timed: bool,
@@ -70,7 +71,7 @@ enum Laggard {
 /// The parts of an open volume that lie outside of its writer. They do not keep the volume open.
 #[derive(Clone, Default)]
 pub(crate) struct Surroundings {
-    pub host: Arc<Host>,
+    pub member_server: Arc<MemberServer>,
     pub limits: Arc<ProcessLimits>,
     /// None if the disks are simulated.
     pub azs: Option<Azs>,
@@ -106,7 +107,7 @@ impl ConditionWatch {
         }
     }
 
-    /// Runs a turn of the background thread, and then looks if that is due. Returns the time until the next turn.
+    /// Runs a turn of the background thread, and then checks if that is due. Returns the time until the next turn.
     pub(crate) fn after_turn(
         &self,
         w: &Writer,
@@ -121,20 +122,20 @@ impl ConditionWatch {
         let is_urgent = std::mem::take(&mut reports.is_new) || w.tickets.is_over();
         drop(reports);
         let now = w.clock.now();
-        let due = self.looks.lock().at.map(|at| at + LOOK_EVERY);
-        let next_look = match due.filter(|due| now < *due && !is_urgent) {
+        let due = self.checks.lock().at.map(|at| at + CHECK_EVERY);
+        let next_check = match due.filter(|due| now < *due && !is_urgent) {
             Some(due) => Some(due - now),
             None => {
                 if let Some(azs) = &surroundings.azs {
                     self.keep_damage(w, azs, !w.tickets.is_over());
                 }
-                let mut looks = self.looks.lock();
-                looks.at = Some(now);
-                self.update(w, &mut looks, surroundings);
-                looks.is_timed.then_some(LOOK_EVERY)
+                let mut checks = self.checks.lock();
+                checks.at = Some(now);
+                self.update(w, &mut checks, surroundings);
+                checks.is_timed.then_some(CHECK_EVERY)
             }
         };
-        next_turn.into_iter().chain(next_look).min()
+        next_turn.into_iter().chain(next_check).min()
     }
 
     /// Reports the damage that repair has found. With `may_write` it is recorded for other processes, too.
@@ -156,14 +157,14 @@ impl ConditionWatch {
         }
     }
 
-    /// The same as [`look`](Self::look) for another process, which may have recorded or ended a finding.
-    pub(crate) fn look_for_other(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
+    /// The same as [`check`](Self::check) for another process, which may have recorded or ended a finding.
+    pub(crate) fn check_for_other(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
         self.knows_findings.store(false, Ordering::SeqCst);
-        self.look(w, surroundings)
+        self.check(w, surroundings)
     }
 
     /// All conditions that hold now. A disk that hangs does not hold this up.
-    pub(crate) fn look(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
+    pub(crate) fn check(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
         if let Some(azs) = &surroundings.azs {
             let has_backup = w.backup.note().is_some_and(|note| !note.is_fenced);
             let live = w.replicator().quorum().live();
@@ -182,27 +183,27 @@ impl ConditionWatch {
             self.damage.lock().read(azs, live);
             self.keep_damage(w, azs, !w.tickets.is_over());
         }
-        let mut looks = self.looks.lock();
-        self.update(w, &mut looks, surroundings);
-        looks.list.now()
+        let mut checks = self.checks.lock();
+        self.update(w, &mut checks, surroundings);
+        checks.list.now()
     }
 
-    fn update(&self, w: &Writer, looks: &mut WriterLooks, surroundings: &Surroundings) {
+    fn update(&self, w: &Writer, checks: &mut ConditionChecks, surroundings: &Surroundings) {
         let now = w.clock.now();
         let (mut facts, stalled_at) = facts_of(w);
-        let members = surroundings.host.members(w.tickets.vdl());
+        let members = surroundings.member_server.members(w.tickets.vdl());
         facts.members_stuck = members.iter().filter_map(|member| Some((member.pid, member.stuck.clone()?))).collect();
-        facts.members_silent = surroundings.host.silent(now);
-        facts.heirs_dead = surroundings.host.heirs_dead();
+        facts.members_silent = surroundings.member_server.silent(now);
+        facts.heirs_dead = surroundings.member_server.heirs_dead();
         let is_behind = |member: &MemberInfo| {
             member.bytes_behind > 0 && member.stuck.is_none() && !facts.members_silent.contains(&member.pid)
         };
         let members = members.iter().enumerate().filter(|(_, member)| is_behind(member));
         let members = members.map(|(i, member)| (Laggard::Member(i, member.pid), member.seen));
         let places = members.chain(stalled_at.map(|vcl| (Laggard::Slots, vcl))).filter(|_| !w.tickets.is_over());
-        let since = |part, place| looks.behind.get(&part).filter(|old| old.0 == place).map_or(now, |old| old.1);
-        looks.behind = places.map(|(part, place)| (part, (place, since(part, place)))).collect();
-        for (part, (_, since)) in &looks.behind {
+        let since = |part, place| checks.behind.get(&part).filter(|old| old.0 == place).map_or(now, |old| old.1);
+        checks.behind = places.map(|(part, place)| (part, (place, since(part, place)))).collect();
+        for (part, (_, since)) in &checks.behind {
             match part {
                 Laggard::Slots => facts.stalled = now - *since,
                 Laggard::Member(_, pid) => facts.members_behind.push((*pid, now - *since)),
@@ -222,9 +223,9 @@ impl ConditionWatch {
             found.push(Condition::new(ConditionKind::WriterSilent, cause));
         }
         found.extend(reports.conditions.values().cloned());
-        looks.is_timed = !looks.behind.is_empty() || reports.refusal.is_some();
+        checks.is_timed = !checks.behind.is_empty() || reports.refusal.is_some();
         drop(reports);
-        let events = looks.list.update(found);
+        let events = checks.list.update(found);
         // A simulated run must not depend on who asks for its health.
         events.into_iter().filter(|_| !w.is_driven()).for_each(|event| w.report(event));
     }
@@ -232,7 +233,7 @@ impl ConditionWatch {
 
 /// The writer's own facts, and VCL if that is below the end of the log.
 fn facts_of(w: &Writer) -> (Facts, Option<Lsn>) {
-    let tail = w.front.tail();
+    let tail = w.log_buffer.tail();
     let engine = w.replicator();
     let why_away = |slot| engine.away(slot).map(|away| engine.fault(slot).unwrap_or_else(|| away.to_string()));
     let mut facts = Facts {

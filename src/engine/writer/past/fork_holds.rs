@@ -20,7 +20,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// The background thread looks for scratch forks of other processes at most this often, and never wakes for it.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// No other lock is taken under this one.
 #[derive(Default)]
@@ -32,7 +32,7 @@ struct HoldsState {
     own: Vec<Uuid>,
     /// Scratch forks that have ended, and wait for a checkpoint of their own.
     ended: Vec<Uuid>,
-    next_look: Duration,
+    next_check: Duration,
 }
 
 /// A scratch fork in the writer's process is in use until this is dropped.
@@ -49,7 +49,7 @@ impl Drop for OwnFork {
         if let Some(w) = self.writer.upgrade().filter(|w| w.reads.is_here()) {
             let mut state = w.forks.0.lock();
             state.own.retain(|id| *id != self.id);
-            state.next_look = Duration::ZERO;
+            state.next_check = Duration::ZERO;
             drop(state);
             w.background.wake_now();
         }
@@ -74,15 +74,16 @@ impl ForkHolds {
         let now = w.clock.now();
         let mut state = self.0.lock();
         let mut ended = std::mem::take(&mut state.ended);
-        let is_due = now >= state.next_look;
+        let is_due = now >= state.next_check;
         if is_due {
-            state.next_look = now + LOOK_EVERY;
+            state.next_check = now + CHECK_EVERY;
         }
         drop(state);
         if is_due {
             ended = self.ended(w, azs);
         }
-        if ended.is_empty() || w.tickets.is_over() || w.reads.closed.load(Ordering::SeqCst) || w.vault().is_locked() {
+        if ended.is_empty() || w.tickets.is_over() || w.reads.closed.load(Ordering::SeqCst) || w.key_store().is_locked()
+        {
             return;
         }
         let begin = || Checkpoint::begin_with(w, RetentionChange::ReleaseForks(ended.clone()));
@@ -122,7 +123,7 @@ impl Writer {
 
     /// Fails if a change of keys has begun since the newest data key had this number.
     pub fn check_data_key(&self, number: u32) -> Result<(), KeyError> {
-        if self.vault().newest_number() == number { Ok(()) } else { Err(KeyError::Limit(FORMER_KEYS)) }
+        if self.key_store().newest_number() == number { Ok(()) } else { Err(KeyError::Limit(FORMER_KEYS)) }
     }
 }
 

@@ -111,7 +111,7 @@ enum RewindPhase {
 impl Rewind {
     /// Starts a rewind. From here on nothing else is appended, until the rewind has ended or is given up.
     pub fn begin(w: &Writer, view: ReadPoint, lsn: Lsn) -> Result<Rewind, HistoryError> {
-        let append = w.front.lock();
+        let append = w.log_buffer.lock();
         w.check_open()?;
         if !w.timeline.start_rewind(append.tail()) {
             return Err(HistoryError::Busy);
@@ -129,7 +129,7 @@ impl Rewind {
             match &mut self.phase {
                 RewindPhase::Drain => {
                     let from = w.timeline.rewind_from();
-                    if w.front.published() < from || w.tickets.vdl() < w.appender.appended() {
+                    if w.log_buffer.published() < from || w.tickets.vdl() < w.appender.appended() {
                         return Ok(None);
                     }
                     self.phase = RewindPhase::Undo(None);
@@ -164,7 +164,8 @@ impl Rewind {
                     }
                 }
                 RewindPhase::Rewind(_, Some(before)) if generation == *before => return Ok(None),
-                // The new index can be seen a moment before the new timeline, and an MTR that began in between would fail.
+                // The new index can be seen a moment before the new timeline, and an MTR that began in between would
+                // fail.
                 RewindPhase::Rewind(..) if w.timeline.is_on() => return Ok(None),
                 RewindPhase::Rewind(undo, _) => return Ok(Some(*undo)),
             }

@@ -153,7 +153,7 @@ impl Timeline {
         // This view keeps log from being freed until `look` is done.
         let held = w.view();
         let (past, generation, durable) = {
-            let append = w.front.lock();
+            let append = w.log_buffer.lock();
             // Under the append lock all three belong to one timeline.
             let durable = self.cap(append.vdl());
             (self.retention.lock().clone(), w.reads.pages.map().generation, durable)

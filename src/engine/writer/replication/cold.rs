@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// A trouble is told once no stripe has changed its form for this time. Most end sooner by themselves.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a clone waits for a swap to end, and a change of the form for the last two superblocks.
 const SLOW_SLOTS_MAX: Duration = Duration::from_secs(2);
 /// The space that must stay free on a disk after it has got full copies.
@@ -43,7 +43,7 @@ impl Writer {
             } else if self.clock.now() >= deadline || self.tickets.is_over() {
                 return false;
             }
-            self.wait_for_progress(turn, LOOK);
+            self.wait_for_progress(turn, POLL_INTERVAL);
         }
     }
 
@@ -52,7 +52,7 @@ impl Writer {
         self.check_open()?;
         let is_new = self.replicator().cold().wanted != wanted;
         self.replicator().set_cold(wanted);
-        self.pump();
+        self.poll();
         if is_new {
             // Its manifest tells restores and standbys of the choice.
             self.checkpointer.begin(self);
@@ -77,7 +77,7 @@ impl Writer {
         let redo = || Lsn(self.checkpointer.redo.load(Ordering::Relaxed));
         let is_wanted = self.replicator().cold().wanted != Cold::Off;
         // Without the key there is no checkpoint.
-        let to = if is_wanted && !self.vault().is_locked() { to } else { redo() }.floor(STRIPE);
+        let to = if is_wanted && !self.key_store().is_locked() { to } else { redo() }.floor(STRIPE);
         self.replicator().code_soon(to);
         loop {
             self.check_open()?;
@@ -85,10 +85,10 @@ impl Writer {
             if !is_settled {
                 self.checkpointer.begin(self);
             }
-            self.pump();
+            self.poll();
             self.background.wake();
             let is_done = |engine: &Replicator| is_settled && engine.has_coded(to);
-            if self.wait_for_replicator(LOOK, is_done) {
+            if self.wait_for_replicator(POLL_INTERVAL, is_done) {
                 return self.wait_until_cold_is_stored().map(|()| true);
             } else if let Some(why) = self.coding_trouble().filter(|_| !self.replicator().is_coding()) {
                 return Err(ColdError::Stuck(why));
@@ -110,7 +110,7 @@ impl Writer {
     }
 
     /// Coding is about to give space back.
-    pub fn coding_makes_room(&self) -> bool {
+    pub fn coding_frees_space(&self) -> bool {
         let engine = self.replicator();
         engine.has_stripe_to_code() || engine.needs_checkpoint_to_code()
     }
@@ -140,11 +140,11 @@ impl OpenVolume {
                 return Err(ColdError::Temporary);
             }
             self.check_holes(wanted)?;
-            if let Some(pid) = self.host.member_without_fragments().filter(|_| wanted != Cold::Off) {
+            if let Some(pid) = self.member_server.member_without_fragments().filter(|_| wanted != Cold::Off) {
                 return Err(ColdError::OlderMember { pid });
             }
             if setting.with(wanted).goes_back() {
-                self.check_room_for_copies()?;
+                self.check_space_for_copies()?;
             }
         }
         self.writer.set_cold(wanted)
@@ -157,8 +157,8 @@ impl OpenVolume {
     }
 
     /// Going back must not fill the disks, because commits would fail then.
-    fn check_room_for_copies(&self) -> Result<(), ColdError> {
-        let log = bytes_in(self.writer.replicator().kept(), Lsn::NONE, self.writer.front.tail());
+    fn check_space_for_copies(&self) -> Result<(), ColdError> {
+        let log = bytes_in(self.writer.replicator().kept(), Lsn::NONE, self.writer.log_buffer.tail());
         let live = self.writer.replicator().quorum().live();
         let device = |slot: Slot| self.slot_path(slot).metadata().ok().map(|found| found.dev());
         let growth = |slot: Slot| {

@@ -3,7 +3,7 @@
 
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::format::superblock::Geometry;
-use crate::engine::remote::seventh::SeventhCopy;
+use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::repair::copies::{LogPart, SlotCopy};
 use crate::engine::repair::scheduler::part_at;
 use crate::engine::slot::frames;
@@ -19,17 +19,17 @@ use std::time::Duration;
 const REST_AFTER: Duration = Duration::from_secs(5);
 
 /// Starts the thread. It ends with the writer.
-pub(crate) fn start(w: &Arc<Writer>, seventh: Arc<SeventhCopy>) -> std::io::Result<()> {
+pub(crate) fn start(w: &Arc<Writer>, fallback: Arc<BucketFallback>) -> std::io::Result<()> {
     let ((send, parts), writer) = (crossbeam_channel::bounded(1), Arc::downgrade(w));
     let geometry = w.geometry;
     start_thread("quorate-fetch", 1 << 20, PATIENCE, move || {
-        or_end(&writer, || run(&writer, &seventh, &geometry, &parts))
+        or_end(&writer, || run(&writer, &fallback, &geometry, &parts))
     })?;
     w.replicator().fetch_by(send);
     Ok(())
 }
 
-fn run(writer: &Weak<Writer>, seventh: &SeventhCopy, geometry: &Geometry, parts: &Receiver<LogPart>) {
+fn run(writer: &Weak<Writer>, fallback: &BucketFallback, geometry: &Geometry, parts: &Receiver<LogPart>) {
     let (mut is_resting, mut met_outage) = (true, false);
     loop {
         let part = match parts.recv_timeout(if is_resting { crate::base::time::NEVER } else { REST_AFTER }) {
@@ -38,7 +38,7 @@ fn run(writer: &Weak<Writer>, seventh: &SeventhCopy, geometry: &Geometry, parts:
         };
         is_resting = part.is_none();
         let mut copy = SlotCopy::new();
-        let trouble = part.as_ref().and_then(|part| fetch(seventh, part, geometry, &mut copy).err());
+        let trouble = part.as_ref().and_then(|part| fetch(fallback, part, geometry, &mut copy).err());
         let Some(w) = writer.upgrade().filter(|w| !w.tickets.is_over()) else { return };
         let is_away = matches!(trouble, Some(RemoteError::Unavailable { .. } | RemoteError::Moved { .. }));
         if !is_away && met_outage {
@@ -52,20 +52,25 @@ fn run(writer: &Weak<Writer>, seventh: &SeventhCopy, geometry: &Geometry, parts:
                 *w.fetch_trouble.lock() = trouble.as_ref().map(RemoteError::to_string);
                 w.replicator().fetched(part.from, copy);
             }
-            None => seventh.rest(),
+            None => fallback.rest(),
         }
-        w.pump();
+        w.poll();
         w.background.wake();
     }
 }
 
 /// Adds the bucket's groups of `part` to `copy`, frame by frame, up to the first error.
-fn fetch(seventh: &SeventhCopy, part: &LogPart, geometry: &Geometry, copy: &mut SlotCopy) -> Result<(), RemoteError> {
+fn fetch(
+    fallback: &BucketFallback,
+    part: &LogPart,
+    geometry: &Geometry,
+    copy: &mut SlotCopy,
+) -> Result<(), RemoteError> {
     // Reading ahead pays only while all is missing.
-    let until = part.entries.last().filter(|_| seventh.has_upstream()).map_or(part.to, |entry| entry.end);
+    let until = part.entries.last().filter(|_| fallback.has_upstream()).map_or(part.to, |entry| entry.end);
     let mut from = part.from;
     while let Some(one) = part_at(&part.entries, from, part.to, 1) {
-        if let Some(frame) = seventh.frame(one.from, one.to, until)? {
+        if let Some(frame) = fallback.frame(one.from, one.to, until)? {
             copy.append(&mut frames::from_bucket(frame, &one, geometry));
         }
         from = one.to;

@@ -72,7 +72,7 @@ impl Drop for ReplicatorGuard<'_> {
     fn drop(&mut self) {
         self.replicator = None;
         if self.writer.replication.requested.swap(false, Ordering::SeqCst) {
-            self.writer.replication.pump(self.writer);
+            self.writer.replication.poll(self.writer);
         }
     }
 }
@@ -99,7 +99,7 @@ impl Replication {
     }
 
     /// Runs the replicator.
-    pub fn pump(&self, w: &Writer) {
+    pub fn poll(&self, w: &Writer) {
         loop {
             self.run(w, &mut self.replicator.lock());
             // A thread found the replicator locked meanwhile, and left its request.
@@ -112,7 +112,7 @@ impl Replication {
     /// Runs the replicator, or lets the thread that has the lock do it. If committing threads waited for the lock, each
     /// would find its commit acknowledged and the other threads' next commits not begun: no commits would share a
     /// group.
-    pub fn pump_soon(&self, w: &Writer) {
+    pub fn poll_soon(&self, w: &Writer) {
         self.requested.store(true, Ordering::SeqCst);
         while self.requested.load(Ordering::SeqCst) {
             let Some(mut replicator) = self.replicator.try_lock() else { return };
@@ -124,7 +124,7 @@ impl Replication {
 
     fn run(&self, w: &Writer, replicator: &mut Replicator) {
         self.hand_over_bad_copies(w, replicator);
-        let idle = replicator.pump(w.clock.now());
+        let idle = replicator.poll(w.clock.now());
         w.reads.pages.reader.source.set_read_last(replicator.read_last());
         self.gathers_until_us.store(replicator.gathers_until().as_micros() as u64, Ordering::Relaxed);
         self.idle.store(idle, Ordering::SeqCst);
@@ -160,7 +160,7 @@ impl Replication {
 
     /// The volume turned read-only at VDL: a later recovery may drop newer versions, so no read may see them.
     fn hide_above_vdl(&self, w: &WriterCore) {
-        let _append = w.front.lock();
+        let _append = w.log_buffer.lock();
         let map = w.reads.pages.map();
         let vdl = w.tickets.vdl();
         // A view of a newer state loses versions: its reads fail from now on.
@@ -207,8 +207,8 @@ impl Replication {
         }
     }
 
-    /// Waits for a fence check that begins after this call, for at most `most`. Returns whether it was clear. Unlike the
-    /// wait of a commit it does not count as a stall.
+    /// Waits for a fence check that begins after this call, for at most `most`. Returns whether it was clear. Unlike
+    /// the wait of a commit it does not count as a stall.
     pub fn is_still_writer(&self, w: &Writer, most: Duration) -> bool {
         let check = w.tickets.next_check();
         // Without inotify the slots' workers answer, and that takes a moment.
@@ -234,7 +234,7 @@ impl Replication {
         let mut backoff = Backoff::new(if w.options.stagger { LATE } else { AGAIN }, AGAIN);
         loop {
             if w.tickets.ask_for_check(awaited) {
-                self.pump_soon(w);
+                self.poll_soon(w);
             }
             let now = w.clock.now();
             if w.tickets.has_reached(awaited) || w.tickets.is_over() || now >= deadline {
@@ -253,7 +253,7 @@ impl Replication {
             }
             let Some(key) = w.tickets.register(awaited, Waiter::Thread(parked.clone())) else { return };
             // The replicator may have gone idle just before the append was published.
-            self.pump_soon(w);
+            self.poll_soon(w);
             if !w.tickets.has_reached(awaited) {
                 parked.park((deadline - now).min(backoff.advance()));
             }
@@ -272,7 +272,7 @@ impl Replication {
         replicator.set_freed(freed.clone());
         let kept = replicator.kept().to_vec();
         drop(replicator);
-        w.front.set_limit(log_limit(&kept, w.options.extents_max()));
+        w.log_buffer.set_limit(log_limit(&kept, w.options.extents_max()));
         *self.kept.write() = kept;
         w.cleaner.exhausted.store(false, Ordering::Relaxed);
     }

@@ -26,7 +26,7 @@ const FREE_LEAST: u64 = 256 << 20;
 /// The pause in which a slot gets a newer superblock.
 const SUPERBLOCK_PAUSE: Duration = Duration::from_millis(20);
 /// How often the background thread looks while there is work. Workers that end a task set no timer.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Coding {
     pub(super) pass: CodingPass,
@@ -111,7 +111,7 @@ impl ReplicaSet {
         self.slots[0].superblock.redo
     }
 
-    /// Slots that are full swap, too, because that makes room.
+    /// Slots that are full swap, too, because that frees space.
     fn able_to_swap(&self) -> SlotSet {
         let is_full = |slot: Slot| self.quorum.away(slot) == Some(Away::Full) && !self[slot].may_be_stale;
         self.quorum.live().union(Slot::ALL.into_iter().filter(|slot| is_full(*slot)).collect())
@@ -167,7 +167,7 @@ impl Replicator {
             lacks: &|slot, stretch| replicas.lacks(slot, stretch),
             repair_goes_on: repair.can_fill_gaps(now) && replicas.quorum.live().minus(replicas.full()) == SlotSet::ALL,
             is_quiet,
-            gives_way: !is_urgent && !repair.pause_after(LOOK, now).is_zero(),
+            gives_way: !is_urgent && !repair.pause_after(POLL_INTERVAL, now).is_zero(),
         };
         if let Some(running) = &mut coding.running {
             if now >= running.until {
@@ -192,7 +192,7 @@ impl Replicator {
         }
         let has_work = matches!(coding.step, PassStep::Survey { .. } | PassStep::Swap(_) | PassStep::WentBack);
         let may_begin = coding.holds == 0 && now >= coding.ready_at && (!replicas.closing || coding.in_close);
-        // Missing copies come first, unless they need the room.
+        // Missing copies come first, unless they need the space.
         repair.waits_for_coding = has_work && may_begin && (is_urgent || !repair.is_filling_gaps(replicas));
         if !repair.waits_for_coding || repair.is_running() {
             return false;
@@ -300,7 +300,7 @@ impl Replicator {
         self.cold().is_on() && !matches!(self.coding.step, PassStep::Done | PassStep::Stuck(_))
     }
 
-    /// The same, and it waits for nothing that may need room itself.
+    /// The same, and it waits for nothing that may need space itself.
     pub fn has_stripe_to_code(&self) -> bool {
         self.is_coding() && self.coding.step != PassStep::Wait && !self.cold().goes_back()
     }
@@ -351,7 +351,7 @@ impl Replicator {
         if self.coding.in_close {
             self.code_soon(self.replicas.redo());
             self.coding.ready_at = now;
-            self.pump(now);
+            self.poll(now);
             self.coding.in_close = self.is_coding();
         }
         if !self.coding.in_close {
@@ -369,7 +369,7 @@ impl Replicator {
     pub fn coding_due(&self) -> Option<Duration> {
         let now = self.replicas.now;
         match self.is_coding() {
-            true => Some(now + LOOK),
+            true => Some(now + POLL_INTERVAL),
             false if !self.cold().is_on() || self.repair.is_paused() => None,
             false => self.coding.age.next_at().into_iter().chain(self.coding.pass.retry_at(now)).min(),
         }

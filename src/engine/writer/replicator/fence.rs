@@ -157,7 +157,7 @@ impl FenceChecks {
         Some((next_vcl, result))
     }
 
-    /// Ends the check if no slot is left to answer. The next pump begins another one.
+    /// Ends the check if no slot is left to answer. The next poll begins another one.
     pub fn end_without_answers(&mut self, replicas: &ReplicaSet) {
         if replicas.which(|replica| replica.has_job(JobKind::ReadClaims)).len() == 0 {
             self.query = None;

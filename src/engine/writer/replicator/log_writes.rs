@@ -1,4 +1,4 @@
-//! Writes the log: groups are sealed when enough slots are idle, and each slot gets one write at a time, from its
+//! Writes the log: groups are closed when enough slots are idle, and each slot gets one write at a time, from its
 //! cursor on.
 
 use crate::base::lsn::{Lsn, Slot, SlotSet};
@@ -10,16 +10,16 @@ use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::health::Away;
 
 impl Replicator {
-    /// True if a group was sealed.
+    /// True if a group was closed.
     pub(super) fn write_log(&mut self) -> bool {
         if self.replicas.tickets.is_over() {
             return false;
         }
-        let mut sealed = self.take_sealed();
-        if self.replicas.quorum.wants_group() && !self.gathers() && self.replicas.log.seal() {
+        let mut closed = self.take_closed();
+        if self.replicas.quorum.wants_group() && !self.gathers() && self.replicas.log.close_group() {
             self.gathering.sent(self.replicas.now, self.replicas.log.mtrs());
-            self.take_sealed();
-            sealed = true;
+            self.take_closed();
+            closed = true;
         }
         let later = self.put_off();
         for slot in Slot::ALL.into_iter().filter(|slot| !later.contains(*slot)) {
@@ -41,7 +41,7 @@ impl Replicator {
                 }
             }
         }
-        sealed
+        closed
     }
 
     /// The slots whose next write waits for more groups.
@@ -78,11 +78,11 @@ impl Replicator {
         }
     }
 
-    /// Hands sealed groups to the quorum state. True if there were any.
-    fn take_sealed(&mut self) -> bool {
+    /// Hands closed groups to the quorum state. True if there were any.
+    fn take_closed(&mut self) -> bool {
         let mut any = false;
-        while let Some(group) = self.replicas.log.next_sealed() {
-            self.replicas.quorum.seal(group);
+        while let Some(group) = self.replicas.log.next_closed() {
+            self.replicas.quorum.close_group(group);
             self.zeroing.count_group();
             any = true;
         }

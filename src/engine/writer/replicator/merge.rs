@@ -13,7 +13,7 @@ impl Replicator {
     pub fn merge(&mut self, unused: (Lsn, Lsn), now: Duration) -> bool {
         if !self.replicas.are_all_merged() {
             self.fence.waiting.merge = Some(unused);
-            self.pump(now);
+            self.poll(now);
         }
         self.replicas.drained = self.replicas.are_all_merged();
         self.replicas.drained

@@ -1,7 +1,7 @@
 //! Replicates the log to six slots: sends what was appended, turns completions into VCL and VDL, and keeps the slots
 //! able to take more. It never blocks.
 //!
-//! Everything happens in [`Replicator::pump`], which a committing thread, a slot's worker, the background thread or the
+//! Everything happens in [`Replicator::poll`], which a committing thread, a slot's worker, the background thread or the
 //! simulator calls under the replicator's lock. Each part owns its state in a file of its own; the driver here says in
 //! which order they act.
 
@@ -71,7 +71,7 @@ pub struct Replicator {
     board: Option<(Arc<Board>, Lsn)>,
     /// The slots of a drill, and its end.
     drill: Option<(SlotSet, Duration)>,
-    /// Empty between two pumps; kept for its memory.
+    /// Empty between two polls; kept for its memory.
     completions: Vec<Completion>,
 }
 
@@ -136,9 +136,9 @@ impl Replicator {
         }
     }
 
-    /// Takes in completions, and begins everything that can begin now. True if a group that is sealed now would be
+    /// Takes in completions, and begins everything that can begin now. True if a group that is closed now would be
     /// written at once, because four slots have nothing left to write.
-    pub fn pump(&mut self, now: Duration) -> bool {
+    pub fn poll(&mut self, now: Duration) -> bool {
         self.replicas.now = now;
         loop {
             let mut moved = self.take_completions();
@@ -193,7 +193,7 @@ impl Replicator {
                 seeded_bug!(RejoinUnfenced: self.rejoin_unfenced(slot));
             }
         }
-        self.pump(now);
+        self.poll(now);
         self.stall.has_unappended = self.stall.has_unappended && self.lacks_slots();
         let quorum = &self.replicas.quorum;
         let tail = self.replicas.log.tail() + u64::from(self.stall.has_unappended);
@@ -206,7 +206,7 @@ impl Replicator {
                 false => format!("fewer than three slots could be read for {}{limits}", readable(self.stall.max())),
             };
             self.replicas.tickets.end(EndReason::Stalled(why));
-            self.pump(now);
+            self.poll(now);
         }
     }
 
@@ -233,7 +233,7 @@ impl Replicator {
         self.board = Some((board, self.replicas.quorum.vcl()));
     }
 
-    /// The next pump checks the fence, although nothing is written.
+    /// The next poll checks the fence, although nothing is written.
     pub fn want_fence_check(&mut self) {
         self.fence.waiting.check = true;
     }

@@ -159,7 +159,7 @@ impl Repair {
             // Nothing is checked while a write of an earlier process can still land there.
             unchecked: if replicas.is_quiet() { replicas.unchecked } else { Gap::NONE },
             able,
-            with_room: able.iter().filter(has_space).collect(),
+            with_space: able.iter().filter(has_space).collect(),
             has_bucket: self.fetcher.is_some(),
             in_hand: self.writing.as_ref().map(|running| &running.job),
             now,

@@ -133,7 +133,7 @@ pub struct ReplicaSet {
     pub closing: bool,
     /// The close waits for slots with gaps, so repair goes on.
     pub filling: bool,
-    /// The time of the last pump.
+    /// The time of the last poll.
     pub now: Duration,
 }
 

@@ -49,12 +49,12 @@ impl Replicator {
         Slot::ALL.into_iter().filter(is_last).collect()
     }
 
-    /// The address from which on a slot has still to write the log; the highest one if no slot lacks anything. Full slots
-    /// do not count.
+    /// The address from which on a slot has still to write the log; the highest one if no slot lacks anything. Full
+    /// slots do not count.
     pub fn lowest_cursor(&self) -> Lsn {
         let (quorum, replicas) = (&self.replicas.quorum, &self.replicas);
         let cursors = Slot::ALL.into_iter().filter(|slot| !replicas[*slot].full).filter_map(|slot| quorum.cursor(slot));
-        cursors.filter(|cursor| *cursor < quorum.sealed_end()).min().unwrap_or(Lsn::MAX)
+        cursors.filter(|cursor| *cursor < quorum.closed_end()).min().unwrap_or(Lsn::MAX)
     }
 
     /// A log write is on its way.
@@ -89,8 +89,8 @@ impl Replicator {
 
 /// Space ahead of the log.
 impl Replicator {
-    /// An append needs space up to `end`. `urgent`: it makes room, or is a part of a checkpoint. False: fewer than four
-    /// slots can have it.
+    /// An append needs space up to `end`. `urgent`: it frees space, or is a part of a checkpoint. False: fewer than
+    /// four slots can have it.
     pub fn want_space(&mut self, end: Lsn, urgent: bool, now: Duration) -> bool {
         self.space.want(end, if urgent { SpaceNeed::Upkeep } else { SpaceNeed::Commit }, &mut self.replicas, now)
     }
@@ -153,7 +153,7 @@ impl Replicator {
         self.superblocks.begin_round(&mut self.replicas, manifest, clean, self.repair.scrub_mark());
     }
 
-    /// No write of the log that was appended so far is put off any more. The next pump begins those that were.
+    /// No write of the log that was appended so far is put off any more. The next poll begins those that were.
     pub fn hurry(&mut self) {
         self.stagger.iter_mut().for_each(|stagger| stagger.hurry(self.replicas.log.tail()));
     }
@@ -264,7 +264,7 @@ impl Replicator {
         if self.can_punch(now) {
             seeded_bug!(PunchUnfenced: return self.punch_now());
             self.fence.waiting.punch = true;
-            self.pump(now);
+            self.poll(now);
         }
     }
 
@@ -364,6 +364,6 @@ impl Replicator {
     /// or a swap outstanding.
     pub fn is_clean(&self) -> bool {
         let (quorum, log) = (&self.replicas.quorum, &self.replicas.log);
-        quorum.is_clean() && !log.has_open_group() && log.tail() == quorum.sealed_end() && !self.has_coding_task()
+        quorum.is_clean() && !log.has_open_group() && log.tail() == quorum.closed_end() && !self.has_coding_task()
     }
 }

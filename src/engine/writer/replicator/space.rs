@@ -7,7 +7,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::{self, SpaceNeed};
-use crate::engine::writer::append::prepare::reserved_room;
+use crate::engine::writer::append::prepare::reserved_space;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub struct SpaceAhead {
     step: u64,
     /// When the target was moved last.
     moved_at: Duration,
-    /// Log that makes room needs space up to here. On a full disk it gets the reserve's.
+    /// Log that frees space needs space up to here. On a full disk it gets the reserve's.
     urgent: Lsn,
     /// The same for log that gets more of the reserve: see [`SpaceNeed::Reclaim`].
     reclaiming: Lsn,
@@ -59,7 +59,7 @@ impl SpaceAhead {
             return;
         }
         // Users leave some of the space to appends that free some.
-        let tail = replicas.log.tail() + reserved_room(replicas.log.tail());
+        let tail = replicas.log.tail() + reserved_space(replicas.log.tail());
         // A clean close gives back only what no successor can write to, so no slot goes further.
         let most = reach(replicas.log.tail());
         if !replicas.closing && tail + self.step / 2 >= self.target && self.target < most {
@@ -126,11 +126,11 @@ impl SpaceAhead {
         let tail = replicas.log.tail();
         let most = (tail + ALLOCATION_MAX).min(replicas.quorum.space() + YOUNG_STEP);
         let end = end.min(most).ceil(ALLOCATION_MIN).min(reach(tail));
-        let has_room = |slot: Slot| {
+        let has_space = |slot: Slot| {
             replicas[slot].allocation == ALLOCATION_MAX
                 && replicas.disk.free_bytes(slot).is_none_or(|free| free >= SPARED)
         };
-        if end > self.target && Slot::ALL.into_iter().all(has_room) {
+        if end > self.target && Slot::ALL.into_iter().all(has_space) {
             self.target = end;
             self.extend(replicas, now);
         }
@@ -159,11 +159,11 @@ impl SpaceAhead {
 }
 
 impl ReplicaSet {
-    /// The log is shut, and all of it is durable: live slots give back the space ahead of it, but for what the next writer
-    /// needs to make room on a full disk. A writer that overtakes this one begins further up.
+    /// The log is shut, and all of it is durable: live slots give back the space ahead of it, but for what the next
+    /// writer needs to free space on a full disk. A writer that overtakes this one begins further up.
     pub fn give_back_space(&mut self) {
         let end = self.log.tail();
-        let from = (end + reserved_room(end)).ceil(ALLOCATION_MIN);
+        let from = (end + reserved_space(end)).ceil(ALLOCATION_MIN);
         let (pg_size, epoch) = (self.geometry.pg_size, self.epoch);
         for slot in self.quorum.live().iter() {
             let to = self.quorum.allocated_to(slot).min(reach(self.quorum.vcl()));

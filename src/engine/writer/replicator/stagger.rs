@@ -22,8 +22,8 @@ pub struct Stagger {
     ended: [u64; SLOTS / 2],
     /// Since when writes are put off.
     since: Option<Duration>,
-    /// The end of the sealed log, and since when it lies there.
-    sealed: (Lsn, Duration),
+    /// The end of the closed log, and since when it lies there.
+    closed: (Lsn, Duration),
     /// The log below this address is not put off.
     urgent: Lsn,
 }
@@ -41,9 +41,9 @@ impl Stagger {
 
     /// The slots whose next write is put off. The `occupied` ones have other work, so they may be slow.
     pub fn put_off(&mut self, quorum: &QuorumState, occupied: SlotSet, now: Duration) -> SlotSet {
-        let end = quorum.sealed_end();
-        if self.sealed.0 != end {
-            self.sealed = (end, now);
+        let end = quorum.closed_end();
+        if self.closed.0 != end {
+            self.closed = (end, now);
         }
         let is_due = self.due(quorum).is_some_and(|due| now >= due);
         let is_sent = |slot: Slot| quorum.busy(slot).map_or(quorum.cursor(slot) == Some(end), |(_, to)| to == end);
@@ -73,7 +73,7 @@ impl Stagger {
 
     /// When the writes that are put off must begin.
     pub fn due(&self, quorum: &QuorumState) -> Option<Duration> {
-        let late = if quorum.wants_group() { Duration::MAX } else { self.sealed.1 + LATE };
+        let late = if quorum.wants_group() { Duration::MAX } else { self.closed.1 + LATE };
         self.since.map(|since| late.min(since + LAG_MAX))
     }
 }
@@ -81,7 +81,7 @@ impl Stagger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::quorum::sealed::SealedGroup;
+    use crate::engine::quorum::closed_group::ClosedGroup;
     use crate::health::Away;
 
     struct Log {
@@ -110,8 +110,8 @@ mod tests {
         }
 
         fn commit(&mut self, bytes: u64) -> Vec<u8> {
-            let begin = self.quorum.sealed_end();
-            self.quorum.seal(SealedGroup { begin, end: begin + bytes, cpl: None });
+            let begin = self.quorum.closed_end();
+            self.quorum.close_group(ClosedGroup { begin, end: begin + bytes, cpl: None });
             self.send()
         }
 
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(Log::new().commit(LAG_BYTES).len(), 6);
         let mut log = Log::new();
         log.commit(4096);
-        log.stagger.hurry(log.quorum.sealed_end());
+        log.stagger.hurry(log.quorum.closed_end());
         assert_eq!(log.send(), [4, 5]);
     }
 }

@@ -9,8 +9,8 @@
 //! limited by bytes gets none: one that grows fast, or by long groups.
 //!
 //! Zeroing beside commits slows them, so it is done only when the zeroed space is about to run out. In pauses the slots
-//! zero further ahead: one byte for each byte of small commits, up to where the next epoch could begin. So the zeroed space
-//! grows until it lasts for the writer's bursts.
+//! zero further ahead: one byte for each byte of small commits, up to where the next epoch could begin. So the zeroed
+//! space grows until it lasts for the writer's bursts.
 //!
 //! Other ways do not pay:
 //!
@@ -30,7 +30,8 @@ use std::time::Duration;
 /// Nothing is zeroed for a log that grows faster, in bytes a second.
 const GROWTH_MAX: u64 = 48 << 20;
 
-/// Nothing is zeroed for groups that are longer on average. On a slow disk zeroing would keep them below [`GROWTH_MAX`].
+/// Nothing is zeroed for groups that are longer on average. On a slow disk zeroing would keep them below
+/// [`GROWTH_MAX`].
 const GROUP_MAX: u64 = 32 << 10;
 
 /// A slot that takes longer holds up the next one no more.
@@ -47,7 +48,7 @@ pub struct Zeroing {
     slots: [SlotZeroing; SLOTS],
     /// The tail, and the time, when the growth was measured last.
     measured: (Lsn, Duration),
-    /// The groups that were sealed since.
+    /// The groups that were closed since.
     groups: u64,
     grows_fast: bool,
     /// The tail, and the time since which it has not moved.
@@ -70,13 +71,13 @@ impl Zeroing {
         Zeroing { chunk, slots, measured, groups: 0, grows_fast: false, still: measured }
     }
 
-    /// A group was sealed.
+    /// A group was closed.
     pub fn count_group(&mut self) {
         self.groups += 1;
     }
 
-    /// Begins the next job if space ahead of the tail is to be zeroed. In a pause it returns the end of the space that it
-    /// would like to zero.
+    /// Begins the next job if space ahead of the tail is to be zeroed. In a pause it returns the end of the space that
+    /// it would like to zero.
     pub fn begin(&mut self, replicas: &mut ReplicaSet) -> Option<Lsn> {
         let (tail, now) = (replicas.log.tail(), replicas.now);
         self.measure_growth(tail, now);

@@ -11,8 +11,8 @@ use crate::engine::disk::{Fleet, TemporaryDir};
 use crate::engine::format::superblock::{Durability, Geometry};
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::recovery::open::create;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::Keyring;
-use crate::engine::seal::vault::Vault;
 use crate::engine::slot::in_memory::{MemoryDisk, MemorySlots};
 use crate::engine::slot::placement::io_at;
 use crate::engine::writer::clock::SystemClock;
@@ -76,8 +76,9 @@ impl OpenVolume {
             let directory = &directories[i * directories.len() / SLOTS];
             *files = Arc::new(UnnamedFiles::new(directory).map_err(io_at(directory))?);
         }
-        let vault = Vault::new(options);
-        let slots = Arc::new(MemorySlots { files, vault, meters: Default::default(), completions: Default::default() });
+        let key_store = KeyStore::new(options);
+        let slots =
+            Arc::new(MemorySlots { files, key_store, meters: Default::default(), completions: Default::default() });
         let Options { page_size, pg_size, .. } = *options;
         let geometry = Geometry {
             volume,
@@ -94,8 +95,8 @@ impl OpenVolume {
         writer.begin_with_base(base);
         writer.backup.hold_at_open(options, None);
         let weak = Arc::downgrade(&writer);
-        slots.completions.hook.get_or_init(|| Box::new(move || weak.upgrade().iter().for_each(|w| w.pump())));
-        writer.pump();
+        slots.completions.hook.get_or_init(|| Box::new(move || weak.upgrade().iter().for_each(|w| w.poll())));
+        writer.poll();
 
         let io = if directories.is_empty() { "memory" } else { "unnamed files" };
         let mut handle = OpenVolume::without_directories(writer.clone(), io, 0);

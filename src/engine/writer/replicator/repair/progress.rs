@@ -74,7 +74,7 @@ impl Repair {
         self.slots.iter().any(|slot| now < slot.no_space_until)
     }
 
-    /// Coding has made room.
+    /// Coding has freed space.
     pub fn has_space_again(&mut self) {
         self.slots.iter_mut().for_each(|slot| slot.no_space_until = Duration::ZERO);
     }

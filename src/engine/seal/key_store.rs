@@ -21,7 +21,7 @@ const RUNS_MAX: usize = 256;
 
 /// The default has no keys, and shows what can be read without them.
 #[derive(Default)]
-pub struct Vault {
+pub struct KeyStore {
     pub user_keys: Mutex<Option<Keys>>,
     /// An encrypted volume is refused without a key.
     needs_key: bool,
@@ -33,13 +33,13 @@ pub struct Vault {
     runs: RwLock<HashMap<Run, Arc<Sealer>>>,
 }
 
-impl Vault {
-    pub fn new(options: &Options) -> Arc<Vault> {
-        Arc::new(Vault {
+impl KeyStore {
+    pub fn new(options: &Options) -> Arc<KeyStore> {
+        Arc::new(KeyStore {
             user_keys: Mutex::new(options.keys.clone()),
             needs_key: !options.caretaker,
             insists: options.keys.is_some(),
-            ..Vault::default()
+            ..KeyStore::default()
         })
     }
 
@@ -53,7 +53,7 @@ impl Vault {
     }
 
     /// Takes the keys of another handle in this process, so that no provider is asked again.
-    pub fn copy_keys(&self, other: &Vault) {
+    pub fn copy_keys(&self, other: &KeyStore) {
         self.ring.store(other.ring());
         let keys = other.user_keys.lock().clone();
         *self.user_keys.lock() = keys;
@@ -121,8 +121,8 @@ impl Vault {
         Ok(())
     }
 
-    /// Calls `f` with the plain record. A record fails if its key does not count at its address, and so does a plain one
-    /// where records must be sealed. Without a key a sealed record stays as it is.
+    /// Calls `f` with the plain record. A record fails if its key does not count at its address, and so does a plain
+    /// one where records must be sealed. Without a key a sealed record stays as it is.
     pub fn open<R>(&self, record: &Record<'_>, f: impl FnOnce(&Record<'_>) -> R) -> Result<R, RecordFault> {
         self.open_in_buffer(record, |plain, _| f(plain))
     }
@@ -171,8 +171,8 @@ impl Vault {
     }
 }
 
-impl std::fmt::Debug for Vault {
+impl std::fmt::Debug for KeyStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Vault").finish_non_exhaustive()
+        f.debug_struct("KeyStore").finish_non_exhaustive()
     }
 }

@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
 #[derive(Default)]
-pub struct SeventhCopy {
+pub struct BucketFallback {
     /// The bucket that the options give for the upstream, and that of the volume's own backup.
     given: Mutex<Option<Bucket>>,
     backup: Option<Bucket>,
@@ -26,16 +26,16 @@ pub struct SeventhCopy {
     logs: [Mutex<Option<Arc<RemoteLog>>>; 2],
 }
 
-impl SeventhCopy {
-    pub fn new(options: &Options) -> Arc<SeventhCopy> {
+impl BucketFallback {
+    pub fn new(options: &Options) -> Arc<BucketFallback> {
         let backup = options.backup.as_ref().map(|backup| backup.bucket.clone());
-        Arc::new(SeventhCopy { given: options.upstream.clone().into(), backup, ..SeventhCopy::default() })
+        Arc::new(BucketFallback { given: options.upstream.clone().into(), backup, ..BucketFallback::default() })
     }
 
     /// The only copy of a reader that has no slots.
-    pub fn of(log: &Arc<RemoteLog>) -> Arc<SeventhCopy> {
+    pub fn of(log: &Arc<RemoteLog>) -> Arc<BucketFallback> {
         let logs = [Mutex::default(), Mutex::new(Some(log.clone()))];
-        Arc::new(SeventhCopy { backup: Some(log.calls.0.clone()), logs, ..SeventhCopy::default() })
+        Arc::new(BucketFallback { backup: Some(log.calls.0.clone()), logs, ..BucketFallback::default() })
     }
 
     /// Takes the upstream that the newest superblock names.
@@ -77,8 +77,8 @@ impl SeventhCopy {
         })
     }
 
-    /// The error of an upstream in a directory that has lost the backup. Other stores are not asked: that needs credentials,
-    /// and may take long.
+    /// The error of an upstream in a directory that has lost the backup. Other stores are not asked: that needs
+    /// credentials, and may take long.
     #[cfg(feature = "backup")]
     pub fn loss_in_directory(&self) -> Option<RemoteError> {
         let upstream = self.upstream.lock().clone()?;
@@ -171,8 +171,8 @@ fn bucket_of(upstream: &Upstream) -> Remote<Bucket> {
     Bucket::url(&upstream.url)
 }
 
-impl std::fmt::Debug for SeventhCopy {
+impl std::fmt::Debug for BucketFallback {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SeventhCopy").finish_non_exhaustive()
+        f.debug_struct("BucketFallback").finish_non_exhaustive()
     }
 }

@@ -1,10 +1,10 @@
-//! A sealed group of the log: the unit in which slots are written, and in which the quorum counts.
+//! A closed group of the log: the unit in which slots are written, and in which the quorum counts.
 
 use crate::base::lsn::Lsn;
 
 /// A group that takes no more records. It can be written to the slots once all its records are published.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct SealedGroup {
+pub struct ClosedGroup {
     pub begin: Lsn,
     pub end: Lsn,
     /// The CPL: the end of the last record in the group that ends an MTR. None if there is no such record.

@@ -1,4 +1,4 @@
-//! How a shipper makes room in a bucket that is full.
+//! How a shipper frees space in a bucket that is full.
 
 use super::Shipper;
 use crate::engine::remote::objects::{Line, PieceName};
@@ -6,18 +6,18 @@ use crate::engine::remote::prune::{self, Needed};
 use crate::engine::shipping::Outcome;
 use std::time::{Duration, Instant};
 
-/// The pause after a search for room that has found none. A search lists the whole bucket.
+/// The pause after a search for space that has found none. A search lists the whole bucket.
 const SEARCH_EVERY: Duration = Duration::from_secs(60);
 
 impl Shipper<'_> {
     /// Deletes what `keep` no longer needs. False if there is nothing to delete.
-    pub(super) fn make_room(&mut self) -> Outcome<bool> {
+    pub(super) fn free_space(&mut self) -> Outcome<bool> {
         if self.wait_for_deleting()? {
             return Ok(true);
-        } else if self.room_sought.is_some_and(|at| at.elapsed() < SEARCH_EVERY) {
+        } else if self.space_sought.is_some_and(|at| at.elapsed() < SEARCH_EVERY) {
             return Ok(false);
         }
-        self.room_sought = Some(Instant::now());
+        self.space_sought = Some(Instant::now());
         let (Some(log), Some(last)) = self.footing()? else { return Ok(false) };
         if log.head.as_ref() != Some(&last) || log.line.geometry.volume != self.origin.reader().volume() {
             return Ok(false);
@@ -29,12 +29,13 @@ impl Shipper<'_> {
         };
         // Another process may be adding to the newest term.
         let spared = PieceName { term: log.line.term, from: next.horizon };
-        let has_room = match moved {
+        let has_space = match moved {
             // An earlier deleting may have been cut short.
             None => prune::delete(&self.calls, &next, &Needed::at(&log, next.horizon)?, spared)? > 0,
             Some(needed) => {
                 match self.take_term() {
-                    // Not even the line with the new horizon fits, so it follows the deleting (I77: see the protocol page).
+                    // Not even the line with the new horizon fits, so it follows the deleting (I77: see the protocol
+                    // page).
                     Err(super::BackupError::Remote(e)) if e.is_full() => {
                         prune::delete(&self.calls, &next, &needed, spared)?;
                         self.take_term()?;
@@ -44,7 +45,7 @@ impl Shipper<'_> {
                 true
             }
         };
-        self.room_sought.take_if(|_| has_room);
-        Ok(has_room)
+        self.space_sought.take_if(|_| has_space);
+        Ok(has_space)
     }
 }

@@ -6,7 +6,7 @@ use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
 use crate::engine::format::superblock::{Geometry, Superblock};
-use crate::engine::quorum::branches::Testimony;
+use crate::engine::quorum::branches::SlotEvidence;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::read_around::read_or_empty;
 use crate::error::SlotFault;
@@ -24,9 +24,9 @@ pub fn ends<'a>(histories: impl IntoIterator<Item = &'a EpochHistory>) -> EpochE
     ends
 }
 
-/// The testimony of the slot with the superblock `newest`. Behind the `ends` it is searched for groups that were
+/// The evidence of the slot with the superblock `newest`. Behind the `ends` it is searched for groups that were
 /// durable all the same.
-pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> Testimony {
+pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvidence {
     let geometry = newest.geometry;
     let has_group = |entry: &EpochEntry, at: Lsn| {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);
@@ -40,7 +40,7 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> Testimo
         let inner = gap_ends.iter().copied().filter(|at| entry.begin < *at && *at < entry.end);
         [entry.begin].into_iter().chain(inner).any(|at| has_group(entry, at))
     };
-    Testimony::new(newest.number, newest.history.clone(), dir.epochs_listed(), |entry| {
+    SlotEvidence::new(newest.number, newest.history.clone(), dir.epochs_listed(), |entry| {
         let known = match newest.clean.filter(|_| entry.end == Lsn::MAX) {
             Some(end) => Some(end).filter(|end| *end > entry.begin),
             // Superblocks name a manifest when VDL has passed it.
@@ -68,8 +68,8 @@ fn known_beyond(dir: &dyn SlotDir, geometry: &Geometry, epoch: u64, end: Lsn) ->
     let until = end.0.saturating_add(format::LAL + format::MTR_MAX);
     while at.0 < until {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);
-        let room = (format::FRAME - at.0 % format::FRAME) as usize;
-        let bytes = read_or_empty(dir, name, offset, room).unwrap_or_default();
+        let frame_rest = (format::FRAME - at.0 % format::FRAME) as usize;
+        let bytes = read_or_empty(dir, name, offset, frame_rest).unwrap_or_default();
         let (mut pos, mut found) = (0, false);
         while pos < bytes.len() {
             match group::verify(&bytes[pos..], at + pos as u64, geometry.seed(), |_| ()) {
@@ -83,7 +83,7 @@ fn known_beyond(dir: &dyn SlotDir, geometry: &Geometry, epoch: u64, end: Lsn) ->
         if !found || highest > end {
             break;
         }
-        at = at + room as u64;
+        at = at + frame_rest as u64;
     }
     highest
 }
