@@ -8,7 +8,8 @@ use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::disk::door::{self, Door};
+use crate::engine::disk::control_socket;
+use crate::engine::disk::control_socket::ControlServer;
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
@@ -334,11 +335,11 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
 
 /// Lets other processes ask how the standby stands, and one that wants to promote it stop it. It follows without a door as
 /// well.
-fn open_door(following: &Following, signal: &Arc<Signal>) -> Option<Door> {
+fn open_door(following: &Following, signal: &Arc<Signal>) -> Option<ControlServer> {
     let (azs, epoch, signal) = (&following.mirror.azs, following.mirror.shown.number, signal.clone());
     let (sockets, _) = crate::engine::slot::placement::each_az(azs.present(), {
         let mode = azs.file_mode;
-        move |az| door::listen(az, epoch, mode)
+        move |az| control_socket::listen(az, epoch, mode)
     });
     const ONLY: &str = "the volume is a standby, and can only be read";
     let answer = move |request: &str| match request {
@@ -352,7 +353,7 @@ fn open_door(following: &Following, signal: &Arc<Signal>) -> Option<Door> {
         }
         _ => Err(ONLY.into()),
     };
-    Door::open(sockets.into_iter().flatten().flatten().collect(), answer, |_, _| Err(ONLY.into())).ok()
+    ControlServer::open(sockets.into_iter().flatten().flatten().collect(), answer, |_, _| Err(ONLY.into())).ok()
 }
 
 impl std::fmt::Debug for Following {

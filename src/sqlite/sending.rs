@@ -4,7 +4,8 @@
 //! So if a writer dies in the commit, the next one's state tells the outcome: the database is as it was, or has the changes.
 
 use crate::engine::disk::connection::{Kind, peer, send};
-use crate::engine::disk::door::{self, TRANSACTION};
+use crate::engine::disk::control_socket;
+use crate::engine::disk::control_socket::TRANSACTION;
 use crate::engine::slot::lock_holder::is_stopped;
 use crate::error::NotHere;
 use crate::sqlite::error::SqliteError;
@@ -155,7 +156,7 @@ impl WriterLine {
     /// Asks for a lock, and returns the writer's answer. None if there is no writer that takes transactions, and answers.
     pub fn lock(member: &Member, lock: &SentMessage) -> Result<Option<(WriterLine, u8)>, SqliteError> {
         let Some((epoch, name, azs)) = member.other_writer() else { return Ok(None) };
-        let socket = azs.iter().find_map(|az| door::connect(az, epoch, Duration::from_millis(20)).ok());
+        let socket = azs.iter().find_map(|az| control_socket::connect(az, epoch, Duration::from_millis(20)).ok());
         let asks = |socket: &OwnedFd| send(socket, Kind::Request, &format!("{TRANSACTION}{name}"), None).is_ok();
         let Some(socket) = socket.filter(asks) else { return Ok(None) };
         let line = WriterLine { socket, member: member.clone(), epoch };

@@ -5,7 +5,7 @@
 use crate::base::lsn::Lsn;
 use crate::base::printable::printable;
 use crate::engine::disk::connection::peer;
-use crate::engine::disk::door::ON_TRANSACTION;
+use crate::engine::disk::control_socket::ON_TRANSACTION;
 use crate::engine::disk::limits::start_thread;
 use crate::sqlite::database::{Database, ParkedLock};
 use crate::sqlite::error::SqliteError;

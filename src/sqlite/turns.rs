@@ -6,10 +6,10 @@
 //!
 //! The turn only keeps processes out of each other's way. The volume's claims decide which one can commit.
 
-use crate::engine::disk::haste::hurry;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner;
 use crate::engine::disk::record_lock::{RangeLock, lock_in, set_for_process};
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::slot::placement::each_az;
 use crate::sqlite::process::locked;
 use rustix::fs::OFlags;
@@ -133,7 +133,7 @@ impl TurnFiles {
             are_visited[i].store(false, Ordering::SeqCst);
             Some(answer)
         };
-        hurry(|| each_az(free, visit)).0.map(Option::flatten)
+        with_short_timeout(|| each_az(free, visit)).0.map(Option::flatten)
     }
 
     /// Takes the files of AZs that were replaced or have come back. The process must not have the turn.

@@ -11,8 +11,8 @@ use crate::config::keys::Keys;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::ForkPin;
-use crate::engine::disk::door;
-use crate::engine::disk::haste::hurry;
+use crate::engine::disk::control_socket;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::member_message::{decode_stuck, encode_stuck};
 use crate::engine::seal::keyring::Keyring;
@@ -64,13 +64,15 @@ pub(crate) enum LetGo {
 /// The epoch and the text of the highest lock that is held, and an AZ that has it.
 fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
     let look = |az: &std::path::Path| locks::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
-    let found = hurry(|| each_az(azs.present(), look)).0.into_iter().flatten().flatten();
+    let found = with_short_timeout(|| each_az(azs.present(), look)).0.into_iter().flatten().flatten();
     found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some()))
 }
 
 /// Asks the SQLite extension in another process to close the volume. If `is_patient`, it waits for a transaction, too.
 pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool) -> LetGo {
-    let Ok(azs) = hurry(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else { return LetGo::Free };
+    let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
+        return LetGo::Free;
+    };
     let (begun, most) = (Instant::now(), if is_patient { LET_GO_MAX } else { TURN / 2 });
     loop {
         let Some((epoch, text, az)) = highest_lock(&azs) else { return LetGo::Free };
@@ -79,17 +81,19 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
             None if begun.elapsed() >= TURN => return LetGo::OtherProgram,
             None => (),
             Some(_) => {
-                let Some(holder) = hurry(|| locks::holder(&azs)).0 else { return LetGo::Free };
+                let Some(holder) = with_short_timeout(|| locks::holder(&azs)).0 else { return LetGo::Free };
                 if holder.inherited || is_stopped(holder.pid) || begun.elapsed() >= most {
                     return LetGo::Stays;
                 }
                 // Without an answer the process is opening the volume, closing it, or ending.
-                match door::ask(&az, epoch, "let_go", TURN) {
+                match control_socket::ask(&az, epoch, "let_go", TURN) {
                     Ok(Err(_)) if begun.elapsed() >= TURN => return LetGo::OtherProgram,
                     Ok(Ok(has)) if has == "0" && begun.elapsed() >= TURN / if is_patient { 1 } else { 10 } => {
                         return LetGo::Stays;
                     }
-                    Ok(Ok(has)) if has == "1" && !door::is_in(&az, epoch) && locks::highest_in(&az).is_none() => {
+                    Ok(Ok(has))
+                        if has == "1" && !control_socket::is_in(&az, epoch) && locks::highest_in(&az).is_none() =>
+                    {
                         return LetGo::Free;
                     }
                     _ => (),
@@ -116,16 +120,21 @@ impl Volume {
     /// Has the SQLite extension close the volume if it keeps it open without a connection, and waits for that.
     #[doc(hidden)]
     pub fn end_lingering(at: &Placement, options: &Options) {
-        let Ok(azs) = hurry(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else { return };
+        let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
+            return;
+        };
         let Some((epoch, Some(text), _)) = highest_lock(&azs) else { return };
         let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
-        let with_door = || azs.present().into_iter().flatten().find(|az| door::is_in(az, epoch));
+        let with_door = || azs.present().into_iter().flatten().find(|az| control_socket::is_in(az, epoch));
         let begun = Instant::now();
         // Without a door the process is opening the volume or closing it, or will never have one.
         let mut most = TURN;
-        while text.address == LETS_GO && begun.elapsed() < most && hurry(|| locks::holder(&azs)).0.is_some_and(works) {
+        while text.address == LETS_GO
+            && begun.elapsed() < most
+            && with_short_timeout(|| locks::holder(&azs)).0.is_some_and(works)
+        {
             if let Some(az) = with_door() {
-                if door::ask(az, epoch, "let_go\nidle", TURN).is_ok() || door::is_in(az, epoch) {
+                if control_socket::ask(az, epoch, "let_go\nidle", TURN).is_ok() || control_socket::is_in(az, epoch) {
                     return;
                 }
                 most = LET_GO_MAX;
@@ -658,7 +667,7 @@ impl RunningWriter {
         for tries in 0.. {
             let opening = self.azs.iter().filter_map(|az| locks::promised_door(az, epoch)).min();
             for az in &self.azs {
-                let answer = door::ask(az, epoch, &request.join("\n"), most);
+                let answer = control_socket::ask(az, epoch, &request.join("\n"), most);
                 // There is no door in this AZ, or nobody behind it.
                 let is_shut =
                     |e: &std::io::Error| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
@@ -695,7 +704,7 @@ pub(crate) fn open_door(volume: &Arc<OpenVolume>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::disk::door::Door;
+    use crate::engine::disk::control_socket::ControlServer;
     use crate::engine::slot::locks::Locks;
     use crate::engine::slot::placement::Azs;
     use std::fs::File;
@@ -713,7 +722,12 @@ mod tests {
         let az = azs.paths[1].clone();
         let opens = std::thread::spawn(move || {
             crate::waits::let_time_pass(Duration::from_millis(100));
-            Door::open(vec![door::listen(&az, 7, 0o600).unwrap()], |_| Ok(String::new()), |_, _| Ok(())).unwrap()
+            ControlServer::open(
+                vec![control_socket::listen(&az, 7, 0o600).unwrap()],
+                |_| Ok(String::new()),
+                |_, _| Ok(()),
+            )
+            .unwrap()
         });
         asks(7).unwrap();
         drop(opens.join().unwrap());

@@ -2,7 +2,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
-use crate::engine::disk::door;
+use crate::engine::disk::control_socket;
 use crate::engine::slot::lock_holder::is_stopped;
 use crate::engine::slot::locks;
 use crate::health::condition::{Condition, ConditionKind, in_order};
@@ -83,7 +83,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
         let mut failure = "takes no requests: it is opening or closing the volume".to_string();
         for az in azs {
             let left = SILENT_AFTER.saturating_sub(begun.elapsed()).max(LOOK_AGAIN);
-            match door::ask(az, holder.epoch, STATUS, left) {
+            match control_socket::ask(az, holder.epoch, STATUS, left) {
                 Ok(Ok(text)) => {
                     return ProcessStatus::decode(&text)
                         .map(Some)
@@ -114,7 +114,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
 mod tests {
     use super::*;
     use crate::config::placement::Placement;
-    use crate::engine::disk::door::Door;
+    use crate::engine::disk::control_socket::ControlServer;
     use crate::engine::slot::locks::Locks;
     use crate::engine::slot::placement::Azs;
 
@@ -138,10 +138,11 @@ mod tests {
         assert_eq!(asks(2), Ok(None));
         let _older = Locks::take(&azs, 3, true, "").unwrap();
         let refuses = |_: &str| Err("this process knows no such request".into());
-        let _door = Door::open(vec![door::listen(az, 3, 0o600).unwrap()], refuses, |_, _| Ok(())).unwrap();
+        let _door =
+            ControlServer::open(vec![control_socket::listen(az, 3, 0o600).unwrap()], refuses, |_, _| Ok(())).unwrap();
         assert_eq!(asks(3), Ok(None));
         // Nothing accepts the connection, as in a process that is frozen.
-        let _frozen = (Locks::take(&azs, 4, true, "").unwrap(), door::listen(az, 4, 0o600).unwrap());
+        let _frozen = (Locks::take(&azs, 4, true, "").unwrap(), control_socket::listen(az, 4, 0o600).unwrap());
         assert!(asks(4).is_err_and(|why| why.contains("has not answered")));
     }
 }

@@ -1,4 +1,4 @@
-//! Messages on a connection to the door.
+//! Messages on a connection to the control socket.
 //!
 //! A message is one packet: a header of 64 bytes, and up to 64 KiB of text. The header holds its kind and the layout (1),
 //! four bytes each, little-endian, and then zeros. A thread that reads by io_uring is interrupted when such a read ends,

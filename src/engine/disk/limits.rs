@@ -1,5 +1,5 @@
 //! Limits of the process and the machine that a volume has met. They belong to no slot: the volume waits, does the same
-//! in a plainer way, or tries again, and tells the limit.
+//! in a plainer way, or tries again, and reports the limit.
 
 use crate::health::event::Event;
 use crate::health::{Limit, panics};
@@ -26,7 +26,7 @@ const ALL: [Limit; 5] = [Limit::Files, Limit::LockedMemory, Limit::Threads, Limi
 impl ProcessLimits {
     pub fn met(&self, limit: Limit) {
         if self.now.fetch_or(1 << limit as u8, Ordering::Relaxed) & 1 << limit as u8 == 0 {
-            self.tell(Event::LimitMet { limit });
+            self.report(Event::LimitMet { limit });
         }
     }
 
@@ -35,7 +35,7 @@ impl ProcessLimits {
         let bit = 1 << limit as u8;
         // Nearly always it was not met, and nothing is written.
         if self.now.load(Ordering::Relaxed) & bit != 0 && self.now.fetch_and(!bit, Ordering::Relaxed) & bit != 0 {
-            self.tell(Event::LimitOver { limit });
+            self.report(Event::LimitOver { limit });
         }
     }
 
@@ -50,7 +50,7 @@ impl ProcessLimits {
         std::mem::take(&mut *self.news.lock())
     }
 
-    fn tell(&self, event: Event) {
+    fn report(&self, event: Event) {
         self.news.lock().push(event);
         if let Some(bell) = self.bell.get() {
             bell();
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_told_once_when_it_is_met_and_when_it_is_over() {
+    fn a_limit_is_reported_once_when_it_is_met_and_when_it_is_over() {
         let limits = ProcessLimits::default();
         limits.over(Limit::Files);
         for _ in 0..3 {

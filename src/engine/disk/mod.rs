@@ -1,16 +1,15 @@
 //! The interface to one slot's directory, [`SlotDir`], and to several at once, [`Fleet`]. The files below
 //! implement them with system calls.
 //!
-//! The simulator implements both in memory. This room knows files' names and bytes; the protocol is left to the rooms
-//! above.
+//! The simulator implements both in memory. This module knows files' names and bytes; the protocol is left to the
+//! modules above.
 
 pub(crate) mod alarm;
 pub(crate) mod buffers;
 pub(crate) mod connection;
-pub(crate) mod door;
+pub(crate) mod control_socket;
 pub(crate) mod file;
 pub(crate) mod file_system;
-pub(crate) mod haste;
 pub(crate) mod limits;
 pub(crate) mod memory_files;
 pub(crate) mod mount;
@@ -23,6 +22,7 @@ pub(crate) mod owner;
 pub(crate) mod read_rings;
 pub(crate) mod record_lock;
 pub(crate) mod shared_memory;
+pub(crate) mod short_timeout;
 pub(crate) mod timed_reads;
 pub(crate) mod unnamed_files;
 pub(crate) mod watch;

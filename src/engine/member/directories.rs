@@ -1,7 +1,7 @@
 //! Finds the writer by the names in the volume's directories, and notices when these change.
 
 use crate::engine::disk::Fleet;
-use crate::engine::disk::haste::hurry;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::member::Membership;
 use crate::engine::slot::locks::highest_in;
 use crate::engine::slot::placement::{Azs, each_az};
@@ -58,8 +58,8 @@ impl Directories {
             }
             highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()))
         };
-        let locks: Vec<_> = hurry(|| each_az(free, in_az)).0.into_iter().flatten().flatten().collect();
-        let claims = hurry(|| {
+        let locks: Vec<_> = with_short_timeout(|| each_az(free, in_az)).0.into_iter().flatten().flatten().collect();
+        let claims = with_short_timeout(|| {
             m.workers.each(m.follower.claimable, |_, dir| {
                 // The directory may have been replaced, and removed files keep their space while they are open.
                 dir.reopen();
@@ -84,6 +84,6 @@ pub(super) fn check_writable(azs: &Azs) -> Result<(), OpenError> {
         let allowed = rustix::fs::access(az, rustix::fs::Access::WRITE_OK);
         allowed.map_err(|e| OpenError::Io { path: az.into(), source: e.into() })
     };
-    let (answers, _) = hurry(|| each_az(azs.present(), check));
+    let (answers, _) = with_short_timeout(|| each_az(azs.present(), check));
     answers.into_iter().flatten().filter(Result::is_err).nth(1).unwrap_or(Ok(()))
 }

@@ -5,7 +5,7 @@ use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::engine::cleaner::holds::HOLD_TIME;
 use crate::engine::disk::connection::{Kind, receive, send, send_message};
-use crate::engine::disk::door;
+use crate::engine::disk::control_socket;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::shared_memory::{SharedMemory, has_stopped, sleep_on, wake_all};
 use crate::engine::format::member_message::MemberMessage;
@@ -70,7 +70,7 @@ pub(super) struct Link {
 impl Link {
     pub fn connect(m: &Membership, writer: &FoundWriter) -> io::Result<(Arc<Link>, EpochHistory)> {
         let knock = |before: io::Result<_>, az: &std::path::PathBuf| {
-            before.or_else(|_| door::connect(az, writer.epoch, WELCOME_MAX))
+            before.or_else(|_| control_socket::connect(az, writer.epoch, WELCOME_MAX))
         };
         let socket = writer.azs.iter().fold(Err(io::ErrorKind::NotFound.into()), knock)?;
         let (volume, address) = (m.follower.reads.pages.reader.volume(), m.options.address.clone());

@@ -15,9 +15,9 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::disk::Fleet;
 use crate::engine::disk::alarm::Alarm;
-use crate::engine::disk::haste::hurry;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::shared_memory::was_killed;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::disk::work_end::FILES_CLOSED_MAX;
 use crate::engine::follower::Follower;
 use crate::engine::member::failure::{FollowFailure, PASSING};
@@ -446,7 +446,7 @@ impl Membership {
         if vdl.is_none() && !self.status.lock().expects_board {
             return Err(FollowError::NoBoard);
         }
-        match hurry(|| fence_check(&*self.workers, epoch, self.follower.claimable)) {
+        match with_short_timeout(|| fence_check(&*self.workers, epoch, self.follower.claimable)) {
             Err(OpenError::Outbid { .. }) => Ok(None),
             other => Ok(other.map(|()| vdl)?),
         }

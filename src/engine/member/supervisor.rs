@@ -7,7 +7,7 @@ use crate::base::lsn::{Lsn, format};
 use crate::base::time::{NEVER, time_of};
 use crate::config::options::{Options, TIER_MAX};
 use crate::engine::disk::connection::{next_message, send_message};
-use crate::engine::disk::haste::hurry;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::member::directories::{Directories, FoundWriter};
 use crate::engine::member::link::Link;
@@ -405,7 +405,7 @@ impl Supervisor {
         }
     }
 
-    /// Opens the volume for writing. With a board as its witness it tries in haste first.
+    /// Opens the volume for writing. With a board as its witness it tries with the short timeout first.
     pub fn promote(
         &mut self,
         m: &Membership,
@@ -419,8 +419,8 @@ impl Supervisor {
         let mode = OpenMode { overrules, claim_by, heir: Some((&m.follower, &m.azs)), ..OpenMode::default() };
         let inherit = |opened: &OpenVolume| opened.writer.reads.inherit_structure(&m.follower.reads);
         let open = || OpenVolume::open_as(&m.at, &m.options, mode).inspect(inherit).map(m.publish);
-        seeded_bug!(HasteOnce: return hurry(open));
-        let opened = match m.follower.board_vdl().map(|_| hurry(open)) {
+        seeded_bug!(HasteOnce: return with_short_timeout(open));
+        let opened = match m.follower.board_vdl().map(|_| with_short_timeout(open)) {
             Some(result @ (Ok(_) | Err(OpenError::Locked { .. } | OpenError::Outbid { .. }))) => result,
             _ => open(),
         };

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::disk::connection::{receive, send_message};
-use crate::engine::disk::door;
+use crate::engine::disk::control_socket;
 use crate::engine::disk::shared_memory::{SharedMemory, wake_all};
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
@@ -181,7 +181,7 @@ fn fragments_are_refused_beside_a_member_that_cannot_read_them() {
         commit.wait().unwrap();
         let seen = commit.lsn();
         // This is all that release 0.2.0 says.
-        let older = door::connect(&volume.health().azs[0].path, commit.id().epoch, MOST).unwrap();
+        let older = control_socket::connect(&volume.health().azs[0].path, commit.id().epoch, MOST).unwrap();
         let identity = heir.follower.reads.pages.reader.volume();
         send_message(&older, &MemberMessage::Hello { volume: identity, tier: None, address: String::new() });
         receive(&older, true).unwrap();

@@ -1,6 +1,7 @@
 //! The files that a writer has in each AZ's directory beside the slots: its lock, and the door by which others ask it.
 
-use crate::engine::disk::door::{self, Door};
+use crate::engine::disk::control_socket;
+use crate::engine::disk::control_socket::ControlServer;
 use crate::engine::slot::backup_files;
 use crate::engine::slot::locks::Locks;
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ pub(crate) struct AzFiles {
     file_mode: u32,
     pub locks: Mutex<Locks>,
     /// None if it is switched off, or could not be made.
-    pub door: Mutex<Option<Door>>,
+    pub door: Mutex<Option<ControlServer>>,
 }
 
 impl AzFiles {
@@ -27,11 +28,11 @@ impl AzFiles {
         let all = self.locks.lock().azs();
         // After a failure the other AZs still have the note, and the next open or upload tries again.
         drop(backup_files::renew(az, &all, self.file_mode));
-        if self.door.lock().is_none() || door::is_in(az, self.epoch) {
+        if self.door.lock().is_none() || control_socket::is_in(az, self.epoch) {
             return;
         }
         // The disk may hang, so the door is not locked meanwhile.
-        let Ok(socket) = door::listen(az, self.epoch, self.file_mode) else { return };
+        let Ok(socket) = control_socket::listen(az, self.epoch, self.file_mode) else { return };
         if let Some(door) = &*self.door.lock() {
             door.add(socket);
         }

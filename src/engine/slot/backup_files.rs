@@ -2,8 +2,8 @@
 //! the volume from being opened for writing after it was given up for a standby.
 
 use crate::engine::disk::file::sync_dir;
-use crate::engine::disk::haste::hurry;
 use crate::engine::disk::owner;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::{BackupNote, FILE_BYTES};
 use crate::engine::format::file_name::{FENCE, NOTE};
 use crate::engine::slot::placement::{Azs, each_az};
@@ -75,7 +75,7 @@ pub(crate) fn renew(az: &Path, all: &[PathBuf], mode: u32) -> io::Result<()> {
     if az.join(NOTE).exists() {
         return Ok(());
     }
-    let (found, _) = hurry(|| each_az([0, 1, 2].map(|i| all.get(i)), BackupFiles::read));
+    let (found, _) = with_short_timeout(|| each_az([0, 1, 2].map(|i| all.get(i)), BackupFiles::read));
     BackupFiles::of_all(found.into_iter().flatten().collect()).note.map_or(Ok(()), |note| add_note(az, &note, mode))
 }
 

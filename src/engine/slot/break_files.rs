@@ -4,8 +4,8 @@
 use crate::base::states::HistoryBreak;
 use crate::base::time::wall_now;
 use crate::engine::disk::file::sync_dir;
-use crate::engine::disk::haste::hurry;
 use crate::engine::disk::owner;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::BREAK;
 use crate::engine::slot::backup_files::in_two_azs;
 use crate::engine::slot::placement::{Azs, each_az};
@@ -36,7 +36,7 @@ fn names(az: &Path) -> Vec<String> {
 
 /// The newest break of each kind with its number, oldest first. Each is in two AZs at least, so any two have all.
 pub(crate) fn read(azs: &Azs, volume: Uuid) -> Vec<(u64, HistoryBreak)> {
-    let (answers, _) = hurry(|| each_az(azs.present(), names));
+    let (answers, _) = with_short_timeout(|| each_az(azs.present(), names));
     let newest = |kind| {
         let prefix = prefix(kind, volume);
         let numbers = answers.iter().flatten().flatten().filter_map(|name| name.strip_prefix(&prefix)?.parse().ok());

@@ -4,7 +4,7 @@
 //! gone, or while the process is stopped.
 
 use crate::engine::disk::file::sync_dir;
-use crate::engine::disk::haste::hurry;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::disk::{owner, record_lock};
 use crate::engine::format::file_name::CONDITION;
 use crate::engine::slot::backup_files::in_two_azs;
@@ -43,7 +43,7 @@ pub(crate) fn read(azs: &Azs) -> Vec<Condition> {
 /// The conditions that at least half of the AZs have. One that was away may have a file that the others have lost.
 pub(crate) fn read_of<const N: usize>(azs: &Azs, kinds: [ConditionKind; N]) -> Vec<Condition> {
     let read_all = move |az: &Path| az.is_dir().then(|| kinds.map(|kind| read_one(az, kind)));
-    let (answers, _) = hurry(|| each_az(azs.present(), read_all));
+    let (answers, _) = with_short_timeout(|| each_az(azs.present(), read_all));
     let answers: Vec<_> = answers.into_iter().flatten().flatten().collect();
     let agreed = |i: usize| {
         let found: Vec<_> = answers.iter().filter_map(|of_az| of_az[i].as_ref()).collect();
@@ -122,7 +122,7 @@ impl Armed {
         let own_id = move |az: &Path| fs::symlink_metadata(path(az, kind)).map(id).ok().filter(|id| own.contains(id));
         let is_own = own_id.clone();
         let lacks = move |az: &Path| is_own(az).is_none() && slots.iter().any(|s| s.parent() == Some(az) && s.exists());
-        if !hurry(|| each_az(azs.present(), lacks)).0.contains(&Some(true)) {
+        if !with_short_timeout(|| each_az(azs.present(), lacks)).0.contains(&Some(true)) {
             return Ok(());
         }
         // A file that is locked is not opened again, because closing either descriptor would unlock it.

@@ -6,7 +6,7 @@
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::file::sync_dir;
-use crate::engine::disk::haste::hurry;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::disk::{owner, record_lock};
 use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
 use crate::error::OpenError;
@@ -117,7 +117,7 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
         let directory = File::open(az)?;
         asked.iter().map(|id| record_lock::is_byte_free(&directory, byte_of(*id))).collect()
     };
-    let answers = hurry(|| each_az(parent.paths.each_ref().map(Some), look)).0;
+    let answers = with_short_timeout(|| each_az(parent.paths.each_ref().map(Some), look)).0;
     let answers: Vec<Vec<bool>> = answers.into_iter().flatten().flatten().collect();
     let is_free = |i: usize| answers.len() >= AZS_NEEDED && answers.iter().all(|free| free[i]);
     ids.into_iter().enumerate().filter(|(i, _)| is_free(*i)).map(|(_, id)| id).collect()

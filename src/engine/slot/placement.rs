@@ -242,7 +242,7 @@ fn ask_azs(
         }
     }
     drop(send);
-    let mut deadline = crate::engine::disk::haste::AnswerDeadline::new(2);
+    let mut deadline = crate::engine::disk::short_timeout::AnswerDeadline::new(2);
     let mut out = [const { None }; 3];
     while let Ok((az, answer)) = answers.recv_timeout(deadline.left()) {
         deadline.answered();

@@ -7,9 +7,9 @@
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
 use crate::engine::disk::file::{self, FileDir};
-use crate::engine::disk::haste::AnswerDeadline;
 use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
 use crate::engine::disk::opener::Opener;
+use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::disk::timed_reads::{self, TimedReads};
 use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};

@@ -2,7 +2,7 @@
 
 use crate::base::lsn::SlotSet;
 use crate::config::options::Options;
-use crate::engine::disk::haste;
+use crate::engine::disk::short_timeout;
 use crate::engine::follower::Follower;
 use crate::engine::recovery::open::LockStep;
 use crate::engine::slot::earlier_writes;
@@ -48,11 +48,13 @@ impl Locking<'_> {
         match (step, &self.taken) {
             (LockStep::Claim { epoch, slots }, _) => self.take(epoch, slots),
             (LockStep::Decide { previous, whole }, Some((epoch, locks))) => {
-                if haste::is_on() && self.mode.heir.is_none_or(|(heir, _)| heir.history().last().epoch != previous) {
+                if short_timeout::is_on()
+                    && self.mode.heir.is_none_or(|(heir, _)| heir.history().last().epoch != previous)
+                {
                     return Err(refusal("a quick fail-over needs a slot that the last writer has written"));
                 }
                 // The writer before an heir has hardly ended yet. The merge of tail files asks again.
-                if !haste::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {
+                if !short_timeout::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {
                     Locks::tell_quiet(locks);
                 }
                 Ok(())

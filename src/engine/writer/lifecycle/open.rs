@@ -10,7 +10,8 @@ use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::disk::Fleet;
-use crate::engine::disk::door::{self, Door};
+use crate::engine::disk::control_socket;
+use crate::engine::disk::control_socket::ControlServer;
 use crate::engine::disk::file::IoMeter;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::watch::DirectoryWatch;
@@ -374,7 +375,7 @@ impl OpenVolume {
         // An AZ without a lock may be a mount point without its disk, where nothing may be made.
         let azs = real.az_files.locks.lock().azs();
         let azs = real.azs.present().map(|az| az.filter(|az| azs.contains(az)));
-        let (sockets, _) = each_az(azs, move |az| door::listen(az, epoch, mode));
+        let (sockets, _) = each_az(azs, move |az| control_socket::listen(az, epoch, mode));
         let sockets: Vec<_> = sockets.into_iter().flatten().flatten().collect();
         if !sockets.is_empty() {
             let (member_server, writer) = (self.member_server.clone(), Arc::downgrade(&self.writer));
@@ -391,7 +392,7 @@ impl OpenVolume {
                 }
                 None => answer(request),
             };
-            *real.az_files.door.lock() = Door::open(sockets, answer, admit).ok();
+            *real.az_files.door.lock() = ControlServer::open(sockets, answer, admit).ok();
         }
     }
 

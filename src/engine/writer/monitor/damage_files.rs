@@ -1,7 +1,7 @@
 //! Keeps the damage that repair has found in the files of two conditions, so that it outlives the writer.
 
 use crate::base::lsn::SlotSet;
-use crate::engine::disk::haste::hurry;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::repair::damage::KnownDamage;
 use crate::engine::slot::condition_files::{self, OF_DAMAGE};
 use crate::engine::slot::placement::Azs;
@@ -34,7 +34,7 @@ impl DamageFiles {
             // After a failure the next call tries again.
             if is_known
                 && state != self.written[i]
-                && hurry(|| condition_files::set(&azs.only(live), kind, cause)).is_ok()
+                && with_short_timeout(|| condition_files::set(&azs.only(live), kind, cause)).is_ok()
             {
                 self.written[i] = state;
             }

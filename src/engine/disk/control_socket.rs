@@ -1,4 +1,4 @@
-//! The door: a socket in each AZ, by which another process asks the one that has the volume open for writing.
+//! The control socket: a socket in each AZ, by which another process asks the one that has the volume open for writing.
 //!
 //! A connection carries one request and one answer, the messages of a member for as long as it stays, or a transaction.
 
@@ -36,7 +36,7 @@ pub const TRANSACTION: &str = "transaction\n";
 pub static ON_TRANSACTION: std::sync::OnceLock<fn(&str, OwnedFd)> = std::sync::OnceLock::new();
 
 /// The socket in one AZ.
-pub struct DoorSocket {
+pub struct Listener {
     socket: OwnedFd,
     az: PathBuf,
     /// The AZ's directory.
@@ -46,7 +46,7 @@ pub struct DoorSocket {
     owner: u32,
 }
 
-/// A socket's address has room for 107 bytes, and paths are longer, so the directory is named by its descriptor.
+/// A socket's address holds 107 bytes, and paths are longer, so the directory is named by its descriptor.
 fn address(directory: &OwnedFd, name: &str) -> io::Result<SocketAddrUnix> {
     Ok(SocketAddrUnix::new(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()))?)
 }
@@ -60,7 +60,7 @@ fn name_of(epoch: u64) -> String {
 }
 
 /// Makes the socket of epoch `epoch` in an AZ, and removes those of earlier writers.
-pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<DoorSocket> {
+pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<Listener> {
     let (directory, name) = (open_directory(az)?, name_of(epoch));
     for entry in std::fs::read_dir(az)? {
         let other = entry?.file_name();
@@ -82,7 +82,7 @@ pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<DoorSocket> {
     }
     rustix::net::listen(&socket, WAITING_MAX)?;
     let owner = rustix::fs::statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW)?.st_uid;
-    Ok(DoorSocket { socket, az: az.to_path_buf(), directory, name, owner })
+    Ok(Listener { socket, az: az.to_path_buf(), directory, name, owner })
 }
 
 /// Whether the socket of epoch `epoch` is in the AZ.
@@ -90,53 +90,55 @@ pub fn is_in(az: &Path, epoch: u64) -> bool {
     az.join(name_of(epoch)).symlink_metadata().is_ok()
 }
 
-impl Drop for DoorSocket {
+impl Drop for Listener {
     fn drop(&mut self) {
         let _ = rustix::fs::unlinkat(&self.directory, &self.name, AtFlags::empty());
     }
 }
 
-/// An open door. Dropping it closes the door, and removes the sockets.
-pub struct Door {
+/// Serves the sockets of all AZs. Dropping it ends that, and removes them.
+pub struct ControlServer {
     /// A byte announces `new` sockets. Dropping it ends the thread.
-    bell: Option<io::PipeWriter>,
-    new: Arc<Mutex<Vec<DoorSocket>>>,
+    wake: Option<io::PipeWriter>,
+    new: Arc<Mutex<Vec<Listener>>>,
     closed: crossbeam_channel::Receiver<()>,
     thread: std::thread::ThreadId,
 }
 
-impl Door {
+impl ControlServer {
     /// Answers requests one after the other, and that for the status at once. The threads sleep while nobody asks.
     /// `admit` gets the connection and the first message of a member.
     pub fn open(
-        sockets: Vec<DoorSocket>,
+        sockets: Vec<Listener>,
         answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static,
         admit: impl Fn(&OwnedFd, &str) -> Result<(), String> + Send + 'static,
-    ) -> io::Result<Door> {
-        let (rung, bell) = io::pipe()?;
-        let new = Arc::<Mutex<Vec<DoorSocket>>>::default();
+    ) -> io::Result<ControlServer> {
+        let (woken, wake) = io::pipe()?;
+        let new = Arc::<Mutex<Vec<Listener>>>::default();
         let taken = new.clone();
         let (open, closed) = crossbeam_channel::bounded::<()>(0);
         let serving = move || {
-            // The sockets are removed before `closed` tells.
+            // The sockets are removed before `closed` disconnects.
             let _open = open;
             let mut requests = RequestQueue { answer: Arc::new(answer), queue: None };
-            serve(sockets, &taken, &rung, &mut |connection, owner| serve_one(connection, owner, &mut requests, &admit));
+            serve(sockets, &taken, &woken, &mut |connection, owner| {
+                serve_one(connection, owner, &mut requests, &admit)
+            });
         };
         let thread = panics::spawn("quorate-door", Some(STACK), serving)?;
-        Ok(Door { bell: Some(bell), new, closed, thread: thread.thread().id() })
+        Ok(ControlServer { wake: Some(wake), new, closed, thread: thread.thread().id() })
     }
 
     /// From now on answers through this socket, too. One that was in the same AZ before is given up.
-    pub fn add(&self, socket: DoorSocket) {
+    pub fn add(&self, socket: Listener) {
         self.new.lock().push(socket);
-        let _ = self.bell.as_ref().map(|mut bell| bell.write_all(b"+"));
+        let _ = self.wake.as_ref().map(|mut wake| wake.write_all(b"+"));
     }
 }
 
-impl Drop for Door {
+impl Drop for ControlServer {
     fn drop(&mut self) {
-        drop(self.bell.take());
+        drop(self.wake.take());
         // A request may hold the last handle of the volume, and then closes it itself.
         if self.thread != std::thread::current().id() {
             let _ = self.closed.recv_timeout(REMOVAL_MAX);
@@ -145,9 +147,9 @@ impl Drop for Door {
 }
 
 fn serve(
-    mut sockets: Vec<DoorSocket>,
-    new: &Mutex<Vec<DoorSocket>>,
-    mut rung: &io::PipeReader,
+    mut sockets: Vec<Listener>,
+    new: &Mutex<Vec<Listener>>,
+    mut woken: &io::PipeReader,
     serve_one: &mut dyn FnMut(OwnedFd, u32) -> io::Result<()>,
 ) {
     loop {
@@ -158,12 +160,12 @@ fn serve(
             // Removing the old one may hang with its disk.
             drop(start_thread("quorate-az", 256 << 10, Duration::ZERO, move || drop(old)));
         }
-        let mut all: Vec<PollFd<'_>> = vec![PollFd::new(rung, PollFlags::IN)];
+        let mut all: Vec<PollFd<'_>> = vec![PollFd::new(woken, PollFlags::IN)];
         all.extend(sockets.iter().map(|socket| PollFd::new(&socket.socket, PollFlags::IN)));
         match rustix::event::poll(&mut all, None) {
             Err(Errno::INTR) => continue,
             Err(_) => return,
-            Ok(_) if !all[0].revents().is_empty() => match rung.read(&mut [0]) {
+            Ok(_) if !all[0].revents().is_empty() => match woken.read(&mut [0]) {
                 Ok(1..) => continue,
                 Ok(0) | Err(_) => return,
             },
@@ -242,7 +244,7 @@ fn reply(answer: &Answerer, connection: &OwnedFd, request: &str) -> io::Result<(
     }
 }
 
-/// Connects to the door of epoch `epoch` in an AZ. This, and each wait for a message, takes at most `most`.
+/// Connects to the control socket of epoch `epoch` in an AZ. This, and each wait for a message, takes at most `most`.
 pub fn connect(az: &Path, epoch: u64, most: Duration) -> io::Result<OwnedFd> {
     let directory = open_directory(az)?;
     let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
@@ -253,7 +255,7 @@ pub fn connect(az: &Path, epoch: u64, most: Duration) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Asks the process that has the door of epoch `epoch` in an AZ, and waits up to `most` for its answer. The inner error
+/// Asks the process that has the control socket of epoch `epoch` in an AZ, and waits up to `most` for its answer. The inner error
 /// is what that process says.
 pub fn ask(az: &Path, epoch: u64, request: &str, most: Duration) -> io::Result<Result<String, String>> {
     let socket = connect(az, epoch, most)?;
@@ -271,13 +273,13 @@ mod tests {
 
     const MOST: Duration = Duration::from_secs(60);
 
-    fn door(az: &Path, epoch: u64) -> Door {
+    fn server(az: &Path, epoch: u64) -> ControlServer {
         let answer = |request: &str| match request {
             "long" => Ok("x".repeat(TEXT_MAX)),
             "no" => Err("refused".into()),
             other => Ok(other.to_uppercase()),
         };
-        Door::open(vec![listen(az, epoch, 0o600).unwrap()], answer, |_, _| Ok(())).unwrap()
+        ControlServer::open(vec![listen(az, epoch, 0o600).unwrap()], answer, |_, _| Ok(())).unwrap()
     }
 
     fn sockets(az: &Path) -> usize {
@@ -286,11 +288,11 @@ mod tests {
     }
 
     #[test]
-    fn a_door_answers_below_a_long_path_and_leaves_nothing() {
+    fn a_server_answers_below_a_long_path_and_leaves_nothing() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let az = temp.path().join("a".repeat(200));
         std::fs::create_dir(&az).unwrap();
-        let open = door(&az, 7);
+        let open = server(&az, 7);
         assert_eq!(ask(&az, 7, "hello", MOST).unwrap(), Ok("HELLO".into()));
         assert_eq!(ask(&az, 7, "no", MOST).unwrap(), Err("refused".into()));
         assert_eq!(ask(&az, 7, "long", MOST).unwrap().unwrap().len(), TEXT_MAX);
@@ -306,7 +308,7 @@ mod tests {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let (release, released) = crossbeam_channel::bounded::<()>(0);
         let answer = move |request: &str| Ok(format!("{}", request == STATUS || released.recv().is_ok()));
-        let _open = Door::open(vec![listen(temp.path(), 1, 0o600).unwrap()], answer, |_, _| Ok(())).unwrap();
+        let _open = ControlServer::open(vec![listen(temp.path(), 1, 0o600).unwrap()], answer, |_, _| Ok(())).unwrap();
         let long = connect(temp.path(), 1, MOST).unwrap();
         send(&long, Kind::Request, "snapshot", None).unwrap();
         assert_eq!(ask(temp.path(), 1, STATUS, MOST).unwrap(), Ok("true".into()));
@@ -317,7 +319,7 @@ mod tests {
     #[test]
     fn silence_and_wrong_messages_disturb_nobody() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let _open = door(temp.path(), 1);
+        let _open = server(temp.path(), 1);
         let connect = || {
             let socket =
                 rustix::net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
@@ -339,7 +341,7 @@ mod tests {
     fn the_socket_of_a_dead_writer_is_removed_by_the_next_one() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         std::mem::forget(listen(temp.path(), 3, 0o600).unwrap());
-        let _open = door(temp.path(), 4);
+        let _open = server(temp.path(), 4);
         assert_eq!(sockets(temp.path()), 1);
         assert_eq!(ask(temp.path(), 4, "hello", MOST).unwrap(), Ok("HELLO".into()));
     }

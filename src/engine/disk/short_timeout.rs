@@ -1,4 +1,4 @@
-//! How long a thread waits for the answers of disks. In haste it does not wait long for the last ones.
+//! How long a thread waits for the answers of disks. With the short timeout it does not wait long for the last ones.
 
 use crate::engine::disk::ANSWER_MAX;
 use std::cell::Cell;
@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_millis(50);
 
 thread_local! {
-    static IN_HASTE: Cell<bool> = const { Cell::new(false) };
+    static IS_ON: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `work` in haste.
-pub fn hurry<R>(work: impl FnOnce() -> R) -> R {
+/// Runs `work` with the short timeout.
+pub fn with_short_timeout<R>(work: impl FnOnce() -> R) -> R {
     struct Restore(bool);
     impl Drop for Restore {
         fn drop(&mut self) {
-            IN_HASTE.set(self.0);
+            IS_ON.set(self.0);
         }
     }
-    let _restore = Restore(IN_HASTE.replace(true));
+    let _restore = Restore(IS_ON.replace(true));
     work()
 }
 
 pub fn is_on() -> bool {
-    IN_HASTE.get()
+    IS_ON.get()
 }
 
 /// The end of the wait for one question to several disks.

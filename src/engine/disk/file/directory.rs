@@ -1,0 +1,137 @@
+//! Finds a slot's directory and holds it open. Makes it on a blank disk, and never where a disk is not mounted.
+
+use crate::config::placement::FORKS;
+use crate::engine::disk::file::FileDir;
+use crate::engine::disk::mount::is_new_disk;
+use crate::engine::disk::owner;
+use crate::engine::format::file_name::is_beside_slots;
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The nearest directory above a missing slot's that is there.
+pub(super) struct Above {
+    pub dir: OwnedFd,
+    /// Names from there to the slot: 1 in its AZ; 2 if the AZ's directory is missing, too; 3 in the AZ of a fork's parent.
+    pub names: u8,
+}
+
+impl FileDir {
+    /// The slot's directory as it was when it was first used since [`SlotDir::reopen`].
+    pub(super) fn directory(&self) -> io::Result<Arc<OwnedFd>> {
+        if let Some(dir) = &*self.held.lock() {
+            return Ok(dir.clone());
+        }
+        // Without the lock, because a disk may hang.
+        self.hold(self.open_directory()?)
+    }
+
+    /// Keeps the directory open, unless another thread was first.
+    fn hold(&self, dir: OwnedFd) -> io::Result<Arc<OwnedFd>> {
+        let mut held = self.held.lock();
+        self.check_not_closed()?;
+        Ok(held.get_or_insert(Arc::new(dir)).clone())
+    }
+
+    pub(super) fn open_directory(&self) -> io::Result<OwnedFd> {
+        self.check_not_closed()?;
+        self.with_descriptor(self.patience(), || Ok(open_dir(&self.path)?))
+    }
+
+    /// The slot's directory. If it is missing in an AZ that is there, it is created: a blank disk has replaced a lost
+    /// one. The target of a link is never created.
+    pub(super) fn directory_or_new(&self) -> io::Result<Arc<OwnedFd>> {
+        match self.directory() {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {
+                self.meter.count_writes(2, 0);
+                let above = self.above.lock().take();
+                self.hold(self.make_directory(above.map_or_else(|| self.open_above(), Ok)?)?)
+            }
+            other => other,
+        }
+    }
+
+    /// Opens the AZ's directory; or if that is missing on a new disk, the disk's mount point or the AZ of a fork's parent.
+    pub(super) fn open_above(&self) -> io::Result<Above> {
+        let Some(az) = self.path.parent() else { return Err(io::ErrorKind::NotFound.into()) };
+        match (open_dir(az), az.parent()) {
+            (Err(Errno::NOENT), Some(disk)) if !az.is_symlink() => {
+                if let Some(dir) = self.open_parent_az(disk) {
+                    return Ok(Above { dir, names: 3 });
+                }
+                let dir = open_dir(disk)?;
+                if is_new_disk(&dir) { Ok(Above { dir, names: 2 }) } else { Err(io::ErrorKind::NotFound.into()) }
+            }
+            (az, _) => Ok(Above { dir: az?, names: 1 }),
+        }
+    }
+
+    /// The AZ that `forks` lies in, if the fork's parent has this slot there. Without it the AZ may lack its disk.
+    fn open_parent_az(&self, forks: &Path) -> Option<OwnedFd> {
+        let az = open_dir(forks.parent().filter(|_| forks.ends_with(FORKS))?).ok()?;
+        rustix::fs::openat(&az, self.path.file_name()?, DIRECTORY, Mode::empty()).ok().map(|_| az)
+    }
+
+    /// Makes the slot's directory, durably, and the AZ's if it is missing.
+    fn make_directory(&self, above: Above) -> io::Result<OwnedFd> {
+        let mut dir = above.dir;
+        let mut names: Vec<_> = self.path.iter().rev().take(above.names.into()).collect();
+        while let Some(name) = names.pop() {
+            let is_new = match rustix::fs::mkdirat(&dir, name, Mode::from(0o777)) {
+                // The other slot's worker has made the AZ's directory.
+                Err(Errno::EXIST) if !names.is_empty() => false,
+                made => made.map(|()| true)?,
+            };
+            rustix::fs::fsync(&dir)?;
+            let new = rustix::fs::openat(&dir, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
+            if is_new {
+                owner::inherit_dir(&new, &dir)?;
+            }
+            dir = new;
+        }
+        Ok(dir)
+    }
+
+    /// Checks that the slot may be created in its AZ: nothing is there but what this AZ may hold. Otherwise another
+    /// disk may be mounted in its place.
+    pub(super) fn check_slot_may_be_made(&self) -> io::Result<()> {
+        let Some(az) = self.path.parent() else { return Err(io::ErrorKind::NotFound.into()) };
+        if self.path.is_symlink() {
+            // The disk that the link points to is not mounted. The slot is missing, and not blank.
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        // The slot's number in a directory's name. A replaced directory, `slot-<s>.replaced-<n>`, has one, too.
+        let slot = |path: &Path| {
+            let name = path.file_name()?.to_str()?.strip_prefix("slot-")?;
+            name.split('.').next()?.parse::<u8>().ok()
+        };
+        let entries = match std::fs::read_dir(az) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return self.open_above().map(drop),
+            other => other?,
+        };
+        for entry in entries {
+            let path = entry?.path();
+            let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
+            if path == self.path.with_extension("new") {
+                let what = format!("{}: replacing the slot was cut short; do it again", path.display());
+                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+            }
+            let same_az = slot(&path).is_some_and(|s| Some(s / 2) == slot(&self.path).map(|s| s / 2));
+            if !same_az && !["lost+found", FORKS].contains(&name) && (!is_beside_slots(name) || path.is_dir()) {
+                let what =
+                    format!("{} exists but the slot's directory does not: is the right disk mounted?", path.display());
+                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+            }
+        }
+        Ok(())
+    }
+}
+
+const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+
+fn open_dir(path: &Path) -> rustix::io::Result<OwnedFd> {
+    rustix::fs::open(path, DIRECTORY, Mode::empty())
+}

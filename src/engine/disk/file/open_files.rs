@@ -1,0 +1,203 @@
+//! Opens the files of a slot, and keeps a bounded number of them open.
+
+use crate::base::time::NEVER;
+use crate::engine::disk::file::FileDir;
+use crate::engine::disk::file_system::{self, DirectIo};
+use crate::engine::disk::limits::{self, is_out_of_files};
+use crate::engine::disk::{ANSWER_MAX, owner};
+use crate::engine::format::file_name::FileName;
+use crate::health::Limit;
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+use std::collections::HashMap;
+use std::io;
+use std::num::NonZeroU64;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// Files that are kept open for a slot. One more closes the one that was used least recently.
+pub(super) const FILES_MAX: usize = 64;
+
+/// The files that are kept open.
+#[derive(Default)]
+pub(super) struct OpenFiles {
+    open: HashMap<FileName, OpenFile, foldhash::fast::FixedState>,
+    /// Counts the uses of all files.
+    clock: u64,
+    /// Counts how often files were taken out because their names may stand for other files now.
+    forgotten: u64,
+}
+
+struct OpenFile {
+    fd: Arc<OwnedFd>,
+    last_used: u64,
+    /// See [`FileDir::flush_device`]. None until the file is zeroed for the first time.
+    flush_device: Option<Option<NonZeroU64>>,
+}
+
+impl OpenFiles {
+    pub(super) fn get(&mut self, name: FileName) -> Option<Arc<OwnedFd>> {
+        self.clock += 1;
+        let file = self.open.get_mut(&name)?;
+        file.last_used = self.clock;
+        Some(file.fd.clone())
+    }
+
+    /// Closes the file that was used least recently of those that no call uses. False if there is none.
+    fn close_one(&mut self) -> bool {
+        let unused = self.open.iter().filter(|(_, file)| Arc::strong_count(&file.fd) == 1);
+        let oldest = unused.min_by_key(|(_, file)| file.last_used).map(|(name, _)| *name);
+        oldest.is_some_and(|name| self.open.remove(&name).is_some())
+    }
+
+    /// Takes all files out.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Arc<OwnedFd>> {
+        self.forgotten += 1;
+        self.open.drain().map(|(_, file)| file.fd)
+    }
+
+    pub(super) fn forget_fragments(&mut self) {
+        self.open.retain(|name, _| !matches!(name, FileName::Cold(_)));
+    }
+
+    pub(super) fn forget_all(&mut self) {
+        self.open.clear();
+        self.forgotten += 1;
+    }
+
+    pub(super) fn forget(&mut self, name: FileName) {
+        self.open.remove(&name);
+        self.forgotten += 1;
+    }
+}
+
+impl FileDir {
+    /// Opens a file for direct reads and writes, or returns the descriptor that is open already.
+    pub fn open(&self, name: FileName, create: bool) -> io::Result<Arc<OwnedFd>> {
+        self.open_within(name, create, self.patience())
+    }
+
+    /// Opens a file as [`FileDir::open`] does. Waits for a free descriptor for at most `most`.
+    pub fn open_within(&self, name: FileName, create: bool, most: Duration) -> io::Result<Arc<OwnedFd>> {
+        let forgotten = {
+            let mut files = self.files.lock();
+            if let Some(fd) = files.get(name) {
+                return Ok(fd);
+            }
+            files.forgotten
+        };
+        // Without the lock, because a disk may hang, and threads that use open files must go on.
+        let fd = Arc::new(self.with_descriptor(most, || self.open_file(name, create))?);
+        let mut files = self.files.lock();
+        if files.forgotten != forgotten {
+            // The name may stand for another file by now. The next call opens that one.
+            return Ok(fd);
+        }
+        if let Some(fd) = files.get(name) {
+            return Ok(fd);
+        }
+        let last_used = files.clock;
+        if files.open.len() >= FILES_MAX
+            && let Some(oldest) = files.open.iter().min_by_key(|(_, file)| file.last_used).map(|(name, _)| *name)
+        {
+            files.open.remove(&oldest);
+        }
+        files.open.insert(name, OpenFile { fd: fd.clone(), last_used, flush_device: None });
+        Ok(fd)
+    }
+
+    /// The device number of the file system, if writes over zeroed blocks of this open file can share a flush with other
+    /// files there. It makes no call that could hang.
+    #[cfg(feature = "io-uring")]
+    pub fn flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> Option<NonZeroU64> {
+        self.files.lock().open.get(&name).filter(|file| Arc::ptr_eq(&file.fd, fd))?.flush_device?
+    }
+
+    pub(super) fn find_flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> io::Result<()> {
+        if self.files.lock().open.get(&name).is_some_and(|file| file.flush_device.is_none()) {
+            let device = NonZeroU64::new(rustix::fs::fstat(fd)?.st_dev);
+            let device = device.filter(|_| !self.buffered && file_system::can_share_flushes(fd));
+            if let Some(file) = self.files.lock().open.get_mut(&name).filter(|file| Arc::ptr_eq(&file.fd, fd)) {
+                file.flush_device = Some(device);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a call that opens a file. If the process or the system has no descriptor left, which is no fault of the
+    /// slot, it closes a file that is not in use, or waits.
+    pub(super) fn with_descriptor<T>(&self, most: Duration, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        let (begun, mut result) = (Instant::now(), open());
+        if !result.as_ref().is_err_and(is_out_of_files) {
+            self.reads.limits.over(Limit::Files);
+            return result;
+        }
+        self.reads.limits.met(Limit::Files);
+        while result.as_ref().is_err_and(is_out_of_files) {
+            if !self.files.lock().close_one() {
+                if begun.elapsed() >= most.min(self.patience()) {
+                    *self.starved_at.lock() = Some(Instant::now());
+                    break;
+                }
+                std::thread::sleep(limits::PAUSE);
+            }
+            result = open();
+        }
+        result
+    }
+
+    /// How long the slot's worker waits for a descriptor: as long as it takes while a writer has the volume open.
+    /// Otherwise only the first of several calls waits, or their sum would look like a disk that hangs.
+    pub(super) fn patience(&self) -> Duration {
+        if self.patient.load(Ordering::Relaxed) {
+            return NEVER;
+        }
+        let is_starved = self.starved_at.lock().is_some_and(|at| at.elapsed() < ANSWER_MAX);
+        if is_starved { Duration::ZERO } else { limits::PATIENCE }
+    }
+
+    pub(super) fn open_file(&self, name: FileName, create: bool) -> io::Result<OwnedFd> {
+        let dir = if create { self.directory_or_new()? } else { self.directory()? };
+        let path = name.to_string();
+        let flags = OFlags::RDWR | OFlags::CLOEXEC | if self.buffered { OFlags::empty() } else { OFlags::DIRECT };
+        // With NOATIME a read does not change the inode, which the next write would have to flush. Only a file's owner
+        // may use it.
+        let open = |flags| match rustix::fs::openat(&dir, &path, flags | OFlags::NOATIME, Mode::empty()) {
+            Err(Errno::PERM) => rustix::fs::openat(&dir, &path, flags, Mode::empty()),
+            other => other,
+        };
+        let fd = match open(flags) {
+            Err(Errno::NOENT) if create => {
+                self.meter.count_writes(2, 0);
+                let new = flags | OFlags::CREATE | OFlags::EXCL;
+                match rustix::fs::openat(&dir, &path, new, Mode::from(self.mode.load(Ordering::Relaxed))) {
+                    // Another thread has made it just now.
+                    Err(Errno::EXIST) => open(flags)?,
+                    other => {
+                        let fd = other?;
+                        owner::inherit(&fd, &dir)?;
+                        rustix::fs::fsync(&fd)?;
+                        rustix::fs::fsync(&dir)?;
+                        fd
+                    }
+                }
+            }
+            // A directory on read-only media can still be read.
+            Err(Errno::ROFS | Errno::ACCESS) if !create => {
+                let flags = (flags - OFlags::RDWR) | OFlags::RDONLY;
+                open(flags)?
+            }
+            other => other?,
+        };
+        let is_cached = self.buffered || file_system::direct_io(&fd) == DirectIo::Cached;
+        self.cached.store(is_cached, Ordering::Relaxed);
+        if is_cached {
+            // After a failed flush the page cache has data that the disk has not. Dropping it makes reads come from the
+            // disk.
+            rustix::fs::fadvise(&fd, 0, None, rustix::fs::Advice::DontNeed)?;
+        }
+        Ok(fd)
+    }
+}
