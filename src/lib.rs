@@ -110,7 +110,7 @@ pub use crate::volume::history::{Point, RestorePoint};
 pub use crate::volume::member::{Member, News};
 pub use crate::volume::mtr::Mtr;
 pub use crate::volume::reader::Reader;
-pub use crate::volume::requests::RunningWriter;
+pub use crate::volume::requests::running_writer::RunningWriter;
 pub use crate::volume::view::View;
 #[cfg(feature = "serde")]
 pub use store::types::serialized::{Json, Postcard};
@@ -126,4 +126,4 @@ pub use base::spans;
 pub use base::{backoff, memory, printable};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
-pub use {base::time::shift_wall_clock, store::types::named};
+pub use {base::time::shift_wall_clock, error::older_releases, store::types::named};

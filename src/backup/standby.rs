@@ -8,23 +8,25 @@ use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::disk::control_socket;
-use crate::engine::disk::control_socket::ControlServer;
+use crate::engine::control;
+use crate::engine::control::request::Request;
+use crate::engine::disk::control_socket::{self, ControlServer};
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::standby::Following;
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::ErrorKind;
+use crate::error::refusal::Refusal;
 use crate::error::{OpenError, RemoteError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::condition_list::ConditionList;
 use crate::health::event::Action;
 use crate::health::facts::Facts;
-use crate::health::status::{ProcessStatus, STATUS};
+use crate::health::status::ProcessStatus;
 use crate::health::{Upstream, panics};
 use crate::volume::Volume;
-use crate::volume::requests::STOP_FOLLOWING;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -342,17 +344,18 @@ fn open_door(following: &Following, signal: &Arc<Signal>) -> Option<ControlServe
         move |az| control_socket::listen(az, epoch, mode)
     });
     const ONLY: &str = "the volume is a standby, and can only be read";
-    let answer = move |request: &str| match request {
-        STOP_FOLLOWING => {
+    let perform = move |request| match request {
+        Request::StopFollowing => {
             signal.change(|state| state.stop = state.stop.or(Some(Asker::OtherProcess)));
             Ok(String::new())
         }
-        STATUS => {
+        Request::Status => {
             let health = signal.state.lock().look();
             Ok(ProcessStatus { conditions: health.conditions, caught_up: health.level }.encode())
         }
-        _ => Err(ONLY.into()),
+        _ => Err(Refusal::new(ErrorKind::NotWriter, ONLY)),
     };
+    let answer = move |text: &str| control::answer(text, &perform);
     ControlServer::open(sockets.into_iter().flatten().flatten().collect(), answer, |_, _| Err(ONLY.into())).ok()
 }
 

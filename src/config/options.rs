@@ -58,6 +58,9 @@ pub struct Options {
     pub(crate) repair_share: u32,
     pub(crate) scrub_period: Duration,
     pub(crate) door: bool,
+    /// Closes the volume of an epoch at the request of another process, and returns whether it has. With true, only one
+    /// that has no connection.
+    pub(crate) on_let_go: Option<fn(u64, bool) -> bool>,
     pub(crate) on_event: Option<OnEvent>,
     pub(crate) branch: Option<u64>,
     /// None leaves it to the store.
@@ -131,6 +134,7 @@ impl Default for Options {
             repair_share: 12,
             scrub_period: Duration::from_secs(7 * 24 * 3600),
             door: true,
+            on_let_go: None,
             on_event: None,
             branch: None,
             pack: None,

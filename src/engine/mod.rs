@@ -19,6 +19,9 @@ pub(crate) mod follower;
 /// One volume that is open for reading.
 pub(crate) mod reader;
 
+/// The requests that other processes send to the writer, and its replies.
+pub(crate) mod control;
+
 /// Finds a past state, and compares two states.
 pub(crate) mod snapshots;
 

@@ -1,5 +1,6 @@
 //! The errors of a request to the writer in another process.
 
+use crate::error::refusal::{Refusal, RefusalCause};
 use crate::error::{KeyError, describe_holder};
 use std::io;
 
@@ -31,11 +32,11 @@ pub enum AskError {
         pid: u32,
     },
     /// It could not do it, or did not want to.
-    #[error("{why} (says {}, which has the volume open for writing)", describe_holder(*.pid))]
+    #[error("{} (says {}, which has the volume open for writing)", Refusal::decode(.why).message, describe_holder(*.pid))]
     Refused {
         /// The process.
         pid: u32,
-        /// Its reason.
+        /// Its reason, and in brackets a code for [`kind`](AskError::kind).
         why: String,
     },
     /// It did not answer, so what was asked may be done or not.
@@ -50,4 +51,17 @@ pub enum AskError {
     /// A new key cannot be used.
     #[error(transparent)]
     Key(#[from] KeyError),
+}
+
+impl AskError {
+    pub(crate) fn cause_of_refusal(&self) -> Option<RefusalCause> {
+        if let AskError::Refused { why, .. } = self { Some(Refusal::decode(why).cause) } else { None }
+    }
+
+    /// Whether the writer was opening the volume or had closed it, and has done nothing.
+    #[doc(hidden)]
+    pub fn is_between_writers(&self) -> bool {
+        matches!(self, AskError::NoDoor { .. } | AskError::Opening { .. })
+            || self.cause_of_refusal() == Some(RefusalCause::Closed)
+    }
 }

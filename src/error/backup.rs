@@ -2,15 +2,13 @@
 
 use crate::base::lsn::Lsn;
 use crate::error::Undecodable;
+use crate::error::older_releases::{self, GIVEN_UP};
 
 const MEND: &str =
     "put it back, ship the volume again with `backup run --anew`, or try an earlier state with `--at` or `--rescue`";
 
 pub(crate) const MOVED: &str =
     "if it has moved, name its new place with `quorate repair VOLUME --upstream URL` (`Options::upstream`)";
-
-/// Begins the messages of a volume that makes way for a standby.
-pub(crate) const GIVEN_UP: &str = "the volume takes no commits";
 
 /// Why a bucket could not be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -101,7 +99,7 @@ pub enum RemoteError {
 impl RemoteError {
     /// The store has no room for an object.
     pub(crate) fn is_full(&self) -> bool {
-        matches!(self, RemoteError::Unavailable { call, .. } if call.starts_with("find room for"))
+        older_releases::is_store_full(self)
     }
 
     /// An object is lost or damaged.
@@ -113,7 +111,7 @@ impl RemoteError {
 /// The usual remedy, unless `why` has its own behind a semicolon.
 fn remedy(bucket: &str, why: &str) -> &'static str {
     match bucket.starts_with("file://") {
-        _ if why.contains("; ") => "",
+        _ if older_releases::has_advice(why) => "",
         true => "; check that its parent directory is there, and its disk's space and permissions",
         false => "; check the address, the credentials and the network",
     }

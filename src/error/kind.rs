@@ -1,9 +1,10 @@
 //! The kind of each error of this module. No match has a wildcard, so that a new variant must choose its kind.
 
+use crate::error::older_releases::kind_of_read_only;
+use crate::error::refusal::Refusal;
 use crate::error::{
-    AskError, CloseError, ColdError, FollowError, ForkError, GIVEN_UP, HandOverError, HistoryError, KeyError,
-    NO_WRITES, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck, StuckKind,
-    SuperFault, TAKEN_OVER, Undecodable, WriteError,
+    AskError, CloseError, ColdError, FollowError, ForkError, HandOverError, HistoryError, KeyError, NotHere, OpenError,
+    ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck, StuckKind, SuperFault, Undecodable, WriteError,
 };
 use ErrorKind::{
     Conflict, Damaged, Full, Invalid, NotFound, NotWriter, Other, OutcomeUnknown, Reopen, Retry, Unavailable,
@@ -42,6 +43,9 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
+    pub(super) const ALL: [ErrorKind; 11] =
+        [Retry, Conflict, NotWriter, Full, OutcomeUnknown, Invalid, Damaged, NotFound, Reopen, Unavailable, Other];
+
     /// A name for logs and JSON, such as `not_writer`. It stays the same in later releases.
     pub fn name(self) -> &'static str {
         match self {
@@ -84,37 +88,6 @@ impl From<ErrorKind> for io::ErrorKind {
 /// The kind of a call on the operating system that this crate has made for its own needs.
 pub(crate) fn of_own_call(error: &io::Error) -> ErrorKind {
     Some(ErrorKind::of(error)).filter(|kind| matches!(kind, Full | Invalid)).unwrap_or(Unavailable)
-}
-
-/// The kind of a handle that takes no writes for this reason. The successor is another process, or a standby.
-fn of_read_only(why: &str) -> ErrorKind {
-    let has_successor = why.starts_with(TAKEN_OVER) || why.starts_with(GIVEN_UP);
-    if has_successor { NotWriter } else { Reopen }
-}
-
-/// The writer's errors come over the control socket as text, also from older releases. These are their beginnings.
-const REFUSALS: [(&str, ErrorKind); 13] = [
-    ("it did not end in time", OutcomeUnknown),
-    ("no heir has opened the volume in time", OutcomeUnknown),
-    ("the outcome of", OutcomeUnknown),
-    ("there is no snapshot", NotFound),
-    ("snapshot \"", Invalid),
-    ("a name must not", Invalid),
-    ("the volume is mounted at", Invalid),
-    ("another call is rewinding", Retry),
-    (GIVEN_UP, NotWriter),
-    ("no space", Full),
-    ("the volume is full", Full),
-    ("no heir has joined", Unavailable),
-    ("the heir could not", Unavailable),
-];
-
-fn of_refusal(why: &str) -> ErrorKind {
-    if let Some(why) = why.strip_prefix(NO_WRITES) {
-        // The asker has no handle to open again.
-        return if of_read_only(why) == NotWriter { NotWriter } else { Unavailable };
-    }
-    REFUSALS.iter().find(|(begin, _)| why.starts_with(begin)).map_or(Other, |(_, kind)| *kind)
 }
 
 impl OpenError {
@@ -211,7 +184,7 @@ impl WriteError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Read(e) => e.kind(),
-            Self::ReadOnly(why) => of_read_only(why),
+            Self::ReadOnly(why) => kind_of_read_only(why),
             Self::Undecodable(e) => e.kind(),
             Self::Backup(_) => Retry,
             Self::Conflict(_) | Self::Rewound => Conflict,
@@ -300,7 +273,7 @@ impl ReplaceError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Io { source, .. } => of_own_call(source),
-            Self::ReadOnly(why) => of_read_only(why),
+            Self::ReadOnly(why) => kind_of_read_only(why),
             Self::Busy(_) => Retry,
             Self::Missing(_) => NotFound,
             Self::Forked | Self::Closed => Reopen,
@@ -321,11 +294,11 @@ impl ReplaceError {
 }
 
 impl AskError {
-    /// Tells a program what to do. A refusal arrives as text, and one that is not recognized is [`ErrorKind::Other`].
+    /// Tells a program what to do. A refusal has the kind of the error in the other process.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Key(e) => e.kind(),
-            Self::Refused { why, .. } => of_refusal(why),
+            Self::Refused { why, .. } => Refusal::decode(why).kind,
             Self::Opening { .. } => Retry,
             Self::NoDoor { .. } | Self::Stopped { .. } => Unavailable,
             // This user may not connect, so nothing was asked.

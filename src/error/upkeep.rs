@@ -3,7 +3,8 @@
 use crate::base::cold::{ALL, Cold};
 use crate::base::lsn::Slot;
 use crate::base::printable::PrintablePath;
-use crate::error::{ReadError, WriteError, read_only};
+use crate::error::older_releases::read_only;
+use crate::error::{ReadError, WriteError};
 use std::io;
 use std::path::PathBuf;
 

@@ -2,7 +2,8 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn, PageId};
-use crate::error::{ReadError, RemoteError, read_only};
+use crate::error::older_releases::read_only;
+use crate::error::{ReadError, RemoteError};
 
 /// The writer has encoded something that its own decoder refuses, or reads differently. It was not stored. This is a bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -2,6 +2,7 @@
 
 use crate::base::lsn::{SLOTS, Slot};
 use crate::base::printable::readable;
+use crate::error::older_releases;
 use crate::error::{SlotFault, Stuck};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::{BackupHealth, ColdHealth, Health, Limit, RepairHealth, Upstream};
@@ -128,7 +129,7 @@ impl Facts {
         let unusable = joined(self.unusable.iter().map(|(slot, why)| format!("slot {slot}: {why}")));
         let left = SLOTS - self.unusable.len();
         if left < SLOTS_NEEDED {
-            let has_blank = self.unusable.iter().any(|(_, why)| *why == SlotFault::Blank.to_string());
+            let has_blank = self.unusable.iter().any(|(_, why)| older_releases::is_fault(why, &SlotFault::Blank));
             let hope = if has_blank { "; a blank slot counts once a writer has opened the volume" } else { "" };
             let cause = format!("only {left} of six copies can be used, and writing needs {SLOTS_NEEDED}{hope}");
             holds(ConditionKind::NoWriteQuorum, cause);

@@ -22,7 +22,7 @@ use crate::store::Store;
 use crate::store::error::StoreError;
 use crate::store::member::StoreMember;
 use crate::volume::Volume;
-use crate::volume::requests::{LETS_GO, LetGo, ON_LET_GO, ask_to_let_go};
+use crate::volume::requests::let_go::{LETS_GO, LetGo, ask_to_let_go};
 use std::cell::Cell;
 use std::path::PathBuf;
 // Their waiters are in no table of the process, so a fork leaves nothing of them to the child.
@@ -69,7 +69,7 @@ pub(super) fn close_unused() {
     }
 }
 
-/// See [`ON_LET_GO`]. An open draws 36 bits of its epoch, so that tells the volume, and also its copies apart.
+/// See `Options::on_let_go`. An open draws 36 bits of its epoch, so that tells the volume, and also its copies apart.
 fn let_go(epoch: u64, only_if_idle: bool) -> bool {
     let all = locked(&volumes().open).clone();
     let is_asked = |state: &SharedStoreState| state.store.as_ref().is_some_and(|store| store.volume().epoch() == epoch);
@@ -151,7 +151,8 @@ impl SharedStore {
         options: &Options,
         lingers: bool,
     ) -> Result<Arc<SharedStore>, SqliteError> {
-        let (at, options) = (Placement::new(paths.to_vec()), options.clone().address(LETS_GO));
+        let at = Placement::new(paths.to_vec());
+        let options = Options { on_let_go: Some(let_go), ..options.clone().address(LETS_GO) };
         let mut state = SharedStoreState { lingers, ..SharedStoreState::default() };
         match Volume::open_unless_held(&at, &options).map_err(StoreError::from).and_then(Store::over) {
             Err(e) if is_held_by_another(&e) => state.member = Some(Store::join(at, &options)?),
@@ -227,7 +228,6 @@ impl SharedConnection {
         options: &Options,
         linger: Option<bool>,
     ) -> Result<SharedConnection, SqliteError> {
-        ON_LET_GO.get_or_init(|| let_go);
         let _alone = locked(&volumes().opening);
         let open = locked(&volumes().open).clone();
         for shared in open.iter().filter(|shared| shared.paths == paths) {

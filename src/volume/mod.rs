@@ -86,7 +86,7 @@ impl Volume {
     /// [`OpenError::Locked`] while another process has it open, [`OpenError::Quorum`] with each slot's fault,
     /// [`OpenError::Lost`] if an acknowledged record has no good copy on a reachable slot.
     pub fn open(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
-        Volume::opened_by(Action::Opened, options, || requests::open_after_asking(&at.into(), options))
+        Volume::opened_by(Action::Opened, options, || requests::let_go::open_after_asking(&at.into(), options))
     }
 
     /// Opens the volume for writing although another process, running or stopped, still has it open. From then on that

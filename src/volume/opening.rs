@@ -41,7 +41,7 @@ impl Volume {
     /// Those above, and those of `open` and `create`.
     pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
-        let open = || super::requests::open_after_asking(&at, options);
+        let open = || super::requests::let_go::open_after_asking(&at, options);
         Volume::opened_by(Action::Opened, options, || open_or_create(&at, options, open, Ok))
     }
 

@@ -2,11 +2,12 @@
 
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
-use crate::engine::disk::control_socket;
+use crate::engine::control;
+use crate::engine::control::request::Request;
 use crate::engine::slot::lock_holder::is_stopped;
 use crate::engine::slot::locks;
 use crate::health::condition::{Condition, ConditionKind, in_order};
-use crate::health::status::{ProcessStatus, STATUS};
+use crate::health::status::ProcessStatus;
 use crate::health::{Gap, Health, Holder};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -83,7 +84,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
         let mut failure = "takes no requests: it is opening or closing the volume".to_string();
         for az in azs {
             let left = SILENT_AFTER.saturating_sub(begun.elapsed()).max(LOOK_AGAIN);
-            match control_socket::ask(az, holder.epoch, STATUS, left) {
+            match control::ask::<String>(az, holder.epoch, &Request::Status, left) {
                 Ok(Ok(text)) => {
                     return ProcessStatus::decode(&text)
                         .map(Some)
@@ -114,7 +115,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
 mod tests {
     use super::*;
     use crate::config::placement::Placement;
-    use crate::engine::disk::control_socket::ControlServer;
+    use crate::engine::disk::control_socket::{self, ControlServer};
     use crate::engine::slot::locks::Locks;
     use crate::engine::slot::placement::Azs;
 

@@ -100,9 +100,7 @@ impl From<AskError> for CliError {
     fn from(e: AskError) -> CliError {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, InvalidData};
         let second_try = match &e {
-            AskError::NoDoor { .. } | AskError::Opening { .. } => SecondTry::Safe,
-            // A writer of release 0.2.0 says only the first half, also of a request that it has begun.
-            AskError::Refused { why, .. } if why.starts_with("the volume is closed: open it again") => SecondTry::Safe,
+            _ if e.is_between_writers() => SecondTry::Safe,
             // The writer has hung up.
             AskError::Io { source, .. } if matches!(source.kind(), BrokenPipe | ConnectionReset | InvalidData) => {
                 SecondTry::MayRepeat

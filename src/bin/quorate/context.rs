@@ -1,5 +1,6 @@
 //! The context of every command: it opens volumes and prints results as the global options say.
 
+use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
 use crate::input::branch_name;
 use crate::input::misnamed;
@@ -174,21 +175,29 @@ impl Context {
         result
     }
 
-    /// Runs `here` on the volume, or `there` on the process that has it open for writing.
+    /// Runs `work` with the process that has the volume open for writing, or else opens the volume for it.
     pub fn with_any_writer<R>(
         &self,
         path: &VolumePath,
-        here: impl Fn(&Volume) -> Result<R, CliError>,
-        there: impl Fn(&RunningWriter) -> Result<R, CliError>,
+        work: impl FnOnce(&AnyWriter) -> Result<R, CliError>,
+    ) -> Result<R, CliError> {
+        match self.running_writer(path)? {
+            Some(writer) => work(&AnyWriter::Elsewhere { writer, ctx: self, path }),
+            None => self.with_writer(path, |volume| work(&AnyWriter::Here(volume))),
+        }
+    }
+
+    /// Makes a short change with any writer, and tries again if it has met one that came or went.
+    pub fn change<R>(
+        &self,
+        path: &VolumePath,
+        work: impl Fn(&AnyWriter) -> Result<R, CliError>,
     ) -> Result<R, CliError> {
         self.across_writers(path, SecondTry::Safe, || {
-            let reader = self.open_reader(path)?;
-            let running = reader.running_writer().map(|writer| (writer, reader.health()));
-            drop(reader);
-            match running {
-                Some((writer, health)) => there(&writer).inspect(|_| copies::warn_of_missing(&health)),
-                None => self.with_writer(path, &here),
-            }
+            self.with_any_writer(path, |writer| {
+                let elsewhere = writer.here().is_none().then(|| writer.health()).transpose()?;
+                work(writer).inspect(|_| elsewhere.iter().for_each(copies::warn_of_missing))
+            })
         })
     }
 

@@ -3,6 +3,7 @@
 //! The exit status is 0 on success, 2 if the command line is wrong, and 1 if anything else fails; `info --check` has its
 //! own. An error is one line on stderr that says what to do next.
 
+mod any_writer;
 mod args;
 mod cli_error;
 #[cfg(feature = "mount")]
@@ -23,7 +24,6 @@ mod secrets;
 mod server_files;
 mod signals;
 mod store;
-mod upkeep;
 
 use args::{Cli, CliCommand};
 use clap::error::ErrorKind;

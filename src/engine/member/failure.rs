@@ -2,7 +2,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::engine::format::record::RecordFault;
-use crate::error::{FollowError, KeyError, OpenError, ReadError, SlotFault, Stuck, StuckKind};
+use crate::error::{FollowError, KeyError, OpenError, ReadError, Stuck, StuckKind, older_releases};
 use std::time::Duration;
 
 /// An error lasts if it has come this often, and for this time.
@@ -25,7 +25,7 @@ pub(super) struct FollowFailure {
 
 fn is_of_unknown_key(error: &FollowError) -> bool {
     let FollowError::Read(ReadError::Lost { slots, .. }) = error else { return false };
-    slots.0.iter().any(|(_, fault)| matches!(fault, SlotFault::Damaged(why) if *why == RecordFault::Seal.to_string()))
+    slots.0.iter().any(|(_, fault)| older_releases::is_damage(fault, &RecordFault::Seal))
 }
 
 impl FollowFailure {
@@ -77,6 +77,7 @@ impl FollowFailure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::SlotFault;
 
     #[test]
     fn an_error_lasts_by_its_kind_or_by_attempts_and_time() {

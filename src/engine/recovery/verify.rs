@@ -29,8 +29,6 @@ use std::time::Duration;
 const RECHECK_DELAY: Duration = Duration::from_millis(100);
 /// The unit in which a write reaches the disk or does not.
 const SECTOR: usize = 512;
-/// Said of a last write of which some sectors are missing.
-const TORN: &str = "only a part of it was written there";
 
 /// Verifies the newest superblocks, and the log up to `settled`.
 pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verification {
@@ -55,6 +53,7 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         is_in_hole: false,
         reread: None,
         last_writes: if is_unclosed { last_writes(recovered) } else { Gap::NONE },
+        torn: Vec::new(),
         lagging: SlotSet::NONE,
     };
     for entry in &recovered.kept() {
@@ -161,6 +160,8 @@ struct GroupComparison<'w, 'a, F> {
     last_writes: Gap,
     /// The slots on which the last groups of this epoch were taken for unfinished writes.
     lagging: SlotSet,
+    /// The groups among them that are there in part.
+    torn: Vec<(Slot, Lsn)>,
 }
 
 impl<F: Fleet> GroupComparison<'_, '_, F> {
@@ -214,7 +215,7 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             if self.lagging.contains(*slot) && matches!(copy, Ok(WholeCopy { name: FileName::Segment(_), .. })) {
                 self.lagging = self.lagging.without(*slot);
                 let earlier = found.differences.iter_mut().filter(|d| d.slot == *slot && d.lsn >= entry.begin);
-                earlier.for_each(mark_finished);
+                earlier.for_each(|d| mark_finished(d, self.torn.contains(&(d.slot, d.lsn))));
             }
             let is_part = || self.walk.bytes_from(*slot, at).zip(best).is_some_and(|(own, best)| is_part_of(own, best));
             let unfinished = copy.is_err() && is_last_write && is_part();
@@ -229,7 +230,9 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                     (DifferenceKind::Differs, whole.name, at + same as u64, what)
                 }
                 Err(BadCopy { damaged: true, .. }) if unfinished => {
-                    (DifferenceKind::Missing, FileName::segment_of(at, self.pg_size).0, at, TORN.to_string())
+                    self.torn.push((*slot, at));
+                    let what = "only a part of it was written there".to_string();
+                    (DifferenceKind::Missing, FileName::segment_of(at, self.pg_size).0, at, what)
                 }
                 Err(BadCopy { damaged, at: from, what, .. }) => {
                     let kind = if *damaged { DifferenceKind::Damaged } else { DifferenceKind::Missing };
@@ -250,9 +253,9 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
 }
 
 /// Whole log follows the difference on its slot. So a write that looked torn is damaged.
-fn mark_finished(difference: &mut Difference) {
+fn mark_finished(difference: &mut Difference, looked_torn: bool) {
     difference.unfinished = false;
-    if difference.what == TORN {
+    if looked_torn {
         difference.kind = DifferenceKind::Damaged;
         difference.what = "a part of it is zeros".into();
     }

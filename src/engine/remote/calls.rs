@@ -4,6 +4,7 @@ use crate::base::backoff::Backoff;
 use crate::bucket::{Bucket, ObjectStore};
 use crate::engine::remote::Remote;
 use crate::error::RemoteError;
+use crate::error::older_releases::FIND_SPACE;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -50,7 +51,7 @@ impl Calls {
 
     fn unavailable(&self, verb: &str, name: &str, error: &io::Error) -> RemoteError {
         let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-        let verb = if is_full && verb == "create" { "find room for" } else { verb };
+        let verb = if is_full && verb == "create" { FIND_SPACE } else { verb };
         RemoteError::Unavailable { bucket: self.name(), call: format!("{verb} {name}"), why: error.to_string() }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::error::ErrorKind;
+use crate::error::older_releases::DIFFERS;
 use crate::error::{CloseError, FollowError, HistoryError, KeyError, OpenError, ReadError, RemoteError, WriteError};
 
 /// Why a backup, a restore or a standby has failed.
@@ -21,9 +22,7 @@ pub enum BackupError {
     #[error("{0}")]
     Mismatch(String),
     /// A drill has read other bytes in the bucket than in the volume.
-    #[error(
-        "page {page} at LSN {lsn} differs between the backup and the volume; report this, and run `backup run --anew`"
-    )]
+    #[error("page {page} at LSN {lsn} {DIFFERS}; report this, and run `backup run --anew`")]
     Differs {
         /// The page.
         page: PageId,

@@ -3,7 +3,8 @@
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::config::options::Options;
-use crate::engine::disk::control_socket;
+use crate::engine::control;
+use crate::engine::control::request::Request;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::Membership;
 use crate::engine::page::log_reader::LogReader;
@@ -16,7 +17,6 @@ use crate::engine::slot::{backup_files, locks};
 use crate::engine::writer::Writer;
 use crate::error::{FollowError, ReadError, StuckKind};
 use crate::health::event::Event;
-use crate::health::status::STATUS;
 use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -142,7 +142,7 @@ pub struct JoinedOrigin<'a> {
 /// Fails if a process writes the volume and does not answer.
 pub fn check_writer(azs: &Azs) -> Result<(), String> {
     let Some(holder) = locks::holder(azs).0 else { return Ok(()) };
-    let answers = |az: &PathBuf| control_socket::ask(az, holder.epoch, STATUS, ANSWER_MAX).is_ok();
+    let answers = |az: &PathBuf| control::ask::<String>(az, holder.epoch, &Request::Status, ANSWER_MAX).is_ok();
     if is_stopped(holder.pid) {
         Err(format!("{holder} writes the volume, and is stopped"))
     } else if azs.present().into_iter().flatten().any(answers) {
@@ -156,12 +156,11 @@ pub fn check_writer(azs: &Azs) -> Result<(), String> {
 /// writes the volume.
 pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, String> {
     let Some(holder) = locks::holder(azs).0 else { return Ok(None) };
-    let request = note.map_or("backup".into(), |note| format!("backup\n{}", note.encode()));
+    let request = Request::Backup { note: note.cloned() };
     let mut answers =
-        azs.present().into_iter().flatten().map(|az| control_socket::ask(az, holder.epoch, &request, ANSWER_MAX));
-    let answer = answers.find_map(Result::ok).unwrap_or_else(|| Err("it takes no requests".into()));
-    let vdl = answer.and_then(|vdl| vdl.parse().map_err(|_| "it runs another release".into()));
-    vdl.map(|vdl| Some(Lsn(vdl))).map_err(|why| format!("{holder} writes the volume, and cannot be told: {why}"))
+        azs.present().into_iter().flatten().map(|az| control::ask(az, holder.epoch, &request, ANSWER_MAX));
+    let vdl = answers.find_map(Result::ok).map_or(Err("it takes no requests".into()), |it| it.map_err(|no| no.message));
+    vdl.map(Some).map_err(|why| format!("{holder} writes the volume, and cannot be told: {why}"))
 }
 
 impl JoinedOrigin<'_> {

@@ -6,11 +6,9 @@ use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
+use crate::error::older_releases;
 use crate::health::BackupHealth;
 use std::time::Duration;
-
-/// The beginning of a note's trouble that does not stop uploads.
-pub const NOT_DELETED: &str = "old objects cannot be deleted: ";
 
 /// The first stretch of log in `[from, to)`. It lies in one epoch.
 pub fn next_stretch(history: &EpochHistory, from: Lsn, to: Lsn) -> Option<EpochEntry> {
@@ -36,7 +34,7 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
 
 /// `kept` is the history without the freed ranges.
 pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Lsn) -> BackupHealth {
-    let not_deleted = note.trouble.as_ref().and_then(|trouble| trouble.strip_prefix(NOT_DELETED));
+    let not_deleted = note.trouble.as_deref().and_then(older_releases::not_deleted);
     let trouble = note.trouble.clone().filter(|_| not_deleted.is_none());
     BackupHealth {
         bucket: note.bucket.clone(),

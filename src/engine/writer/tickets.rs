@@ -5,6 +5,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn};
 use crate::base::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::base::sync::{Arc, Condvar, Mutex};
+use crate::error::older_releases::{CLOSED, TAKEN_OVER};
 use std::collections::BTreeMap;
 use std::task::Waker;
 
@@ -213,8 +214,8 @@ impl std::fmt::Display for EndReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             EndReason::Stalled(why) => f.write_str(why),
-            EndReason::Fenced(epoch) => write!(f, "another process has taken over (epoch {})", EpochNumber(*epoch)),
-            EndReason::Closed => f.write_str("the volume was closed"),
+            EndReason::Fenced(epoch) => write!(f, "{TAKEN_OVER} (epoch {})", EpochNumber(*epoch)),
+            EndReason::Closed => f.write_str(CLOSED),
         }
     }
 }

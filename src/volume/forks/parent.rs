@@ -14,12 +14,14 @@ use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::error::{AskError, FORMER_KEYS, ForkError, HistoryError, KeyError, NO_WRITES, OpenError, RemoteError};
+use crate::error::older_releases::is_former_keys;
+use crate::error::refusal::RefusalCause;
+use crate::error::{AskError, ForkError, HistoryError, OpenError, RemoteError};
 use crate::health::event::{Action, Event};
 use crate::volume::Volume;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
-use crate::volume::requests::RunningWriter;
+use crate::volume::requests::running_writer::RunningWriter;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
@@ -92,8 +94,8 @@ impl<'a> Parent<'a> {
             |writer| writer.hold_fork(&fork, at.clone(), data_key),
         );
         held.map_err(|e| match e {
-            ForkError::History(HistoryError::Key(KeyError::Limit(FORMER_KEYS))) => ForkError::KeysChanged,
-            ForkError::Ask(AskError::Refused { why, .. }) if why.contains(FORMER_KEYS) => ForkError::KeysChanged,
+            ForkError::History(HistoryError::Key(e)) if is_former_keys(&e) => ForkError::KeysChanged,
+            ForkError::Ask(e) if e.cause_of_refusal() == Some(RefusalCause::FormerKeys) => ForkError::KeysChanged,
             other => other,
         })
     }
@@ -237,11 +239,8 @@ fn check_may_write(options: &Options) -> Result<(), OpenError> {
 /// Whether a writer that opens or closes the volume fails in this way.
 fn is_of_change(e: &AskError) -> bool {
     match e {
-        AskError::Refused { why, .. } => {
-            ["the volume is closed", "it did not end in time", NO_WRITES].iter().any(|begin| why.starts_with(begin))
-        }
         AskError::Io { source, .. } => source.kind() != std::io::ErrorKind::PermissionDenied,
-        other => matches!(other, AskError::NoDoor { .. } | AskError::Opening { .. }),
+        _ => e.is_between_writers() || e.cause_of_refusal() == Some(RefusalCause::WriterChanges),
     }
 }
 

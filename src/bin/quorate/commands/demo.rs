@@ -1,6 +1,7 @@
 //! The command `demo`: shows on a temporary volume that a file survives the loss of an AZ and one more copy, how the
 //! volume is repaired, how a mistake is undone, and how a reader replaces a dead writer.
 
+use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, at_path};
 use crate::commands::info;
 use crate::commands::info::space_chart;
@@ -227,7 +228,7 @@ impl Demo<'_> {
         let store = store::open(volume)?;
         store::remove(&store, FILLER)?;
         store.wait_freed()?;
-        compact::compact(self.ctx, volume, TIMEOUT)?;
+        compact::compact(self.ctx, &AnyWriter::Here(volume), TIMEOUT)?;
         let health = volume.health();
         let time = render::elapsed(start.elapsed());
         self.step(format!("Removed what made the log grow, and reclaimed the space in {time}."))?;

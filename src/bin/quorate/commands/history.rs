@@ -13,7 +13,7 @@ use crate::input::shared::{SOURCE, VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
 use crate::input::{parse, past_state};
 use crate::output::render;
-use quorate::{Backtrack, Clock, EpochNumber, HistoryHealth, Lsn, PastCheckpoint, RunningWriter, Snapshot, Volume};
+use quorate::{Backtrack, Clock, EpochNumber, HistoryHealth, Lsn, PastCheckpoint, Snapshot};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
@@ -37,7 +37,7 @@ pub struct SnapshotArguments {
 /// `quorate snapshot`: names the newest state, so that it is kept.
 pub fn snapshot(ctx: &Context, arguments: &SnapshotArguments) -> Result<(), CliError> {
     let SnapshotArguments { volume: path, name } = arguments;
-    let snapshot = ctx.with_any_writer(path, |volume| Ok(volume.snapshot(name)?), |w| Ok(w.snapshot(name)?))?;
+    let snapshot = ctx.change(path, |writer| writer.snapshot(name))?;
     let facts = json!({ "snapshot": snapshot.name, "lsn": snapshot.lsn.0, "time": render::rfc3339(snapshot.time) });
     ctx.print(facts, format_args!("snapshot {name} at LSN {}", snapshot.lsn))
 }
@@ -90,7 +90,7 @@ pub struct ForgetArguments {
 /// `quorate forget`: deletes a snapshot.
 pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(), CliError> {
     let ForgetArguments { volume: path, name } = arguments;
-    ctx.with_any_writer(path, |volume| Ok(volume.forget(name)?), |w| Ok(w.delete_snapshot(name)?))?;
+    ctx.change(path, |writer| writer.delete_snapshot(name))?;
     ctx.print(json!({ "forgot": name }), format_args!("deleted snapshot {name}"))
 }
 
@@ -115,7 +115,7 @@ pub fn set_window(ctx: &Context, arguments: &WindowArguments) -> Result<(), CliE
         Ok(old.window.is_some_and(|window| time < window || bytes < old.window_bytes))
     };
     Protection::read(ctx, path)?.check_if(is_smaller, "lower the time or the bytes of the history window")?;
-    ctx.with_any_writer(path, |volume| Ok(volume.set_window(time, bytes)?), |w| Ok(w.set_window(time, bytes)?))?;
+    ctx.change(path, |writer| writer.set_window(time, bytes))?;
     let facts = json!({ "window_seconds": time.as_secs(), "window_bytes": bytes });
     if time.is_zero() {
         return ctx.print(facts, "the history window is off");
@@ -203,20 +203,20 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
         clock: done.clock,
         undo: Some(done.undo.0),
     };
-    let here = |volume: &Volume| {
-        let Found { point, description, .. } = past_state::find(volume, to)?;
-        Ok((outcome(volume.backtrack(point)?), description))
-    };
-    let there = |writer: &RunningWriter| {
-        let found = past_state::find(&ctx.open_state(path)?, to)?;
+    let (outcome, description) = ctx.change(path, |writer| {
+        let found = match writer.here() {
+            Some(volume) => past_state::find(volume, to)?,
+            None => past_state::find(&ctx.open_state(path)?, to)?,
+        };
         #[cfg(feature = "serve")]
-        if let undo @ Some(_) = super::cluster::rewind(ctx, path, &found.point, found.moment.lsn)? {
+        if writer.here().is_none()
+            && let undo @ Some(_) = super::cluster::rewind(ctx, path, &found.point, found.moment.lsn)?
+        {
             let quorate::Moment { lsn, time, clock, .. } = found.moment;
             return Ok((RestoreOutcome { lsn: lsn.0, time, clock, undo }, found.description));
         }
         Ok((outcome(writer.backtrack(found.point)?), found.description))
-    };
-    let (outcome, description) = ctx.with_any_writer(path, here, there)?;
+    })?;
     super::ties::record_stale(ctx, path, peers);
     outcome.print(ctx, &description)
 }

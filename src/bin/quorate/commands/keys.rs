@@ -11,7 +11,7 @@ use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::Spinner;
 use crate::output::render;
-use quorate::{Health, Keys, Options, RunningWriter, Sealing, Volume};
+use quorate::{Health, Keys, Options, Sealing};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -100,20 +100,17 @@ fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -
     if before.sealing.is_some() {
         ctx.options = given;
     }
-    let here = |volume: &Volume| {
-        volume.rekey(keys.clone())?;
-        // Members need a moment to find a writer that has only just opened the volume.
-        lock_out::warn_of_members(Vec::new(), lock_out::JOINING, || Ok(volume.health().members));
-        Ok(())
-    };
-    let there = |writer: &RunningWriter| {
-        // A writer that cannot tell is warned of below.
-        let members = writer.members().unwrap_or_default();
+    ctx.change(path, |writer| {
+        // Members need a moment to find a writer that has only just opened the volume. A writer that cannot list its
+        // members is warned of below.
+        let (members, joining) = match writer.here() {
+            Some(_) => (Vec::new(), lock_out::JOINING),
+            None => (writer.members().unwrap_or_default(), Duration::ZERO),
+        };
         writer.rekey(&keys)?;
-        lock_out::warn_of_members(members, Duration::ZERO, || writer.members());
+        lock_out::warn_of_members(members, joining, || writer.members());
         Ok(())
-    };
-    ctx.with_any_writer(path, here, there)?;
+    })?;
     lock_out::warn_of_others(&before, &sealing(keyless.open_reader(path)?.health())?);
     list(&keyless, path)
 }
@@ -184,22 +181,19 @@ pub struct ResealArguments {
     volume: VolumePath,
 }
 
-pub fn reseal(mut ctx: Context, arguments: &ResealArguments) -> Result<(), CliError> {
+pub fn reseal(ctx: Context, arguments: &ResealArguments) -> Result<(), CliError> {
     let ResealArguments { volume: path } = arguments;
-    let reader = ctx.open_reader(path)?;
-    sealing(reader.health())?;
-    let given = ctx.options.clone();
-    match reader.running_writer() {
-        None => ctx.with_writer(path, |volume| {
-            wait(&ctx, || Ok((volume.reseal(TURN)?, volume.health()))).map(|()| finish_coding(&ctx, volume))
-        })?,
-        Some(writer) => {
-            // The progress can be read without asking for the key each time.
-            ctx.options = ctx.options.keys(None).caretaker(true);
-            wait(&ctx, || Ok((writer.reseal(TURN)?, ctx.open_reader(path)?.health())))?;
-        }
-    }
-    ctx.options = given;
+    sealing(ctx.open_reader(path)?.health())?;
+    // The progress can be read without asking for the key each time.
+    let mut keyless = ctx.clone();
+    keyless.options = keyless.options.keys(None).caretaker(true);
+    ctx.with_any_writer(path, |writer| {
+        let health =
+            || writer.here().map_or_else(|| keyless.open_reader(path).map(|it| it.health()), |it| Ok(it.health()));
+        wait(&ctx, || Ok((writer.reseal(TURN)?, health()?)))?;
+        writer.here().into_iter().for_each(|volume| finish_coding(&ctx, volume));
+        Ok(())
+    })?;
     let left = sealing(ctx.open_reader(path)?.health())?;
     if left.old_bytes > 0 {
         note(format!(

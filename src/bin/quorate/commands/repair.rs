@@ -8,6 +8,7 @@ pub mod moving;
 pub mod replace;
 pub mod verify;
 
+use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
 use crate::commands::info::check;
 use crate::commands::{forks, info, settings};
@@ -18,7 +19,6 @@ use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
 use crate::output::progress::{self, RepairProgress, wait_until_repaired};
 use crate::output::render;
-use crate::upkeep::{Elsewhere, Upkeep};
 use compact::check_takes_writes;
 use quorate::backup::Bucket;
 use quorate::{Condition, ConditionKind, Event, Health, OpenError, SlotHealth, Volume};
@@ -129,7 +129,8 @@ fn repair_one(ctx: &Context, path: &VolumePath, wait: bool, left: &dyn Fn() -> D
         match wait.then(|| writer.scrub().map_err(CliError::from)) {
             Some(Ok(())) => {
                 unheard_since = None;
-                let (health, repaired) = wait_until_repaired(ctx, &Elsewhere { ctx, path, writer }, "repair", left())?;
+                let (health, repaired) =
+                    wait_until_repaired(ctx, &AnyWriter::Elsewhere { ctx, path, writer }, "repair", left())?;
                 // The next writer begins the scrub anew.
                 if let Some(closed) = check_takes_writes(&health).err().filter(|e| e.second_try != SecondTry::Useless) {
                     return Err(closed);
@@ -184,7 +185,7 @@ fn scrub_one(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
             return scrub_and_repair(ctx, path, "scrub", Duration::MAX);
         };
         writer.scrub()?;
-        finish(ctx, path, &Elsewhere { ctx, path, writer }, &Mutex::default(), "scrub", Duration::MAX)
+        finish(ctx, path, &AnyWriter::Elsewhere { ctx, path, writer }, &Mutex::default(), "scrub", Duration::MAX)
     })
 }
 
@@ -207,7 +208,7 @@ fn scrub_and_repair(
     })?;
     // Without a scrub, damage that no read has met would not be found.
     volume.scrub();
-    let result = finish(ctx, path, &volume, &findings, command, timeout);
+    let result = finish(ctx, path, &AnyWriter::Here(&volume), &findings, command, timeout);
     close(volume);
     result
 }
@@ -216,7 +217,7 @@ fn scrub_and_repair(
 fn finish(
     ctx: &Context,
     path: &VolumePath,
-    volume: &dyn Upkeep,
+    volume: &AnyWriter,
     findings: &Mutex<RepairFindings>,
     command: &'static str,
     timeout: Duration,

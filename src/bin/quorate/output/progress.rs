@@ -1,9 +1,9 @@
 //! Shows how far long work has come: a bar or a spinner on a terminal, else a line every two seconds.
 
+use crate::any_writer::AnyWriter;
 use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::output::render;
-use crate::upkeep::Upkeep;
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate::{Away, Health, RepairHealth, SlotHealth, Volume};
 use serde_json::{Value, json};
@@ -168,7 +168,7 @@ impl<'a> Spinner<'a> {
 /// after `timeout`, or earlier if there is no progress. Returns the last state, and whether the repair is complete.
 pub fn wait_until_repaired(
     ctx: &Context,
-    volume: &dyn Upkeep,
+    volume: &AnyWriter,
     command: &'static str,
     timeout: Duration,
 ) -> Result<(Health, bool), CliError> {

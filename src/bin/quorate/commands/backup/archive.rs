@@ -1,6 +1,7 @@
 //! The commands that read a backup.
 
 use super::{URL, bucket, no_backup};
+use crate::any_writer::AnyWriter;
 use crate::cli_error::CliError;
 use crate::commands::info::print_labelled;
 use crate::commands::repair::cold::finish_coding;
@@ -18,9 +19,6 @@ use std::time::{Duration, SystemTime};
 
 /// A restore that is not to wait for its copies still gives them this time, which is enough for a small volume.
 const COPIES_MAX: Duration = Duration::from_secs(1);
-
-/// These words of [`BackupError::Differs`] tell that a recorded drill has failed at a comparison.
-const DIFFERS: &str = "differs between the backup and the volume";
 
 #[derive(clap::Subcommand)]
 pub enum ArchiveCommand {
@@ -185,7 +183,8 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     let point = point(&archive, at.as_deref())?;
     let Moment { lsn, time, .. } = archive.find(point.clone())?;
     let volume = quorate::Volume::in_new_directory(&target.0, || archive.restore(point, target.0.clone()))?;
-    let waited = wait.then(|| wait_until_repaired(ctx, &volume, "restore", Duration::MAX)).transpose();
+    let waited =
+        wait.then(|| wait_until_repaired(ctx, &AnyWriter::Here(&volume), "restore", Duration::MAX)).transpose();
     if matches!(waited, Ok(Some((_, true)))) {
         finish_coding(ctx, &volume);
     }
@@ -272,7 +271,7 @@ fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError
 
 pub fn drill(ctx: &Context, named: &Named) -> Result<(), CliError> {
     let failed = named.health_of_owner(ctx).and_then(|health| health.condition(ConditionKind::DrillFailed).cloned());
-    let has_differed = failed.is_some_and(|failed| failed.cause.contains(DIFFERS));
+    let has_differed = failed.is_some_and(|failed| quorate::older_releases::is_difference(&failed.cause));
     let result = compare_pages(ctx, named, has_differed);
     // Another failure must not take the place of a difference, which only a comparison ends.
     if result.is_ok() || !has_differed {

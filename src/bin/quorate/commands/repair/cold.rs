@@ -1,5 +1,6 @@
 //! The command `cold`: chooses between full copies and fragments for the settled log, and waits until it has that form.
 
+use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
 use crate::context::{Context, note, warn};
 use crate::help::examples;
@@ -45,22 +46,7 @@ pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
     let earlier = found.cold.wanted;
     let health = ctx.across_writers(path, SecondTry::MayRepeat, || {
         let left = timeout.saturating_sub(begun.elapsed());
-        let Some(writer) = ctx.running_writer(path)? else {
-            return ctx.with_writer(path, |volume| {
-                volume.set_cold(form)?;
-                wait(ctx, left, |most| Ok((volume.wait_cold(most)?, volume.health())))
-            });
-        };
-        writer.set_cold(form)?;
-        let mut health = ctx.open_reader(path)?.health();
-        wait(ctx, left, |most| {
-            let is_done = writer.wait_cold(most, &mut health)?;
-            if !is_done {
-                // Coding waits for missing copies, and would seem to stand still.
-                writer.wait_repaired(Duration::ZERO, &mut health)?;
-            }
-            Ok((is_done, health.clone()))
-        })
+        ctx.with_any_writer(path, |writer| writer.set_cold(form).and_then(|()| wait(ctx, writer, left)))
     });
     let health = health.inspect_err(|_| {
         if earlier != form && ctx.open_reader(path).is_ok_and(|reader| reader.health().cold.wanted == form) {
@@ -83,7 +69,7 @@ pub fn finish_coding(ctx: &Context, volume: &Volume) {
         _ if form == Cold::Off => return,
         // Waiting would take seconds to tell the same.
         Some(away) => Err(ColdError::Stuck(format!("slot {} is unavailable", away.slot)).into()),
-        None => wait(ctx, FINISH_MAX, |most| Ok((volume.wait_cold(most)?, volume.health()))),
+        None => wait(ctx, &AnyWriter::Here(volume), FINISH_MAX),
     };
     if let Err(e) = coded {
         warn(format!(
@@ -93,16 +79,14 @@ pub fn finish_coding(ctx: &Context, volume: &Volume) {
     }
 }
 
-/// Takes turns until one says that the log has its form.
-fn wait(
-    ctx: &Context,
-    most: Duration,
-    mut turn: impl FnMut(Duration) -> Result<(bool, Health), CliError>,
-) -> Result<Health, CliError> {
+/// Waits until the log has its form.
+fn wait(ctx: &Context, writer: &AnyWriter, most: Duration) -> Result<Health, CliError> {
+    let mut health = writer.health()?;
     let begun = Instant::now();
     let mut progress = Spinner::new(ctx, "cold");
     loop {
-        let (is_done, health) = turn(REPORT_INTERVAL.min(most.saturating_sub(begun.elapsed())))?;
+        let is_done;
+        (is_done, health) = writer.wait_cold(REPORT_INTERVAL.min(most.saturating_sub(begun.elapsed())), health)?;
         let stage = if health.cold.present == health.cold.wanted { "" } else { " to go back to full copies" };
         let repair = match health.repair.bytes_left {
             0 => String::new(),

@@ -1,5 +1,6 @@
 //! The command `compact`: reclaims all dead space of the log now, without waiting until it is a fifth.
 
+use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
 use crate::context::{Context, warn};
 use crate::help::examples;
@@ -9,7 +10,6 @@ use crate::input::volume_path::VolumePath;
 use crate::output::progress::Spinner;
 use crate::output::render;
 use crate::store;
-use crate::upkeep::{Elsewhere, Upkeep};
 use quorate::{Health, ReadTxn, Space, Store};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -48,11 +48,11 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
             Some(store) => {
                 #[cfg(feature = "mount")]
                 store.remove_unlinked_files()?;
-                compact(ctx, volume, timeout)?;
+                compact(ctx, &AnyWriter::Here(volume), timeout)?;
                 store::free_unused(&store)?;
                 Ok(store.count_tables()?)
             }
-            None => compact(ctx, volume, timeout),
+            None => compact(ctx, &AnyWriter::Here(volume), timeout),
         });
     };
     // A volume of other pages than those of a store has none.
@@ -62,7 +62,7 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
     };
     let (had_parts, journal_before) = unfreed();
     let holder = writer.holder();
-    compact(ctx, &Elsewhere { ctx, path, writer }, timeout)?;
+    compact(ctx, &AnyWriter::Elsewhere { ctx, path, writer }, timeout)?;
     let (has_parts, journal) = unfreed();
     // A writer that goes on has a newer journal.
     if had_parts && has_parts || journal.is_some() && journal == journal_before {
@@ -74,7 +74,7 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
 }
 
 /// Compacts an open volume and prints the result.
-pub fn compact(ctx: &Context, volume: &dyn Upkeep, timeout: Duration) -> Result<(), CliError> {
+pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(), CliError> {
     let (start, before) = (Instant::now(), volume.compact(Duration::ZERO)?.1.device_bytes);
     let mut progress = Spinner::new(ctx, "compact");
     let (finished, health) = loop {
@@ -115,7 +115,7 @@ pub fn check_takes_writes(health: &Health) -> Result<(), CliError> {
     match &health.ended {
         None => Ok(()),
         Some(why) => Err(CliError {
-            second_try: if why == "the volume was closed" { SecondTry::MayRepeat } else { SecondTry::Useless },
+            second_try: if quorate::older_releases::is_closed(why) { SecondTry::MayRepeat } else { SecondTry::Useless },
             ..CliError::new(format!("the volume takes no more writes: {why}; run this again"))
         }),
     }

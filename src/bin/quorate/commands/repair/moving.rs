@@ -4,9 +4,9 @@
 //! lie there, the AZ's old path becomes a link to it. So the volume opens after a crash at any moment, under its old
 //! name, and the same command goes on.
 
+use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, at_path};
-use crate::commands::repair;
-use crate::commands::settings;
+use crate::commands::{repair, settings};
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::misnamed::quoted;
@@ -15,7 +15,6 @@ use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
 use crate::secrets::{self, PASSWORD, TLS_KEYS, TOKEN_KEY};
-use crate::upkeep::{Elsewhere, Upkeep};
 use quorate::Slot;
 use serde_json::json;
 use std::fs;
@@ -55,10 +54,7 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
         return Err(quorate::ReplaceError::HasForks(old.clone()).into());
     }
     finish_interrupted_step(ctx, path, old, &new)?;
-    match ctx.running_writer(path)? {
-        Some(writer) => move_azs(ctx, path, &new, &Elsewhere { ctx, path, writer })?,
-        None => ctx.with_writer(path, |volume| move_azs(ctx, path, &new, volume))?,
-    }
+    ctx.with_any_writer(path, |writer| move_azs(ctx, path, &new, writer))?;
     for (name, to) in [(PASSWORD, &new[..1]), (TOKEN_KEY, &new[..]), (TLS_KEYS, &new[..])] {
         secrets::copy(path.0.paths(), to, name).map_err(CliError::new)?;
     }
@@ -120,7 +116,7 @@ fn finish_interrupted_step(ctx: &Context, path: &VolumePath, old: &Path, new: &[
     Ok(())
 }
 
-fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf; 3], writer: &dyn Upkeep) -> Result<(), CliError> {
+fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf; 3], writer: &AnyWriter) -> Result<(), CliError> {
     wait_until_whole(ctx, path, writer)?;
     for (az, directory) in new.iter().enumerate() {
         for slot in [2 * az, 2 * az + 1] {
@@ -145,7 +141,7 @@ fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf; 3], writer: &dyn U
 }
 
 /// Waits until all six copies are whole, so that the next step takes only one of them away.
-fn wait_until_whole(ctx: &Context, path: &VolumePath, writer: &dyn Upkeep) -> Result<(), CliError> {
+fn wait_until_whole(ctx: &Context, path: &VolumePath, writer: &AnyWriter) -> Result<(), CliError> {
     let (health, repaired) = wait_until_repaired(ctx, writer, "move", Duration::MAX)?;
     repair::check_whole(ctx, path, &health, repaired).map_err(|mut e| {
         e.message += "; then run this command again, and it goes on";

@@ -1,5 +1,6 @@
 //! The command `replace`: moves a slot to another directory, with or without a running writer.
 
+use crate::any_writer::AnyWriter;
 use crate::cli_error::CliError;
 use crate::commands::{repair, settings};
 use crate::context::Context;
@@ -71,7 +72,7 @@ pub fn run(ctx: &Context, arguments: &ReplaceArguments) -> Result<(), CliError> 
 }
 
 fn repair_slot(ctx: &Context, volume: &Volume, slot: u8, timeout: Duration) -> Result<(), CliError> {
-    let (health, repaired) = wait_until_repaired(ctx, volume, "repair", timeout)?;
+    let (health, repaired) = wait_until_repaired(ctx, &AnyWriter::Here(volume), "repair", timeout)?;
     let slot_health = &health.slots[usize::from(slot)];
     if repaired && slot_health.away.is_none() && slot_health.gaps.is_empty() {
         return ctx.print(json!({ "slot": slot, "whole": true }), format!("slot {slot} is whole"));

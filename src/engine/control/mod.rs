@@ -1,0 +1,48 @@
+//! The requests that a process may send to the one that has the volume open for writing, and their replies.
+//!
+//! Both are lines of text on the control socket. Processes of different releases talk to each other, so a form never
+//! changes. A new request gets a new name, and a reply may get further words at its end where its decoder allows that.
+
+pub(crate) mod reply;
+pub(crate) mod request;
+
+use crate::engine::disk::control_socket;
+use crate::error::ErrorKind;
+use crate::error::refusal::Refusal;
+use reply::Reply;
+use request::Request;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+/// Asks the process that has the control socket of `epoch` in an AZ, and waits up to `most` for its reply.
+pub(crate) fn ask<R: Reply>(
+    az: &Path,
+    epoch: u64,
+    request: &Request,
+    most: Duration,
+) -> io::Result<Result<R, Refusal>> {
+    let text = match request.encode() {
+        Ok(text) => text,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    let unknown = || Refusal::new(ErrorKind::Other, "its answer is not understood: it runs another release");
+    Ok(match control_socket::ask(az, epoch, &text, most)? {
+        Ok(reply) => R::decode(&reply).ok_or_else(unknown),
+        Err(refusal) => Err(Refusal::decode(&refusal)),
+    })
+}
+
+/// Answers the text of a request. `perform` returns an encoded [`Reply`].
+pub(crate) fn answer(text: &str, perform: impl FnOnce(Request) -> Result<String, Refusal>) -> Result<String, String> {
+    Request::decode(text).and_then(perform).map_err(|refusal| refusal.encode())
+}
+
+/// Numbers with spaces between them.
+fn numbers(all: impl IntoIterator<Item = u64>) -> String {
+    all.into_iter().map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,304 @@
+//! A request to the writer. Its text is a name, and then its arguments, one a line.
+
+use super::{micros, numbers};
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, Slot};
+use crate::base::time::{micros_of, time_of};
+use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::format::backup_note::BackupNote;
+use crate::error::ErrorKind;
+use crate::error::refusal::Refusal;
+use crate::health::status::STATUS;
+use std::time::{Duration, SystemTime};
+use uuid::Uuid;
+
+/// Most are methods of `Volume`. Each comment ends with the type of the reply, unless that is `()`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Request {
+    /// The conditions of a writer or a standby: the `String` of a `ProcessStatus`.
+    Status,
+    /// `String`.
+    Metrics,
+    /// `Vec<MemberInfo>`.
+    Members,
+    /// `NewSnapshot`.
+    Snapshot {
+        name: String,
+    },
+    DeleteSnapshot {
+        name: String,
+    },
+    SetWindow {
+        time: Duration,
+        bytes: u64,
+    },
+    /// `Backtrack`.
+    Backtrack {
+        to: StateName,
+    },
+    /// Makes a clone that shares the files' extents. The address of its state, or 0 if that is not possible: `Lsn`.
+    ShareTo {
+        at: Option<StateName>,
+        paths: Vec<String>,
+    },
+    /// Pins a state for a fork. A named one was made under `data_key`.
+    HoldFork {
+        fork: ForkPin,
+        at: Option<StateName>,
+        data_key: Option<u32>,
+    },
+    ReleaseFork {
+        id: Uuid,
+    },
+    /// The new keyring, sealed with the present one.
+    Rekey {
+        message: Vec<u8>,
+    },
+    /// Whether it has finished: `bool`.
+    Reseal {
+        most: Duration,
+    },
+    /// Has the SQLite extension close the volume. Whether it has: `bool`.
+    LetGo {
+        only_if_idle: bool,
+    },
+    /// The heir's epoch: `u64`.
+    HandOver {
+        to: Option<u32>,
+        most: Duration,
+    },
+    Drill {
+        time: Duration,
+        slots: Vec<Slot>,
+    },
+    /// The newest note of a backup; none ends the backup. The end of the acknowledged commits: `Lsn`.
+    Backup {
+        note: Option<BackupNote>,
+    },
+    SetUpstream {
+        url: String,
+    },
+    SetCold {
+        cold: Cold,
+    },
+    /// Waits for the log below `to`: `ColdProgress`.
+    WaitCold {
+        most: Duration,
+        to: Lsn,
+    },
+    Scrub,
+    /// `UpkeepProgress`.
+    WaitRepaired {
+        most: Duration,
+    },
+    /// `UpkeepProgress`.
+    Compact {
+        most: Duration,
+    },
+    /// Only a standby takes it.
+    StopFollowing,
+}
+
+/// A past state, as another process can name it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum StateName {
+    Lsn(Lsn),
+    Time(SystemTime),
+    Snapshot(String),
+}
+
+/// Stands for an argument that is not given.
+const NONE: &str = "-";
+
+/// The kind and the value. None is the newest state.
+fn encode_state(state: Option<&StateName>) -> Vec<String> {
+    match state {
+        None => vec!["newest".into(), NONE.into()],
+        Some(StateName::Lsn(lsn)) => vec!["lsn".into(), lsn.0.to_string()],
+        Some(StateName::Time(time)) => vec!["time".into(), micros_of(*time).to_string()],
+        Some(StateName::Snapshot(name)) => vec!["snapshot".into(), name.clone()],
+    }
+}
+
+fn decode_state(kind: &str, value: &str) -> Option<Option<StateName>> {
+    Some(match kind {
+        "newest" => None,
+        "lsn" => Some(StateName::Lsn(Lsn(value.parse().ok()?))),
+        "time" => Some(StateName::Time(time_of(value.parse().ok()?))),
+        "snapshot" => Some(StateName::Snapshot(value.into())),
+        _ => return None,
+    })
+}
+
+impl Request {
+    /// Fails if an argument has a line feed.
+    pub fn encode(&self) -> Result<String, Refusal> {
+        let (name, arguments) = self.name_and_arguments();
+        if arguments.iter().any(|argument| argument.contains('\n')) {
+            return Err(Refusal::new(ErrorKind::Invalid, "a name must not have control characters"));
+        }
+        Ok([vec![name.into()], arguments].concat().join("\n"))
+    }
+
+    fn name_and_arguments(&self) -> (&'static str, Vec<String>) {
+        let time = |time: &Duration| micros(*time).to_string();
+        match self {
+            Self::Status => (STATUS, vec![]),
+            Self::Metrics => ("metrics", vec![]),
+            Self::Members => ("members", vec![]),
+            Self::Snapshot { name } => ("snapshot", vec![name.clone()]),
+            Self::DeleteSnapshot { name } => ("delete_snapshot", vec![name.clone()]),
+            Self::SetWindow { time: window, bytes } => ("set_window", vec![time(window), bytes.to_string()]),
+            Self::Backtrack { to } => ("backtrack", encode_state(Some(to))),
+            Self::ShareTo { at, paths } => ("share_to", [encode_state(at.as_ref()), paths.clone()].concat()),
+            Self::HoldFork { fork, at, data_key } => {
+                let data_key = data_key.map_or(NONE.into(), |number| number.to_string());
+                ("hold_fork", [vec![fork.encode()], encode_state(at.as_ref()), vec![data_key]].concat())
+            }
+            Self::ReleaseFork { id } => ("release_fork", vec![id.to_string()]),
+            Self::Rekey { message } => ("rekey", vec![numbers(message.iter().copied().map(u64::from))]),
+            Self::Reseal { most } => ("reseal", vec![time(most)]),
+            Self::LetGo { only_if_idle } => ("let_go", only_if_idle.then(|| "idle".into()).into_iter().collect()),
+            Self::HandOver { to, most } => ("hand_over", vec![to.map_or(u64::MAX, u64::from).to_string(), time(most)]),
+            Self::Drill { time: length, slots } => {
+                ("drill", [time(length)].into_iter().chain(slots.iter().map(|slot| slot.0.to_string())).collect())
+            }
+            Self::Backup { note: None } => ("backup", vec![]),
+            Self::Backup { note: Some(note) } => ("backup", note.encode().split('\n').map(String::from).collect()),
+            Self::SetUpstream { url } => ("upstream", vec![url.clone()]),
+            Self::SetCold { cold } => ("set_cold", vec![cold.to_string()]),
+            Self::WaitCold { most, to } => ("wait_cold", vec![time(most), to.0.to_string()]),
+            Self::Scrub => ("scrub", vec![]),
+            Self::WaitRepaired { most } => ("wait_repaired", vec![time(most)]),
+            Self::Compact { most } => ("compact", vec![time(most)]),
+            Self::StopFollowing => ("stop_following", vec![]),
+        }
+    }
+
+    pub fn decode(text: &str) -> Result<Request, Refusal> {
+        let lines: Vec<&str> = text.split('\n').collect();
+        Request::of_lines(&lines).ok_or_else(|| Request::unknown(lines[0]))
+    }
+
+    /// The refusal of a request that this process does not know, or has no code for.
+    pub fn unknown(name: &str) -> Refusal {
+        Refusal::new(ErrorKind::Other, format!("this process knows no request {name:?}: it runs another release"))
+    }
+
+    fn of_lines(lines: &[&str]) -> Option<Request> {
+        let time = |micros: &str| micros.parse().ok().map(Duration::from_micros);
+        Some(match *lines {
+            [STATUS] => Self::Status,
+            ["metrics"] => Self::Metrics,
+            ["members"] => Self::Members,
+            ["snapshot", name] => Self::Snapshot { name: name.into() },
+            ["delete_snapshot", name] => Self::DeleteSnapshot { name: name.into() },
+            ["set_window", window, bytes] => Self::SetWindow { time: time(window)?, bytes: bytes.parse().ok()? },
+            ["backtrack", kind, to] => Self::Backtrack { to: decode_state(kind, to)?? },
+            ["share_to", kind, at, ref paths @ ..] => {
+                Self::ShareTo { at: decode_state(kind, at)?, paths: paths.iter().copied().map(String::from).collect() }
+            }
+            ["hold_fork", fork, kind, at, data_key] => {
+                let fork = ForkPin::decode(fork)?;
+                let data_key = fork.name.as_ref().map(|_| data_key.parse()).transpose().ok()?;
+                Self::HoldFork { fork, at: decode_state(kind, at)?, data_key }
+            }
+            ["release_fork", id] => Self::ReleaseFork { id: id.parse().ok()? },
+            ["rekey", message] => Self::Rekey { message: parse_all(message.split(' '))? },
+            ["reseal", most] => Self::Reseal { most: time(most)? },
+            ["let_go"] => Self::LetGo { only_if_idle: false },
+            ["let_go", "idle"] => Self::LetGo { only_if_idle: true },
+            ["hand_over", to, most] => {
+                Self::HandOver { to: to.parse::<u64>().ok()?.try_into().ok(), most: time(most)? }
+            }
+            ["drill", length, ref slots @ ..] => {
+                let slots = parse_all(slots.iter().copied())?.into_iter().map(Slot).collect();
+                Self::Drill { time: time(length)?, slots }
+            }
+            ["backup"] => Self::Backup { note: None },
+            ["backup", ref note @ ..] => Self::Backup { note: Some(BackupNote::decode(&note.join("\n"))?) },
+            ["upstream", url] => Self::SetUpstream { url: url.into() },
+            ["set_cold", cold] => Self::SetCold { cold: cold.parse().ok()? },
+            ["wait_cold", most, to] => Self::WaitCold { most: time(most)?, to: Lsn(to.parse().ok()?) },
+            ["scrub"] => Self::Scrub,
+            ["wait_repaired", most] => Self::WaitRepaired { most: time(most)? },
+            ["compact", most] => Self::Compact { most: time(most)? },
+            ["stop_following"] => Self::StopFollowing,
+            _ => return None,
+        })
+    }
+}
+
+fn parse_all<'a>(words: impl Iterator<Item = &'a str>) -> Option<Vec<u8>> {
+    words.map(|word| word.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each request with the text that release 0.3.0 sends and understands.
+    fn table() -> Vec<(Request, String)> {
+        let most = Duration::from_millis(2);
+        let id = Uuid::from_u128(1);
+        let named = ForkPin { id, name: Some("trial".into()) };
+        let scratch = ForkPin { id, name: None };
+        let note = BackupNote { bucket: "b".into(), term: 3, ..BackupNote::default() };
+        let rows = [
+            (Request::Status, "status"),
+            (Request::Metrics, "metrics"),
+            (Request::Members, "members"),
+            (Request::Snapshot { name: "a b".into() }, "snapshot\na b"),
+            (Request::DeleteSnapshot { name: "a".into() }, "delete_snapshot\na"),
+            (Request::SetWindow { time: most, bytes: 5 }, "set_window\n2000\n5"),
+            (Request::Backtrack { to: StateName::Lsn(Lsn(8)) }, "backtrack\nlsn\n8"),
+            (Request::Backtrack { to: StateName::Time(time_of(9)) }, "backtrack\ntime\n9"),
+            (Request::ShareTo { at: None, paths: vec!["/a".into()] }, "share_to\nnewest\n-\n/a"),
+            (
+                Request::HoldFork { fork: named.clone(), at: Some(StateName::Snapshot("s".into())), data_key: Some(4) },
+                &format!("hold_fork\n{}\nsnapshot\ns\n4", named.encode()),
+            ),
+            (
+                Request::HoldFork { fork: scratch.clone(), at: None, data_key: None },
+                &format!("hold_fork\n{}\nnewest\n-\n-", scratch.encode()),
+            ),
+            (Request::ReleaseFork { id }, "release_fork\n00000000-0000-0000-0000-000000000001"),
+            (Request::Rekey { message: vec![0, 255] }, "rekey\n0 255"),
+            (Request::Reseal { most }, "reseal\n2000"),
+            (Request::LetGo { only_if_idle: false }, "let_go"),
+            (Request::LetGo { only_if_idle: true }, "let_go\nidle"),
+            (Request::HandOver { to: Some(7), most }, "hand_over\n7\n2000"),
+            (Request::HandOver { to: None, most }, "hand_over\n18446744073709551615\n2000"),
+            (Request::Drill { time: most, slots: vec![Slot(0), Slot(5)] }, "drill\n2000\n0\n5"),
+            (Request::Backup { note: None }, "backup"),
+            (Request::Backup { note: Some(note) }, "backup\n3 0 0 0 0 0 0 0 0 0 0\nb\n"),
+            (Request::SetUpstream { url: "file:///b".into() }, "upstream\nfile:///b"),
+            (Request::SetCold { cold: Cold::TwoPlusFour }, "set_cold\n2+4"),
+            (Request::WaitCold { most, to: Lsn(8) }, "wait_cold\n2000\n8"),
+            (Request::Scrub, "scrub"),
+            (Request::WaitRepaired { most }, "wait_repaired\n2000"),
+            (Request::Compact { most }, "compact\n2000"),
+            (Request::StopFollowing, "stop_following"),
+        ];
+        rows.map(|(request, text)| (request, text.into())).into()
+    }
+
+    #[test]
+    fn each_request_has_the_text_of_the_last_release() {
+        for (request, text) in table() {
+            assert_eq!(request.encode().as_ref(), Ok(&text));
+            assert_eq!(Request::decode(&text), Ok(request));
+        }
+    }
+
+    #[test]
+    fn a_part_of_a_text_is_refused_or_is_a_request_that_can_be_sent() {
+        for (_, text) in table() {
+            for request in (0..text.len()).flat_map(|end| Request::decode(&text[..end])) {
+                assert_eq!(Request::decode(&request.encode().unwrap()), Ok(request));
+            }
+        }
+        assert_eq!(Request::decode("scrub\nmore"), Err(Request::unknown("scrub")));
+        assert_eq!(Request::Snapshot { name: "a\nb".into() }.encode().unwrap_err().kind, ErrorKind::Invalid);
+    }
+}

@@ -1,0 +1,169 @@
+//! The SQLite extension keeps a volume open between transactions, and closes it when another process wants to write.
+
+use super::TURN;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::control;
+use crate::engine::control::request::Request;
+use crate::engine::disk::control_socket;
+use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::slot::lock_holder::{LockText, is_stopped};
+use crate::engine::slot::locks;
+use crate::engine::slot::placement::{Azs, each_az};
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::OpenError;
+use crate::health::Holder;
+use crate::volume::Volume;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// The address of a writer that closes the volume on request, unless a transaction uses it.
+pub(crate) const LETS_GO: &str = "the SQLite extension";
+/// How long such a writer may take to close the volume.
+const LET_GO_MAX: Duration = Duration::from_secs(5);
+
+/// The result of [`ask_to_let_go`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LetGo {
+    /// No process has the volume now, as far as is known.
+    Free,
+    /// The extension keeps it: its process uses it, is stopped, or has left its lock to a child.
+    Stays,
+    OtherProgram,
+}
+
+/// The epoch and the text of the highest lock that is held, and an AZ that has it.
+fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
+    let read = |az: &std::path::Path| locks::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
+    let found = with_short_timeout(|| each_az(azs.present(), read)).0.into_iter().flatten().flatten();
+    found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some()))
+}
+
+/// Asks the SQLite extension in another process to close the volume. If `is_patient`, it waits for a transaction, too.
+pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool) -> LetGo {
+    let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
+        return LetGo::Free;
+    };
+    let (begun, most) = (Instant::now(), if is_patient { LET_GO_MAX } else { TURN / 2 });
+    loop {
+        let Some((epoch, text, az)) = highest_lock(&azs) else { return LetGo::Free };
+        match text {
+            Some(text) if text.address != LETS_GO => return LetGo::OtherProgram,
+            None if begun.elapsed() >= TURN => return LetGo::OtherProgram,
+            None => (),
+            Some(_) => {
+                let Some(holder) = with_short_timeout(|| locks::holder(&azs)).0 else { return LetGo::Free };
+                if holder.inherited || is_stopped(holder.pid) || begun.elapsed() >= most {
+                    return LetGo::Stays;
+                }
+                // Without an answer the process is opening the volume, closing it, or ending.
+                match control::ask(&az, epoch, &Request::LetGo { only_if_idle: false }, TURN) {
+                    Ok(Err(_)) if begun.elapsed() >= TURN => return LetGo::OtherProgram,
+                    Ok(Ok(false)) if begun.elapsed() >= TURN / if is_patient { 1 } else { 10 } => {
+                        return LetGo::Stays;
+                    }
+                    Ok(Ok(true)) if !control_socket::is_in(&az, epoch) && locks::highest_in(&az).is_none() => {
+                        return LetGo::Free;
+                    }
+                    _ => (),
+                }
+            }
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Closes the volume at the request of another process, if it was opened with a handler for that.
+pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
+    let epoch = volume.handle.writer.epoch;
+    let handler = volume.handle.writer.options.on_let_go;
+    // This handle would keep the volume open.
+    drop(volume);
+    handler.is_some_and(|let_go| let_go(epoch, only_if_idle))
+}
+
+/// Opens the volume for writing. A process that has it open only for SQLite's connections is asked to close it.
+pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
+    let begun = Instant::now();
+    loop {
+        match OpenVolume::open(at, options, false) {
+            Err(OpenError::Locked { .. })
+                if begun.elapsed() < LET_GO_MAX && ask_to_let_go(at, options, true) == LetGo::Free => {}
+            result => return result,
+        }
+    }
+}
+
+impl Volume {
+    /// Has the SQLite extension close the volume if it keeps it open without a connection, and waits for that.
+    #[doc(hidden)]
+    pub fn end_lingering(at: &Placement, options: &Options) {
+        let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
+            return;
+        };
+        let Some((epoch, Some(text), _)) = highest_lock(&azs) else { return };
+        let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
+        let with_door = || azs.present().into_iter().flatten().find(|az| control_socket::is_in(az, epoch));
+        let begun = Instant::now();
+        // Without a door the process is opening the volume or closing it, or will never have one.
+        let mut most = TURN;
+        while text.address == LETS_GO
+            && begun.elapsed() < most
+            && with_short_timeout(|| locks::holder(&azs)).0.is_some_and(works)
+        {
+            if let Some(az) = with_door() {
+                if control::ask::<bool>(az, epoch, &Request::LetGo { only_if_idle: true }, TURN).is_ok()
+                    || control_socket::is_in(az, epoch)
+                {
+                    return;
+                }
+                most = LET_GO_MAX;
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    }
+}
+
+#[cfg(feature = "sqlite")]
+impl Volume {
+    /// Like [`Volume::open`], but it asks no process to close the volume.
+    pub(crate) fn open_unless_held(at: &Placement, options: &Options) -> Result<Volume, OpenError> {
+        Volume::opened_by(crate::health::event::Action::Opened, options, || OpenVolume::open(at, options, false))
+    }
+
+    /// Tells this writer from those of other epochs and volumes.
+    pub(crate) fn writer_name(&self) -> String {
+        format!("{} {}", self.handle.writer.geometry.volume, self.epoch())
+    }
+
+    pub(crate) fn epoch(&self) -> u64 {
+        self.handle.writer.epoch
+    }
+
+    /// False once the volume has ended, or another process has taken over.
+    pub(crate) fn is_still_writer(&self) -> bool {
+        self.notice_successor();
+        self.takes_writes()
+    }
+
+    /// Gives up the locks of a volume that has ended. Its views can still be read.
+    pub(crate) fn retire(&self) {
+        self.handle.retire();
+    }
+
+    /// Closes the volume, and leaves unused pages to the next writer.
+    pub(crate) fn close_for_successor(&self) -> Result<(), crate::error::CloseError> {
+        self.handle.writer.cleaner.free_step.lock().take();
+        self.handle.close(TURN)
+    }
+
+    /// Has the volume end when a slot goes away, in place of making that slot anew.
+    pub(crate) fn end_at_a_loss(&self, ends: bool) {
+        self.handle.writer.replicator().ends_at_a_loss = ends;
+    }
+
+    /// The redo point of the last rewind.
+    pub(crate) fn rewound_at(&self) -> crate::base::lsn::Lsn {
+        self.handle.writer.timeline.retention.lock().last_rewind()
+    }
+}

@@ -1,0 +1,129 @@
+//! Requests to the process that has the volume open for writing. This file carries them out there, and
+//! [`running_writer`] sends them.
+
+pub(crate) mod let_go;
+pub(crate) mod running_writer;
+
+use crate::base::lsn::Lsn;
+use crate::base::states::Snapshot;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::control;
+use crate::engine::control::reply::{ColdProgress, NewSnapshot, Reply, UpkeepProgress};
+use crate::engine::control::request::{Request, StateName};
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::seal::keyring::Keyring;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::refusal::Refusal;
+use crate::error::{ErrorKind, WriteError};
+use crate::health::{ColdHealth, Health};
+use crate::volume::Volume;
+use crate::volume::history::Point;
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most time that one request waits for repair or reclaiming, so that others get their turn.
+const TURN: Duration = Duration::from_millis(500);
+
+/// Opens the volume's control socket, which does not keep the volume open.
+pub(super) fn open_door(volume: &Arc<OpenVolume>) {
+    let weak = Arc::downgrade(volume);
+    volume.open_door(move |text| {
+        control::answer(text, |request| perform(Volume { handle: weak.upgrade().ok_or(WriteError::Closed)? }, request))
+    });
+}
+
+/// Carries out a request, and returns its encoded reply.
+fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
+    Ok(match request {
+        Request::Metrics => volume.health().prometheus(),
+        Request::Members => volume.health().members.encode(),
+        Request::Snapshot { name } => {
+            let Snapshot { lsn, time, held, .. } = volume.snapshot(&name)?;
+            NewSnapshot { lsn, time, held }.encode()
+        }
+        Request::DeleteSnapshot { name } => volume.delete_snapshot(&name)?.encode(),
+        Request::SetWindow { time, bytes } => volume.set_window(time, bytes)?.encode(),
+        Request::Backtrack { to } => volume.backtrack(point_of(to))?.encode(),
+        Request::ShareTo { at, paths } => share_to(&volume, at.map(point_of), Placement::new(paths))?.encode(),
+        Request::HoldFork { fork, at, data_key } => volume.hold_fork(fork, at.map(point_of), data_key)?.encode(),
+        Request::ReleaseFork { id } => volume.handle.release_fork(id)?.encode(),
+        Request::Rekey { message } => rekey(&volume, &message)?.encode(),
+        Request::Reseal { most } => volume.reseal(most.min(TURN))?.encode(),
+        Request::LetGo { only_if_idle } => let_go::let_go(volume, only_if_idle).encode(),
+        Request::HandOver { to, most } => volume.handle.hand_over(to, most)?.encode(),
+        Request::Drill { time, slots } => volume.drill(&slots, time)?.encode(),
+        Request::Backup { note } => take_note(&volume, note)?.encode(),
+        #[cfg(feature = "backup")]
+        Request::SetUpstream { url } => volume.set_upstream(crate::bucket::Bucket::url(&url)?)?.encode(),
+        #[cfg(not(feature = "backup"))]
+        Request::SetUpstream { .. } => return Err(Request::unknown("upstream")),
+        Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
+        Request::WaitCold { most, to } => wait_cold(&volume, most.min(TURN), to)?.encode(),
+        Request::Scrub => volume.scrub().encode(),
+        Request::WaitRepaired { most } => {
+            UpkeepProgress::of(volume.wait_repaired(most.min(TURN)), &volume.health()).encode()
+        }
+        Request::Compact { most } => UpkeepProgress::of(volume.compact(most.min(TURN)), &volume.health()).encode(),
+        // The engine answers this itself for as long as it exists.
+        Request::Status => return Err(WriteError::Closed.into()),
+        Request::StopFollowing => return Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
+    })
+}
+
+fn point_of(state: StateName) -> Point {
+    match state {
+        StateName::Lsn(lsn) => Point::Lsn(lsn),
+        StateName::Time(time) => Point::Time(time),
+        StateName::Snapshot(name) => Point::Snapshot(name),
+    }
+}
+
+fn name_of(point: Point) -> StateName {
+    match point {
+        Point::Lsn(lsn) => StateName::Lsn(lsn),
+        Point::View(view) => StateName::Lsn(view.lsn()),
+        Point::Time(time) => StateName::Time(time),
+        Point::Snapshot(name) => StateName::Snapshot(name),
+    }
+}
+
+fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Refusal> {
+    // The AZs' owner may ask a process of root, and must not get files made with root's rights.
+    let me = rustix::process::geteuid().as_raw();
+    if volume.health().azs.iter().any(|az| az.path.metadata().is_ok_and(|az| az.uid() != me)) {
+        return Ok(Lsn::NONE);
+    }
+    let view = at.map_or_else(|| Ok(volume.view()), |at| volume.view_at(at))?;
+    let Some(clone) = view.share_to(to, &Options::default())? else { return Ok(Lsn::NONE) };
+    clone.close().map_err(|e| Refusal::new(e.kind(), e))?;
+    Ok(view.lsn())
+}
+
+fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
+    const WRONG: &str =
+        "the request was not made with the volume's present key, or this process lacks the feature `encrypt`";
+    let writer = &volume.handle.writer;
+    writer.check_keys_may_change().map_err(|e| Refusal::new(e.kind(), e))?;
+    let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
+    Ok(writer.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)
+}
+
+/// Takes the note of a backup that another process ships. Returns the end of the acknowledged commits.
+fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> {
+    let w = &volume.handle.writer;
+    let is_other = |note: &BackupNote| w.backup.note().is_some_and(|own| own.bucket != note.bucket);
+    if w.backup.has_shipper() && note.as_ref().is_none_or(|note| is_other(note) && !note.is_fenced) {
+        return Err(Refusal::new(ErrorKind::Invalid, "it ships the log itself; open it without `Options::backup`"));
+    }
+    w.backup.set(w, note);
+    Ok(w.tickets.vdl())
+}
+
+fn wait_cold(volume: &Volume, most: Duration, to: Lsn) -> Result<ColdProgress, Refusal> {
+    let w = &volume.handle.writer;
+    let is_done = w.wait_cold(to.min(w.appended()), most)?;
+    let Health { cold, device_bytes, .. } = volume.health();
+    Ok(ColdProgress { is_done, cold: ColdHealth { bytes_left: w.bytes_to_code(to), ..cold }, device_bytes })
+}

@@ -1,0 +1,345 @@
+//! The writer in another process, with a method for each request.
+
+use super::{TURN, name_of};
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, Slot};
+use crate::base::states::{Backtrack, Snapshot};
+use crate::config::keys::Keys;
+use crate::config::placement::Placement;
+use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::control;
+use crate::engine::control::reply::{ColdProgress, NewSnapshot, Reply, UpkeepProgress};
+use crate::engine::control::request::Request;
+use crate::engine::seal::keyring::Keyring;
+use crate::engine::slot::lock_holder::is_stopped;
+use crate::engine::slot::locks;
+use crate::error::AskError;
+use crate::health::members::MemberInfo;
+use crate::health::{Health, Holder};
+use crate::volume::history::Point;
+use crate::volume::reader::Reader;
+use crate::volume::status::SILENT_AFTER;
+#[cfg(doc)]
+use crate::{Options, Volume};
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long the other process may take to answer. A snapshot waits for a checkpoint, at most for `stall_max`.
+const ANSWER_MAX: Duration = Duration::from_secs(120);
+/// How long after it took its lock the other process may need to open its door. A request waits until then.
+const OPENING_MAX: Duration = Duration::from_secs(10);
+/// The pause between two checks for that door.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The process that has a volume open for writing, seen from another process. It does what the methods of the same names
+/// of [`Volume`] do there.
+///
+/// Only the user of that process and root may ask; if it runs as root, the volume's owner, too.
+/// [`Options::door`] switches this off for the process that answers.
+#[derive(Clone, Debug)]
+pub struct RunningWriter {
+    holder: Holder,
+    azs: Vec<PathBuf>,
+    /// The keys of the reader, and the identity of the log.
+    keys: (Option<Arc<Keyring>>, uuid::Uuid),
+}
+
+impl Reader {
+    /// The process that has the volume open for writing. None if there is none.
+    ///
+    /// ```
+    /// # use quorate::{Options, Volume};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// let volume = Volume::create(dir.path(), &Options::default())?;
+    /// // In another process:
+    /// let reader = Volume::open_read_only(dir.path(), &Options::default())?;
+    /// let writer = reader.running_writer().ok_or("nobody writes the volume")?;
+    /// writer.snapshot("before the upgrade")?;
+    /// assert_eq!(volume.snapshots()[0].name, "before the upgrade");
+    /// # volume.close()?;
+    /// # Ok(()) }
+    /// ```
+    pub fn running_writer(&self) -> Option<RunningWriter> {
+        let health = self.inner.health();
+        let azs = health.azs.into_iter().filter(|az| az.present).map(|az| az.path).collect();
+        Some(RunningWriter { holder: health.holder?, azs, keys: self.inner.keys() })
+    }
+}
+
+impl RunningWriter {
+    /// Its process, and its epoch.
+    pub fn holder(&self) -> Holder {
+        self.holder
+    }
+
+    /// Its [`Options::address`], as its lock file tells it.
+    pub fn address(&self) -> String {
+        let lock = self.azs.iter().filter_map(|az| locks::highest_in(az)).find(|lock| lock.0 == self.holder.epoch);
+        lock.and_then(|(_, text)| text).map(|text| text.address).unwrap_or_default()
+    }
+
+    /// Whether it holds the lock, and will never take a request.
+    #[doc(hidden)]
+    pub fn refuses_requests(&self) -> bool {
+        let mut locks = self.azs.iter().filter_map(|az| locks::highest_in(az));
+        self.holder.inherited
+            || locks.any(|(epoch, text)| epoch == self.holder.epoch && text.is_some_and(|text| !text.door))
+    }
+
+    /// See [`Health::members`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn members(&self) -> Result<Vec<MemberInfo>, AskError> {
+        self.ask(Request::Members)
+    }
+
+    /// See [`Health::prometheus`]. Waits for four seconds at most.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn prometheus(&self) -> Result<String, AskError> {
+        self.ask_within(&Request::Metrics, SILENT_AFTER)
+    }
+
+    /// See [`Volume::hand_over`]. `to` is the [`MemberInfo::pid`] of the heir, if it must be a certain one.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn hand_over(&self, to: Option<u32>, most: Duration) -> Result<u64, AskError> {
+        self.ask(Request::HandOver { to, most: most.min(ANSWER_MAX / 2) })
+    }
+
+    /// See [`Volume::drill`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn drill(&self, slots: &[Slot], time: Duration) -> Result<(), AskError> {
+        self.ask(Request::Drill { time, slots: slots.into() })
+    }
+
+    /// See [`Volume::snapshot`].
+    ///
+    /// # Errors
+    /// [`AskError`], as for all methods here.
+    pub fn snapshot(&self, name: &str) -> Result<Snapshot, AskError> {
+        let NewSnapshot { lsn, time, held } = self.ask(Request::Snapshot { name: name.into() })?;
+        Ok(Snapshot { name: name.into(), lsn, time, held })
+    }
+
+    /// See [`Volume::delete_snapshot`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn delete_snapshot(&self, name: &str) -> Result<(), AskError> {
+        self.ask(Request::DeleteSnapshot { name: name.into() })
+    }
+
+    /// See [`Volume::set_window`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn set_window(&self, time: Duration, bytes: u64) -> Result<(), AskError> {
+        self.ask(Request::SetWindow { time, bytes })
+    }
+
+    /// See [`Volume::backtrack`]. A view of this process means nothing to the other one: its address is used.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn backtrack(&self, to: impl Into<Point>) -> Result<Backtrack, AskError> {
+        self.ask(Request::Backtrack { to: name_of(to.into()) })
+    }
+
+    /// Has the process call [`View::share_to`](crate::View::share_to) for a past state, or for the newest one, and close
+    /// the clone. Returns the state's address. None if the pages would have to be copied, if the process does not own
+    /// the volume's directories, or if a path is not one line of UTF-8.
+    ///
+    /// # Errors
+    /// The process cannot be asked, or the call has failed there.
+    pub fn share_to(&self, at: Option<Point>, to: &Placement) -> Result<Option<Lsn>, AskError> {
+        let text = |path| std::path::absolute(path).ok()?.to_str().filter(|p| !p.contains('\n')).map(String::from);
+        let Some(paths) = to.paths().iter().map(text).collect() else { return Ok(None) };
+        let lsn = self.ask(Request::ShareTo { at: at.map(name_of), paths })?;
+        Ok((lsn != Lsn::NONE).then_some(lsn))
+    }
+
+    /// Has the process pin a past state for a fork, or the newest one.
+    pub(crate) fn hold_fork(&self, fork: &ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), AskError> {
+        self.ask(Request::HoldFork { fork: fork.clone(), at: at.map(name_of), data_key })
+    }
+
+    pub(crate) fn release_fork(&self, id: uuid::Uuid) -> Result<(), AskError> {
+        self.ask(Request::ReleaseFork { id })
+    }
+
+    /// See [`Volume::rekey`]. The reader must have been opened with a present key. The new keys stay in this process.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn rekey(&self, keys: &Keys) -> Result<(), AskError> {
+        self.ask(Request::Rekey { message: Keyring::new(self.keys.1, keys)?.to_message(self.keys.0.as_deref()) })
+    }
+
+    /// See [`Volume::reseal`]. Waits for half a second at most.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn reseal(&self, most: Duration) -> Result<bool, AskError> {
+        self.ask(Request::Reseal { most: most.min(TURN) })
+    }
+
+    /// Has a process that keeps a standby stop following, so that another one can promote it. It gives up its lock soon
+    /// after.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn stop_following(&self) -> Result<(), AskError> {
+        self.ask(Request::StopFollowing)
+    }
+
+    /// See [`Volume::scrub`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn scrub(&self) -> Result<(), AskError> {
+        self.ask(Request::Scrub)
+    }
+
+    /// See [`Volume::set_upstream`]. The other process opens the bucket, with its own credentials.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    #[cfg(feature = "backup")]
+    pub fn set_upstream(&self, url: &str) -> Result<(), AskError> {
+        self.ask(Request::SetUpstream { url: url.into() })
+    }
+
+    /// See [`Volume::wait_repaired`]. Waits for half a second at most, and enters into `health` how repair stands there.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn wait_repaired(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
+        self.ask_progress(Request::WaitRepaired { most: most.min(TURN) }, health)
+    }
+
+    /// See [`Volume::compact`]. Works for half a second at most, and enters into `health` how the space stands there.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn compact(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
+        self.ask_progress(Request::Compact { most: most.min(TURN) }, health)
+    }
+
+    /// See [`Volume::set_cold`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn set_cold(&self, cold: Cold) -> Result<(), AskError> {
+        self.ask(Request::SetCold { cold })
+    }
+
+    /// See [`Volume::wait_cold`]; it is for the log below `health.tail`. Waits for half a second at most, and enters the
+    /// progress into `health`. Its `bytes_left` leaves out later log.
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn wait_cold(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
+        let progress: ColdProgress = self.ask(Request::WaitCold { most: most.min(TURN), to: health.tail })?;
+        health.cold = progress.cold;
+        health.device_bytes = progress.device_bytes;
+        Ok(progress.is_done)
+    }
+
+    fn ask_progress(&self, request: Request, health: &mut Health) -> Result<bool, AskError> {
+        let progress: UpkeepProgress = self.ask(request)?;
+        let is_done = progress.is_done;
+        progress.enter(health);
+        Ok(is_done)
+    }
+
+    fn ask<R: Reply>(&self, request: Request) -> Result<R, AskError> {
+        self.ask_within(&request, ANSWER_MAX)
+    }
+
+    /// Asks through the first door that opens. Waits for the door of a process that is still opening the volume.
+    fn ask_within<R: Reply>(&self, request: &Request, most: Duration) -> Result<R, AskError> {
+        let pid = self.holder.pid;
+        request.encode().map_err(|refusal| refusal.by(pid))?;
+        if is_stopped(pid) {
+            return Err(AskError::Stopped { pid });
+        }
+        let (begun, epoch) = (Instant::now(), self.holder.epoch);
+        for tries in 0.. {
+            let opening = self.azs.iter().filter_map(|az| locks::promised_door(az, epoch)).min();
+            for az in &self.azs {
+                let answer = control::ask(az, epoch, request, most);
+                // There is no door in this AZ, or nobody behind it.
+                let is_shut =
+                    |e: &std::io::Error| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
+                if !answer.as_ref().is_err_and(is_shut) {
+                    let answer = answer.map_err(|source| AskError::Io { pid, source })?;
+                    return answer.map_err(|refusal| refusal.by(pid));
+                }
+            }
+            // The clock that tells the lock's age may jump, so the time of this call is limited as well.
+            match opening {
+                Some(age) if age < OPENING_MAX && begun.elapsed() < OPENING_MAX.min(most) => {
+                    std::thread::sleep(POLL_INTERVAL)
+                }
+                _ if tries > 0 => return Err(AskError::Opening { pid }),
+                _ => break,
+            }
+        }
+        Err(AskError::NoDoor { pid })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::disk::control_socket::{self, ControlServer};
+    use crate::engine::slot::locks::Locks;
+    use crate::engine::slot::placement::Azs;
+    use std::fs::File;
+    use std::time::SystemTime;
+
+    #[test]
+    fn a_request_waits_for_a_process_that_is_still_opening_the_volume() {
+        let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let azs = Azs::create(&Placement::from(temp.path()), false, false, false).unwrap();
+        let asks = |epoch| {
+            let holder = Holder { pid: std::process::id(), epoch, inherited: false };
+            RunningWriter { holder, azs: azs.paths.to_vec(), keys: Default::default() }.scrub()
+        };
+        let (_opening, _) = Locks::take(&azs, 7, true, "").unwrap();
+        let az = azs.paths[1].clone();
+        let opens = std::thread::spawn(move || {
+            crate::waits::let_time_pass(Duration::from_millis(100));
+            ControlServer::open(
+                vec![control_socket::listen(&az, 7, 0o600).unwrap()],
+                |_| Ok(String::new()),
+                |_, _| Ok(()),
+            )
+            .unwrap()
+        });
+        asks(7).unwrap();
+        drop(opens.join().unwrap());
+
+        // No door comes: none was promised, the process has had the time, the clock went back, or the lock is free.
+        let (without_door, _) = Locks::take(&azs, 8, false, "").unwrap();
+        assert!(matches!(asks(8), Err(AskError::NoDoor { .. })));
+        let now = SystemTime::now();
+        for time in [now - Duration::from_secs(60), now + Duration::from_secs(60)] {
+            for az in &azs.paths {
+                File::options().write(true).open(az.join("lock-7")).unwrap().set_modified(time).unwrap();
+            }
+            assert!(matches!(asks(7), Err(AskError::NoDoor { .. })));
+        }
+        drop(without_door);
+        assert!(matches!(asks(8), Err(AskError::NoDoor { .. })));
+    }
+}
