@@ -88,22 +88,22 @@ pub use crate::health::{
     RepairHealth, Rescue, Sealing, SlotHealth, Space, SpaceUsage, Upstream,
 };
 pub use crate::store::Store;
-pub use crate::store::counter::Countable;
+pub use crate::store::api::counter::Countable;
+pub use crate::store::api::file::{FileInfo, ReadFile, WriteFile};
+pub use crate::store::api::file_handle::File;
+pub use crate::store::api::member::StoreMember;
+pub use crate::store::api::range::{Range, RangeKeys};
+pub use crate::store::api::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo};
+pub use crate::store::api::run::RunFuture;
+pub use crate::store::api::since::{Change, Changes};
+pub use crate::store::api::stats::TableStats;
+pub use crate::store::api::stream::{StreamValue, ValueWriter};
+pub use crate::store::api::watch::{ChangeBatch, ChangedFuture, Watch};
+pub use crate::store::api::write::{Extract, WriteTable, WriteTxn};
 pub use crate::store::error::StoreError;
-pub use crate::store::file::{FileInfo, ReadFile, WriteFile};
-pub use crate::store::file_handle::File;
-pub use crate::store::member::StoreMember;
-pub use crate::store::range::{Range, RangeKeys};
-pub use crate::store::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo};
-pub use crate::store::run::RunFuture;
-pub use crate::store::since::{Change, Changes};
-pub use crate::store::stats::TableStats;
-pub use crate::store::stream::{StreamValue, ValueWriter};
 pub use crate::store::types::{
     AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, KeyRange, Table, Updatable, Value,
 };
-pub use crate::store::watch::{ChangeBatch, ChangedFuture, Watch};
-pub use crate::store::write::{Extract, WriteTable, WriteTxn};
 pub use crate::volume::Volume;
 pub use crate::volume::commit::Commit;
 pub use crate::volume::history::{Point, RestorePoint};

@@ -3,6 +3,7 @@
 mod layers;
 mod messages;
 mod rules;
+mod store;
 
 use std::path::{Path, PathBuf};
 

@@ -6,13 +6,14 @@ use super::alone::Alone;
 use super::{PAGE, options};
 use crate::base::lsn::PageId;
 use crate::engine::log::ring;
-use crate::store::buffer::journal::{Journal, JournalBatch, JournalEnd, JournalEntry, JournalKind, JournalSize};
+use crate::store::buffer::journal::{JournalBatch, JournalEnd, JournalEntry, JournalKind};
 use crate::store::catalogue::Catalogue;
-use crate::store::draft;
-use crate::store::edit::Edit;
-use crate::store::node::CellValue;
-use crate::store::pages::{PagesMut, ReadPages};
+use crate::store::catalogue::journals::{Journal, JournalSize};
+use crate::store::catalogue::page_list;
 use crate::store::tree::Tree;
+use crate::store::tree::edit::Edit;
+use crate::store::tree::node::CellValue;
+use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::{Store, StoreError, Table};
 use arbitrary::Unstructured;
 use std::collections::BTreeMap;
@@ -110,7 +111,7 @@ fn edit(store: &Store) -> Edit {
 /// The store then finds the journals as it would after a kill.
 fn forget_journals(store: &Store) {
     store.volume().sync().wait().unwrap();
-    store.inner.lock_newest().journals = None;
+    store.inner.locks.lock_newest().journals = None;
 }
 
 /// Makes a commit to the tree and one to a journal, and merges, whatever the steps before have met.
@@ -180,10 +181,10 @@ fn damage(
             // Any bytes as an entry of one of the two kinds.
             let [kind, key, value]: [u8; 3] = u.arbitrary().ok()?;
             let key = [&[4 + kind % 2], u.bytes(usize::from(key % 10)).ok()?].concat();
-            catalogue.tree().insert(edit, &key, CellValue::Near(u.bytes(usize::from(value % 24)).ok()?)).ok()?;
+            catalogue.tree().insert(edit, &key, CellValue::Inline(u.bytes(usize::from(value % 24)).ok()?)).ok()?;
         }
         _ => {
-            let (_, pages) = draft::listed(&edit.read(journal.list).ok()?);
+            let (_, pages) = page_list::listed(&edit.read(journal.list).ok()?);
             let page = *u.choose(&pages).ok()?;
             let at = u.int_in_range(0..=PAGE - 1).ok()? % if u.arbitrary().ok()? { 16 } else { PAGE };
             edit.edit(page).ok()?[at] = u.arbitrary().ok()?;

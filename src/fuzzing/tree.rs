@@ -2,10 +2,10 @@
 //! a map. After damage to pages any result is right but a panic and an endless loop.
 
 use crate::base::lsn::PageId;
-use crate::store::node::{CellValue, key_max, near_max};
-use crate::store::pages::memory::MemoryPages;
-use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::tree::check::below;
+use crate::store::tree::node::{CellValue, inline_max, key_max};
+use crate::store::tree::pages::memory::MemoryPages;
+use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::range::Entries;
 use crate::store::tree::{Stored, Tree};
 use arbitrary::Unstructured;
@@ -66,7 +66,7 @@ fn grow(u: &mut Unstructured<'_>, page_size: usize, steps: usize) -> (MemoryPage
     assert!(seen.iter().eq(pages.pages.keys()), "no page is lost");
     let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
     for (key, value) in &model {
-        assert_eq!(entries.next(&pages).unwrap(), Some((key.clone().into(), Stored::Near(value.clone().into()))));
+        assert_eq!(entries.next(&pages).unwrap(), Some((key.clone().into(), Stored::Inline(value.clone().into()))));
     }
     assert_eq!(entries.next(&pages).unwrap(), None);
     (pages, tree)
@@ -90,7 +90,7 @@ fn step(u: &mut Unstructured<'_>, pages: &mut MemoryPages, tree: Tree, model: &m
         return Err(arbitrary::Error::NotEnoughData);
     }
     let size = pages.page_size();
-    let stored = |value: Option<Vec<u8>>| value.map(|value| Stored::Near(value.into()));
+    let stored = |value: Option<Vec<u8>>| value.map(|value| Stored::Inline(value.into()));
     match u.int_in_range(0..=15)? {
         0 => {
             let (from, to) = (key(u, size)?, key(u, size)?);
@@ -110,10 +110,10 @@ fn step(u: &mut Unstructured<'_>, pages: &mut MemoryPages, tree: Tree, model: &m
         }
         _ => {
             let key = key(u, size)?;
-            let len = u.int_in_range(0..=near_max(size, key.len()))?;
+            let len = u.int_in_range(0..=inline_max(size, key.len()))?;
             let value = vec![u.arbitrary()?; if u.arbitrary()? { len } else { len % 100 }];
             assert_eq!(tree.get(pages, &key).unwrap(), stored(model.get(&key).cloned()));
-            assert_eq!(tree.insert(pages, &key, CellValue::Near(&value)).unwrap(), stored(model.insert(key, value)));
+            assert_eq!(tree.insert(pages, &key, CellValue::Inline(&value)).unwrap(), stored(model.insert(key, value)));
         }
     }
     Ok(())
@@ -137,7 +137,7 @@ fn damage(u: &mut Unstructured<'_>, mut pages: MemoryPages, tree: Tree) -> arbit
         let is_done = match key.first().map_or(0, |byte| byte % 4) {
             0 => tree.remove(&mut pages, &key).is_ok(),
             1 => tree.detach(&mut pages, Bound::Included(&key), Bound::Unbounded).is_ok(),
-            _ => tree.insert(&mut pages, &key, CellValue::Near(b"value")).is_ok(),
+            _ => tree.insert(&mut pages, &key, CellValue::Inline(b"value")).is_ok(),
         };
         if !is_done {
             pages = before;

@@ -9,15 +9,10 @@ use crate::mount::queue::{WriteQueue, Written, len_after};
 use crate::mount::quota::Quota;
 use crate::mount::sequences::Sequences;
 use crate::store::Store;
-use crate::store::attributes::{ATTRIBUTES, AttributeFields, Attributes};
-use crate::store::blocks::Blocks;
-use crate::store::catalogue::Catalogue;
+use crate::store::api::write::WriteTxn;
 use crate::store::error::StoreError;
-use crate::store::file::{CONTENTS, NAMES, TOP};
-use crate::store::read::{ReadTable, ReadTxn};
-use crate::store::types::{Table, own_key};
-use crate::store::write::WriteTxn;
-use crate::volume::mtr::Mtr;
+use crate::store::raw::inodes::{Attributes, InodeTxn, Inodes, StoredInode, TOP};
+use crate::store::raw::{BlockMap, RawFiles};
 use crate::volume::view::View;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -26,22 +21,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::SystemTime;
 
-/// Files and directories that have no name, and that the kernel may still use.
-pub(super) const ORPHANS: Table<'static, u64, ()> = Table::new("\0orphans");
-
 /// The files and directories of a store, by their numbers. The kernel checks permissions, the kinds of files, and
 /// that no directory moves below itself.
 pub(crate) struct FileSystem {
     pub(super) store: Store,
-    pub(super) catalogue: Catalogue,
-    /// It notices a rewind since the mount.
-    pub(super) opened: Mtr,
+    pub(super) raw: RawFiles,
     pub(super) quota: Quota,
     pub(super) queue: WriteQueue,
     pub(super) sequences: Sequences,
     /// As they are stored: without queued writes, and without the times in `written`.
     inodes: LookedUp<Inode>,
-    pub(super) block_maps: LookedUp<Blocks>,
+    pub(super) block_maps: LookedUp<BlockMap>,
     /// The files that were written since they were last closed.
     pub(super) written: Mutex<HashMap<u64, WriteTimes>>,
     /// The address up to which writes to the disks have been started.
@@ -75,7 +65,8 @@ pub(super) fn nanos(time: SystemTime) -> i128 {
 
 impl FileSystem {
     pub fn open(store: &Store, at: &Path) -> Result<FileSystem, MountError> {
-        let (catalogue, quota) = (store.inner.catalogue()?, Quota::new(store.volume())?);
+        let raw = RawFiles::open(store.clone())?;
+        let quota = Quota::new(store.volume())?;
         match &mut *store.volume().mounted().lock() {
             Some(other) => return Err(MountError::Mounted(other.clone())),
             none => *none = Some(at.into()),
@@ -84,8 +75,7 @@ impl FileSystem {
         let plain = Attributes::of(([0, uid, gid, 1, 0], [nanos(store.volume().now()); 3]));
         let files = FileSystem {
             store: store.clone(),
-            catalogue,
-            opened: store.volume().begin(),
+            raw,
             quota,
             queue: WriteQueue::default(),
             sequences: Sequences::default(),
@@ -97,8 +87,9 @@ impl FileSystem {
             umask: AtomicU32::new(0),
         };
         let (orphans, _) = store.update(|txn| {
-            drop((txn.open(NAMES)?, txn.open(CONTENTS)?, txn.open(ATTRIBUTES)?));
-            txn.open(ORPHANS)?.iter().map(|entry| Ok(entry?.0.value())).collect::<Result<Vec<_>, _>>()
+            let txn = InodeTxn::of(txn);
+            txn.make_tables()?;
+            txn.orphans()
         })?;
         orphans.into_iter().try_for_each(|number| files.forget(number))?;
         Ok(files)
@@ -116,15 +107,15 @@ impl FileSystem {
 
     /// A volume that has ended falls back to its last durable state. Programs must not take that for what they wrote.
     pub(super) fn check_running(&self) -> Result<(), StoreError> {
-        Ok(self.opened.check_running()?)
+        self.raw.check_running()
     }
 
     /// Runs a transaction, and does not wait until it is durable.
-    pub(super) fn update<R>(&self, call: impl Fn(&WriteTxn) -> Result<R, CallError>) -> Result<R, CallError> {
+    pub(super) fn update<R>(&self, call: impl Fn(&InodeTxn<'_>) -> Result<R, CallError>) -> Result<R, CallError> {
         let mut refused = None;
         let mut transaction = |txn: &WriteTxn| {
             self.check_running()?;
-            call(txn).map_err(|e| match e {
+            call(&InodeTxn::of(txn)).map_err(|e| match e {
                 CallError::Store(e) => e,
                 CallError::Refused(errno) => {
                     refused = Some(errno);
@@ -141,22 +132,15 @@ impl FileSystem {
         seeded_bug!(SyncUnawaited: return self.check_running());
         seeded_bug!(FailureForgotten: if self.check_running().is_err() { return Ok(()) });
         self.commit_queue()?;
-        Ok(self.opened.again().commit()?.wait()?)
+        self.raw.sync()
     }
 
-    fn stored_inode(
-        &self,
-        contents: &ReadTable<u64, &'static [u8]>,
-        attributes: &ReadTable<u64, AttributeFields>,
-        number: u64,
-    ) -> Result<Inode, StoreError> {
-        let stored = contents.get_stored(&own_key::<u64>(&number))?;
-        let mode = if stored.is_some() && number != TOP { libc::S_IFREG | 0o644 } else { libc::S_IFDIR | 0o755 };
+    /// Gives a file or directory that has no attributes the plain ones.
+    fn complete(&self, number: u64, stored: StoredInode) -> Inode {
+        let mode = if stored.len.is_some() && number != TOP { libc::S_IFREG | 0o644 } else { libc::S_IFDIR | 0o755 };
         let umask = if number == TOP { 0 } else { self.umask.load(Ordering::Relaxed) };
         let plain = Attributes { mode: mode & !umask, ..self.plain };
-        let attributes = attributes.get(number)?.map_or(plain, |record| Attributes::of(record.value()));
-        let len = stored.and_then(|stored| stored.blocks()).map_or(0, |blocks| blocks.len);
-        Ok(Inode { number, len, attributes })
+        Inode { number, len: stored.len.unwrap_or(0), attributes: stored.attributes.unwrap_or(plain) }
     }
 
     /// Gives a stored inode the time of its last write, and the length that queued writes give it.
@@ -169,8 +153,8 @@ impl FileSystem {
         Inode { len: inode.len.max(queued_len), ..inode }
     }
 
-    pub(super) fn stat_in(&self, state: &ReadTxn, queued: &[Arc<Written>], number: u64) -> Result<Inode, StoreError> {
-        let inode = self.stored_inode(&state.open(CONTENTS)?, &state.open(ATTRIBUTES)?, number)?;
+    pub(super) fn stat_in(&self, state: &Inodes, queued: &[Arc<Written>], number: u64) -> Result<Inode, StoreError> {
+        let inode = self.complete(number, state.get(number)?);
         self.inodes.keep(number, state.lsn(), inode);
         Ok(self.after_writes(inode, len_after(queued, number, 0)))
     }
@@ -183,20 +167,19 @@ impl FileSystem {
             return Ok(self.after_writes(inode, queued_len));
         }
         let (view, queued) = self.with_queued(Some(number))?;
-        Ok(self.stat_in(&ReadTxn::of(view)?, &queued, number)?)
+        Ok(self.stat_in(&Inodes::of(view)?, &queued, number)?)
     }
 
     /// Changes attributes within a transaction.
     pub(super) fn change_in(
         &self,
-        txn: &WriteTxn,
+        txn: &InodeTxn<'_>,
         number: u64,
         change: impl FnOnce(&mut Attributes),
     ) -> Result<Inode, CallError> {
-        let mut table = txn.open(ATTRIBUTES)?;
-        let mut inode = self.after_writes(self.stored_inode(&*txn.open(CONTENTS)?, &table, number)?, 0);
+        let mut inode = self.after_writes(self.complete(number, txn.get(number)?), 0);
         change(&mut inode.attributes);
-        table.insert(number, inode.attributes.record())?;
+        txn.set_attributes(number, inode.attributes)?;
         Ok(inode)
     }
 
@@ -213,14 +196,7 @@ impl FileSystem {
     /// The kernel does not use the file any more. If it has no name, it is removed.
     pub fn forget(&self, number: u64) -> Result<(), StoreError> {
         self.written.lock().remove(&number);
-        let removed = self.store.update(|txn| {
-            if txn.open(ORPHANS)?.take(number)?.is_some() {
-                txn.open(CONTENTS)?.remove(number)?;
-                txn.open(ATTRIBUTES)?.remove(number)?;
-            }
-            Ok(())
-        });
-        removed.map(drop)
+        self.store.update(|txn| InodeTxn::of(txn).remove_orphan(number)).map(drop)
     }
 }
 

@@ -6,11 +6,11 @@ use crate::mount::file_system::{Inode, nanos};
 use crate::mount::kernel_cache::{Caller, DIRECT, KernelCache, kernel_is_coherent};
 use crate::mount::linger::Linger;
 use crate::mount::listeners::Listeners;
-use crate::mount::names::{NAME_MAX, Name};
+use crate::mount::names::NAME_MAX;
 use crate::mount::overlay::FileOverlay;
 use crate::mount::positions::{END, FIRST, Positions, Resume};
-use crate::store::commit::is_full;
 use crate::store::error::StoreError;
+use crate::store::raw::inodes::Name;
 use fuser::{
     BsdFileFlags, Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
     LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
@@ -62,10 +62,10 @@ fn named(directory: INodeNo, name: &OsStr) -> Result<Name<'_>, Errno> {
 }
 
 fn time(nanos: i128) -> SystemTime {
-    let far = nanos.unsigned_abs();
-    let (far, zero) =
-        (Duration::new((far / 1_000_000_000) as u64, (far % 1_000_000_000) as u32), SystemTime::UNIX_EPOCH);
-    if nanos < 0 { zero.checked_sub(far) } else { zero.checked_add(far) }.unwrap_or(zero)
+    let overflow = nanos.unsigned_abs();
+    let (overflow, zero) =
+        (Duration::new((overflow / 1_000_000_000) as u64, (overflow % 1_000_000_000) as u32), SystemTime::UNIX_EPOCH);
+    if nanos < 0 { zero.checked_sub(overflow) } else { zero.checked_add(overflow) }.unwrap_or(zero)
 }
 
 fn attr(Inode { number, len, attributes: a }: Inode) -> FileAttr {
@@ -135,7 +135,7 @@ impl Fuse {
         // A thread that has panicked would leave the mount without an answer.
         panics::caught(call).map_err(|_| Errno::EIO)?.map_err(|e| match e {
             CallError::Refused(errno) => errno,
-            CallError::Store(e) if is_full(&e) => Errno::ENOSPC,
+            CallError::Store(e) if e.is_full() => Errno::ENOSPC,
             CallError::Store(StoreError::TooLong { .. }) => Errno::EFBIG,
             CallError::Store(StoreError::FileIsGone) => Errno::ESTALE,
             CallError::Store(e) => {
@@ -226,7 +226,7 @@ impl Fuse {
         }
         // The store takes the number of a temporary table for that of a directory. Its errors show in the call itself.
         let grows = || stored.stat(file).is_ok_and(|inode| end > inode.len && !inode.attributes.is_directory());
-        stored.quota.admit_to_table(&stored.store, len, grows)
+        stored.quota.admit_to_table(&stored.raw, len, grows)
     }
 
     /// Fails if the part of a page is lost.
@@ -513,8 +513,8 @@ impl fuser::Filesystem for Fuse {
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
         let volume = self.files.stored.store.volume();
         let size = volume.page_size() as u32;
-        answer!(self, reply, Ok(self.files.stored.quota.measure(volume)), room => {
-            reply.statfs(room.pages, room.free, room.free, 0, 0, size, NAME_MAX as u32, size)
+        answer!(self, reply, Ok(self.files.stored.quota.measure(volume)), capacity => {
+            reply.statfs(capacity.pages, capacity.free, capacity.free, 0, 0, size, NAME_MAX as u32, size)
         });
     }
 }

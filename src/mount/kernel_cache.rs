@@ -274,10 +274,10 @@ mod tests {
         cache.named(1, "7", 2);
         let by = Caller { handle: cache.open(2, libc::O_RDWR).0, thread: 1 };
         let mut stored = Vec::new();
-        let mut write = |offset, bytes: &str, has_room: bool| {
+        let mut write = |offset, bytes: &str, has_space: bool| {
             let store = |offset, bytes: &[u8]| {
-                stored.extend(has_room.then(|| (offset, String::from_utf8_lossy(bytes).into_owned())));
-                if has_room { Ok(()) } else { Err(Errno::ENOSPC.into()) }
+                stored.extend(has_space.then(|| (offset, String::from_utf8_lossy(bytes).into_owned())));
+                if has_space { Ok(()) } else { Err(Errno::ENOSPC.into()) }
             };
             cache.join((2, by), offset, bytes.as_bytes(), store).is_ok()
         };

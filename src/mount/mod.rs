@@ -165,7 +165,7 @@ impl Mount {
     }
 
     /// While this is on, the tables of PostgreSQL cannot grow into the last 64 MiB of the mount, or its last eighth if that is less.
-    /// A statement then fails, while a full log would stop the server. Switch it off for a recovery, which may need that room.
+    /// A statement then fails, while a full log would stop the server. Switch it off for a recovery, which may need that space.
     pub fn reserve_room_for_wal(&self, is_on: bool) {
         self.files.stored.quota.keeps_reserve.store(is_on, std::sync::atomic::Ordering::Relaxed);
     }

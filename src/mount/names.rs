@@ -1,28 +1,17 @@
 //! Directories: the calls that find, make, move and remove names.
 
 use crate::mount::error::{CallError, MountError};
-use crate::mount::file_system::{FileSystem, Inode, ORPHANS};
+use crate::mount::file_system::{FileSystem, Inode};
 use crate::store::Store;
-use crate::store::attributes::{ATTRIBUTES, Attributes};
-use crate::store::file::NAMES;
-use crate::store::read::ReadTxn;
-use crate::store::write::WriteTxn;
+use crate::store::raw::inodes::{Attributes, InodeTxn, Inodes, Name};
 use fuser::Errno;
-use std::ops::Bound;
 
 /// The most bytes of a name.
 pub(super) const NAME_MAX: usize = 255;
 
-/// The number of a directory, and a name in it.
-pub(crate) type Name<'n> = (u64, &'n str);
-
 /// Whether a directory can show the name. A program that links the crate may have stored any text.
 fn is_shown(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && name.len() <= NAME_MAX && !name.contains('\0')
-}
-
-fn find(txn: &WriteTxn, name: Name<'_>) -> Result<Option<u64>, CallError> {
-    Ok(txn.names()?.get(name)?.map(|number| number.value()))
 }
 
 impl Store {
@@ -30,7 +19,7 @@ impl Store {
     #[doc(hidden)]
     pub fn remove_unlinked_files(&self) -> Result<(), MountError> {
         let txn = self.write()?;
-        let has_some = txn.open(ORPHANS)?.first()?.is_some();
+        let has_some = !InodeTxn::of(&txn).orphans()?.is_empty();
         drop(txn);
         if has_some { FileSystem::open(self, "".as_ref()).map(drop) } else { Ok(()) }
     }
@@ -39,16 +28,16 @@ impl Store {
 impl FileSystem {
     pub fn look_up(&self, name: Name<'_>) -> Result<Inode, CallError> {
         let (view, queued) = self.with_queued(None)?;
-        let state = ReadTxn::of(view)?;
-        let number = state.open(NAMES)?.get(name)?.ok_or(Errno::ENOENT)?.value();
+        let state = Inodes::of(view)?;
+        let number = state.find(name)?.ok_or(Errno::ENOENT)?;
         Ok(self.stat_in(&state, &queued, number)?)
     }
 
     /// Calls `each` with the entries of a directory from a name on, in order, as long as it returns true.
     pub fn list(&self, from: Name<'_>, mut each: impl FnMut(&str, Inode) -> bool) -> Result<(), CallError> {
         let (view, queued) = self.with_queued(None)?;
-        let state = ReadTxn::of(view)?;
-        for entry in state.open(NAMES)?.range((Bound::Included(from), Bound::Unbounded)) {
+        let state = Inodes::of(view)?;
+        for entry in state.names_from(from)? {
             let (key, number) = entry?;
             let (directory, name) = key.value();
             if directory != from.0 || is_shown(name) && !each(name, self.stat_in(&state, &queued, number.value())?) {
@@ -59,14 +48,14 @@ impl FileSystem {
     }
 
     /// The entries of a directory have changed. Returns its attributes.
-    fn touch(&self, txn: &WriteTxn, directory: u64) -> Result<Attributes, CallError> {
+    fn touch(&self, txn: &InodeTxn<'_>, directory: u64) -> Result<Attributes, CallError> {
         let now = self.now();
         Ok(self.change_in(txn, directory, |old| (old.mtime, old.ctime) = (now, now))?.attributes)
     }
 
     /// Adds a name that must be new. Returns the attributes of its directory.
-    fn add_name(&self, txn: &WriteTxn, name: Name<'_>, number: u64) -> Result<Attributes, CallError> {
-        if txn.names()?.replace(name, number)?.is_some() {
+    fn add_name(&self, txn: &InodeTxn<'_>, name: Name<'_>, number: u64) -> Result<Attributes, CallError> {
+        if !txn.set_name(name, number)? {
             return Err(Errno::EEXIST.into());
         }
         self.touch(txn, name.0)
@@ -80,7 +69,7 @@ impl FileSystem {
         contents: &[u8],
     ) -> Result<Inode, CallError> {
         self.commit_queue()?;
-        self.quota.admit(&self.store, 1)?;
+        self.quota.admit(&self.raw, 1)?;
         self.update(|txn| {
             let number = txn.new_number()?;
             let above = self.add_name(txn, name, number)?;
@@ -89,9 +78,9 @@ impl FileSystem {
                 attributes.gid = above.gid;
                 attributes.mode |= if attributes.is_directory() { libc::S_ISGID } else { 0 };
             }
-            txn.open(ATTRIBUTES)?.insert(number, attributes.record())?;
+            txn.set_attributes(number, attributes)?;
             if !attributes.is_directory() {
-                txn.file_by_number(number, name.1)?.write_at(0, contents)?;
+                txn.make_file(number, name.1, contents)?;
             }
             Ok(Inode { number, len: contents.len() as u64, attributes })
         })
@@ -110,16 +99,15 @@ impl FileSystem {
         self.update(|txn| self.unlink_in(txn, name))
     }
 
-    fn unlink_in(&self, txn: &WriteTxn, name: Name<'_>) -> Result<(), CallError> {
-        let number = txn.names()?.take(name)?.ok_or(Errno::ENOENT)?.value();
-        if txn.names()?.prefix((number,)).next().transpose()?.is_some() {
+    fn unlink_in(&self, txn: &InodeTxn<'_>, name: Name<'_>) -> Result<(), CallError> {
+        let number = txn.take_name(name)?.ok_or(Errno::ENOENT)?;
+        if txn.has_names(number)? {
             return Err(Errno::ENOTEMPTY.into());
         }
         let now = self.touch(txn, name.0)?.ctime;
         let left = self.change_in(txn, number, |old| (old.links, old.ctime) = (old.links.saturating_sub(1), now))?;
         if left.attributes.links == 0 {
-            txn.open(ORPHANS)?.insert(number, ())?;
-            txn.makes_room();
+            txn.add_orphan(number)?;
         }
         Ok(())
     }
@@ -127,13 +115,13 @@ impl FileSystem {
     /// Moves a file or directory. It replaces a file or an empty directory.
     pub fn rename(&self, from: Name<'_>, to: Name<'_>) -> Result<(), CallError> {
         self.update(|txn| {
-            let number = find(txn, from)?.ok_or(Errno::ENOENT)?;
-            match find(txn, to)? {
+            let number = txn.find(from)?.ok_or(Errno::ENOENT)?;
+            match txn.find(to)? {
                 Some(same) if same == number => return Ok(()),
                 Some(_) => self.unlink_in(txn, to)?,
                 None => (),
             }
-            txn.names()?.remove(from)?;
+            txn.take_name(from)?;
             self.add_name(txn, to, number)?;
             let now = self.touch(txn, from.0)?.ctime;
             self.change_in(txn, number, |old| old.ctime = now).map(drop)

@@ -2,10 +2,9 @@
 
 use crate::mount::error::CallError;
 use crate::mount::file_system::{FileSystem, Inode};
-use crate::mount::names::Name;
 use crate::mount::temporary::TemporaryTree;
-use crate::store::attributes::Attributes;
 use crate::store::error::StoreError;
+use crate::store::raw::inodes::{Attributes, InodeTxn, Name};
 use fuser::Errno;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
@@ -60,7 +59,7 @@ impl FileOverlay {
         let Some(tree) = self.temporary.get().filter(|tree| tree.takes(name, mode)) else {
             return self.stored.make(name, fields, contents).inspect(|made| self.note(name, made));
         };
-        let number = self.stored.store.write()?.new_number()?;
+        let number = InodeTxn::of(&self.stored.store.write()?).new_number()?;
         tree.make(name, number, Attributes::of(([mode, uid, gid, 1, device], [self.stored.now(); 3])));
         tree.write(number, 0, contents)?;
         self.stat(number)

@@ -10,14 +10,11 @@ use crate::health::panics;
 use crate::mount::error::{MountNotices, Notice};
 use crate::mount::file_system::FileSystem;
 use crate::mount::queue_cost::{QueueCost, TouchedBlocks};
-use crate::store::commit::is_full;
-use crate::store::edit::Edit;
 use crate::store::error::StoreError;
-use crate::store::file;
+use crate::store::raw::FileChange;
 use crate::volume::Volume;
 use crate::volume::view::View;
 use parking_lot::{Condvar, Mutex};
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -92,7 +89,7 @@ impl WriteQueue {
         self.state.lock().is_open
     }
 
-    /// Takes a write to some blocks, if the queue has room for it and its log can be set aside.
+    /// Takes a write to some blocks, if the queue has space for it and its log can be set aside.
     pub fn offer(&self, volume: &Volume, write: Written, blocks: Range<u64>) -> bool {
         let mut state = self.state.lock();
         let added = state.touched.cost(write.file, blocks.clone(), write.bytes.len(), volume.page_size() as u64);
@@ -159,7 +156,7 @@ impl FileSystem {
     pub(super) fn behind_queue<R>(&self, mut commit: impl FnMut() -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.commit_queue()?;
         match commit() {
-            Err(e) if is_full(&e) && !self.queue.state.lock().writes.is_empty() => {
+            Err(e) if e.is_full() && !self.queue.state.lock().writes.is_empty() => {
                 self.commit_queue()?;
                 commit()
             }
@@ -181,9 +178,13 @@ impl FileSystem {
         if writes.is_empty() {
             return Ok(());
         }
-        let mut mtr = self.opened.again();
-        mtr.uses_set_aside();
-        let appended = self.append(&mtr, |edit| self.apply(edit, &writes));
+        let mut changes: Vec<_> = writes
+            .iter()
+            .map(|write| (write.file, FileChange::Write { offset: write.offset, bytes: &write.bytes }))
+            .collect();
+        // The sort is stable, so the writes to one file keep their order.
+        changes.sort_by_key(|(file, _)| *file);
+        let appended = self.raw.append_queued(&changes).map(|commit| self.send_if_due(&commit));
         let mut state = self.queue.state.lock();
         let was_stuck = std::mem::replace(&mut state.is_stuck, appended.is_err());
         if appended.is_ok() {
@@ -198,22 +199,6 @@ impl FileSystem {
             self.store.volume().report(ConditionKind::MountStuck, cause);
         }
         appended
-    }
-
-    fn apply(&self, edit: &mut Edit, writes: &[Arc<Written>]) -> Result<(), StoreError> {
-        let mut by_file = BTreeMap::<u64, Vec<&Written>>::new();
-        writes.iter().for_each(|write| by_file.entry(write.file).or_default().push(write));
-        for (number, writes) in by_file {
-            let changed = file::change(&self.catalogue, edit, number, |edit, blocks| {
-                writes.iter().try_for_each(|write| blocks.write_at(edit, write.offset, &write.bytes))?;
-                Ok(Vec::new())
-            });
-            // A file that was removed since has taken its writes with it.
-            if !matches!(changed, Err(StoreError::FileIsGone)) {
-                changed?;
-            }
-        }
-        Ok(())
     }
 }
 

@@ -10,8 +10,8 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::reserve::COLD_MAX;
 use crate::health::condition::ConditionKind;
 use crate::mount::error::CallError;
-use crate::store::Store;
 use crate::store::error::StoreError;
+use crate::store::raw::RawFiles;
 use crate::volume::Volume;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use fuser::Errno;
@@ -25,9 +25,9 @@ use std::time::Duration;
 const SPARE: u64 = 8 << 20;
 /// The disks are measured again after this many new pages, because other programs fill them, too.
 const MEASURED_EVERY: u64 = 1024;
-/// The mount is full with less room than the longest write takes.
+/// The mount is full with less space than the longest write takes.
 const FULL_BELOW: u64 = 2 << 20;
-/// After a refused call it is full until there is room for that call, or for this many bytes.
+/// After a refused call it is full until there is space for that call, or for this many bytes.
 const WANTED_MAX: u64 = 64 << 20;
 /// The time between two measurements while the mount is full, and while it is nearly full.
 const MEASURE_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
@@ -36,23 +36,23 @@ const END_MAX: Duration = Duration::from_secs(5);
 
 /// The pages that a volume has, and may have.
 pub(super) struct Quota {
-    watch: Arc<RoomWatch>,
+    watch: Arc<SpaceWatch>,
     /// New pages that need no measurement.
     granted: AtomicU64,
     /// See [`super::Mount::reserve_room_for_wal`].
     pub keeps_reserve: AtomicBool,
     /// The bytes that tables may write without a measurement.
     granted_to_tables: AtomicU64,
-    /// From the first lack of room on a thread measures, because room may return without a call to the mount. The sender
-    /// wakes it, and the receiver tells of its end.
+    /// From the first lack of space on a thread measures, because space may return without a call to the mount. The sender
+    /// wakes it, and the receiver reports its end.
     thread: Mutex<Option<(Sender<()>, Receiver<()>)>>,
 }
 
-/// Measures the room, and reports a lack of it as a condition.
-struct RoomWatch {
+/// Measures the space, and reports a lack of it as a condition.
+struct SpaceWatch {
     /// The pages that the volume had when it was opened.
     at_open: i64,
-    /// The bytes of the last call that was refused, until there is room for them.
+    /// The bytes of the last call that was refused, until there is space for them.
     wanted: Mutex<u64>,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Capacity {
 }
 
 /// The bytes by which a write quorum of slots can grow. Each slot in reach has its file system, and the free bytes there.
-pub(super) fn room(slots: &[(u64, u64)]) -> u64 {
+pub(super) fn free_space(slots: &[(u64, u64)]) -> u64 {
     let share = |(device, free): &(u64, u64)| free / slots.iter().filter(|other| other.0 == *device).count() as u64;
     let mut shares: Vec<u64> = slots.iter().map(share).collect();
     shares.sort_unstable();
@@ -81,7 +81,7 @@ pub(super) fn lack(bytes: u64, free: u64, wanted: u64) -> Option<ConditionKind> 
     }
 }
 
-impl RoomWatch {
+impl SpaceWatch {
     fn capacity(&self, volume: &Volume) -> Capacity {
         let health = volume.health();
         let slots = health.slots.iter().filter_map(|slot| {
@@ -97,8 +97,8 @@ impl RoomWatch {
         let is_coded = health.cold.wanted == health.cold.present && !lacks_slot;
         let per_byte = if is_coded { Cold::Off.cost() / health.cold.wanted.cost() } else { 1 };
         let own = health.device_bytes / slots.len().max(1) as u64;
-        let in_fragments = (own + room(&slots)).saturating_sub(COLD_MAX + 2 * STRIPE) * per_byte;
-        let on_disks = if volume.is_in_memory() { u64::MAX } else { in_fragments.max(taken + room(&slots)) };
+        let in_fragments = (own + free_space(&slots)).saturating_sub(COLD_MAX + 2 * STRIPE) * per_byte;
+        let on_disks = if volume.is_in_memory() { u64::MAX } else { in_fragments.max(taken + free_space(&slots)) };
         let log = on_disks.min(health.log_bytes_max);
         let past = health.history.held_by_window + health.history.held_by_snapshots;
         // The log grows to 1.35 times the pages with their deltas.
@@ -127,7 +127,7 @@ impl RoomWatch {
         lack.map(|_| MEASURE_AGAIN.1)
     }
 
-    /// Measures while room is short, and sleeps otherwise. It ends with the sender of `woken`.
+    /// Measures while space is short, and sleeps otherwise. It ends with the sender of `woken`.
     fn run(&self, volume: &Volume, woken: &Receiver<()>) {
         let mut pause = MEASURE_AGAIN.0;
         loop {
@@ -146,7 +146,7 @@ impl Quota {
     pub fn new(volume: &Volume) -> Result<Quota, StoreError> {
         let (state, gained) = (volume.newest(), volume.pages_gained());
         let watch =
-            Arc::new(RoomWatch { at_open: state.state().own_page_count()? as i64 - gained, wanted: Mutex::new(0) });
+            Arc::new(SpaceWatch { at_open: state.state().own_page_count()? as i64 - gained, wanted: Mutex::new(0) });
         // Simulated disks cannot be measured.
         let granted = AtomicU64::new(if volume.is_driven() { u64::MAX } else { 0 });
         Ok(Quota { watch, granted, keeps_reserve: false.into(), granted_to_tables: 0.into(), thread: Mutex::new(None) })
@@ -190,46 +190,46 @@ impl Quota {
         volume.report(ConditionKind::MountNearlyFull, None);
     }
 
-    /// Counts new pages, if the last measurement has left room for them.
+    /// Counts new pages, if the last measurement has left space for them.
     pub fn take(&self, pages: u64) -> bool {
         self.granted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(pages)).is_ok()
     }
 
-    /// Fails with `ENOSPC` if there is no room for new pages. A measurement knows nothing of queued writes.
-    pub fn admit(&self, store: &Store, pages: u64) -> Result<(), CallError> {
+    /// Fails with `ENOSPC` if there is no space for new pages. A measurement knows nothing of queued writes.
+    pub fn admit(&self, files: &RawFiles, pages: u64) -> Result<(), CallError> {
         if self.take(pages) {
             return Ok(());
         }
-        self.granted.store(self.room_beyond(store, |_| pages)?.min(MEASURED_EVERY), Ordering::Relaxed);
+        self.granted.store(self.free_beyond(files, |_| pages)?.min(MEASURED_EVERY), Ordering::Relaxed);
         Ok(())
     }
 
     /// Fails with `ENOSPC` if a table of PostgreSQL would grow into the reserve by a write of these bytes.
-    pub fn admit_to_table(&self, store: &Store, bytes: u64, grows: impl FnOnce() -> bool) -> Result<(), CallError> {
+    pub fn admit_to_table(&self, files: &RawFiles, bytes: u64, grows: impl FnOnce() -> bool) -> Result<(), CallError> {
         let take = |left: u64| left.checked_sub(bytes);
         if self.granted_to_tables.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() || !grows() {
             return Ok(());
         }
-        let page = store.volume().page_size() as u64;
-        let left = self.room_beyond(store, |all| (all / 8).min(WANTED_MAX / page) + bytes.div_ceil(page))?;
+        let page = files.volume().page_size() as u64;
+        let left = self.free_beyond(files, |all| (all / 8).min(WANTED_MAX / page) + bytes.div_ceil(page))?;
         // The server's log and its replicas grow with the tables.
         self.granted_to_tables.store((left / 4).min(MEASURED_EVERY) * page, Ordering::Relaxed);
         Ok(())
     }
 
     /// The free pages beyond those that are needed, or `ENOSPC`. `needed` gets the pages of the whole mount.
-    fn room_beyond(&self, store: &Store, needed: impl Fn(u64) -> u64) -> Result<u64, CallError> {
+    fn free_beyond(&self, files: &RawFiles, needed: impl Fn(u64) -> u64) -> Result<u64, CallError> {
         loop {
-            let steps = store.inner.freeing.steps();
-            let capacity = self.measure(store.volume());
+            let steps = files.freeing_steps();
+            let capacity = self.measure(files.volume());
             let pages = needed(capacity.pages);
             if let Some(left) = capacity.free.checked_sub(pages) {
                 return Ok(left);
             }
             // Removed files may still have pages.
-            if !store.inner.free_some()? && store.inner.freeing.steps() == steps {
-                *self.watch.wanted.lock() = pages.saturating_mul(store.volume().page_size() as u64);
-                self.measure(store.volume());
+            if !files.free_some()? && files.freeing_steps() == steps {
+                *self.watch.wanted.lock() = pages.saturating_mul(files.volume().page_size() as u64);
+                self.measure(files.volume());
                 return Err(Errno::ENOSPC.into());
             }
         }

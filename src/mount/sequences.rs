@@ -1,4 +1,4 @@
-//! MountNotices that a file is read from front to back, and decides which blocks are read ahead. The kernel reads ahead
+//! Notices that a file is read from front to back, and decides which blocks are read ahead. The kernel reads ahead
 //! only in the files that it caches.
 
 use parking_lot::Mutex;

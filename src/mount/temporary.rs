@@ -7,9 +7,8 @@ pub use space::TemporarySpace;
 
 use crate::mount::error::CallError;
 use crate::mount::file_system::Inode;
-use crate::mount::names::Name;
-use crate::store::attributes::Attributes;
 use crate::store::error::StoreError;
+use crate::store::raw::inodes::{Attributes, Name, TOP};
 use contents::TemporaryContents;
 use fuser::Errno;
 use parking_lot::Mutex;
@@ -72,7 +71,7 @@ fn failure(e: io::Error) -> CallError {
 
 impl TemporaryTree {
     pub fn new(space: TemporarySpace) -> TemporaryTree {
-        let stored_directories = [(crate::store::file::TOP, String::new())].into();
+        let stored_directories = [(TOP, String::new())].into();
         TemporaryTree { space, state: Mutex::new(TreeState { stored_directories, ..TreeState::default() }) }
     }
 
@@ -161,7 +160,7 @@ impl TemporaryTree {
 
     pub fn write(&self, number: u64, offset: u64, bytes: &[u8]) -> Result<(), CallError> {
         self.with_contents(number, |contents, end| {
-            // What a failed write has put behind the end must not show when the file grows.
+            // The bytes that a failed write has put behind the end must not show when the file grows.
             contents.write(&self.space, offset, bytes).or_else(|e| contents.truncate(&self.space, end).and(Err(e)))
         })?;
         self.change(number, |inode| inode.len = inode.len.max(offset + bytes.len() as u64)).map(drop)

@@ -7,7 +7,7 @@ use super::*;
 use crate::config::options::Options;
 use crate::error::HistoryError;
 use crate::store::error::StoreError;
-use crate::store::file::TOP;
+use crate::store::raw::inodes::TOP;
 use crate::waits::until;
 use fuser::Errno;
 
@@ -148,9 +148,9 @@ fn a_full_mount_with_fragments_tells_of_a_missing_disk() {
 
 #[test]
 fn the_fourth_slot_decides_on_the_room() {
-    assert_eq!(quota::room(&[(1, 600); 6]), 100);
-    assert_eq!(quota::room(&[(1, 0), (1, 0), (2, 80), (2, 80), (3, 600), (3, 600)]), 40);
-    assert_eq!(quota::room(&[(1, 600); 3]), 0);
+    assert_eq!(quota::free_space(&[(1, 600); 6]), 100);
+    assert_eq!(quota::free_space(&[(1, 0), (1, 0), (2, 80), (2, 80), (3, 600), (3, 600)]), 40);
+    assert_eq!(quota::free_space(&[(1, 600); 3]), 0);
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn each_state_of_the_log_is_a_prefix_of_the_calls_and_a_sync_covers_all() {
     assert!(states == prefixes);
 }
 
-/// Opens the queue, and gives it room. Returns two empty files.
+/// Opens the queue, and gives it space. Returns two empty files.
 fn with_queue(files: &FileSystem) -> [u64; 2] {
     let numbers = ["a", "b"].map(|name| files.make((TOP, name), FILE, &[]).unwrap().number);
     let volume = files.store.volume();

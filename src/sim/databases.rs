@@ -52,7 +52,7 @@ fn sqlite_keeps_each_acknowledged_transaction_whole() {
 fn a_crash_leaves_a_prefix_of_the_calls_on_a_mount() {
     use crate::mount::file_system::FileSystem;
     use crate::mount::{CallError, MountError};
-    use crate::store::file::TOP;
+    use crate::store::raw::inodes::TOP;
     use std::collections::BTreeMap;
     type Files = BTreeMap<String, Vec<u8>>;
 

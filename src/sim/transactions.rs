@@ -7,8 +7,8 @@ use crate::base::lsn::Lsn;
 use crate::error::{HistoryError, ReadError, WriteError};
 use crate::sim::run::Sim;
 use crate::sim::{Others, Stage};
-use crate::store::commit::journals::Admission;
-use crate::store::snapshot::TxnSnapshot;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::locks::journals::Admission;
 use crate::{Commit, CommitId, Options, ReadTxn, Store, StoreError, Table, Volume, WriteTxn};
 use footprint::{ALL, TxnFootprint};
 use std::collections::{BTreeMap, BTreeSet};
@@ -642,7 +642,7 @@ impl History {
         let mut script = self.begin(store)?;
         for _ in 0..1 + self.random.below(4) {
             script.step(&txn, &mut self.random)?;
-            store.inner.merge_some(Lsn::NONE)?;
+            store.inner.merger.merge_some(Lsn::NONE)?;
         }
         self.count("exclusive transactions", true);
         self.commit((txn, script))
@@ -687,7 +687,8 @@ impl History {
         let admitted = *store.inner.committer.admitted.lock();
         self.count("commits to a journal", admitted[Admission::Append as usize]);
         self.count("waits for the merge", admitted[Admission::Wait as usize]);
-        let is_merging = store.inner.lock_newest().journals.as_ref().is_some_and(|journals| journals.merged > 0.0);
+        let is_merging =
+            store.inner.locks.lock_newest().journals.as_ref().is_some_and(|journals| journals.merged > 0.0);
         self.count("failures during a merge", has_failed && is_merging);
     }
 
@@ -761,7 +762,8 @@ impl History {
 
     /// One step of one client.
     fn step(&mut self, store: &Store, clients: &mut Vec<Client>) -> Result<(), StoreError> {
-        let journals = store.inner.lock_newest().journals.as_ref().map_or(0, |journals| journals.layers().0.len());
+        let journals =
+            store.inner.locks.lock_newest().journals.as_ref().map_or(0, |journals| journals.layers().0.len());
         self.count("steps with two journals", journals > 1);
         let which = self.random.below(CLIENTS as u64) as usize;
         if which >= clients.len() {

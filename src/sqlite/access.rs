@@ -11,17 +11,17 @@ use crate::sqlite::overrun;
 use crate::sqlite::sending::{SendOutcome, UnsentChanges, WriterLine};
 use crate::sqlite::serving::CHANGED;
 use crate::sqlite::shared::SharedConnection;
-use crate::sqlite::transaction::FileVersion;
 use crate::store::Store;
+use crate::store::api::file::ReadFile;
+use crate::store::api::member::StoreMember;
 use crate::store::error::StoreError;
-use crate::store::file::ReadFile;
-use crate::store::member::StoreMember;
+use crate::store::raw::transaction::FileVersion;
 use libsqlite3_sys as ffi;
 use std::ffi::c_int;
 use std::time::{Duration, Instant};
 
 const HEADER_BYTES: usize = 100;
-/// A commit that has lost its writer looks this long for another one.
+/// A commit that has lost its writer searches this long for another one.
 const SEARCH_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Access {

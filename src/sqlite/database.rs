@@ -8,10 +8,11 @@ use crate::error::WriteError;
 use crate::sqlite::attached;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::process::{locked, volumes};
-use crate::sqlite::transaction::{self, DatabaseFile, FileVersion, Transaction};
 use crate::store::Store;
+use crate::store::api::read::ReadTxn;
 use crate::store::error::StoreError;
-use crate::store::read::ReadTxn;
+use crate::store::raw::transaction::{self, FileTxn, FileVersion, VersionedFile};
+use crate::store::raw::weak::StoreId;
 use libsqlite3_sys as ffi;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -33,8 +34,8 @@ pub(super) struct WriteLock {
     committed: Lsn,
 }
 
-/// The locks of databases, by the address of the store and the number of the file.
-pub(super) type WriteLocks = BTreeMap<(usize, u64), Weak<Mutex<WriteLock>>>;
+/// The locks of databases, by the store and the number of the file.
+pub(super) type WriteLocks = BTreeMap<(StoreId, u64), Weak<Mutex<WriteLock>>>;
 
 /// The write lock of a database without changes. It does not keep the store open.
 pub(super) struct ParkedLock(Option<Arc<Mutex<WriteLock>>>);
@@ -47,8 +48,8 @@ impl Drop for ParkedLock {
 
 /// The changes of a database on their way to a commit, which those of others may share.
 pub(super) struct HeldCommit {
-    transaction: Option<Transaction>,
-    file: DatabaseFile,
+    transaction: Option<FileTxn>,
+    file: VersionedFile,
     write_lock: Arc<Mutex<WriteLock>>,
     /// Set once they are appended.
     version: Option<FileVersion>,
@@ -59,7 +60,7 @@ pub(super) fn commit_together(parts: &[Arc<Mutex<HeldCommit>>]) -> Result<(), Sq
     let mut parts: Vec<_> = parts.iter().map(|part| part.lock()).collect();
     let transactions: Vec<_> = parts.iter_mut().filter_map(|part| part.transaction.take()).collect();
     let Some(first) = parts.first().map(|part| &part.file) else { return Ok(()) };
-    if parts.iter().any(|part| !Arc::ptr_eq(&part.file.store.inner, &first.store.inner)) {
+    if parts.iter().any(|part| StoreId::of(part.file.store()) != StoreId::of(first.store())) {
         return Err(SqliteError::NotAtomic);
     }
     let before: Vec<_> =
@@ -77,11 +78,11 @@ pub(super) fn commit_together(parts: &[Arc<Mutex<HeldCommit>>]) -> Result<(), Sq
 /// An open database.
 pub(super) struct Database {
     /// There is one while the connection has a lock. After a commit there is none until the file is used again.
-    transaction: Option<Transaction>,
+    transaction: Option<FileTxn>,
     /// The changes that SQLite has synced last, until the next call learns what has become of them.
     held: Option<Arc<Mutex<HeldCommit>>>,
     write_lock: Arc<Mutex<WriteLock>>,
-    file: DatabaseFile,
+    file: VersionedFile,
     level: c_int,
     /// The state that SQLite's cache was filled from.
     cached: FileVersion,
@@ -100,10 +101,10 @@ impl Database {
             newest.file(path)?;
         }
         check_no_journal(&newest, path)?;
-        let file = DatabaseFile::open(store, path)?;
+        let file = VersionedFile::open(store, path)?;
         let mut locks = locked(&volumes().write_locks);
         locks.retain(|_, lock| lock.strong_count() > 0);
-        let known = locks.entry((Arc::as_ptr(&file.store.inner).addr(), file.number)).or_default();
+        let known = locks.entry((StoreId::of(file.store()), file.number())).or_default();
         let new = || Arc::new(Mutex::new(WriteLock { is_taken: false, committed: Lsn::NONE }));
         let write_lock = known.upgrade().unwrap_or_else(new);
         *known = Arc::downgrade(&write_lock);
@@ -124,7 +125,7 @@ impl Database {
     /// Calls `with` on the state that the connection reads. Without a lock that is the newest one.
     fn with<R>(
         &mut self,
-        with: impl FnOnce(&mut Transaction, &DatabaseFile) -> Result<R, StoreError>,
+        with: impl FnOnce(&mut FileTxn, &VersionedFile) -> Result<R, StoreError>,
     ) -> Result<R, SqliteError> {
         let transaction = match &mut self.transaction {
             Some(transaction) => transaction,
@@ -149,7 +150,7 @@ impl Database {
     }
 
     /// Pins the newest state. Under a lock the file must be the one that SQLite's cache was filled from.
-    fn begin_again(&mut self) -> Result<Transaction, SqliteError> {
+    fn begin_again(&mut self) -> Result<FileTxn, SqliteError> {
         self.end_held();
         let newest = self.file.begin().map_err(of_store)?;
         if self.level > ffi::SQLITE_LOCK_NONE && newest.is_changed_since(self.cached).map_err(of_store)? {
@@ -249,7 +250,7 @@ impl Database {
     }
 
     pub fn is_in(&self, store: &Store) -> bool {
-        Arc::ptr_eq(&self.file.store.inner, &store.inner)
+        StoreId::of(self.file.store()) == StoreId::of(store)
     }
 
     pub fn has_writer(&self) -> bool {
@@ -294,7 +295,7 @@ impl Database {
     /// SQLite has written all pages, of a commit or of a rollback. If the change counter does not tell which, the changes
     /// wait for [`end_commit`](Database::end_commit), which no rollback calls.
     pub fn sync(&mut self, super_journal: Option<&[u8]>) -> Result<(), SqliteError> {
-        let is_counted = self.transaction.as_ref().map_or(Ok(true), Transaction::is_counted).map_err(of_store)?;
+        let is_counted = self.transaction.as_ref().map_or(Ok(true), is_counted).map_err(of_store)?;
         if is_counted || self.is_aborted || super_journal.is_some() { self.commit(super_journal) } else { Ok(()) }
     }
 
@@ -308,7 +309,7 @@ impl Database {
         let Some(mut transaction) = self.transaction.take_if(|transaction| transaction.has_changes()) else {
             return Ok(());
         };
-        transaction.cut_to_header().inspect_err(|_| self.is_aborted = true).map_err(of_store)?;
+        cut_to_header(&mut transaction).inspect_err(|_| self.is_aborted = true).map_err(of_store)?;
         let write_lock = self.write_lock.clone();
         let held = HeldCommit { transaction: Some(transaction), file: self.file.again(), write_lock, version: None };
         let held = self.held.insert(Arc::new(Mutex::new(held)));
@@ -337,7 +338,7 @@ impl Database {
 
     /// Fails if another writer has taken over. The state that was read is durable, so other commits are not waited for.
     fn confirm(&self) -> Result<(), SqliteError> {
-        self.file.store.volume().confirm().wait().map_err(|e| of_store(e.into()))
+        self.file.store().volume().confirm().wait().map_err(|e| of_store(e.into()))
     }
 }
 
@@ -361,6 +362,28 @@ pub fn check_no_journal(txn: &ReadTxn, path: &str) -> Result<(), SqliteError> {
         }
     }
     Ok(())
+}
+
+/// Whether the change counter differs from that of the state. A rollback puts the old one back.
+fn is_counted(transaction: &FileTxn) -> Result<bool, StoreError> {
+    let mut old = [0; 4];
+    let mut new = [0; 4];
+    transaction.base().read_at(24, &mut old)?;
+    transaction.read_at(24, &mut new)?;
+    Ok(old != new)
+}
+
+/// Cuts the file to the length that its header states. SQLite does so after its commit, which would be a second one.
+fn cut_to_header(transaction: &mut FileTxn) -> Result<(), StoreError> {
+    let mut header = [0; 100];
+    transaction.read_at(0, &mut header)?;
+    let is_valid = header.starts_with(b"SQLite format 3\0") && header[24..28] == header[92..96];
+    let page_size = match u16::from_be_bytes([header[16], header[17]]) {
+        1 => 1 << 16,
+        size => u64::from(size),
+    };
+    let len = page_size * u64::from(u32::from_be_bytes([header[28], header[29], header[30], header[31]]));
+    if is_valid && (1..transaction.len()).contains(&len) { transaction.set_len(len) } else { Ok(()) }
 }
 
 /// Makes SQLite drop a stale cache when it reads the change counter. Returns whether this has answered the read.

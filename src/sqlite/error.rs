@@ -3,7 +3,6 @@
 use crate::error::ErrorKind;
 use crate::error::OpenError;
 use crate::error::kind::of_own_call;
-use crate::store::commit::is_full;
 use crate::store::error::StoreError;
 use libsqlite3_sys as ffi;
 use std::cell::Cell;
@@ -117,7 +116,7 @@ impl SqliteError {
     /// The result code, if it is a more exact one than that of the failed call.
     pub(super) fn code(&self) -> Option<c_int> {
         match self {
-            SqliteError::Store(e) if is_full(e) => Some(ffi::SQLITE_FULL),
+            SqliteError::Store(e) if e.is_full() => Some(ffi::SQLITE_FULL),
             SqliteError::Store(StoreError::Open(OpenError::Locked { .. } | OpenError::Outbid { .. })) => {
                 Some(ffi::SQLITE_BUSY)
             }

@@ -39,7 +39,7 @@ pub(super) fn refuse(host: SqliteApi) {
 unsafe extern "C" fn check<const AT: usize>(
     vfs: *mut sqlite3_vfs,
     name: *const c_char,
-    room: c_int,
+    capacity: c_int,
     out: *mut c_char,
 ) -> c_int {
     let (full_pathname, host) = CHECKED[AT].wait();
@@ -54,7 +54,7 @@ unsafe extern "C" fn check<const AT: usize>(
         return ffi::SQLITE_CANTOPEN;
     }
     // SAFETY: these are the arguments that SQLite has meant for this function.
-    unsafe { full_pathname(vfs, name, room, out) }
+    unsafe { full_pathname(vfs, name, capacity, out) }
 }
 
 /// Whether a file's name has the parameter `vfs=quorate`. A program may have put a directory before the URI.

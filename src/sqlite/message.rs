@@ -1,7 +1,7 @@
 //! The messages between a connection and the process that writes the volume for it. Each is one packet of a socket: a byte
 //! for its kind, five numbers of eight bytes, little-endian, and up to [`BYTES_MAX`] bytes.
 
-use crate::sqlite::transaction::FileVersion;
+use crate::store::raw::transaction::FileVersion;
 use rustix::io::retry_on_intr;
 use rustix::net::{RecvFlags, SendFlags};
 use std::io;

@@ -39,12 +39,11 @@ mod shared;
 mod source;
 #[cfg(test)]
 mod tests;
-mod transaction;
 mod turns;
 mod vfs;
 
 use crate::store::Store;
-use crate::store::member::StoreMember;
+use crate::store::api::member::StoreMember;
 use source::Source;
 
 pub use database::check_no_journal;

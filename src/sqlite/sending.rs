@@ -10,8 +10,8 @@ use crate::engine::slot::lock_holder::is_stopped;
 use crate::error::NotHere;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::{BYTES_MAX, SentMessage};
-use crate::sqlite::transaction::FileVersion;
-use crate::store::file::ReadFile;
+use crate::store::api::file::ReadFile;
+use crate::store::raw::transaction::FileVersion;
 use crate::volume::member::Member;
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::net::{RecvFlags, Shutdown};
@@ -24,8 +24,8 @@ use tempfile::SpooledTempFile;
 const BLOCK: u64 = BYTES_MAX as u64;
 /// More changes move from memory to a temporary file. So do those that take a sixteenth of the memory limit.
 const MEMORY_MAX: u64 = 16 << 20;
-/// A wait looks this often whether the writer is gone or stopped.
-const LOOK: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
+/// A wait checks this often whether the writer is gone or stopped.
+const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 /// The writer may take this long to answer for a lock, and this long for each step of a commit.
 const LOCK_MAX: Duration = Duration::from_secs(2);
 const STEP_MAX: Duration = Duration::from_secs(60);
@@ -170,7 +170,9 @@ impl WriterLine {
     /// False after `most`, and once the writer is gone or stopped. A child of the writer may keep its socket open.
     fn wait(&self, flags: PollFlags, most: Duration) -> bool {
         let begun = Instant::now();
-        while !rustix::event::poll(&mut [PollFd::new(&self.socket, flags)], Some(&LOOK)).is_ok_and(|ready| ready > 0) {
+        while !rustix::event::poll(&mut [PollFd::new(&self.socket, flags)], Some(&POLL_INTERVAL))
+            .is_ok_and(|ready| ready > 0)
+        {
             let is_there = matches!(self.member.writer(), Err(NotHere::Elsewhere { epoch, .. }) if epoch == self.epoch);
             if !is_there || begun.elapsed() >= most || peer(&self.socket).is_ok_and(|peer| is_stopped(peer.pid as u32))
             {

@@ -12,8 +12,9 @@ use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;
 use crate::sqlite::process::{locked, volumes};
 use crate::sqlite::source::{Source, WeakSource};
-use crate::sqlite::transaction::FileVersion;
-use crate::store::{Store, WeakStore};
+use crate::store::Store;
+use crate::store::raw::transaction::FileVersion;
+use crate::store::raw::weak::WeakStore;
 use libsqlite3_sys as ffi;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{RecvFlags, Shutdown};
@@ -24,8 +25,8 @@ use std::time::{Duration, Instant};
 
 /// The most transactions of other processes at a time. Further ones are told that the database is busy.
 const SERVED_MAX: usize = 256;
-/// A transaction that waits for its process looks this often whether that process and the store are still there.
-const LOOK: Duration = Duration::from_secs(1);
+/// A transaction that waits for its process checks this often whether that process and the store are still there.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A process that is silent this long amid its changes loses the lock. It asks again, and sends them anew.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
@@ -147,7 +148,7 @@ impl ServedTransaction<'_> {
 
 /// Ends when the other process hangs up, or sends what makes no sense. Changes without a commit are dropped.
 fn serve_one(store: &WeakStore, socket: &OwnedFd) -> Result<(), SqliteError> {
-    set_socket_timeout(socket, Timeout::Recv, Some(LOOK)).map_err(std::io::Error::from)?;
+    set_socket_timeout(socket, Timeout::Recv, Some(POLL_INTERVAL)).map_err(std::io::Error::from)?;
     // A child of a killed process may keep its socket open.
     let process = peer(socket).ok().and_then(|peer| Pid::from_raw(peer.pid));
     let is_gone = || process.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH));

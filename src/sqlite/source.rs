@@ -3,11 +3,11 @@
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::sqlite::error::SqliteError;
-use crate::store::member::{JoinedStore, StoreMember};
-use crate::store::{Store, WeakStore};
+use crate::store::Store;
+use crate::store::api::member::StoreMember;
+use crate::store::raw::weak::{WeakMember, WeakStore};
 use crate::volume::Volume;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
 
 pub(super) enum Source {
     Store(Store),
@@ -17,7 +17,7 @@ pub(super) enum Source {
 #[derive(Clone)]
 pub(super) enum WeakSource {
     Store(WeakStore),
-    Member(Weak<JoinedStore>),
+    Member(WeakMember),
 }
 
 impl Source {
@@ -45,14 +45,14 @@ impl WeakSource {
     pub fn of(source: &Source) -> WeakSource {
         match source {
             Source::Store(store) => WeakSource::Store(WeakStore::of(store)),
-            Source::Member(member) => WeakSource::Member(Arc::downgrade(&member.0)),
+            Source::Member(member) => WeakSource::Member(WeakMember::of(member)),
         }
     }
 
     pub fn is_open(&self) -> bool {
         match self {
             WeakSource::Store(store) => store.is_open(),
-            WeakSource::Member(member) => member.strong_count() > 0,
+            WeakSource::Member(member) => member.is_open(),
         }
     }
 
@@ -60,7 +60,7 @@ impl WeakSource {
     pub fn is(&self, other: &Source) -> bool {
         match (self, other) {
             (WeakSource::Store(own), Source::Store(other)) => own.is(other),
-            (WeakSource::Member(own), Source::Member(other)) => std::ptr::eq(own.as_ptr(), Arc::as_ptr(&other.0)),
+            (WeakSource::Member(own), Source::Member(other)) => own.is(other),
             _ => false,
         }
     }
@@ -68,7 +68,7 @@ impl WeakSource {
     pub fn upgrade(&self) -> Option<Source> {
         match self {
             WeakSource::Store(store) => store.upgrade().map(Source::Store),
-            WeakSource::Member(member) => member.upgrade().map(StoreMember).map(Source::Member),
+            WeakSource::Member(member) => member.upgrade().map(Source::Member),
         }
     }
 }

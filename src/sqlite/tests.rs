@@ -1,8 +1,8 @@
 //! SQLite itself on the VFS.
 
-use super::transaction::{DatabaseFile, commit};
 use super::*;
 use crate::config::options::Options;
+use crate::store::raw::transaction::{VersionedFile, commit};
 use proptest::prelude::*;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use std::time::Duration;
@@ -357,7 +357,7 @@ fn a_vfs_does_not_keep_its_store_open() {
 fn a_commit_swaps_blocks_in_while_its_own_pages_exceed_an_mtr() {
     let (_dir, store) = store();
     store.replace_file("file", &vec![1; 2 << 20][..]).unwrap().1.wait().unwrap();
-    let mut file = DatabaseFile::open(store.clone(), "file").unwrap();
+    let mut file = VersionedFile::open(store.clone(), "file").unwrap();
     let mut transaction = file.begin().unwrap();
     transaction.write_at(&file, 5, &vec![2; 1 << 20]).unwrap();
     transaction.write_at(&file, 1 << 20, &vec![3; 9 << 20]).unwrap();
@@ -377,7 +377,7 @@ proptest! {
         steps in prop::collection::vec((0..12u8, prop_oneof![0..300_000usize, 0..5_000_000usize], 1..150_000usize), 30),
     ) {
         let (_dir, store) = store_with(Options::default().page_size(4096));
-        let mut file = DatabaseFile::open(store.clone(), "file").unwrap();
+        let mut file = VersionedFile::open(store.clone(), "file").unwrap();
         let (mut transaction, mut model) = (file.begin().unwrap(), Vec::new());
         for (byte, (kind, at, len)) in (1..).zip(steps) {
             let mut resize = |len: usize| {

@@ -27,9 +27,9 @@ const TURN: Range<i64> = 0..1;
 const SHIFT: u32 = 20;
 /// A ticket counts this many milliseconds after the last attempt. SQLite's busy handler pauses for 100 at most.
 const LEASE: i64 = 150;
-/// The most tickets that one look reads.
+/// The most tickets that one poll reads.
 const TICKETS_MAX: usize = 256;
-/// A transaction looks for new AZs if the last look is this old.
+/// A transaction checks for new AZs if the last check is this old.
 const RENEW_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct TurnFiles {
@@ -42,7 +42,7 @@ pub(super) struct TurnFiles {
 struct HeldTurnFiles {
     files: [Option<(FileIdentity, File)>; 3],
     renewed: Instant,
-    /// At one look no file was in its place, so the directories may have another volume by now.
+    /// At one check no file was in its place, so the directories may have another volume by now.
     were_displaced: bool,
     is_closed: bool,
 }

@@ -207,8 +207,13 @@ unsafe extern "C" fn access(_: *mut sqlite3_vfs, name: *const c_char, flags: c_i
 }
 
 /// A name is the path in the store as it is. In the extension it must tell volumes apart as well: see [`names`].
-unsafe extern "C" fn full_pathname(raw: *mut sqlite3_vfs, name: *const c_char, room: c_int, out: *mut c_char) -> c_int {
-    // SAFETY: `raw` was made by `add`, and `out` has `room` bytes. SQLite asks only for the name of a database that it
+unsafe extern "C" fn full_pathname(
+    raw: *mut sqlite3_vfs,
+    name: *const c_char,
+    capacity: c_int,
+    out: *mut c_char,
+) -> c_int {
+    // SAFETY: `raw` was made by `add`, and `out` has `capacity` bytes. SQLite asks only for the name of a database that it
     // opens. That ends with a zero, and has its parameters behind it.
     unsafe {
         let vfs: &Vfs = &*(*raw).pAppData.cast();
@@ -221,7 +226,7 @@ unsafe extern "C" fn full_pathname(raw: *mut sqlite3_vfs, name: *const c_char, r
             full = names::prefix(names::directories(volume, fork).ok(), path).into_bytes();
         }
         full.extend(path);
-        if full.len() > room as usize {
+        if full.len() > capacity as usize {
             return ffi::SQLITE_CANTOPEN;
         }
         out.copy_from(full.as_ptr().cast(), full.len());

@@ -1,9 +1,8 @@
 //! The errors of tables and files.
 
 use crate::base::lsn::{Lsn, PageId};
-use crate::error::ErrorKind;
-use crate::error::{CloseError, HistoryError, OpenError, ReadError, WriteError};
-use crate::store::types::{DecodeError, EncodeError};
+use crate::error::{CloseError, ErrorKind, HistoryError, OpenError, ReadError, WriteError};
+use crate::store::types::{DecodeError, EncodeError, Key, Table, Value};
 
 /// Why a call on a table or a file failed. [`kind`](StoreError::kind) tells a program what to do.
 #[derive(Debug, thiserror::Error)]
@@ -248,6 +247,30 @@ impl StoreError {
     pub(crate) fn of_source(e: std::io::Error) -> StoreError {
         e.downcast().unwrap_or_else(|e| StoreError::Other(e.into()))
     }
+
+    /// The error for users, if a journal could not be read for this reason. A page is not lost while no slot can be read at
+    /// all: the next try may succeed.
+    pub(crate) fn of_journal(e: StoreError) -> StoreError {
+        if e.kind() == ErrorKind::Damaged { StoreError::JournalLost(Box::new(e)) } else { e }
+    }
+
+    /// Whether a write was refused for lack of space.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Write(WriteError::VolumeFull { .. } | WriteError::OutOfSpace { .. }))
+    }
+
+    /// Whether the error concerns only a few pages, so that work on others can go on.
+    pub(crate) fn is_damage(&self) -> bool {
+        self.kind() == ErrorKind::Damaged || matches!(self, Self::Read(ReadError::Lost { .. }))
+    }
+}
+
+/// Refuses a table that is stored with other types than those that are asked for.
+pub(crate) fn check_types<K: Key, V: Value>(table: &Table<'_, K, V>, stored: &[String; 2]) -> Result<(), StoreError> {
+    if table.has_types(stored) {
+        return Ok(());
+    }
+    Err(StoreError::OtherTypes { table: table.name().into(), stored: stored.clone(), asked: table.types() })
 }
 
 /// The error keeps its kind: [`ErrorKind::of`](crate::ErrorKind::of) finds it again.

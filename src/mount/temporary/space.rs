@@ -114,9 +114,9 @@ fn checksum(offset: u64, text: &[u8]) -> Tag {
 impl BackingFile {
     fn allocate(self: Arc<Self>) -> io::Result<TemporaryExtent> {
         let disk = fstatvfs(&self.file)?;
-        let has_room = disk.f_bavail > disk.f_blocks / 10 || disk.f_bavail.saturating_mul(disk.f_frsize) > RESERVE_MAX;
+        let has_space = disk.f_bavail > disk.f_blocks / 10 || disk.f_bavail.saturating_mul(disk.f_frsize) > RESERVE_MAX;
         let (count, free) = &mut *self.extents.lock();
-        if !has_room && *count - free.len() as u64 >= EXTENTS_IN_RESERVE {
+        if !has_space && *count - free.len() as u64 >= EXTENTS_IN_RESERVE {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let index = free.pop().unwrap_or(*count);

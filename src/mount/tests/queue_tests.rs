@@ -91,9 +91,9 @@ fn a_commit_takes_no_more_log_than_was_set_aside() {
     let volume = store.volume();
     for round in 1..=40_u8 {
         // Single bytes below the deepest map, whose pages are folded in the end, and pages that differ in each ninth byte.
-        let far = (1 << 59) + (u64::from(round) << 12);
+        let overflow = (1 << 59) + (u64::from(round) << 12);
         let page: Vec<u8> = (0..4096).map(|at| if at % 9 == 0 { round } else { 0 }).collect();
-        for (file, offset, bytes) in [(a, far, &[round][..]), (b, 100, &page[..])] {
+        for (file, offset, bytes) in [(a, overflow, &[round][..]), (b, 100, &page[..])] {
             let blocks = offset / 4096..(offset + bytes.len() as u64).div_ceil(4096);
             let cost = queue_cost::TouchedBlocks::default().cost(file, blocks, bytes.len(), 4096);
             files.write(file, offset, bytes, false).unwrap();
@@ -107,7 +107,6 @@ fn a_commit_takes_no_more_log_than_was_set_aside() {
 mod as_root {
     use super::*;
     use crate::config::placement::Placement;
-    use crate::store::commit::is_full;
     use rustix::mount::{MountFlags, UnmountFlags};
     use std::io::Write;
 
@@ -159,11 +158,13 @@ mod as_root {
                 std::fs::rename(disks[0].0.join("az"), disks[0].0.join("away")).unwrap();
             }
             let refused = (0..).find_map(|n| store.replace_file(&n.to_string(), &[7; 60_000][..]).err()).unwrap();
-            assert!(is_full(&refused), "{refused}");
+            assert!(refused.is_full(), "{refused}");
             files.sync().unwrap();
             // The next write is not answered without its space.
             let error = (1..).find_map(|n| files.write(a, n << 20, answered.as_bytes(), false).err()).unwrap();
-            assert!(matches!(&error, CallError::Store(e) if is_full(e)) || is_refused::<()>(Err(error), Errno::ENOSPC));
+            assert!(
+                matches!(&error, CallError::Store(e) if e.is_full()) || is_refused::<()>(Err(error), Errno::ENOSPC)
+            );
             files.sync().unwrap();
             assert!(files.read(a, 0, answered.len()).unwrap() == answered.as_bytes());
             drop(files);

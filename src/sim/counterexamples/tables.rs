@@ -4,7 +4,7 @@
 use crate::base::bugs::Bug;
 use crate::sim::scenario::Passed;
 use crate::sim::{Others, Stage};
-use crate::store::snapshot::TxnSnapshot;
+use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::{Commit, Store, StoreError, Table, WriteTxn};
 use std::ops::RangeInclusive;
 
@@ -189,7 +189,7 @@ pub fn all_pages_of_a_long_value_are_freed() -> Passed {
 }
 
 pub fn parts_are_freed_once() -> Passed {
-    crate::store::free::tests::parts_are_freed_once();
+    crate::store::background::free::tests::parts_are_freed_once();
     Ok(())
 }
 
@@ -288,7 +288,7 @@ pub fn the_next_writer_finishes_a_merge() -> Passed {
         fill(&first)?;
         buffer(&first, &[1; 100])?;
         // The trees get some of the entries.
-        first.inner.merge_some(first.volume().appended())?;
+        first.inner.merger.merge_some(first.volume().appended())?;
         first.volume().sync().wait()?;
         let second = Store::over(others.take_over()?)?;
         assert_eq!(buffered(&second)?, 200, "the merge has not ended");

@@ -4,7 +4,7 @@ use crate::store::buffer::index::WriteBuffer;
 use crate::store::buffer::journal::JournalEntry;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
-use crate::store::ranges::{ByteRange, RangeEnd};
+use crate::store::collections::ranges::{ByteRange, RangeEnd};
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;

@@ -5,14 +5,15 @@
 //! entry:   kind u8 | table u32 | length of the key u16 | of the value u16 | key | value
 //! ```
 //!
-//! All numbers are little-endian. List pages name the pages in order, as those of a [`draft`](crate::store::draft) do.
+//! All numbers are little-endian. [List pages](crate::store::catalogue::page_list) name the pages in order.
 
-use crate::base::lsn::{Lsn, PageId};
+use crate::base::lsn::PageId;
 use crate::error::{Undecodable, WriteError};
-use crate::store::draft::IDS_AT;
+use crate::store::catalogue::journals::{Journal, JournalSize};
+use crate::store::catalogue::page_list::IDS_AT;
 use crate::store::error::StoreError;
-use crate::store::node::{self, Damage};
-use crate::store::pages::ReadPages;
+use crate::store::tree::node::{self, Damage};
+use crate::store::tree::pages::ReadPages;
 use crate::volume::mtr::Mtr;
 use zerocopy::little_endian::{U16, U32};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -30,38 +31,6 @@ struct EntryHeader {
     table: U32,
     key: U16,
     value: U16,
-}
-
-/// A journal's entry in the catalogue. No two journals of a volume have the same, not even after a rewind.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Journal {
-    /// It is higher than those of the earlier journals of its state. After a rewind numbers are given again.
-    pub number: u64,
-    /// The end of the log when it was made. In a clone that may be an address of the origin's log, which tells no order.
-    pub made_at: Lsn,
-    /// Its first list page.
-    pub list: PageId,
-    pub limits: JournalSize,
-}
-
-/// A number of entries, and their bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct JournalSize {
-    pub entries: u32,
-    pub bytes: u32,
-}
-
-impl JournalSize {
-    /// The limits of the largest journal.
-    pub const MAX: JournalSize = JournalSize { entries: 1 << 23, bytes: 1 << 30 };
-
-    pub fn plus(self, more: JournalSize) -> JournalSize {
-        JournalSize { entries: self.entries.saturating_add(more.entries), bytes: self.bytes.saturating_add(more.bytes) }
-    }
-
-    pub fn fits(self, limits: JournalSize) -> bool {
-        self.entries <= limits.entries && self.bytes <= limits.bytes
-    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,7 +89,7 @@ impl<'a> JournalEntry<'a> {
         let most = node::key_max(page_size);
         let is_range = self.kind == JournalKind::HideRange;
         self.key.len() <= most
-            && self.value.len() <= if is_range { most } else { node::near_max(page_size, self.key.len()) }
+            && self.value.len() <= if is_range { most } else { node::inline_max(page_size, self.key.len()) }
     }
 }
 
@@ -217,11 +186,11 @@ impl JournalEnd {
         self.list(mtr, page_size, &new_ids).map(|()| self)
     }
 
-    /// Takes as many whole entries as fit into `room`.
-    fn take<'b>(&mut self, left: &mut &'b [u8], room: usize) -> &'b [u8] {
+    /// Takes as many whole entries as fit into `free_space`.
+    fn take<'b>(&mut self, left: &mut &'b [u8], free_space: usize) -> &'b [u8] {
         let mut len = 0;
         for (entry, _) in entries_in(left) {
-            if len + entry.len() > room {
+            if len + entry.len() > free_space {
                 break;
             }
             len += entry.len();

@@ -2,8 +2,9 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::store::buffer::index::{BufferedVersion, FIRST_PLACE, WriteBuffer};
-use crate::store::buffer::journal::{JournalEntry, JournalKind, JournalSize};
+use crate::store::buffer::journal::{JournalEntry, JournalKind};
 use crate::store::buffer::sorted::SortedKey;
+use crate::store::catalogue::journals::JournalSize;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,7 +14,7 @@ pub(crate) struct BufferLayer {
     pub buffer: Arc<WriteBuffer>,
     /// Their number, and the place behind them.
     pub count: u32,
-    pub(super) end: u32,
+    pub end: u32,
     /// The places of those that hide ranges.
     hidden_ranges: Vec<u32>,
 }
@@ -30,7 +31,7 @@ impl BufferLayer {
     }
 
     /// The newest entry of the key that has this cell in the index.
-    pub(super) fn entry_in_cell(&self, cell: u32) -> Option<JournalEntry<'_>> {
+    pub fn entry_in_cell(&self, cell: u32) -> Option<JournalEntry<'_>> {
         self.buffer.find_in_cell(cell, self.end).map(|version| version.entry)
     }
 
@@ -58,7 +59,7 @@ impl BufferLayers {
     }
 
     /// [`entry_of_oldest`](Self::entry_of_oldest) will be asked for these keys.
-    pub(super) fn prefetch_oldest(&self, keys: &[SortedKey]) {
+    pub fn prefetch_oldest(&self, keys: &[SortedKey]) {
         let Some((oldest, newer)) = self.0.split_first() else { return };
         oldest.buffer.prefetch_cells(keys.iter().map(|key| key.cell));
         newer
@@ -67,7 +68,7 @@ impl BufferLayers {
     }
 
     /// The entry of a key of the oldest layer, if it tells the key's value.
-    pub(super) fn entry_of_oldest(&self, key: &SortedKey) -> Option<JournalEntry<'_>> {
+    pub fn entry_of_oldest(&self, key: &SortedKey) -> Option<JournalEntry<'_>> {
         let (oldest, newer) = self.0.split_first()?;
         let version = oldest.buffer.find_in_cell(key.cell, oldest.end)?;
         let JournalEntry { table, key, .. } = version.entry;

@@ -1,18 +1,15 @@
 //! Journals of which pages are lost. Nothing tells which keys such a page had, so no user's table can be trusted.
 
 use crate::base::lsn::PageId;
-use crate::error::ErrorKind;
 use crate::store::buffer::index::WriteBuffer;
-use crate::store::buffer::journal::{Journal, JournalPage};
-use crate::store::buffer::layers::{BufferLayer, BufferLayers};
-use crate::store::buffer::merge::is_damage;
-use crate::store::edit::{Edit, of_commit};
+use crate::store::buffer::journal::JournalPage;
+use crate::store::buffer::layers::BufferLayer;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::journals::Journal;
+use crate::store::catalogue::page_list;
 use crate::store::error::StoreError;
-use crate::store::node::Damage;
-use crate::store::pages::ReadPages;
-use crate::store::read::{ReadTxn, is_users};
-use crate::store::snapshot::TxnSnapshot;
-use crate::store::{Inner, draft};
+use crate::store::tree::node::Damage;
+use crate::store::tree::pages::ReadPages;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,26 +17,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The number of the next buffer that lacks entries. Buffers of one journal have the same entries, and no journal has this one.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1 << 63);
 
-/// The error for users, if a journal could not be read for this reason. A page is not lost while no slot can be read at all:
-/// the next try may succeed.
-pub(crate) fn of_journal(e: StoreError) -> StoreError {
-    if e.kind() == ErrorKind::Damaged { StoreError::JournalLost(Box::new(e)) } else { e }
-}
-
 /// The pages of a journal that its list pages name.
-struct ListedPages {
+pub(crate) struct ListedPages {
     ids: Vec<PageId>,
     /// The first list page that cannot be read, and the reason.
-    broken: Option<(PageId, StoreError)>,
+    pub broken: Option<(PageId, StoreError)>,
 }
 
 impl ListedPages {
-    fn of(pages: &impl ReadPages, journal: &Journal) -> Result<ListedPages, StoreError> {
+    pub fn of(pages: &impl ReadPages, journal: &Journal) -> Result<ListedPages, StoreError> {
         let mut listed = ListedPages { ids: Vec::new(), broken: None };
         let mut lists = HashSet::from([journal.list]);
         let mut next = Some(journal.list);
         while let Some(list) = next.take() {
-            match pages.read(list).map(|bytes| draft::listed(&bytes)) {
+            match pages.read(list).map(|bytes| page_list::listed(&bytes)) {
                 Ok((Some(again), _)) if lists.contains(&again) => {
                     listed.broken = Some((list, Damage("the list of its journal is a circle").at(list)));
                 }
@@ -48,7 +39,7 @@ impl ListedPages {
                     lists.extend(after);
                     next = after;
                 }
-                Err(e) if is_damage(&e) => listed.broken = Some((list, e)),
+                Err(e) if e.is_damage() => listed.broken = Some((list, e)),
                 Err(e) => return Err(e),
             }
         }
@@ -57,7 +48,7 @@ impl ListedPages {
 }
 
 /// The entries of all pages of a journal that can be read, in a buffer that no other state shares.
-fn readable_layer(
+pub(crate) fn readable_layer(
     pages: &TxnSnapshot,
     journal: Journal,
     lost: &mut impl FnMut(StoreError),
@@ -78,7 +69,7 @@ fn readable_layer(
         });
         expected = added.as_ref().ok().copied();
         match added {
-            Err(e) if is_damage(&e) => lost(e),
+            Err(e) if e.is_damage() => lost(e),
             added => drop(added?),
         }
     }
@@ -86,58 +77,6 @@ fn readable_layer(
     listed.broken.into_iter().for_each(|(_, e)| lost(e));
     let count = buffer.len();
     Ok(BufferLayer::new(buffer, count))
-}
-
-impl ReadTxn {
-    /// The same state for a rescue, without the pages of the write buffer's journal that are lost: see
-    /// [`StoreError::JournalLost`]. `lost` is given the error of each. If it is not called, nothing is missing.
-    ///
-    /// Otherwise this is **no state that a commit has made**. Any key of any table may be missing, have an older value, or be
-    /// there although it was removed, and a transaction may show in part.
-    ///
-    /// # Errors
-    /// The catalogue cannot be read.
-    pub fn tables_left(&self, mut lost: impl FnMut(StoreError)) -> Result<ReadTxn, StoreError> {
-        let pages = self.snapshot();
-        let Some(catalogue) = pages.catalogue()? else { return Ok(ReadTxn { snapshot: pages.clone() }) };
-        match pages.layers() {
-            Err(e) if is_damage(&e) => (),
-            whole => return whole.map(|_| ReadTxn { snapshot: pages.clone() }),
-        }
-        let layers = catalogue.journals(pages)?.into_iter().map(|journal| readable_layer(pages, journal, &mut lost));
-        let layers = BufferLayers(layers.collect::<Result<_, _>>()?);
-        Ok(ReadTxn { snapshot: TxnSnapshot::with_layers(pages.view.clone(), layers) })
-    }
-}
-
-impl Inner {
-    /// Removes all journals, which cannot be read for this reason. That is the error as long as a user's table is left.
-    pub(super) fn remove_lost_journals(self: &Arc<Inner>, reason: StoreError) -> Result<(), StoreError> {
-        let mut edit = Edit::new(&self.volume, self.volume.begin());
-        let _trees = self.lock_trees()?;
-        let mut state = self.lock_commits(edit.mtr())?;
-        // Another call may have read them meanwhile.
-        let Some(catalogue) = state.catalogue(&self.volume)?.filter(|_| state.journals.is_none()) else {
-            return Ok(());
-        };
-        if catalogue.tables(&edit)?.iter().any(|(name, _)| is_users(name)) {
-            return Err(reason);
-        }
-        let mut broken = Vec::new();
-        for journal in catalogue.journals(&edit)? {
-            broken.extend(ListedPages::of(&edit, &journal)?.broken);
-            catalogue.remove_journal(&mut edit, &journal)?;
-        }
-        let mut mtr = edit.finish();
-        for (list, _) in broken {
-            // The list ends here, so that it can be freed. The pages that it has named cannot be found, and stay.
-            mtr.put(list, vec![0; self.volume.page_size()]);
-        }
-        mtr.detaches();
-        drop(mtr.commit().map_err(of_commit)?);
-        self.free_soon();
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -150,7 +89,7 @@ mod tests {
     fn only_damage_makes_a_journal_lost() {
         for (fault, is_lost) in [(SlotFault::NoCopy, true), (SlotFault::Missing, false)] {
             let slots = SlotFaults(vec![(Slot(0), fault)]);
-            let error = of_journal(ReadError::Lost { page: PageId::ROOT, lsn: Lsn(9), slots }.into());
+            let error = StoreError::of_journal(ReadError::Lost { page: PageId::ROOT, lsn: Lsn(9), slots }.into());
             assert_eq!(matches!(error, StoreError::JournalLost(_)), is_lost, "{error}");
         }
     }

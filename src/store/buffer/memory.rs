@@ -25,7 +25,7 @@ impl ByteArena {
     pub fn new(capacity: usize) -> io::Result<ByteArena> {
         let map = zeros(capacity)?;
         if let Some(rest) = capacity.checked_sub(HUGE_PAGE) {
-            // Entries are read at random, and each small page costs a look into the page table. Without huge pages all works, too.
+            // Entries are read at random, and each small page costs a lookup in the page table. Without huge pages all works, too.
             let _ = map.advise_range(Advice::HugePage, HUGE_PAGE, rest);
         }
         Ok(ByteArena { map, len: AtomicUsize::new(0), appending: Mutex::new(()) })

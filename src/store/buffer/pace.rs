@@ -1,15 +1,15 @@
 //! The sizes of journals, and the times at which a commit waits and a merge begins. Pure.
 
 use crate::store::buffer::index::OVERHEAD;
-use crate::store::buffer::journal::JournalSize;
+use crate::store::catalogue::journals::JournalSize;
 use std::time::Duration;
 
 /// A journal ends after this many bytes of log, or twice its own limit if that is more. Reading it reads all of that log.
 const LOG_MAX: u64 = 64 << 20;
 /// A journal is merged after this time without a commit.
-pub(super) const IDLE: Duration = Duration::from_secs(1);
+pub(crate) const IDLE: Duration = Duration::from_secs(1);
 /// And at this age. Until then long values that it replaces take space.
-pub(super) const AGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 /// A larger commit changes the trees directly. An MTR holds twice as much.
 const COMMIT_MAX: u32 = 4 << 20;
 /// Commits can fill this share of a journal while the merge of the one before it has done nothing.
@@ -41,7 +41,7 @@ pub(crate) fn must_wait(fill: f64, unmerged: f64) -> bool {
 }
 
 /// Whether a journal that is not full should be merged all the same. `wasted` is the work that it has cost readers: a queue
-/// passes over its removed keys at each look, for example. A merge costs about as much as four looks at each entry.
+/// passes over its removed keys at each read, for example. A merge costs about as much as four reads of each entry.
 pub(crate) fn should_end(size: JournalSize, limits: JournalSize, log: u64, wasted: u64) -> bool {
     log > LOG_MAX.max(2 * u64::from(limits.bytes)) || wasted > 20_000 + 4 * u64::from(size.entries)
 }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 const RUN_FACTOR: usize = 8;
 
 /// The table's number, and the first twelve bytes of the key. They decide most comparisons.
-pub(super) type KeyHead = (u64, u64);
+pub(crate) type KeyHead = (u64, u64);
 
-pub(super) fn head_of(table: u32, key: &[u8]) -> KeyHead {
+pub(crate) fn head_of(table: u32, key: &[u8]) -> KeyHead {
     let mut bytes = [0; 16];
     let len = key.len().min(12);
     bytes[..4].copy_from_slice(&table.to_be_bytes());
@@ -20,7 +20,7 @@ pub(super) fn head_of(table: u32, key: &[u8]) -> KeyHead {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct SortedKey {
+pub(crate) struct SortedKey {
     pub head: KeyHead,
     /// The place of its first version.
     pub first: u32,
@@ -46,10 +46,10 @@ impl SortedKey {
 }
 
 /// Keys in order. No two runs of a buffer have the same key.
-pub(super) type KeyRun = Arc<Vec<SortedKey>>;
+pub(crate) type KeyRun = Arc<Vec<SortedKey>>;
 
 #[derive(Default)]
-pub(super) struct SortedKeys {
+pub(crate) struct SortedKeys {
     /// The keys below this place are in the runs.
     end: u32,
     /// The longest comes first.
@@ -58,7 +58,7 @@ pub(super) struct SortedKeys {
 
 impl WriteBuffer {
     /// Runs that have all keys below a place, and perhaps later ones.
-    pub(super) fn runs(&self, end: u32) -> Vec<KeyRun> {
+    pub(crate) fn runs(&self, end: u32) -> Vec<KeyRun> {
         let mut sorted = self.sorted.lock();
         let versions = self.versions(sorted.end.max(FIRST_PLACE), end);
         let keys = versions.filter_map(|version| {
@@ -78,7 +78,7 @@ impl WriteBuffer {
     }
 
     /// The same as one run.
-    pub(super) fn one_run(&self, end: u32) -> KeyRun {
+    pub(crate) fn one_run(&self, end: u32) -> KeyRun {
         let runs = self.runs(end).into_iter().rev();
         runs.reduce(|short, long| Arc::new(self.joined(&long, &short))).unwrap_or_default()
     }

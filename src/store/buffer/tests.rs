@@ -1,6 +1,6 @@
 //! Tables with entries in the write buffer, against maps.
 
-use crate::store::ranges::RangeEnd;
+use crate::store::collections::ranges::RangeEnd;
 use crate::{Lsn, Options, ReadTable, ReadTxn, Store, StoreError, Table, Volume, WriteTable};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -139,7 +139,7 @@ proptest! {
             calls.iter().try_for_each(|call| apply(&mut txn.table(TABLE)?, &mut model, call, stamp as u8)).unwrap();
             txn.commit().unwrap().wait().unwrap();
             match after {
-                0 => drop(store.inner.merge_some(store.volume().appended()).unwrap()),
+                0 => drop(store.inner.merger.merge_some(store.volume().appended()).unwrap()),
                 1 => store.read().unwrap().verify().unwrap(),
                 _ => (),
             }
@@ -217,9 +217,9 @@ fn an_idle_store_merges_and_ends_its_thread() {
     let store = Store::temporary().unwrap();
     (0..2).for_each(|key| store.insert(TABLE, key, &[1][..]).unwrap().wait().unwrap());
     crate::waits::until(|| {
-        !store.read().unwrap().has_unfreed_pages().unwrap() && !store.inner.lock_newest().has_merger
+        !store.read().unwrap().has_unfreed_pages().unwrap() && !store.inner.locks.lock_newest().has_merger
     });
-    assert!(!store.inner.merge_some(Lsn::MAX).unwrap());
+    assert!(!store.inner.merger.merge_some(Lsn::MAX).unwrap());
     check(&store.read().unwrap(), &Entries::from([(0, vec![1]), (1, vec![1])]));
 }
 

@@ -2,11 +2,42 @@
 
 use super::{Catalogue, JOURNAL, JOURNALS, Part};
 use crate::base::lsn::{Lsn, PageId};
-use crate::store::buffer::journal::{Journal, JournalSize};
 use crate::store::error::StoreError;
-use crate::store::node::Damage;
-use crate::store::pages::{PagesMut, ReadPages};
+use crate::store::tree::node::Damage;
+use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::types::{decode_key, decode_value, own_key, own_value};
+
+/// A journal's entry in the catalogue. No two journals of a volume have the same, not even after a rewind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Journal {
+    /// It is higher than those of the earlier journals of its state. After a rewind numbers are given again.
+    pub number: u64,
+    /// The end of the log when it was made. In a clone that may be an address of the origin's log, which tells no order.
+    pub made_at: Lsn,
+    /// Its first list page.
+    pub list: PageId,
+    pub limits: JournalSize,
+}
+
+/// A number of entries, and their bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct JournalSize {
+    pub entries: u32,
+    pub bytes: u32,
+}
+
+impl JournalSize {
+    /// The limits of the largest journal.
+    pub const MAX: JournalSize = JournalSize { entries: 1 << 23, bytes: 1 << 30 };
+
+    pub fn plus(self, more: JournalSize) -> JournalSize {
+        JournalSize { entries: self.entries.saturating_add(more.entries), bytes: self.bytes.saturating_add(more.bytes) }
+    }
+
+    pub fn fits(self, limits: JournalSize) -> bool {
+        self.entries <= limits.entries && self.bytes <= limits.bytes
+    }
+}
 
 type JournalFields = (u64, u64, u32, u32);
 
@@ -20,7 +51,7 @@ impl Catalogue {
         let mut found = self.entries(JOURNAL);
         let mut all = Vec::new();
         while let Some((key, value)) = found.next(pages)? {
-            all.push(self.decode_journal(&key, &self.near(value)?)?);
+            all.push(self.decode_journal(&key, &self.inline(value)?)?);
         }
         Ok(all)
     }
@@ -54,6 +85,6 @@ impl Catalogue {
     /// Its entries no longer count, and its pages are freed in the background.
     pub fn remove_journal(&self, pages: &mut impl PagesMut, journal: &Journal) -> Result<(), StoreError> {
         self.tree.remove(pages, &key(journal))?;
-        self.detach(pages, Part::Draft(journal.list))
+        self.detach(pages, Part::Listed(journal.list))
     }
 }

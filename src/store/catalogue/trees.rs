@@ -4,8 +4,8 @@
 use super::{BUFFERED_MARK, Catalogue, ROOT_AT, TREE};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
-use crate::store::pages::{PagesMut, ReadPages};
 use crate::store::tree::Tree;
+use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::types::{decode_value, own_key, own_value};
 
 /// The count of a tree that was made in format 2 begins here. From half of this on a count tells only how the tree has grown.

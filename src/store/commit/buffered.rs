@@ -2,23 +2,23 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
-use crate::store::Inner;
-use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalSize};
+use crate::store::buffer::journal::{JournalBatch, JournalEntry};
 use crate::store::buffer::pace;
-use crate::store::commit::conflicts::{OpenTxn, WrittenKeys};
-use crate::store::commit::journals::Admission;
-use crate::store::commit::state::CommitState;
-use crate::store::commit::turns::{HeldTurn, TableScope};
+use crate::store::catalogue::journals::JournalSize;
+use crate::store::collections::written_keys::WrittenKeys;
+use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::write_set::WriteSet;
-use crate::store::commit::{CommitStep, is_full};
-use crate::store::edit::of_commit;
-use crate::store::error::StoreError;
+use crate::store::commit::{CommitStep, Committer};
+use crate::store::error::{StoreError, check_types};
+use crate::store::locks::journals::Admission;
+use crate::store::locks::state::CommitState;
+use crate::store::locks::turns::{HeldTurn, TableScope};
+use crate::store::tree::edit::of_commit;
 use crate::store::types::{Key, Table, Value};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use parking_lot::MutexGuard;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The entries of a commit, and what else it depends on.
 struct JournalCommit<'c> {
@@ -28,10 +28,10 @@ struct JournalCommit<'c> {
     txn: Option<&'c OpenTxn>,
 }
 
-impl Inner {
+impl Committer {
     /// Commits one entry, if it can go to a journal at once. Otherwise it needs a transaction.
     pub fn commit_entry<K: Key, V: Value>(
-        self: &Arc<Inner>,
+        &self,
         table: Table<'_, K, V>,
         key: &[u8],
         value: Option<&[u8]>,
@@ -41,12 +41,12 @@ impl Inner {
         }
         let mtr = self.volume.begin();
         loop {
-            let mut state = self.lock_commits(&mtr)?;
+            let mut state = self.locks.lock_commits(&mtr)?;
             let Some(known) = state.table(&self.volume, table.name())? else { return Ok(None) };
-            table.check_types(&known.entry.types)?;
+            check_types(&table, &known.entry.types)?;
             let number = known.entry.number;
             let written = || TableScope::of([table.name()]);
-            if !known.can_be_buffered || state.is_busy(written) || !self.committer.turns.lets(None, written) {
+            if !known.can_be_buffered || state.is_busy(written) || !self.locks.turns.lets(None, written) {
                 return Ok(None);
             }
             let batch = &mut JournalBatch::default();
@@ -64,17 +64,17 @@ impl Inner {
     }
 
     pub(super) fn try_journal(
-        self: &Arc<Inner>,
+        &self,
         set: &mut WriteSet,
         batch: &JournalBatch,
         turn: Option<&HeldTurn>,
     ) -> Result<CommitStep, StoreError> {
-        let mut state = self.lock_commits(&set.mtr)?;
-        if !self.committer.turns.lets(turn, || set.written_tables()) {
+        let mut state = self.locks.lock_commits(&set.mtr)?;
+        if !self.locks.turns.lets(turn, || set.written_tables()) {
             return Ok(CommitStep::NeedsTurn);
         }
         if state.is_busy(|| set.written_tables()) {
-            self.wait_for_long_commit(state);
+            self.locks.wait_for_long_commit(state);
             return Ok(CommitStep::Again);
         }
         self.check(&mut state, set)?;
@@ -89,7 +89,7 @@ impl Inner {
     }
 
     fn append_entries(
-        self: &Arc<Inner>,
+        &self,
         mut state: MutexGuard<'_, CommitState>,
         JournalCommit { batch, mtr, seen, txn }: JournalCommit<'_>,
     ) -> Result<CommitStep, StoreError> {
@@ -105,7 +105,7 @@ impl Inner {
         };
         #[cfg(test)]
         {
-            self.committer.admitted.lock()[admission as usize] += 1;
+            self.admitted.lock()[admission as usize] += 1;
         }
         let appended = match admission {
             Admission::Append => {
@@ -113,7 +113,7 @@ impl Inner {
                 mtr.never_folds();
                 seen.iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
                 journals.append(mtr, self.volume.page_size(), batch).map_err(of_commit).map(|commit| {
-                    self.committer.conflicts.record(commit.lsn(), txn, || {
+                    self.conflicts.record(commit.lsn(), txn, || {
                         let mut written = WrittenKeys::default();
                         seeded_bug!(BufferedWriteUnseen: return written);
                         batch.iter().for_each(|(entry, _)| written.add_key(entry.table, entry.key));
@@ -123,7 +123,7 @@ impl Inner {
                 })
             }
             Admission::Open if needed.is_some() => {
-                self.wait_for_long_commit(state);
+                self.locks.wait_for_long_commit(state);
                 Ok(CommitStep::Again)
             }
             Admission::Open => {
@@ -131,32 +131,32 @@ impl Inner {
                 self.open_journal(mtr, batch).map(|()| CommitStep::Again)
             }
             Admission::Wait => {
-                self.wait_for_merge(state);
+                self.merger.wait_for_merge(state);
                 Ok(CommitStep::Again)
             }
             Admission::Direct => {
-                self.merge_soon(&mut state);
+                self.merger.merge_soon(&mut state);
                 Ok(CommitStep::NeedsTrees)
             }
         };
         match appended {
-            // A removal may make room there.
-            Err(e) if is_full(&e) => Ok(CommitStep::NeedsTrees),
+            // A removal may free space there.
+            Err(e) if e.is_full() => Ok(CommitStep::NeedsTrees),
             step => step,
         }
     }
 
-    fn open_journal(self: &Arc<Inner>, mtr: &Mtr, batch: &JournalBatch) -> Result<(), StoreError> {
-        let _trees = self.lock_trees()?;
-        let mut state = self.lock_commits(mtr)?;
+    fn open_journal(&self, mtr: &Mtr, batch: &JournalBatch) -> Result<(), StoreError> {
+        let _trees = self.locks.lock_trees()?;
+        let mut state = self.locks.lock_commits(mtr)?;
         let catalogue = state.catalogue(&self.volume)?.ok_or(StoreError::Conflict)?;
         let journals = state.journals(&self.volume)?;
         // Another commit may have been first.
         let opened = match journals.open {
             Some(_) => Ok(()),
-            None => journals.make_room(&self.volume, (catalogue, mtr), batch.size(), false),
+            None => journals.ensure_capacity(&self.volume, (catalogue, mtr), batch.size(), false),
         };
-        self.merge_soon(&mut state);
+        self.merger.merge_soon(&mut state);
         opened
     }
 }

@@ -3,51 +3,15 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::disk::opener::Opener;
-use crate::store::commit::reads::KeysRead;
+use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::recent::Recent;
-use crate::store::ranges::ByteRange;
+use crate::store::transaction::reads::KeysRead;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The most memory that the keys take, or a sixteenth of the memory limit. Of older commits only the tables are remembered.
 const KEYS_MAX: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
-
-/// The keys and ranges that one commit writes, each with its table's number.
-#[derive(Clone, Default)]
-pub(crate) struct WrittenKeys {
-    bytes: Vec<u8>,
-    /// The end of each key in `bytes`.
-    keys: Vec<(u32, u32)>,
-    ranges: Vec<(u32, ByteRange)>,
-}
-
-impl WrittenKeys {
-    pub fn add_key(&mut self, table: u32, key: &[u8]) {
-        self.bytes.extend_from_slice(key);
-        self.keys.push((table, self.bytes.len() as u32));
-    }
-
-    pub fn add_range(&mut self, table: u32, range: ByteRange) {
-        self.ranges.push((table, range));
-    }
-
-    fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.ranges.is_empty()
-    }
-
-    fn keys(&self) -> impl Iterator<Item = (u32, &[u8])> {
-        let mut from = 0;
-        self.keys
-            .iter()
-            .map(move |(table, end)| (*table, &self.bytes[std::mem::replace(&mut from, *end as usize)..from]))
-    }
-
-    fn memory(&self) -> u64 {
-        let ranges = self.ranges.iter().map(|(_, (from, to))| 96 + from.len() + to.as_ref().map_or(0, Vec::len));
-        (128 + self.bytes.capacity() + 8 * self.keys.capacity() + ranges.sum::<usize>()) as u64
-    }
-}
 
 #[derive(Default)]
 pub(crate) struct Conflicts(Mutex<CommitHistory>);
@@ -98,8 +62,7 @@ impl Conflicts {
             && let Some((end, old)) = history.commits.pop_front()
         {
             history.memory -= old.memory();
-            let tables = old.keys.iter().map(|key| key.0).chain(old.ranges.iter().map(|range| range.0));
-            tables.for_each(|table| history.forgotten.note(table, end));
+            old.tables().for_each(|table| history.forgotten.note(table, end));
         }
     }
 
@@ -113,7 +76,7 @@ impl Conflicts {
         let mut later = history.commits.iter().rev().take_while(|(end, _)| *end > since);
         reads.keys().any(|table| history.forgotten.is_newer(*table, since))
             || later.any(|(_, written)| {
-                let ranges = &written.ranges[..];
+                let ranges = written.ranges();
                 seeded_bug!(RemovalUnseen: ranges = &ranges[..0]);
                 written.keys().any(|(table, key)| reads.get(&table).is_some_and(|read| read.has(key)))
                     || ranges.iter().any(|(table, range)| reads.get_mut(table).is_some_and(|read| read.overlaps(range)))
@@ -144,7 +107,7 @@ impl Drop for OpenTxn {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::commit::reads::TableReads;
+    use crate::store::transaction::reads::TableReads;
 
     fn write(conflicts: &Conflicts, end: u64, table: u32, key: &[u8]) {
         let mut written = WrittenKeys::default();

@@ -2,26 +2,22 @@
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::error::WriteError;
-use crate::store::Inner;
+use crate::store::background::free::free_at_once;
 use crate::store::buffer::journal::JournalBatch;
-use crate::store::buffer::room;
-use crate::store::catalogue::Catalogue;
-use crate::store::commit::conflicts::WrittenKeys;
-use crate::store::commit::state::{CommitState, LongCommit};
-use crate::store::commit::turns::{HeldTurn, TableScope, TurnKind};
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::files::CONTENTS;
+use crate::store::catalogue::{Catalogue, is_users};
+use crate::store::collections::ranges::ALL_KEYS;
+use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::write_set::WriteSet;
-use crate::store::commit::{CommitStep, HIDING_MAX, is_full};
-use crate::store::draft::Draft;
-use crate::store::edit::{Edit, of_commit};
+use crate::store::commit::{CommitStep, Committer, HIDING_MAX};
 use crate::store::error::StoreError;
-use crate::store::file::CONTENTS;
-use crate::store::free::free_at_once;
-use crate::store::node::Node;
-use crate::store::pages::ReadPages;
-use crate::store::ranges::ALL_KEYS;
-use crate::store::read::is_users;
-use crate::store::snapshot::TxnSnapshot;
+use crate::store::locks::state::{CommitState, LongCommit};
+use crate::store::locks::turns::{HeldTurn, TableScope, TurnKind};
 use crate::store::tree::Tree;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::node::Node;
+use crate::store::tree::pages::ReadPages;
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
@@ -42,35 +38,35 @@ pub(crate) fn check_versions(mtr: &Mtr, seen: &BTreeMap<PageId, Lsn>) -> Result<
     mtr.commit().map(drop).map_err(of_commit)
 }
 
-impl Inner {
+impl Committer {
     /// Appends the changes that `change` makes to the contents of files, if the pages in `seen` still have these versions.
     /// `change` may be called several times. The write to the disks begins with [`Commit::send`], with a later commit, with a
     /// wait, or after 20 ms.
     pub fn change_files(
-        self: &Arc<Inner>,
+        &self,
         base: (Catalogue, &Mtr),
         seen: &BTreeMap<PageId, Lsn>,
         mut change: impl FnMut(&mut Edit) -> Result<(), StoreError>,
     ) -> Result<Commit, StoreError> {
-        self.free_before_growing();
+        self.freeing.free_before_growing();
         let files = || TableScope::of([CONTENTS.name()]);
         let mut turn = None;
         loop {
             let steps = self.freeing.steps();
-            let locks = (self.lock_trees()?, self.lock_commits(base.1)?);
-            if !self.committer.turns.lets(turn.as_ref(), files) {
+            let locks = (self.locks.lock_trees()?, self.locks.lock_commits(base.1)?);
+            if !self.locks.turns.lets(turn.as_ref(), files) {
                 drop(locks);
-                turn = Some(self.take_turn(files(), TurnKind::Commit)?);
+                turn = Some(self.locks.take_turn(files(), TurnKind::Commit)?);
                 continue;
             }
             match self.commit_direct(base, seen, |edit| change(edit).map(|()| ChangedTrees::new()), Mtr::append) {
                 Ok((commit, written)) => {
-                    self.committer.conflicts.record(commit.lsn(), None, || written);
+                    self.conflicts.record(commit.lsn(), None, || written);
                     return Ok(commit);
                 }
                 Err(e) => {
                     drop(locks);
-                    if !is_full(&e) || !self.has_made_room_or_merged(steps) {
+                    if !e.is_full() || !self.merger.has_freed_space_or_merged(steps) {
                         return Err(e);
                     }
                 }
@@ -78,16 +74,12 @@ impl Inner {
         }
     }
 
-    pub(super) fn try_trees(
-        self: &Arc<Inner>,
-        set: &mut WriteSet,
-        turn: Option<&HeldTurn>,
-    ) -> Result<CommitStep, StoreError> {
-        self.free_before_growing();
+    pub(super) fn try_trees(&self, set: &mut WriteSet, turn: Option<&HeldTurn>) -> Result<CommitStep, StoreError> {
+        self.freeing.free_before_growing();
         self.read_leaves(set);
-        let _trees = self.lock_trees()?;
-        let mut state = self.lock_commits(&set.mtr)?;
-        if !self.committer.turns.lets(turn, || set.written_tables()) {
+        let _trees = self.locks.lock_trees()?;
+        let mut state = self.locks.lock_commits(&set.mtr)?;
+        if !self.locks.turns.lets(turn, || set.written_tables()) {
             return Ok(CommitStep::NeedsTurn);
         }
         self.check(&mut state, set)?;
@@ -98,7 +90,7 @@ impl Inner {
         let mut locked = Some(state).filter(|_| long.is_none());
         let mut made = BTreeMap::new();
         let append = |mtr: Mtr| {
-            let state = locked.get_or_insert_with(|| self.lock_newest());
+            let state = locked.get_or_insert_with(|| self.locks.lock_newest());
             let appended = mtr.check_timeline().and_then(|()| match &mut state.journals {
                 Some(journals) => journals.append(mtr, self.volume.page_size(), &hiding),
                 None => mtr.append(),
@@ -110,7 +102,7 @@ impl Inner {
         let (commit, mut written) = self.commit_direct(base, &set.seen, |edit| set.apply(edit, &mut made), append)?;
         let Some(mut state) = locked else { unreachable!("the append has kept the lock") };
         drop(long);
-        if set.makes_room && !hiding.is_empty() || set.tables.values().any(|table| table.changes_its_entry()) {
+        if set.frees_space && !hiding.is_empty() || set.tables.values().any(|table| table.changes_its_entry()) {
             self.merger.note_removal();
         }
         for (name, table) in &set.tables {
@@ -118,38 +110,34 @@ impl Inner {
                 state.forget_table(name);
             }
         }
-        self.committer.conflicts.record(commit.lsn(), Some(&set.open), || {
+        self.conflicts.record(commit.lsn(), Some(&set.open), || {
             set.add_written(&mut written, &made);
             written
         });
         Ok(CommitStep::Done(commit))
     }
 
-    /// Returns the entries that hide the buffered keys of a direct commit, and makes room for them. None if they are too many.
-    fn prepare_journal(
-        self: &Arc<Inner>,
-        state: &mut CommitState,
-        set: &mut WriteSet,
-    ) -> Result<Option<JournalBatch>, StoreError> {
+    /// Returns the entries that hide the buffered keys of a direct commit, and makes space for them. None if they are too many.
+    fn prepare_journal(&self, state: &mut CommitState, set: &mut WriteSet) -> Result<Option<JournalBatch>, StoreError> {
         // With a lost journal a new table could not be read either.
         if set.changed_tables().next().is_none() && !set.makes_users_table() {
             return Ok(Some(JournalBatch::default()));
         }
         if state.journals(&self.volume)?.close_if_due(&self.volume) {
-            self.merge_soon(state);
+            self.merger.merge_soon(state);
         }
         let journals = state.journals(&self.volume)?;
         let layers = Arc::new(journals.layers());
         let Some(hiding) = set.hiding(&layers, HIDING_MAX) else { return Ok(None) };
-        set.makes_room |= room::spares_the_merge(set, &layers, self.volume.page_size());
+        set.frees_space |= set.spares_the_merge(&layers, self.volume.page_size());
         let is_for_others = set.len() >= VERY_LONG
             && journals.closed.len() <= 1
             && self.volume.write_buffer_bytes() > 0
-            && journals.has_room_for_merge(&self.volume, hiding.size())
+            && journals.has_space_for_merge(&self.volume, hiding.size())
             && Catalogue::has_counts(&TxnSnapshot::new(self.volume.newest()))?;
         if !hiding.is_empty() || is_for_others {
-            journals.make_room(&self.volume, (set.catalogue, &set.mtr), hiding.size(), true)?;
-            self.merge_soon(state);
+            journals.ensure_capacity(&self.volume, (set.catalogue, &set.mtr), hiding.size(), true)?;
+            self.merger.merge_soon(state);
         }
         Ok(Some(hiding))
     }
@@ -170,7 +158,7 @@ impl Inner {
     ///
     /// It also returns the keys of files whose entries have changed.
     fn commit_direct(
-        self: &Arc<Inner>,
+        &self,
         (catalogue, mtr): (Catalogue, &Mtr),
         seen: &BTreeMap<PageId, Lsn>,
         mut apply: impl FnMut(&mut Edit) -> Result<ChangedTrees, StoreError>,
@@ -186,7 +174,7 @@ impl Inner {
             seen.iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
             let commit = append(mtr)?;
             if must_free {
-                self.free_soon();
+                self.freeing.free_soon();
             }
             Ok((commit, written))
         };
@@ -209,8 +197,8 @@ impl Inner {
             }
             result => return result.map_err(of_commit),
         }
-        let mut draft = Draft::begin(self, catalogue, mtr.again())?;
-        let mut edit = Edit::ahead(&self.volume, mtr.again());
+        let mut staged = self.stager.begin_locked(catalogue, mtr.again())?;
+        let mut edit = Edit::staging(&self.volume, mtr.again());
         let trees = apply(&mut edit)?;
         let (new, old) = edit.new_and_changed();
         let mut changed = BTreeMap::<u32, Vec<PageId>>::new();
@@ -222,8 +210,8 @@ impl Inner {
             let Some(changed) = changed.remove(&number) else { continue };
             tree.relocate(&mut edit, &changed, new.clone())?;
         }
-        draft.end(&mut edit)?;
-        draft.write(&mut edit)?;
+        staged.end(&mut edit)?;
+        staged.write(&mut edit)?;
         finish(edit).map_err(of_commit)
     }
 }

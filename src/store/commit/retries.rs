@@ -1,6 +1,6 @@
 //! How a closure that has met conflicts runs the next time. Pure.
 
-use crate::store::commit::turns::TableScope;
+use crate::store::locks::turns::TableScope;
 use std::time::Duration;
 
 /// After so many conflicts it reserves the tables that it has used: other commits to them wait.

@@ -2,26 +2,27 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
-use crate::store::apply;
 use crate::store::buffer::cursor::BufferCursor;
-use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind, JournalSize};
+use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::layers::BufferLayers;
-use crate::store::catalogue::{Catalogue, Part, TableEntry};
-use crate::store::changes::TableChanges;
-use crate::store::commit::conflicts::{OpenTxn, WrittenKeys};
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::buffer::stored::value_of;
+use crate::store::catalogue::files::{self, CONTENTS};
+use crate::store::catalogue::journals::JournalSize;
+use crate::store::catalogue::{Catalogue, Part, TableEntry, is_users};
+use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
+use crate::store::collections::written_keys::WrittenKeys;
+use crate::store::commit::apply;
+use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::direct::ChangedTrees;
-use crate::store::commit::reads::{KeysRead, TableReads};
-use crate::store::commit::turns::TableScope;
-use crate::store::draft::Draft;
-use crate::store::edit::Edit;
 use crate::store::error::StoreError;
-use crate::store::file::{self, CONTENTS};
-use crate::store::file_changes::FileChanges;
-use crate::store::ranges::{ALL_KEYS, ByteRange, RangeEnd};
-use crate::store::read::is_users;
-use crate::store::snapshot::TxnSnapshot;
-use crate::store::stored::value_of;
+use crate::store::locks::turns::TableScope;
+use crate::store::transaction::changes::TableChanges;
+use crate::store::transaction::file_changes::FileChanges;
+use crate::store::transaction::reads::{KeysRead, TableReads};
+use crate::store::transaction::staged::StagedPages;
 use crate::store::tree::Stored;
+use crate::store::tree::edit::Edit;
 use crate::volume::mtr::Mtr;
 use parking_lot::MutexGuard;
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,9 +128,9 @@ pub(crate) struct WriteSet {
     /// Parts that the commit leaves behind.
     pub unused: Vec<Part>,
     /// Pages that were written ahead of the commit.
-    pub drafts: Vec<Draft>,
+    pub staged: Vec<StagedPages>,
     /// A later commit frees pages because of this one, so a full volume should take it.
-    pub makes_room: bool,
+    pub frees_space: bool,
 }
 
 impl WriteSet {
@@ -186,7 +187,7 @@ impl WriteSet {
             };
             table.is_unchanged() || is_users(name) && table.stored().is_some_and(keeps_tree)
         };
-        self.tables.iter().all(is_plain) && !self.changes_files() && self.unused.is_empty() && self.drafts.is_empty()
+        self.tables.iter().all(is_plain) && !self.changes_files() && self.unused.is_empty() && self.staged.is_empty()
     }
 
     /// The commit as entries of a journal. None if it is larger than `most`, or must change the trees.
@@ -199,7 +200,7 @@ impl WriteSet {
             for (key, value) in changes.written(&ALL_KEYS) {
                 let entry = match value {
                     None => JournalEntry::change(table.number, key, None),
-                    Some(Stored::Near(value)) => JournalEntry::change(table.number, key, Some(value)),
+                    Some(Stored::Inline(value)) => JournalEntry::change(table.number, key, Some(value)),
                     Some(_) => return None,
                 };
                 entry.fits(page_size).then(|| batch.push(entry)).filter(|()| batch.size().fits(most))?;
@@ -248,6 +249,26 @@ impl WriteSet {
         (batch.size().bytes <= most).then_some(batch)
     }
 
+    /// Whether it removes ranges that have a page's worth of buffered entries, or all that a table has. Then the merge needs
+    /// less space, so a full volume should take the commit. Smaller ones would use up the space that is kept for this.
+    pub fn spares_the_merge(&self, layers: &Arc<BufferLayers>, page_size: usize) -> bool {
+        let mut bytes = 0;
+        let mut is_enough = |table, range: ByteRange| {
+            let Some(mut cursor) = BufferCursor::new(layers, table, &range) else { return false };
+            while let Some(entry) = cursor.peek(RangeEnd::Front) {
+                bytes += entry.len();
+                if bytes >= page_size || range == ALL_KEYS {
+                    return true;
+                }
+                cursor.pass(RangeEnd::Front);
+            }
+            false
+        };
+        self.changed_tables().any(|(_, table, changes)| {
+            changes.removed().iter().any(|(from, to)| is_enough(table.number, (from.clone(), to.clone())))
+        })
+    }
+
     /// Adds the keys that it writes. `made` has the numbers of the tables that it has made, by their names.
     pub fn add_written(&self, written: &mut WrittenKeys, made: &BTreeMap<String, u32>) {
         for (name, table) in &self.tables {
@@ -289,11 +310,14 @@ impl WriteSet {
             apply::apply(catalogue, edit, &entry, is_users(name), changes)?;
             trees.insert(entry.number, entry.tree());
         }
-        if self.makes_room {
+        if self.frees_space {
             edit.mtr().detaches();
         }
-        file::apply(catalogue, edit, &self.files)?;
-        self.drafts.iter().try_for_each(|draft| draft.end(edit))?;
+        for (number, changes) in &self.files {
+            let Some(changes) = changes.as_ref().filter(|changes| !changes.is_unchanged()) else { continue };
+            files::change(catalogue, edit, *number, |edit, blocks| changes.apply(edit, blocks))?;
+        }
+        self.staged.iter().try_for_each(|staged| staged.end(edit))?;
         Ok(trees)
     }
 

@@ -2,7 +2,7 @@
 //! the time of a load.
 
 use crate::base::lsn::PageId;
-use crate::store::node::CellValue;
+use crate::store::tree::node::CellValue;
 
 /// Entries, in the order in which they came until they are sorted.
 #[derive(Default)]
@@ -11,14 +11,14 @@ pub(crate) struct EntryBatch {
     spans: Vec<EntrySpan>,
 }
 
-/// The place of an entry: its key begins at `at`, and a near value follows the key.
+/// The place of an entry: its key begins at `at`, and an inline value follows the key.
 struct EntrySpan {
     /// The first bytes of the key. They decide most comparisons.
     head: u64,
     at: usize,
     key_len: usize,
     value_len: u64,
-    /// The root of a far value.
+    /// The root of an overflow value.
     root: Option<PageId>,
 }
 
@@ -29,8 +29,8 @@ impl EntrySpan {
 
     fn value<'b>(&self, bytes: &'b [u8]) -> CellValue<'b> {
         match self.root {
-            Some(root) => CellValue::Far { len: self.value_len, root },
-            None => CellValue::Near(&bytes[self.at + self.key_len..][..self.value_len as usize]),
+            Some(root) => CellValue::Overflow { len: self.value_len, root },
+            None => CellValue::Inline(&bytes[self.at + self.key_len..][..self.value_len as usize]),
         }
     }
 }
@@ -39,14 +39,14 @@ impl EntryBatch {
     pub fn push(&mut self, key: &[u8], value: CellValue<'_>) {
         let head = key.first_chunk().copied();
         let head = head.unwrap_or_else(|| std::array::from_fn(|i| key.get(i).copied().unwrap_or(0)));
-        let (near, value_len, root) = match value {
-            CellValue::Near(bytes) => (bytes, bytes.len() as u64, None),
-            CellValue::Far { len, root } => (&[][..], len, Some(root)),
+        let (inline, value_len, root) = match value {
+            CellValue::Inline(bytes) => (bytes, bytes.len() as u64, None),
+            CellValue::Overflow { len, root } => (&[][..], len, Some(root)),
         };
         let (head, at) = (u64::from_be_bytes(head), self.bytes.len());
         self.spans.push(EntrySpan { head, at, key_len: key.len(), value_len, root });
         self.bytes.extend_from_slice(key);
-        self.bytes.extend_from_slice(near);
+        self.bytes.extend_from_slice(inline);
     }
 
     pub fn len(&self) -> usize {

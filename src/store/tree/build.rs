@@ -2,10 +2,10 @@
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
-use crate::store::node::{self, CellValue, Entry, Place};
-use crate::store::pages::PagesMut;
-use crate::store::tree::Tree;
 use crate::store::tree::batch::EntryBatch;
+use crate::store::tree::node::{CellValue, Entry, Place};
+use crate::store::tree::pages::PagesMut;
+use crate::store::tree::{Tree, node};
 
 /// Makes a tree of entries in ascending order of their keys. Each page is written once, when it is nine tenths full:
 /// full pages would be split by the first inserts. One page of each level is in memory.
@@ -80,14 +80,15 @@ impl Builder {
         }
         let child = page.0.to_le_bytes();
         let above = &self.levels[level + 1];
-        if above.first != PageId(0) && above.is_full_with(pages.page_size(), &full.separator, CellValue::Near(&child)) {
+        if above.first != PageId(0) && above.is_full_with(pages.page_size(), &full.separator, CellValue::Inline(&child))
+        {
             self.write(pages, level + 1)?;
         }
         let above = &mut self.levels[level + 1];
         if above.first == PageId(0) {
             (above.separator, above.first) = (full.separator, page);
         } else {
-            above.push(&full.separator, CellValue::Near(&child));
+            above.push(&full.separator, CellValue::Inline(&child));
         }
         Ok(())
     }

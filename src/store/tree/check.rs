@@ -2,26 +2,26 @@
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
-use crate::store::node::{self, CellValue, Damage, Node, Place};
-use crate::store::pages::ReadPages;
-use crate::store::tree::{Stored, Tree, open};
+use crate::store::tree::node::{CellValue, Damage, Node, Place};
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::{Stored, Tree, node, open};
 use bytes::Bytes;
 use std::ops::Range;
 
-/// The pages and far values directly below a page, or in a detached range.
+/// The pages and overflow values directly below a page, or in a detached range.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Below {
     /// The roots of subtrees.
     pub pages: Vec<PageId>,
-    /// The lengths and the roots of far values.
-    pub far: Vec<(u64, PageId)>,
+    /// The lengths and the roots of overflow values.
+    pub overflow: Vec<(u64, PageId)>,
     /// The number of a leaf's entries.
     pub entries: u64,
     /// The number of the page's table.
     pub table: u32,
 }
 
-/// The pages and far values directly below a page. `page` names it in errors.
+/// The pages and overflow values directly below a page. `page` names it in errors.
 pub(crate) fn below(page: PageId, bytes: &[u8]) -> Result<Below, StoreError> {
     let damaged = |damage: Damage| damage.at(page);
     let node = open(bytes, page, None)?;
@@ -30,16 +30,21 @@ pub(crate) fn below(page: PageId, bytes: &[u8]) -> Result<Below, StoreError> {
         let pages = (0..=node.len()).map(|child| node.child(child)).collect::<Result<_, _>>().map_err(damaged)?;
         return Ok(Below { pages, table, ..Below::default() });
     }
-    Ok(Below { pages: Vec::new(), far: far(&node, 0..node.len()).map_err(damaged)?, entries: node.len() as u64, table })
+    Ok(Below {
+        pages: Vec::new(),
+        overflow: overflow(&node, 0..node.len()).map_err(damaged)?,
+        entries: node.len() as u64,
+        table,
+    })
 }
 
-/// The lengths and the roots of a leaf's far values.
-pub(super) fn far(leaf: &Node<'_>, range: Range<usize>) -> Result<Vec<(u64, PageId)>, Damage> {
-    let far = leaf.entries(range)?.into_iter().filter_map(|entry| match entry.value {
-        CellValue::Far { len, root } => Some((len, root)),
-        CellValue::Near(_) => None,
+/// The lengths and the roots of a leaf's overflow values.
+pub(super) fn overflow(leaf: &Node<'_>, range: Range<usize>) -> Result<Vec<(u64, PageId)>, Damage> {
+    let overflow = leaf.entries(range)?.into_iter().filter_map(|entry| match entry.value {
+        CellValue::Overflow { len, root } => Some((len, root)),
+        CellValue::Inline(_) => None,
     });
-    Ok(far.collect())
+    Ok(overflow.collect())
 }
 
 /// The entries of a leaf. A branch has none.

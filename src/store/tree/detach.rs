@@ -2,16 +2,16 @@
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
-use crate::store::node::{self, Damage};
-use crate::store::pages::PagesMut;
-use crate::store::tree::check::{Below, far};
+use crate::store::tree::check::{Below, overflow};
+use crate::store::tree::node::Damage;
+use crate::store::tree::pages::PagesMut;
 use crate::store::tree::range::Cut;
-use crate::store::tree::{Tree, open};
+use crate::store::tree::{Tree, node, open};
 use std::ops::Bound;
 
 impl Tree {
     /// Removes all keys of a range. Only the pages along its two edges are read and changed. Returns the subtrees that
-    /// hung between them, and the edges' far values and number of entries. The caller frees them, page by page: `below`
+    /// hung between them, and the edges' overflow values and number of entries. The caller frees them, page by page: `below`
     /// names what a page refers to.
     pub fn detach(&self, pages: &mut impl PagesMut, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Below, StoreError> {
         let (from, to) = Cut::range(from, to);
@@ -45,7 +45,7 @@ fn detach(
     if node.is_leaf() {
         let start = from.map_or(Ok(0), |from| node.before(&from.key, from.after)).map_err(damaged)?;
         let range = start..end.max(start);
-        loose.far.extend(far(&node, range.clone()).map_err(damaged)?);
+        loose.overflow.extend(overflow(&node, range.clone()).map_err(damaged)?);
         loose.entries += range.len() as u64;
         drop(bytes);
         if !range.is_empty() {

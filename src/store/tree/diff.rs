@@ -2,11 +2,11 @@
 
 use crate::base::lsn::PageId;
 use crate::error::ReadError;
+use crate::store::collections::ranges::key_range;
 use crate::store::error::StoreError;
-use crate::store::node::{self, CellValue, Damage, Entry, Node};
-use crate::store::pages::ReadPages;
-use crate::store::ranges::key_range;
-use crate::store::tree::{Stored, Tree, open};
+use crate::store::tree::node::{CellValue, Damage, Entry, Node};
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::{Stored, Tree, node, open};
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
@@ -283,7 +283,7 @@ fn entries<'a>(leaf: &'a [u8], from: &[u8], to: Option<&[u8]>) -> Result<Vec<Ent
     node.entries(node.before(from, false)?..to)
 }
 
-/// The differences between two lists of entries. Each comes with its page. A far value whose first page has changed
+/// The differences between two lists of entries. Each comes with its page. An overflow value whose first page has changed
 /// differs, too, because ids of pages are used again.
 fn changes(old: (&[Entry<'_>], &Bytes), new: (&[Entry<'_>], &Bytes), changed: &BTreeSet<PageId>) -> Vec<ChangedKey> {
     let (mut old_entries, mut new_entries) = (old.0.iter().peekable(), new.0.iter().peekable());
@@ -298,7 +298,7 @@ fn changes(old: (&[Entry<'_>], &Bytes), new: (&[Entry<'_>], &Bytes), changed: &B
         let before = if order.is_le() { old_entries.next() } else { None };
         let after = if order.is_ge() { new_entries.next() } else { None };
         let is_rewritten =
-            matches!(after, Some(Entry { value: CellValue::Far { root, .. }, .. }) if changed.contains(root));
+            matches!(after, Some(Entry { value: CellValue::Overflow { root, .. }, .. }) if changed.contains(root));
         if is_rewritten || before.map(|entry| entry.value) != after.map(|entry| entry.value) {
             changes.push(ChangedKey {
                 key: before.or(after).map(Entry::key).unwrap_or_default(),

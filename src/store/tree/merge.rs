@@ -2,12 +2,12 @@
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
-use crate::store::node::{self, CellValue, Damage, Entry, Node};
-use crate::store::pages::{PagesMut, ReadPages};
-use crate::store::tree::{Descent, Tree, open};
+use crate::store::tree::node::{CellValue, Damage, Entry, Node};
+use crate::store::tree::pages::{PagesMut, ReadPages};
+use crate::store::tree::{Descent, Tree, node, open};
 use bytes::Bytes;
 
-/// A key, and its new near value. None removes the key.
+/// A key, and its new inline value. None removes the key.
 pub(crate) type KeyChange<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// The effects of changes beside those on pages.
@@ -15,8 +15,8 @@ pub(crate) type KeyChange<'a> = (&'a [u8], Option<&'a [u8]>);
 pub(crate) struct TreeEffects {
     /// The entries that the tree has more than before.
     pub growth: i64,
-    /// The far values that it has lost, with their lengths. The caller frees them.
-    pub far: Vec<(u64, PageId)>,
+    /// The overflow values that it has lost, with their lengths. The caller frees them.
+    pub overflow: Vec<(u64, PageId)>,
     /// About the bytes that the log takes for it.
     pub logged: usize,
 }
@@ -24,8 +24,8 @@ pub(crate) struct TreeEffects {
 impl TreeEffects {
     fn lose(&mut self, value: CellValue<'_>) {
         self.growth -= 1;
-        if let CellValue::Far { len, root } = value {
-            self.far.push((len, root));
+        if let CellValue::Overflow { len, root } = value {
+            self.overflow.push((len, root));
         }
     }
 }
@@ -152,7 +152,7 @@ impl Tree {
     fn add_leaf(&self, pages: &mut impl PagesMut, separator: &[u8], leaf: PageId) -> Result<(), StoreError> {
         let mut steps = self.path_to(pages, separator)?.steps;
         let Descent { branch, child } = steps.pop().ok_or(Damage("it should be a branch").at(self.root))?;
-        self.put(pages, steps, branch, child, separator, CellValue::Near(&leaf.0.to_le_bytes()))
+        self.put(pages, steps, branch, child, separator, CellValue::Inline(&leaf.0.to_le_bytes()))
     }
 }
 
@@ -167,13 +167,13 @@ fn change_in_place(page: &mut [u8], changes: &[KeyChange<'_>], effects: &mut Tre
         let mut is_written = false;
         if found.is_ok() {
             effects.lose(node.entry(index)?.value);
-            is_written = value.map_or(Ok(false), |value| node::replace(page, index, CellValue::Near(value)))?;
+            is_written = value.map_or(Ok(false), |value| node::replace(page, index, CellValue::Inline(value)))?;
             if !is_written {
                 node::remove(page, index..index + 1)?;
             }
         }
         let Some(value) = value else { continue };
-        if !is_written && !node::insert(page, index, key, CellValue::Near(value))? {
+        if !is_written && !node::insert(page, index, key, CellValue::Inline(value))? {
             return Ok(done);
         }
         effects.growth += 1;
@@ -199,7 +199,7 @@ fn with_changes<'a>(
             effects.lose(node.entry(index)?.value);
         }
         if let Some(value) = value {
-            entries.push(Entry { prefix: &[], rest: key, value: CellValue::Near(value) });
+            entries.push(Entry { prefix: &[], rest: key, value: CellValue::Inline(value) });
             effects.growth += 1;
         }
     }
@@ -210,15 +210,15 @@ fn with_changes<'a>(
 /// The number of entries for each leaf. The leaves are `full`, or else about equal and at most nine tenths full.
 fn part_lens(entries: &[Entry<'_>], page_size: usize, full: bool) -> Vec<usize> {
     let prefix = entries.first().zip(entries.last()).map_or(0, |(first, last)| first.common(&last.key()));
-    let room = page_size - node::HEADER - prefix;
+    let capacity = page_size - node::HEADER - prefix;
     let mut left: usize = entries.iter().map(|entry| entry.size(prefix)).sum();
     let mut lens = Vec::new();
     let mut rest = entries;
     while !rest.is_empty() {
-        let wanted = if full { room } else { left / left.div_ceil(room / 10 * 9) };
+        let wanted = if full { capacity } else { left / left.div_ceil(capacity / 10 * 9) };
         let mut size = 0;
         let takes = |entry: &&Entry<'_>| {
-            let fits = size < wanted && size + entry.size(prefix) <= room;
+            let fits = size < wanted && size + entry.size(prefix) <= capacity;
             size += if fits { entry.size(prefix) } else { 0 };
             fits
         };
@@ -233,8 +233,8 @@ fn part_lens(entries: &[Entry<'_>], page_size: usize, full: bool) -> Vec<usize> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::pages::memory::MemoryPages;
     use crate::store::tree::Stored;
+    use crate::store::tree::pages::memory::MemoryPages;
     use crate::store::tree::range::Entries;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
@@ -278,7 +278,7 @@ mod tests {
             for (from, count, step, removes, len) in batches {
                 let change = |n: u16| {
                     let key = [vec![(n / 200) as u8; padding], n.to_be_bytes().to_vec()].concat();
-                    let value = vec![n as u8; (len * usize::from(n % 3)).min(node::near_max(4096, key.len()))];
+                    let value = vec![n as u8; (len * usize::from(n % 3)).min(node::inline_max(4096, key.len()))];
                     (key, (n as u8 % 3 >= removes).then_some(value))
                 };
                 let changes: BTreeMap<_, _> = (from..from + count).step_by(step).map(change).collect();
@@ -286,7 +286,7 @@ mod tests {
                 let effects = merge(tree, &mut pages, &changes);
                 for (key, value) in changes {
                     match value {
-                        Some(value) => model.insert(key, Stored::Near(value.into())),
+                        Some(value) => model.insert(key, Stored::Inline(value.into())),
                         None => model.remove(&key),
                     };
                 }

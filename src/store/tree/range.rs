@@ -2,10 +2,10 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::PageId;
+use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
-use crate::store::node::{CellValue, Node, OUT_OF_ORDER};
-use crate::store::pages::ReadPages;
-use crate::store::small_bytes::SmallBytes;
+use crate::store::tree::node::{CellValue, Node, OUT_OF_ORDER};
+use crate::store::tree::pages::ReadPages;
 use crate::store::tree::{Stored, Tree, open};
 use bytes::Bytes;
 use std::ops::Bound;

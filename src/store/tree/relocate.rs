@@ -2,10 +2,9 @@
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
-use crate::store::node;
-use crate::store::pages::PagesMut;
 use crate::store::tree::diff::key_below;
-use crate::store::tree::{Tree, open};
+use crate::store::tree::pages::PagesMut;
+use crate::store::tree::{Tree, node, open};
 use std::collections::BTreeSet;
 
 impl Tree {

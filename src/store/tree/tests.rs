@@ -5,14 +5,14 @@ use super::check::below;
 use super::diff::{ChangedKey, Diff, KeySpan};
 use super::range::Entries;
 use super::*;
-use crate::store::node::{key_max, near_max};
-use crate::store::pages::memory::MemoryPages;
+use crate::store::tree::node::{inline_max, key_max};
+use crate::store::tree::pages::memory::MemoryPages;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, RangeBounds};
 
-/// Where far values are said to lie. The pages of the tree have lower ids.
-const FAR: PageId = PageId(1 << 33);
+/// Where overflow values are said to lie. The pages of the tree have lower ids.
+const OVERFLOW: PageId = PageId(1 << 33);
 
 const TABLE: u32 = 7;
 type Model = BTreeMap<Vec<u8>, Stored>;
@@ -79,7 +79,7 @@ enum Key {
 enum Len {
     Bytes(usize),
     Longest,
-    Far,
+    Overflow,
 }
 
 fn key() -> impl Strategy<Value = Key> {
@@ -107,7 +107,7 @@ impl Key {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let len = prop_oneof![8 => (0..80_usize).prop_map(Len::Bytes), 1 => Just(Len::Longest), 1 => Just(Len::Far)];
+    let len = prop_oneof![8 => (0..80_usize).prop_map(Len::Bytes), 1 => Just(Len::Longest), 1 => Just(Len::Overflow)];
     let bound =
         || prop_oneof![Just(Bound::Unbounded), key().prop_map(Bound::Included), key().prop_map(Bound::Excluded)];
     let ends = prop::collection::vec(any::<u8>(), 0..40);
@@ -144,21 +144,21 @@ fn detach(pages: &mut MemoryPages, tree: Tree, model: &mut Model, from: Bound<Ve
     while let Some(page) = loose.pages.pop() {
         let below = below(page, &pages.read(page).unwrap()).unwrap();
         loose.pages.extend(below.pages);
-        loose.far.extend(below.far);
+        loose.overflow.extend(below.overflow);
         pages.free(page).unwrap();
     }
     let range = (from, to);
     let removed: Vec<_> = model.extract_if(.., |key, _| range.contains(key)).collect();
-    let mut far: Vec<_> = removed
+    let mut overflow: Vec<_> = removed
         .iter()
         .filter_map(|(_, value)| match value {
-            Stored::Far { len, root } => Some((*len, *root)),
+            Stored::Overflow { len, root } => Some((*len, *root)),
             _ => None,
         })
         .collect();
-    far.sort();
-    loose.far.sort();
-    assert_eq!(loose.far, far);
+    overflow.sort();
+    loose.overflow.sort();
+    assert_eq!(loose.overflow, overflow);
 }
 
 /// Compares the tree with its state at an earlier time.
@@ -197,11 +197,11 @@ fn run(size: usize, script: &[Step]) {
         match step {
             Step::Put(key, len) => {
                 let key = key.bytes(size);
-                let near = |len| Stored::Near(vec![number as u8; len].into());
+                let inline = |len| Stored::Inline(vec![number as u8; len].into());
                 let stored = match len {
-                    Len::Bytes(len) => near((*len).min(near_max(size, key.len()))),
-                    Len::Longest => near(near_max(size, key.len())),
-                    Len::Far => Stored::Far { len: number as u64, root: FAR },
+                    Len::Bytes(len) => inline((*len).min(inline_max(size, key.len()))),
+                    Len::Longest => inline(inline_max(size, key.len())),
+                    Len::Overflow => Stored::Overflow { len: number as u64, root: OVERFLOW },
                 };
                 assert_eq!(tree.get(&pages, &key).unwrap().as_ref(), model.get(&key));
                 let leaf = covering(&pages, tree, &key);
@@ -276,7 +276,7 @@ fn numbers(size: usize, count: u64) -> (MemoryPages, Tree) {
     let (mut pages, tree) = new(size);
     let mut builder = Builder::new(tree, TABLE);
     for n in 0..count {
-        builder.push(&mut pages, &n.to_be_bytes(), CellValue::Near(&[n as u8; 100])).unwrap();
+        builder.push(&mut pages, &n.to_be_bytes(), CellValue::Inline(&[n as u8; 100])).unwrap();
     }
     builder.finish(&mut pages).unwrap();
     (pages, tree)
@@ -294,8 +294,8 @@ fn branches_are_split_and_merged() {
             let key = [&(number / 2).to_be_bytes()[..], &fill, &[number as u8 % 2]].concat();
             // It grows, and then it shrinks.
             if round % 2 == 0 || random.below(4) == 0 {
-                tree.insert(&mut pages, &key, CellValue::Near(b"value")).unwrap();
-                model.insert(key, Stored::Near(Bytes::from_static(b"value")));
+                tree.insert(&mut pages, &key, CellValue::Inline(b"value")).unwrap();
+                model.insert(key, Stored::Inline(Bytes::from_static(b"value")));
             } else if let Some((key, _)) = model.range(key..).next() {
                 let key = key.clone();
                 assert_eq!(tree.remove(&mut pages, &key).unwrap(), model.remove(&key));
@@ -350,7 +350,7 @@ fn a_range_is_detached_and_changes_are_found_without_reading_the_rest() {
     assert_eq!(left, 1_010);
 
     let mut new = old.clone();
-    tree.insert(&mut new, &77_u64.to_be_bytes(), CellValue::Near(b"new")).unwrap();
+    tree.insert(&mut new, &77_u64.to_be_bytes(), CellValue::Inline(b"new")).unwrap();
     tree.remove(&mut new, &15_000_u64.to_be_bytes()).unwrap();
     let changed: Vec<_> = old.pages.keys().copied().filter(|page| old.pages[page] != new.pages[page]).collect();
     let mut old = old;
@@ -367,7 +367,7 @@ fn changes_within_a_range_are_found_without_reading_those_outside() {
     let (mut old, tree) = numbers(4096, 20_000);
     let mut new = old.clone();
     for n in (0..20_000_u64).step_by(10) {
-        tree.insert(&mut new, &n.to_be_bytes(), CellValue::Near(b"new")).unwrap();
+        tree.insert(&mut new, &n.to_be_bytes(), CellValue::Inline(b"new")).unwrap();
     }
     let changed: BTreeSet<_> =
         new.pages.keys().copied().filter(|page| old.pages.get(page) != new.pages.get(page)).collect();
@@ -399,7 +399,7 @@ fn an_insert_changes_few_bytes() {
     let mut insert = |pages: &mut MemoryPages| {
         let key = [random.next().to_be_bytes(), random.next().to_be_bytes()].concat();
         let value: Vec<u8> = (0..100).map(|_| random.next() as u8).collect();
-        tree.insert(pages, &key, CellValue::Near(&value)).unwrap();
+        tree.insert(pages, &key, CellValue::Inline(&value)).unwrap();
     };
     for _ in 0..5_000 {
         insert(&mut pages);
@@ -418,13 +418,13 @@ fn an_insert_changes_few_bytes() {
 fn values_of_other_lengths_do_not_rewrite_a_page_each_time() {
     let (mut pages, tree) = new(16 << 10);
     for n in 0..1_000_u64 {
-        tree.insert(&mut pages, &n.to_be_bytes(), CellValue::Near(&[n as u8; 100])).unwrap();
+        tree.insert(&mut pages, &n.to_be_bytes(), CellValue::Inline(&[n as u8; 100])).unwrap();
     }
     let (mut rewritten, mut random) = (0, Random(4));
     for _ in 0..1_000 {
         let before = pages.clone();
         let (n, len) = (random.below(1_000) as u64, 90 + random.below(20));
-        tree.insert(&mut pages, &n.to_be_bytes(), CellValue::Near(&vec![n as u8; len])).unwrap();
+        tree.insert(&mut pages, &n.to_be_bytes(), CellValue::Inline(&vec![n as u8; len])).unwrap();
         rewritten += usize::from(changed_bytes(&before, &pages) > 1_000);
     }
     assert!(rewritten < 50, "{rewritten}");
@@ -441,7 +441,7 @@ fn pages_are_filled_by_keys_that_come_in_order() {
             let (mut pages, tree) = new(size);
             for n in 0..10_000_u64 {
                 let key = if descending { u64::MAX - n } else { n };
-                tree.insert(&mut pages, &key.to_be_bytes(), CellValue::Near(&[1; 100])).unwrap();
+                tree.insert(&mut pages, &key.to_be_bytes(), CellValue::Inline(&[1; 100])).unwrap();
             }
             let count = pages.pages.len();
             assert!(count < least * 5 / 4 + 3, "{count} pages, at least {least}");
@@ -453,16 +453,16 @@ fn pages_are_filled_by_keys_that_come_in_order() {
 fn wrong_input_is_refused() {
     let (mut pages, tree) = new(4096);
     let most = key_max(4096);
-    let error = tree.insert(&mut pages, &vec![0; most + 1], CellValue::Near(b"")).unwrap_err();
+    let error = tree.insert(&mut pages, &vec![0; most + 1], CellValue::Inline(b"")).unwrap_err();
     assert!(matches!(error, StoreError::KeyTooLong { len, most: m } if len == most + 1 && m == most));
     let mut builder = Builder::new(tree, TABLE);
     assert!(matches!(
-        builder.push(&mut pages, &vec![0; most + 1], CellValue::Near(b"")),
+        builder.push(&mut pages, &vec![0; most + 1], CellValue::Inline(b"")),
         Err(StoreError::KeyTooLong { .. })
     ));
-    builder.push(&mut pages, b"b", CellValue::Near(b"")).unwrap();
+    builder.push(&mut pages, b"b", CellValue::Inline(b"")).unwrap();
     for key in [b"a", b"b"] {
-        assert!(matches!(builder.push(&mut pages, key, CellValue::Near(b"")), Err(StoreError::Damaged { .. })));
+        assert!(matches!(builder.push(&mut pages, key, CellValue::Inline(b"")), Err(StoreError::Damaged { .. })));
     }
 }
 
@@ -485,7 +485,7 @@ fn use_damaged(pages: &mut MemoryPages, tree: Tree, random: &mut Random) {
         let value = vec![3; random.below(900)];
         // After an error a transaction is dropped.
         let before = pages.clone();
-        if tree.insert(pages, &key(random), CellValue::Near(&value)).is_err() {
+        if tree.insert(pages, &key(random), CellValue::Inline(&value)).is_err() {
             *pages = before;
         }
         let before = pages.clone();

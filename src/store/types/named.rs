@@ -172,7 +172,7 @@ fn parse(name: &str) -> Option<(TypeNode, &str)> {
     Some((if is_json { TypeNode::Json } else { TypeNode::Single(single(name)?) }, rest))
 }
 
-/// The JSON without line breaks and tabs, or why the text is no JSON. Within its strings they are escaped.
+/// The JSON without line breaks and tabs, or why the text is not JSON. Within its strings they are escaped.
 fn one_line(text: &str) -> Result<String, String> {
     let json: &RawValue = serde_json::from_str(text).map_err(|e| format!("this is no JSON: {e}"))?;
     Ok(json.get().split(['\n', '\r', '\t']).map(str::trim_ascii_start).collect())

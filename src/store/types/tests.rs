@@ -1,4 +1,5 @@
 use super::*;
+use crate::store::error::check_types;
 use proptest::prelude::*;
 use std::fmt::Debug;
 use std::time::{Duration, SystemTime};
@@ -206,9 +207,9 @@ fn an_error_names_the_type_and_the_fault() {
 #[test]
 fn a_table_of_other_types_is_refused() {
     const USERS: Table<u64, &str> = Table::new("users");
-    USERS.check_types(&["u64", "str"].map(String::from)).unwrap();
-    Table::<&[u8], Vec<u8>>::with_types("users", ["u64", "str"]).check_types(&USERS.types()).unwrap();
-    let error = USERS.check_types(&["str", "str"].map(String::from)).unwrap_err().to_string();
+    check_types(&USERS, &["u64", "str"].map(String::from)).unwrap();
+    check_types(&Table::<&[u8], Vec<u8>>::with_types("users", ["u64", "str"]), &USERS.types()).unwrap();
+    let error = check_types(&USERS, &["str", "str"].map(String::from)).unwrap_err().to_string();
     assert!(
         error.contains("\"users\" has keys of type `str` and values of type `str`, and was opened for `u64`"),
         "{error}"

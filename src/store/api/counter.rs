@@ -1,0 +1,91 @@
+//! Counters: values that many transactions raise without a conflict.
+
+use crate::store::api::Store;
+use crate::store::api::write::WriteTable;
+use crate::store::error::StoreError;
+use crate::store::transaction::addition::Addition;
+use crate::store::types::{AsValue, Key, Table, Value, decode_value, key_bytes, own_value};
+use crate::volume::commit::Commit;
+
+/// The integers: the values that [`WriteTable::add`] can raise and lower.
+pub trait Countable: Value {
+    /// The bytes of a value plus an amount. None if the type cannot hold that.
+    #[doc(hidden)]
+    fn add_to(old: Option<&[u8]>, amount: i128) -> Result<Option<Vec<u8>>, StoreError>;
+}
+
+macro_rules! countable {
+    ($($integer:ty: $wide:ty, $add:ident;)*) => {$(
+        impl Countable for $integer {
+            fn add_to(old: Option<&[u8]>, amount: i128) -> Result<Option<Vec<u8>>, StoreError> {
+                let old = old.map_or(Ok(0), decode_value::<$integer>)?;
+                let sum = <$wide>::from(old).$add(amount).and_then(|sum| <$integer>::try_from(sum).ok());
+                Ok(sum.map(|sum| own_value::<$integer>(&sum)))
+            }
+        }
+    )*};
+}
+
+countable! {
+    u8: i128, checked_add; u16: i128, checked_add; u32: i128, checked_add; u64: i128, checked_add;
+    i8: i128, checked_add; i16: i128, checked_add; i32: i128, checked_add; i64: i128, checked_add;
+    u128: u128, checked_add_signed; i128: i128, checked_add;
+}
+
+impl<K: Key, V: Countable> WriteTable<'_, K, V> {
+    /// Adds an amount to a key's value, which is 0 if the key is not there. A negative amount lowers it.
+    ///
+    /// The commit adds to the value that is the newest one then. So transactions that add to the same key do not conflict,
+    /// unless they also read it.
+    ///
+    /// # Errors
+    /// [`StoreError::Overflow`] if the type cannot hold the sum, here or at the commit. Those of [`replace`](Self::replace).
+    pub fn add<'k, How>(&mut self, key: impl AsValue<'k, K, How>, amount: i64) -> Result<(), StoreError> {
+        let key = self.encoded_key(key)?;
+        self.add_encoded(key, amount)
+    }
+
+    fn add_encoded(&mut self, key: Vec<u8>, amount: i64) -> Result<(), StoreError> {
+        let addition = Addition { amount: amount.into(), add_to: V::add_to };
+        let sum = addition.sum(&self.name, &self.pages, self.get_unnoted(&key)?);
+        // The error tells something about the value.
+        let sum = sum.inspect_err(|_| self.note_read(&key))?;
+        let changes = self.changes_mut();
+        let is_blind = changes.loaded.is_none() && changes.depends_on_stored(&key);
+        let earlier = changes.added.get(&key).map_or(0, |earlier| earlier.amount);
+        self.set(key.clone(), Some(sum))?;
+        if is_blind {
+            let all = Addition { amount: earlier + addition.amount, ..addition };
+            self.changes_mut().added.insert(key, all);
+        }
+        Ok(())
+    }
+}
+
+impl Store {
+    /// Adds an amount to a key's value, in a commit of its own: see [`WriteTable::add`]. Any number of threads can do that at
+    /// once, and none has to try again.
+    ///
+    /// ```
+    /// # use quorate::{Store, Table};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let store = Store::temporary()?;
+    /// const VISITS: Table<&str, u64> = Table::new("visits");
+    /// store.add(VISITS, "/", 3)?;
+    /// store.add(VISITS, "/", -1)?.wait()?;
+    /// assert_eq!(store.get(VISITS, "/")?.unwrap().value(), 2);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`StoreError::Overflow`], and those of [`insert`](Store::insert).
+    pub fn add<'k, K: Key, V: Countable, How>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, How>,
+        amount: i64,
+    ) -> Result<Commit, StoreError> {
+        let key = key_bytes(&key)?;
+        self.update(|txn| txn.table(table)?.add_encoded(key.clone(), amount)).map(|((), commit)| commit)
+    }
+}

@@ -1,0 +1,583 @@
+//! Files: named byte objects, in directories by path.
+
+use crate::base::lsn::PageId;
+use crate::store::api::read::{ReadTable, ReadTxn};
+use crate::store::api::stats::TableStats;
+use crate::store::api::write::{WriteTable, WriteTxn};
+use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
+use crate::store::catalogue::Part;
+use crate::store::catalogue::attributes::{ATTRIBUTES, Attributes};
+use crate::store::catalogue::files::{CONTENTS, NAMES, TOP, blocks_of};
+use crate::store::catalogue::old_files::{self, OldFile};
+use crate::store::error::StoreError;
+use crate::store::transaction::file_changes::FileChanges;
+use crate::store::tree::Stored;
+use crate::store::tree::blocks::{Blocks, pages_of};
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::rescue::{self, OnLoss};
+use crate::store::types::{decode_key, decode_value, own_key};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read, SeekFrom};
+use std::time::Duration;
+
+type Names = ReadTable<(u64, &'static str), u64>;
+type Contents = ReadTable<u64, &'static [u8]>;
+
+/// Shorter contents are written with the commit, and not ahead of it.
+pub(super) const SHORT: u64 = 64 << 10;
+
+/// A file's path and length.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FileInfo {
+    /// Its path.
+    pub path: String,
+    /// Its length in bytes.
+    pub len: u64,
+}
+
+/// The directory in which a path ends, if there is one, and the last name.
+fn find_directory<'p>(names: &Names, path: &'p str) -> Result<(Option<u64>, &'p str), StoreError> {
+    let (above, name) = path.rsplit_once('/').map_or((None, path), |(above, name)| (Some(above), name));
+    let mut number = TOP;
+    for name in above.into_iter().flat_map(|above| above.split('/')) {
+        match names.get((number, name))? {
+            Some(next) => number = next.value(),
+            None => return Ok((None, name)),
+        }
+    }
+    Ok((Some(number), name))
+}
+
+/// The number of a file or directory.
+fn find(names: &Names, path: &str) -> Result<Option<u64>, StoreError> {
+    let (directory, name) = find_directory(names, path)?;
+    let Some(directory) = directory else { return Ok(None) };
+    Ok(names.get((directory, name))?.map(|number| number.value()))
+}
+
+/// All files, in order of their paths. `names` gives the names in a directory with their numbers, and `len` the length
+/// of a file, if the number has one.
+fn list(
+    names: impl Fn(u64) -> Result<Vec<(String, u64)>, StoreError>,
+    len: impl Fn(u64) -> Result<Option<u64>, StoreError>,
+) -> Result<Vec<FileInfo>, StoreError> {
+    let (mut all, mut directories) = (Vec::new(), vec![(TOP, String::new())]);
+    let mut listed = BTreeSet::new();
+    while let Some((directory, above)) = directories.pop() {
+        let entries = names(directory)?;
+        // In a damaged store a directory may contain itself: see `StoreError::SameFile`.
+        if entries.is_empty() || !listed.insert(directory) {
+            continue;
+        }
+        for (name, number) in entries {
+            let path = above.clone() + &name;
+            if let Some(len) = len(number)? {
+                all.push(FileInfo { path: path.clone(), len });
+            }
+            directories.push((number, path + "/"));
+        }
+    }
+    all.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(all)
+}
+
+fn list_tables(names: &Names, contents: &Contents) -> Result<Vec<FileInfo>, StoreError> {
+    let below = |directory: u64| {
+        let entries = names.prefix((directory,));
+        entries.map(|entry| entry.map(|(key, number)| (key.value().1.into(), number.value()))).collect()
+    };
+    list(below, |number| Ok(contents.get_stored(&own_key::<u64>(&number))?.map(|stored| blocks_of(stored).len)))
+}
+
+/// The same, but for what lies in pages that cannot be read.
+fn list_left(names: &Names, contents: &Contents, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
+    let mut below = BTreeMap::<u64, Vec<(String, u64)>>::new();
+    for (key, number) in
+        names.stored.map_or(Ok(Vec::new()), |table| rescue::readable_entries(&names.pages, table.tree, lost))?
+    {
+        let (directory, name) = decode_key::<(u64, String)>(&key)?;
+        below.entry(directory).or_default().push((name, decode_value::<u64>(&fetch(&names.pages, number)?)?));
+    }
+    let mut lens = BTreeMap::new();
+    for (key, stored) in
+        contents.stored.map_or(Ok(Vec::new()), |table| rescue::readable_entries(&contents.pages, table.tree, lost))?
+    {
+        lens.insert(decode_key::<u64>(&key)?, blocks_of(stored).len);
+    }
+    list(|directory| Ok(below.get(&directory).cloned().unwrap_or_default()), |number| Ok(lens.get(&number).copied()))
+}
+
+impl ReadTxn {
+    fn file_tables(&self) -> Result<Option<(Names, Contents)>, StoreError> {
+        match (self.open(NAMES), self.open(CONTENTS)) {
+            (Ok(names), Ok(contents)) => Ok(Some((names, contents))),
+            // There never was a file.
+            (Err(StoreError::NoSuchTable(_)), _) | (_, Err(StoreError::NoSuchTable(_))) => Ok(None),
+            (Err(e), _) | (_, Err(e)) => Err(e),
+        }
+    }
+
+    /// All files, in order of their paths.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn files(&self) -> Result<Vec<FileInfo>, StoreError> {
+        match self.file_tables()? {
+            Some((names, contents)) => list_tables(&names, &contents),
+            None => self.old_files(&mut Err),
+        }
+    }
+
+    /// The names of the files and directories directly in a directory, in order. There are none if it does not exist. An empty
+    /// path names the top.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn file_names(&self, directory: &str) -> Result<Vec<String>, StoreError> {
+        let Some((names, _)) = self.file_tables()? else {
+            let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
+            let name = |file: FileInfo| Some(file.path.strip_prefix(&prefix)?.split('/').next()?.into());
+            return Ok(std::collections::BTreeSet::from_iter(self.files()?.into_iter().filter_map(name))
+                .into_iter()
+                .collect());
+        };
+        let number = if directory.is_empty() { Some(TOP) } else { find(&names, directory)? };
+        let Some(number) = number else { return Ok(Vec::new()) };
+        names.prefix((number,)).map(|entry| entry.map(|(key, _)| key.value().1.into())).collect()
+    }
+
+    /// Counts the files and their pages, as [`ReadTable::stats`] does for a table. A file's holes count like other pages.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn file_stats(&self, time: Duration) -> Result<TableStats, StoreError> {
+        if let Some((_, contents)) = self.file_tables()? {
+            return contents.stats(time);
+        }
+        let (page_size, files) = (self.snapshot().page_size(), self.old_files(&mut Err)?);
+        let overflow_pages = files.iter().map(|file| pages_of(page_size, file.len)).sum();
+        let bytes = overflow_pages * page_size as u64;
+        Ok(TableStats { entries: files.len() as u64, overflow_pages, bytes, is_complete: true, ..Default::default() })
+    }
+
+    /// All files that can still be found in a damaged volume: see [`Options::rescue`](crate::Options::rescue). `lost`
+    /// is given the error of each part that cannot be read.
+    ///
+    /// # Errors
+    /// Nothing can be found.
+    pub fn files_left(&self, mut lost: impl FnMut(StoreError)) -> Result<Vec<FileInfo>, StoreError> {
+        let lost: OnLoss<'_> = &mut |e| {
+            lost(e);
+            Ok(())
+        };
+        match self.file_tables()? {
+            Some((names, contents)) => list_left(&names, &contents, lost),
+            None => self.old_files(lost),
+        }
+    }
+
+    fn old_files(&self, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
+        let files = old_files::list(self.snapshot(), lost)?;
+        Ok(files.into_iter().map(|(path, file)| FileInfo { path, len: file.len }).collect())
+    }
+
+    /// Opens a file in this state.
+    ///
+    /// # Errors
+    /// [`StoreError::NoSuchFile`].
+    pub fn file(&self, path: &str) -> Result<ReadFile, StoreError> {
+        let missing = || StoreError::NoSuchFile(path.into());
+        let Some((names, contents)) = self.file_tables()? else {
+            let file = old_files::find(self.snapshot(), path)?.ok_or_else(missing)?;
+            return Ok(ReadFile { pages: self.snapshot().clone(), bytes: FileBytes::Old(file), position: 0 });
+        };
+        let number = find(&names, path)?.ok_or_else(missing)?;
+        let stored = contents.get_stored(&own_key::<u64>(&number))?.ok_or_else(missing)?;
+        Ok(ReadFile { pages: contents.pages.clone(), bytes: FileBytes::Blocks(blocks_of(stored)), position: 0 })
+    }
+}
+
+/// The place of a file's contents.
+enum FileBytes {
+    Blocks(Blocks),
+    /// A short value.
+    Inline(Bytes),
+    /// The file was not moved to the tables yet.
+    Old(OldFile),
+}
+
+/// The bytes of a file, or of a value ([`ReadTable::reader`]), in a state that does not change.
+pub struct ReadFile {
+    pages: TxnSnapshot,
+    bytes: FileBytes,
+    position: u64,
+}
+
+impl ReadFile {
+    /// A value. `pages` is the state that it lies in.
+    pub(in crate::store) fn of_value(pages: &TxnSnapshot, value: Stored) -> ReadFile {
+        // Nothing notes the pages, because a value that changes gets new ones, and its key was noted.
+        let state = || TxnSnapshot::new(pages.view.clone());
+        let (pages, bytes) = match value {
+            Stored::Inline(bytes) => (state(), FileBytes::Inline(bytes)),
+            Stored::Overflow { len, root } => (state(), FileBytes::Blocks(Blocks { len, root })),
+            Stored::Staged(staged) => (TxnSnapshot::new(staged.owner.view()), FileBytes::Blocks(staged.blocks)),
+        };
+        ReadFile { pages, bytes, position: 0 }
+    }
+
+    /// Its length in bytes.
+    pub fn len(&self) -> u64 {
+        match &self.bytes {
+            FileBytes::Blocks(blocks) => blocks.len,
+            FileBytes::Inline(bytes) => bytes.len() as u64,
+            FileBytes::Old(file) => file.len,
+        }
+    }
+
+    /// Its state, and its block map if it has one.
+    pub(in crate::store) fn blocks(&self) -> Option<(&TxnSnapshot, Blocks)> {
+        if let FileBytes::Blocks(blocks) = self.bytes { Some((&self.pages, blocks)) } else { None }
+    }
+
+    /// Whether it has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The page of each block, but for holes: `quorate bench` works on them.
+    #[doc(hidden)]
+    pub fn pages(&self) -> Result<Vec<PageId>, StoreError> {
+        let FileBytes::Blocks(blocks) = self.bytes else { return Ok(Vec::new()) };
+        let count = blocks.len.div_ceil(self.pages.page_size() as u64);
+        (0..count).filter_map(|block| blocks.page(&self.pages, block).transpose()).collect()
+    }
+
+    /// Reads from `offset` on, and returns how many bytes there were. Fewer than `out` takes are the file's last ones.
+    ///
+    /// # Errors
+    /// The volume cannot be read.
+    pub fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
+        match &self.bytes {
+            FileBytes::Blocks(blocks) => blocks.read_at(&self.pages, offset, out),
+            FileBytes::Inline(bytes) => {
+                let rest = usize::try_from(offset).ok().and_then(|offset| bytes.get(offset..)).unwrap_or_default();
+                let len = rest.len().min(out.len());
+                out[..len].copy_from_slice(&rest[..len]);
+                Ok(len)
+            }
+            FileBytes::Old(file) => file.read_at(&self.pages, offset, out),
+        }
+    }
+}
+
+impl io::Read for ReadFile {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.read_at(self.position, out)?;
+        self.position += read as u64;
+        Ok(read)
+    }
+}
+
+/// A position that was moved.
+pub(super) fn sought(position: u64, len: u64, to: SeekFrom) -> io::Result<u64> {
+    let position = match to {
+        SeekFrom::Start(at) => Some(at),
+        SeekFrom::End(by) => len.checked_add_signed(by),
+        SeekFrom::Current(by) => position.checked_add_signed(by),
+    };
+    position.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a position before the file's begin"))
+}
+
+impl io::Seek for ReadFile {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.position = sought(self.position, self.len(), to)?;
+        Ok(self.position)
+    }
+}
+
+impl WriteTxn {
+    pub(in crate::store) fn names(&self) -> Result<WriteTable<'_, (u64, &'static str), u64>, StoreError> {
+        self.open(NAMES)
+    }
+
+    fn contents(&self) -> Result<WriteTable<'_, u64, &'static [u8]>, StoreError> {
+        self.open(CONTENTS)
+    }
+
+    /// The attributes of a file or directory, if it has some.
+    fn attributes(&self, number: u64) -> Result<Option<Attributes>, StoreError> {
+        if !self.has_table(ATTRIBUTES.name())? {
+            return Ok(None);
+        }
+        Ok(self.open(ATTRIBUTES)?.get(number)?.map(|record| Attributes::of(record.value())))
+    }
+
+    /// A file loses a name. Returns whether it has another one. If not, it loses its attributes.
+    fn remove_link(&self, number: u64) -> Result<bool, StoreError> {
+        let Some(old) = self.attributes(number)?.filter(|old| !old.is_directory()) else { return Ok(false) };
+        match old.links {
+            0 | 1 => self.open(ATTRIBUTES)?.remove(number)?,
+            links => self.open(ATTRIBUTES)?.insert(number, Attributes { links: links - 1, ..old }.record())?,
+        }
+        Ok(old.links > 1)
+    }
+
+    /// The number that the last name of a path leads to. It is made if there is none, and so are the directories above.
+    fn make_path(&self, path: &str) -> Result<u64, StoreError> {
+        let mut names = self.names()?;
+        let mut number = TOP;
+        for name in path.split('/') {
+            let next = names.get((number, name))?.map(|next| next.value());
+            // `number` is the name before this one.
+            if self.attributes(number)?.is_some_and(|above| !above.is_directory() && !above.is_file()) {
+                return Err(StoreError::NotAFile(path.into()));
+            }
+            number = match next {
+                Some(next) => next,
+                None => {
+                    let new = self.new_number()?;
+                    names.insert((number, name), new)?;
+                    new
+                }
+            };
+        }
+        Ok(number)
+    }
+
+    /// Opens a file, and makes it if there is none. A file can be open once at a time.
+    ///
+    /// # Errors
+    /// [`StoreError::FileIsOpen`], [`StoreError::NotAFile`], or the files cannot be read.
+    pub fn file(&self, path: &str) -> Result<WriteFile<'_>, StoreError> {
+        let _alone = self.naming.lock();
+        let number = self.make_path(path)?;
+        if self.attributes(number)?.is_some_and(|attributes| !attributes.is_file()) {
+            return Err(StoreError::NotAFile(path.into()));
+        }
+        self.file_by_number(number, path)
+    }
+
+    /// The same, for a file whose number is known. `path` names it in errors.
+    pub(in crate::store) fn file_by_number(&self, number: u64, path: &str) -> Result<WriteFile<'_>, StoreError> {
+        let mut contents = self.contents()?;
+        let changes = self.files.lock().get_mut(&number).map(Option::take);
+        let changes = match changes {
+            Some(None) => return Err(StoreError::FileIsOpen(path.into())),
+            Some(Some(changes)) => changes,
+            None => match contents.get_stored(&own_key::<u64>(&number))? {
+                Some(stored) => FileChanges::new(blocks_of(stored)),
+                None => {
+                    contents.insert(number, &[][..])?;
+                    FileChanges::new(Blocks::EMPTY)
+                }
+            },
+        };
+        self.files.lock().insert(number, None);
+        Ok(WriteFile { txn: self, number, changes })
+    }
+
+    /// Removes a file. Returns whether there was one.
+    ///
+    /// # Errors
+    /// [`StoreError::FileIsOpen`], or the files cannot be read.
+    pub fn remove_file(&self, path: &str) -> Result<bool, StoreError> {
+        let _alone = self.naming.lock();
+        let mut names = self.names()?;
+        let (Some(directory), name) = find_directory(&names, path)? else { return Ok(false) };
+        let Some(number) = names.get((directory, name))?.map(|number| number.value()) else { return Ok(false) };
+        let mut contents = self.contents()?;
+        if !contents.contains(number)? {
+            return Ok(false);
+        }
+        if matches!(self.files.lock().get(&number), Some(None)) {
+            return Err(StoreError::FileIsOpen(path.into()));
+        }
+        if self.remove_link(number)? {
+            names.remove((directory, name))?;
+            drop((names, contents));
+            path.rsplit_once('/').map_or(Ok(()), |(above, _)| self.remove_names(above))?;
+            return Ok(true);
+        }
+        let changes = self.files.lock().remove(&number).flatten();
+        self.take_memory(-changes.as_ref().map_or(0, |changes| changes.memory(self.page_size())))?;
+        let staged = changes.iter().flat_map(FileChanges::staged);
+        let page_size = self.page_size();
+        self.unused.lock().extend(staged.filter_map(|blocks| Part::overflow(page_size, blocks.len, blocks.root)));
+        contents.remove(number)?;
+        drop((names, contents));
+        self.remove_names(path)?;
+        Ok(true)
+    }
+
+    /// Removes the last name of a path if nothing is there or below, and then the directories above it.
+    fn remove_names(&self, mut path: &str) -> Result<(), StoreError> {
+        let (mut names, contents) = (self.names()?, self.contents()?);
+        loop {
+            let (Some(directory), name) = find_directory(&names, path)? else { return Ok(()) };
+            let Some(number) = names.get((directory, name))?.map(|number| number.value()) else { return Ok(()) };
+            // A directory with attributes was made for its own sake.
+            if contents.contains(number)?
+                || names.prefix((number,)).next().is_some()
+                || self.attributes(number)?.is_some()
+            {
+                return Ok(());
+            }
+            names.remove((directory, name))?;
+            let Some((above, _)) = path.rsplit_once('/') else { return Ok(()) };
+            path = above;
+        }
+    }
+
+    /// Gives a file or a directory another path. A file that has this path is replaced.
+    ///
+    /// # Errors
+    /// [`StoreError::NoSuchFile`], [`StoreError::FileIsOpen`], or [`StoreError::WithinItself`] if a directory would lie
+    /// below itself.
+    pub fn rename_file(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        let _alone = self.naming.lock();
+        if from == to && find(&*self.names()?, from)?.is_some() {
+            return Ok(());
+        }
+        if to.strip_prefix(from).is_some_and(|rest| rest.starts_with('/')) {
+            return Err(StoreError::WithinItself(to.into()));
+        }
+        let found = {
+            let names = self.names()?;
+            let (directory, name) = find_directory(&names, from)?;
+            match directory {
+                Some(directory) => names.get((directory, name))?.map(|number| (directory, name, number.value())),
+                None => None,
+            }
+        };
+        let Some((directory, name, number)) = found else { return Err(StoreError::NoSuchFile(from.into())) };
+        {
+            let names = self.names()?;
+            let target = find(&names, to)?;
+            if target.is_some_and(|target| names.prefix((target,)).next().is_some()) {
+                return Err(StoreError::DirectoryExists(to.into()));
+            }
+        }
+        self.remove_file(to)?;
+        self.make_path(to)?;
+        let mut names = self.names()?;
+        let (Some(above), last) = find_directory(&names, to)? else { return Err(StoreError::NoSuchFile(to.into())) };
+        names.insert((above, last), number)?;
+        names.remove((directory, name))?;
+        drop(names);
+        from.rsplit_once('/').map_or(Ok(()), |(above, _)| self.remove_names(above))
+    }
+
+    /// All files as the transaction sees them, in order of their paths.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn files(&self) -> Result<Vec<FileInfo>, StoreError> {
+        let _alone = self.naming.lock();
+        let (names, contents) = (self.names()?, self.contents()?);
+        let mut all = list_tables(&names, &contents)?;
+        let changed = self.files.lock();
+        for file in &mut all {
+            let number = find(&names, &file.path)?;
+            if let Some(Some(changes)) = number.and_then(|number| changed.get(&number)) {
+                file.len = changes.len();
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// A file within a transaction. It reads the transaction's own changes.
+pub struct WriteFile<'t> {
+    txn: &'t WriteTxn,
+    pub(in crate::store) number: u64,
+    pub(super) changes: FileChanges,
+}
+
+impl WriteFile<'_> {
+    /// The state that has the contents.
+    fn pages(&self) -> TxnSnapshot {
+        // Contents that were written ahead are newer than the state that the transaction reads.
+        if self.changes.is_new() { TxnSnapshot::new(self.txn.newest()) } else { self.txn.all_pages() }
+    }
+
+    /// Its length in bytes.
+    pub fn len(&self) -> u64 {
+        self.changes.len()
+    }
+
+    /// Whether it has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Reads from `offset` on, and returns how many bytes there were. Fewer than `out` takes are the file's last ones.
+    ///
+    /// # Errors
+    /// The volume cannot be read.
+    pub fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
+        self.changes.read_at(&self.pages(), offset, out)
+    }
+
+    /// Writes from `offset` on. The file becomes longer if need be; bytes that were never written are zeros.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`] if the transaction takes too much memory, or the volume cannot be read.
+    pub fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        let pages = self.pages();
+        self.changes.write_at(&pages, offset, bytes, |memory| self.txn.take_memory(memory))
+    }
+
+    /// Calls `change`, which takes no more memory than before.
+    fn shrink(&mut self, change: impl FnOnce(&mut FileChanges) -> Result<(), StoreError>) -> Result<(), StoreError> {
+        let page_size = self.txn.page_size();
+        let before = self.changes.memory(page_size);
+        change(&mut self.changes)?;
+        self.txn.take_memory(self.changes.memory(page_size) - before)
+    }
+
+    /// Replaces the contents by all that `from` gives, and returns their length. They may be of any length, because
+    /// they are written ahead of the commit, in bounded memory.
+    ///
+    /// # Errors
+    /// [`StoreError::Other`] if `from` fails, or the volume cannot be written.
+    pub fn replace(&mut self, from: impl io::Read) -> Result<u64, StoreError> {
+        self.txn.guard(|| self.replace_by(from))
+    }
+
+    fn replace_by(&mut self, mut from: impl io::Read) -> Result<u64, StoreError> {
+        let mut begin = Vec::new();
+        from.by_ref().take(SHORT).read_to_end(&mut begin).map_err(StoreError::of_source)?;
+        if (begin.len() as u64) < SHORT {
+            self.set_len(0)?;
+            self.write_at(0, &begin)?;
+            return Ok(self.len());
+        }
+        let mut staged = self.txn.begin_staging()?;
+        let contents = staged.contents(begin.as_slice().chain(from))?;
+        self.txn.keep(staged);
+        self.shrink(|changes| {
+            changes.replace(contents);
+            Ok(())
+        })?;
+        Ok(contents.len)
+    }
+
+    /// Makes the file shorter, or longer by zeros that take no space.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLong`].
+    pub fn set_len(&mut self, len: u64) -> Result<(), StoreError> {
+        let page_size = self.txn.page_size();
+        self.shrink(|changes| changes.set_len(page_size, len))
+    }
+}
+
+impl Drop for WriteFile<'_> {
+    fn drop(&mut self) {
+        let changes = std::mem::replace(&mut self.changes, FileChanges::new(Blocks::EMPTY));
+        self.txn.files.lock().insert(self.number, Some(changes));
+    }
+}

@@ -1,0 +1,201 @@
+//! A file outside of a transaction: each write is a commit.
+
+use crate::store::api::Store;
+use crate::store::api::file::{ReadFile, SHORT, sought};
+use crate::store::api::write::WriteTxn;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::Catalogue;
+use crate::store::catalogue::attributes::ATTRIBUTES;
+use crate::store::catalogue::files::{CONTENTS, NAMES, change, contents_of};
+use crate::store::error::StoreError;
+use crate::store::locks::turns::{TableScope, TurnKind};
+use crate::store::tree::Stored;
+use crate::store::tree::blocks::{Blocks, Detached};
+use crate::store::tree::edit::Edit;
+use crate::volume::commit::Commit;
+use std::collections::BTreeMap;
+use std::io::{self, Read, SeekFrom};
+use std::time::Duration;
+
+/// The most bytes that one call of [`io::Write::write`] takes.
+const WRITE_MAX: usize = 4 << 20;
+/// Other commits to files wait at most this long for the commit of contents that are written already.
+const RESERVED: Duration = Duration::from_secs(10);
+
+/// A file, for reading and writing outside of a transaction. It reads the newest state, and each write is a commit.
+///
+/// [`io::Write`] does not wait until a write is durable: [`sync`](File::sync) does.
+///
+/// ```
+/// use quorate::Store;
+/// use std::io::{Read, Seek, Write};
+///
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let store = Store::temporary()?;
+/// let mut file = store.file("letters/june")?;
+/// file.write_all(b"Dear Ada,")?;
+/// file.sync()?;
+/// file.rewind()?;
+/// let mut text = String::new();
+/// file.read_to_string(&mut text)?;
+/// assert_eq!(text, "Dear Ada,");
+/// # store.close()?;
+/// # Ok(()) }
+/// ```
+pub struct File {
+    store: Store,
+    number: u64,
+    position: u64,
+}
+
+impl Store {
+    /// Opens a file, and makes it if there is none.
+    ///
+    /// # Errors
+    /// The files cannot be read or written.
+    pub fn file(&self, path: &str) -> Result<File, StoreError> {
+        let (number, _) = self.update(|txn| Ok(txn.file(path)?.number))?;
+        Ok(File { store: self.clone(), number, position: 0 })
+    }
+
+    /// Replaces the contents of a file by all that `from` gives, and makes the file if there is none. Returns their
+    /// length, and the ticket of the commit.
+    ///
+    /// They are written before the transaction begins. So no state that it reads keeps a volume that is nearly full
+    /// from freeing space for them.
+    ///
+    /// # Errors
+    /// [`StoreError::Other`] if `from` fails, or the volume cannot be written.
+    pub fn replace_file(&self, path: &str, mut from: impl io::Read) -> Result<(u64, Commit), StoreError> {
+        let mut begin = Vec::new();
+        from.by_ref().take(SHORT).read_to_end(&mut begin).map_err(StoreError::of_source)?;
+        if (begin.len() as u64) < SHORT {
+            return self.update(|txn| txn.file(path)?.replace(&begin[..]));
+        }
+        let inner = &self.inner;
+        let catalogue = inner.catalogue()?;
+        inner.freeing.free_before_growing();
+        let mut staged = inner.stager.begin(catalogue, || inner.volume.begin())?;
+        let contents = staged.contents(begin.as_slice().chain(from))?;
+        // Others wait, so that the contents need not be written again after a conflict.
+        let tables = TableScope::of([NAMES.name(), CONTENTS.name(), ATTRIBUTES.name()]);
+        let txn = WriteTxn::begin(self, Some(inner.locks.take_turn(tables, TurnKind::Reserved(RESERVED))?))?;
+        txn.keep(staged);
+        txn.file(path)?.changes.replace(contents);
+        Ok((contents.len, txn.commit()?))
+    }
+}
+
+impl File {
+    /// The newest contents.
+    fn newest(&self) -> Result<ReadFile, StoreError> {
+        let state = TxnSnapshot::new(self.store.volume().newest());
+        let catalogue = Catalogue::find(&state)?.ok_or(StoreError::FileIsGone)?;
+        let (_, Blocks { len, root }) = contents_of(&catalogue, &state, self.number)?;
+        Ok(ReadFile::of_value(&state, Stored::Overflow { len, root }))
+    }
+
+    /// Its length in bytes.
+    ///
+    /// # Errors
+    /// [`StoreError::FileIsGone`], or the volume cannot be read.
+    pub fn len(&self) -> Result<u64, StoreError> {
+        Ok(self.newest()?.len())
+    }
+
+    /// Whether it has no bytes.
+    ///
+    /// # Errors
+    /// Those of [`len`](File::len).
+    pub fn is_empty(&self) -> Result<bool, StoreError> {
+        Ok(self.len()? == 0)
+    }
+
+    /// Reads from `offset` on, and returns how many bytes there were. Fewer than `out` takes are the file's last ones.
+    ///
+    /// # Errors
+    /// Those of [`len`](File::len).
+    pub fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
+        self.newest()?.read_at(offset, out)
+    }
+
+    fn commit(
+        &self,
+        with: impl Fn(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
+    ) -> Result<Commit, StoreError> {
+        let inner = &self.store.inner;
+        let catalogue = inner.catalogue()?;
+        let apply = |edit: &mut Edit| change(&catalogue, edit, self.number, &with);
+        Ok(inner.committer.sent(inner.committer.change_files(
+            (catalogue, &inner.volume.begin()),
+            &BTreeMap::new(),
+            apply,
+        )?))
+    }
+
+    /// Writes from `offset` on, all bytes or none. The file becomes longer if need be; bytes that were never written
+    /// are zeros. The ticket resolves when the write is durable.
+    ///
+    /// # Errors
+    /// [`StoreError::FileIsGone`], [`StoreError::TooLong`], or the volume cannot be written.
+    pub fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<Commit, StoreError> {
+        self.commit(|edit, blocks| {
+            if !bytes.is_empty() {
+                blocks.write_at(edit, offset, bytes)?;
+            }
+            Ok(Vec::new())
+        })
+    }
+
+    /// Makes the file shorter, or longer by zeros that take no space.
+    ///
+    /// # Errors
+    /// Those of [`write_at`](File::write_at).
+    pub fn set_len(&self, len: u64) -> Result<Commit, StoreError> {
+        self.commit(|edit, blocks| blocks.set_len(edit, len))
+    }
+
+    /// Waits until everything that was written is durable.
+    ///
+    /// # Errors
+    /// Those of [`Commit::wait`].
+    pub fn sync(&self) -> Result<(), StoreError> {
+        Ok(self.store.volume().sync().wait()?)
+    }
+}
+
+impl std::fmt::Debug for File {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("File").field("number", &self.number).field("position", &self.position).finish_non_exhaustive()
+    }
+}
+
+impl io::Read for File {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.read_at(self.position, out)?;
+        self.position += read as u64;
+        Ok(read)
+    }
+}
+
+impl io::Write for File {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let bytes = &bytes[..bytes.len().min(WRITE_MAX)];
+        drop(self.write_at(self.position, bytes)?);
+        self.position += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    /// Waits until everything that was written is durable.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(self.sync()?)
+    }
+}
+
+impl io::Seek for File {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let len = if let SeekFrom::End(_) = to { self.len()? } else { 0 };
+        self.position = sought(self.position, len, to)?;
+        Ok(self.position)
+    }
+}

@@ -1,0 +1,115 @@
+//! Tables and files for a process that has joined a volume.
+
+use crate::base::lsn::Lsn;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::writer::pool::Pool;
+use crate::store::api::read::ReadTxn;
+use crate::store::api::watch::hub::WatchHub;
+use crate::store::api::{Store, run};
+use crate::store::error::StoreError;
+use crate::volume::Volume;
+use crate::volume::member::Member;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A [`Member`] with tables and files: every member reads them, and the writer changes them.
+#[derive(Clone, Debug)]
+pub struct StoreMember(pub(in crate::store) Arc<JoinedStore>);
+
+pub(crate) struct JoinedStore {
+    /// It is kept between calls, so that it goes on freeing pages.
+    store: Mutex<Option<Store>>,
+    member: Member,
+    pub watches: Arc<WatchHub>,
+    /// For [`StoreMember::run`].
+    pub pool: Arc<Pool>,
+}
+
+impl std::fmt::Debug for JoinedStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("JoinedStore").field("store", &self.store).field("member", &self.member).finish()
+    }
+}
+
+impl Store {
+    /// Joins a store beside other processes. See [`Volume::join`].
+    ///
+    /// # Errors
+    /// Those of `Volume::join`, and [`StoreError::NoStore`].
+    pub fn join(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
+        StoreMember::over(Volume::join(at, options)?)
+    }
+}
+
+impl StoreMember {
+    pub(super) fn over(member: Member) -> Result<StoreMember, StoreError> {
+        let watches = WatchHub::new(member.feed());
+        let joined = StoreMember(Arc::new(JoinedStore { member, store: Mutex::default(), watches, pool: run::pool() }));
+        joined.read()?;
+        joined.member().follow_structure();
+        Ok(joined)
+    }
+
+    /// The member: notices, outcomes, promotion and health.
+    pub fn member(&self) -> &Member {
+        &self.0.member
+    }
+
+    /// Reads [`Member::view`].
+    ///
+    /// # Errors
+    /// Those of [`ReadTxn::of`], and [`ReadError::Stuck`](crate::ReadError::Stuck).
+    pub fn read(&self) -> Result<ReadTxn, StoreError> {
+        ReadTxn::of(self.member().view())
+    }
+
+    /// Reads [`Member::view_visible`]. Unlike [`read`](StoreMember::read) it has the last acknowledged commits also after
+    /// the writer was killed and slots were lost.
+    ///
+    /// # Errors
+    /// Those of [`Member::view_visible`] and [`ReadTxn::of`].
+    pub fn read_visible(&self) -> Result<ReadTxn, StoreError> {
+        ReadTxn::of(self.member().view_visible()?)
+    }
+
+    /// Reads [`Member::view_at_least`].
+    ///
+    /// # Errors
+    /// [`StoreError::Follow`].
+    pub fn read_at_least(&self, lsn: Lsn, most: Duration) -> Result<ReadTxn, StoreError> {
+        ReadTxn::of(self.member().view_at_least(lsn, most)?)
+    }
+
+    /// Reads [`Member::view_fresh`].
+    ///
+    /// # Errors
+    /// [`StoreError::Follow`].
+    pub fn read_fresh(&self, most: Duration) -> Result<ReadTxn, StoreError> {
+        ReadTxn::of(self.member().view_fresh(most)?)
+    }
+
+    /// The store, if this member writes it.
+    ///
+    /// # Errors
+    /// [`StoreError::NotHere`] tells where the writer is.
+    pub fn writer(&self) -> Result<Store, StoreError> {
+        self.wait_writer(Duration::ZERO)
+    }
+
+    /// Waits until this member writes the store.
+    ///
+    /// # Errors
+    /// [`StoreError::NotHere`] after `most`.
+    pub fn wait_writer(&self, most: Duration) -> Result<Store, StoreError> {
+        // In a forked child the lock may be held for ever.
+        let volume =
+            self.member().wait_writer(most).inspect_err(|_| drop(self.0.store.try_lock().map(|mut s| s.take())))?;
+        let mut kept = self.0.store.lock();
+        match kept.as_ref().filter(|store| std::ptr::eq(store.volume().structure(), volume.structure())) {
+            Some(store) => Ok(store.clone()),
+            None => Ok(kept.insert(Store::over(volume)?).clone()),
+        }
+    }
+}

@@ -1,0 +1,414 @@
+//! The public types: the store, its transactions, tables, files and watches.
+
+pub(crate) mod counter;
+#[cfg(test)]
+mod edge_case_tests;
+pub(crate) mod file;
+pub(crate) mod file_handle;
+mod file_numbers;
+pub(crate) mod member;
+pub(crate) mod open_store;
+mod opening;
+pub(crate) mod range;
+pub(crate) mod read;
+#[cfg(feature = "redb")]
+mod redb;
+pub(crate) mod run;
+pub(crate) mod since;
+pub(crate) mod stats;
+pub(crate) mod stream;
+#[cfg(test)]
+mod tests;
+mod verify;
+pub(crate) mod watch;
+pub(crate) mod write;
+
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::store::api::open_store::{Handles, OpenStore};
+use crate::store::api::range::Range;
+use crate::store::api::read::{Held, ReadTxn};
+use crate::store::api::write::WriteTxn;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::{Catalogue, check_name};
+use crate::store::commit::retries::Retries;
+use crate::store::error::StoreError;
+use crate::store::locks::turns::{TableScope, TurnKind};
+use crate::store::tree::edit::Edit;
+use crate::store::tree::node;
+use crate::store::types::{AsValue, Key, KeyRange, Table, Value, encode_key, encode_value};
+use crate::volume::Volume;
+use crate::volume::commit::Commit;
+use crate::volume::history::Point;
+use bytes::Bytes;
+use std::borrow::Borrow;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// Tables in a volume: ordered maps from keys to values, in six copies.
+///
+/// Clones of this handle share the open volume.
+///
+/// ```
+/// use quorate::{Options, Store, Table};
+///
+/// const USERS: Table<u64, &str> = Table::new("users");
+///
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+/// # let at = dir.path();
+/// let store = Store::create(at, &Options::default())?;
+/// store.insert(USERS, 7, "Ada")?.wait()?;
+/// let (count, commit) = store.update(|txn| {
+///     let mut users = txn.table(USERS)?;
+///     users.insert(8, "Bob")?;
+///     Ok(users.iter().count())
+/// })?;
+/// commit.wait()?;
+/// assert_eq!(count, 2);
+/// assert_eq!(store.read()?.table(USERS)?.get(8)?.unwrap().value(), "Bob");
+/// # store.close()?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone)]
+pub struct Store {
+    /// Dropped before the volume.
+    pub(super) _handles: Arc<Handles>,
+    pub(crate) inner: Arc<OpenStore>,
+}
+
+impl Store {
+    /// Creates a volume in empty directories, and opens it.
+    ///
+    /// # Errors
+    /// Those of [`Volume::create`].
+    pub fn create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
+        Store::over(Volume::create(at, options)?)
+    }
+
+    /// Opens a store.
+    ///
+    /// # Errors
+    /// Those of [`Volume::open`], or [`StoreError::NoStore`] if the volume holds another program's pages.
+    pub fn open(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
+        Store::over(Volume::open(at, options)?)
+    }
+
+    /// The tables of a volume that is open. The caller must not change its pages; a second store over it is the same
+    /// one. Files that `quorate import` stored before there were tables are moved into them, without a copy of their
+    /// contents.
+    ///
+    /// # Errors
+    /// [`StoreError::NoStore`] if the volume holds another program's pages.
+    pub fn over(volume: Volume) -> Result<Store, StoreError> {
+        let store = Store::unopened(volume);
+        let inner = &store.inner;
+        let catalogue = inner.catalogue()?;
+        // A store with a damaged catalogue still opens.
+        if inner.volume.may_pack() && matches!(catalogue.packs(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
+            inner.volume.pack_by_default();
+        }
+        // An earlier process may have left something. If the catalogue cannot be read, the merge reports that.
+        inner.freeing.free_soon();
+        let oldest = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).map(|all| all.first().copied());
+        if !matches!(oldest, Ok(None)) {
+            inner.volume.expect_frees_from(oldest.ok().flatten().map(|journal| journal.made_at));
+            inner.merger.merge_soon(&mut inner.locks.lock_newest());
+        }
+        Ok(store)
+    }
+
+    /// The same, if the volume has tables or files. Otherwise it is left as it is.
+    ///
+    /// # Errors
+    /// The volume cannot be read.
+    pub fn existing(volume: Volume) -> Result<Option<Store>, StoreError> {
+        match Catalogue::find(&Edit::new(&volume, volume.begin())) {
+            Ok(Some(_)) => Store::over(volume).map(Some),
+            Ok(None) | Err(StoreError::NoStore) => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// A store whose catalogue was not looked for yet.
+    pub(super) fn unopened(volume: Volume) -> Store {
+        let inner = OpenStore::of(&volume);
+        Store { _handles: Handles::of(&inner), inner }
+    }
+
+    /// The volume, for its snapshots, past states, health and repair.
+    pub fn volume(&self) -> &Volume {
+        &self.inner.volume
+    }
+
+    /// The length of the longest key in bytes: 32 less than a quarter of a page.
+    pub fn key_max(&self) -> usize {
+        node::key_max(self.volume().page_size())
+    }
+
+    /// Reads the newest durable state. See [`Commit::wait`](crate::Commit::wait).
+    ///
+    /// # Errors
+    /// The catalogue cannot be read.
+    pub fn read(&self) -> Result<ReadTxn, StoreError> {
+        Ok(ReadTxn { snapshot: self.inner.volume.shared_state(TxnSnapshot::of_tables)? })
+    }
+
+    /// The value of a key in the newest durable state. A table that was never written has none.
+    ///
+    /// To read your own write, [wait](Commit::wait) for it first. For several keys of one state, call
+    /// [`read`](Store::read).
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`], or the table cannot be read.
+    pub fn get<'k, K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, How>,
+    ) -> Result<Option<Held<V>>, StoreError> {
+        self.read()?.table_or_empty(table)?.get(key)
+    }
+
+    /// The entries within a range of keys in the newest durable state, or all for `..`. A table that was never written
+    /// has none.
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`], or the catalogue cannot be read.
+    pub fn range<K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        keys: impl KeyRange<K, How>,
+    ) -> Result<Range<'static, K, V>, StoreError> {
+        let table = self.read()?.table_or_empty(table)?;
+        Ok(Range::within(&table, KeyRange::encode_range(&keys)).into_owned())
+    }
+
+    /// Reads a past state: of a time, a snapshot, or an address in the log.
+    ///
+    /// # Errors
+    /// Those of [`Volume::view_at`].
+    pub fn read_at(&self, point: impl Into<Point>) -> Result<ReadTxn, StoreError> {
+        ReadTxn::of(self.inner.volume.view_at(point)?)
+    }
+
+    /// Begins a transaction. Any number can run at the same time. [`WriteTxn::commit`] reports a conflict; with
+    /// [`update`](Store::update) the store runs the transaction again.
+    ///
+    /// # Errors
+    /// The catalogue cannot be read.
+    pub fn write(&self) -> Result<WriteTxn, StoreError> {
+        WriteTxn::begin(self, None)
+    }
+
+    /// Begins a transaction that never conflicts, because no other commit is made until it ends. It waits for exclusive
+    /// transactions that have begun before. Readers go on.
+    ///
+    /// Keep it short, and make no other commit from within it: that would wait for this one. A call that has waited for
+    /// [`Options::stall_max`] fails with [`StoreError::Busy`].
+    ///
+    /// ```
+    /// # use quorate::{Store, Table};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let store = Store::temporary()?;
+    /// const ORDERS: Table<u64, &str> = Table::new("orders");
+    /// let txn = store.write_exclusive()?;
+    /// let mut orders = txn.table(ORDERS)?;
+    /// let next = orders.last()?.map_or(1, |(last, _)| last.value() + 1);
+    /// orders.insert(next, "tea")?;
+    /// drop(orders);
+    /// txn.commit()?.wait()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`StoreError::Busy`], or the catalogue cannot be read.
+    #[doc(alias = "begin_write")]
+    pub fn write_exclusive(&self) -> Result<WriteTxn, StoreError> {
+        WriteTxn::begin(self, Some(self.inner.locks.take_turn(TableScope::All, TurnKind::Exclusive)?))
+    }
+
+    /// Runs a transaction, and runs it again if another one has changed what it had read: the commit tells that, or
+    /// `transaction` returns [`StoreError::Conflict`]. Returns the result of `transaction`, and the ticket of its commit.
+    /// Nothing is written if `transaction` returns another error.
+    ///
+    /// After conflicts other commits to the tables that it uses wait for it, so even a long one gets through.
+    /// [The manual](crate::manual::tables) has the bounds.
+    ///
+    /// For `?` on errors of your own, call [`try_update`](Store::try_update).
+    ///
+    /// # Errors
+    /// Those of `transaction` and of [`WriteTxn::commit`].
+    pub fn update<R>(
+        &self,
+        transaction: impl FnMut(&WriteTxn) -> Result<R, StoreError>,
+    ) -> Result<(R, Commit), StoreError> {
+        self.run_again_on_conflict(transaction, |e| matches!(e, StoreError::Conflict))
+    }
+
+    /// Like [`update`](Store::update), for a closure that fails with an error type of your own. `Box<dyn Error>` and
+    /// `anyhow::Error` are such types, too.
+    ///
+    /// ```
+    /// # use quorate::{Store, Table};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let store = Store::temporary()?;
+    /// const STOCK: Table<&str, u32> = Table::new("stock");
+    /// let sold = store.try_update(|txn| -> Result<(), Box<dyn std::error::Error>> {
+    ///     let mut stock = txn.table(STOCK)?;
+    ///     let left = stock.get("tea")?.map_or(0, |left| left.value());
+    ///     Ok(stock.insert("tea", left.checked_sub(1).ok_or("sold out")?)?)
+    /// });
+    /// assert_eq!(sold.unwrap_err().to_string(), "sold out");
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of `transaction` as they are, and those of [`WriteTxn::commit`].
+    pub fn try_update<R, E: From<StoreError>>(
+        &self,
+        transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
+    ) -> Result<(R, Commit), E> {
+        self.run_again_on_conflict(transaction, |_| false)
+    }
+
+    fn run_again_on_conflict<R, E: From<StoreError>>(
+        &self,
+        mut transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
+        is_conflict: impl Fn(&E) -> bool,
+    ) -> Result<(R, Commit), E> {
+        let mut retries = Retries::default();
+        loop {
+            let reserve = |(tables, time)| self.inner.locks.take_turn(tables, TurnKind::Reserved(time));
+            let turn = retries.reservation.clone().map(reserve).transpose()?;
+            let begun = Instant::now();
+            let txn = WriteTxn::begin(self, turn)?;
+            let result = transaction(&txn);
+            let took = begun.elapsed();
+            let set = match result {
+                Err(e) if is_conflict(&e) || txn.has_met_conflict() => txn.into_write_set().0,
+                Err(e) => return Err(e),
+                Ok(result) => match txn.commit_keeping_set() {
+                    (Err(StoreError::Conflict), set) => set,
+                    (commit, _) => return Ok((result, commit?)),
+                },
+            };
+            if !retries.after_conflict(took, set.used_tables()) {
+                return Err(StoreError::Conflict.into());
+            }
+        }
+    }
+
+    /// Writes or removes one entry outside of a transaction.
+    fn change<K: Key, V: Value>(
+        &self,
+        table: Table<'_, K, V>,
+        key: Vec<u8>,
+        value: Option<Bytes>,
+    ) -> Result<Commit, StoreError> {
+        check_name(table.name())?;
+        if let Some(commit) = self.inner.committer.commit_entry(table, &key, value.as_deref())? {
+            return Ok(commit);
+        }
+        let ((), commit) = self.update(|txn| match &value {
+            Some(value) => txn.table(table)?.put(key.clone(), value.clone()),
+            // No table has a longer key.
+            None if key.len() > self.key_max() => txn.table(table).map(drop),
+            None => txn.table(table)?.set(key.clone(), None),
+        })?;
+        Ok(commit)
+    }
+
+    /// Writes one entry, and makes the table if there is none. The key and the value have the table's types, or are
+    /// references to them. So declare text as `&str`, and pass a `String` by `as_str`.
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`], [`StoreError::KeyTooLong`], [`StoreError::Encode`], or the volume cannot be written.
+    pub fn insert<'k, 'v, K: Key, V: Value>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl Borrow<K::SelfType<'k>>,
+        value: impl Borrow<V::SelfType<'v>>,
+    ) -> Result<Commit, StoreError> {
+        let key = encode_key::<K>(key.borrow())?;
+        self.change(table, key, Some(encode_value::<V>(value.borrow())?.into()))
+    }
+
+    /// Removes one entry, if it is there.
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`], or the volume cannot be written.
+    pub fn remove<'k, K: Key, V: Value>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl Borrow<K::SelfType<'k>>,
+    ) -> Result<Commit, StoreError> {
+        self.change(table, encode_key::<K>(key.borrow())?, None)
+    }
+
+    /// Writes many entries, in any order, all or none: see [`WriteTable::load`](crate::WriteTable::load).
+    ///
+    /// ```
+    /// # use quorate::{Store, Table};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let store = Store::temporary()?;
+    /// const SQUARES: Table<u64, u64> = Table::new("squares");
+    /// store.load(SQUARES, (0..100_000).map(|n| (n, n * n)))?.wait()?;
+    /// assert_eq!(store.read()?.table(SQUARES)?.len()?, 100_000);
+    /// # store.close()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`WriteTable::load`](crate::WriteTable::load), and [`StoreError::Conflict`] if the table was changed
+    /// meanwhile.
+    pub fn load<'k, 'v, K: Key, V: Value>(
+        &self,
+        table: Table<'_, K, V>,
+        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+    ) -> Result<Commit, StoreError> {
+        let txn = self.write()?;
+        txn.table(table)?.load(entries)?;
+        txn.commit()
+    }
+
+    /// Merges the write buffer, frees the pages of all that was removed or replaced, and returns when they are free. Without
+    /// this it goes on in the background. [`Volume::compact`] and [`close`](Store::close) finish it. Dropping the store leaves
+    /// the rest to the next open.
+    ///
+    /// # Errors
+    /// The volume cannot be read or written.
+    pub fn wait_freed(&self) -> Result<(), StoreError> {
+        let merged = self.inner.merger.merge_all();
+        while self.inner.freeing.free_some()? {}
+        merged
+    }
+
+    /// Counts all tables of format 2, for `quorate compact`. A store that earlier releases can still read is left as it is.
+    #[doc(hidden)]
+    pub fn count_tables(&self) -> Result<(), StoreError> {
+        self.inner.recounter.count_all(self.inner.catalogue()?)
+    }
+
+    /// The bytes of the pages that were freed since the store was opened, for `quorate load`.
+    #[doc(hidden)]
+    pub fn bytes_freed(&self) -> u64 {
+        self.inner.freeing.pages() * self.volume().page_size() as u64
+    }
+
+    /// Closes the volume: see [`Volume::close`]. First it does what [`wait_freed`](Store::wait_freed) does, for half of
+    /// [`Options::stall_max`] at most. The next open does the rest. If an [heir](Options::heir) waits, all of it is left to
+    /// that one, which begins at its first [`writer`](crate::StoreMember::writer).
+    ///
+    /// # Errors
+    /// Those of [`Volume::close`].
+    pub fn close(self) -> Result<(), StoreError> {
+        self.inner.watches.catch_up();
+        Ok(self.inner.volume.clone().close()?)
+    }
+}
+
+impl std::fmt::Debug for Store {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Store").field("volume", &self.inner.volume).finish()
+    }
+}

@@ -1,0 +1,139 @@
+//! Connects the parts of an open store, and ends their threads with its last handle.
+
+use crate::base::lsn::PageId;
+use crate::engine::writer::pool::Pool;
+use crate::health::condition::ConditionKind;
+use crate::store::api::file_numbers::FileNumbers;
+use crate::store::api::run;
+use crate::store::api::watch::hub::WatchHub;
+use crate::store::background::free::Freeing;
+use crate::store::background::lifetime::Lifetime;
+use crate::store::background::merge::MergeWorker;
+use crate::store::background::merger::Merger;
+use crate::store::background::recount::Recounter;
+use crate::store::catalogue::{Catalogue, old_files};
+use crate::store::commit::Committer;
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::store::transaction::staged::{BATCH, Stager};
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::volume::Volume;
+use crossbeam_channel::Receiver;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// Dropping a store waits this long for a step that is under way.
+const END_MAX: Duration = Duration::from_secs(1);
+
+/// The parts that all handles of a store share. Each part has only the peers that it needs, and none can reach this list.
+///
+/// They are dropped from the top down. The volume closes with `locks`, which is the last part that has it.
+pub(crate) struct OpenStore {
+    pub volume: Volume,
+    pub committer: Committer,
+    pub stager: Arc<Stager>,
+    pub merger: Arc<Merger>,
+    pub recounter: Arc<Recounter>,
+    pub freeing: Arc<Freeing>,
+    pub locks: Arc<Locks>,
+    pub lifetime: Arc<Lifetime>,
+    pub(super) numbers: FileNumbers,
+    pub(super) watches: Arc<WatchHub>,
+    /// For [`Store::run`](super::Store::run).
+    pub(super) pool: Arc<Pool>,
+}
+
+impl OpenStore {
+    /// The store that is open on a volume, or else a new one.
+    pub fn of(volume: &Volume) -> Arc<OpenStore> {
+        // Two stores with locks of their own would damage the tables. The last one may still free pages.
+        let mut structure = volume.structure().lock();
+        let open = structure.as_ref().and_then(Weak::upgrade).and_then(|open| open.downcast().ok());
+        open.unwrap_or_else(|| {
+            let new = Arc::<OpenStore>::new_cyclic(|own| OpenStore::new(volume.clone(), own.clone()));
+            *structure = Some(Arc::<OpenStore>::downgrade(&new));
+            new.merger.finish_before_compact_and_close();
+            new
+        })
+    }
+
+    fn new(volume: Volume, own: Weak<OpenStore>) -> OpenStore {
+        let lifetime = Arc::new(Lifetime::of(own));
+        let locks = Arc::new(Locks::new(volume.clone()));
+        let freeing = Arc::new(Freeing::new(volume.clone(), locks.clone(), lifetime.clone()));
+        let recounter = Arc::new(Recounter::new(volume.clone(), locks.clone(), lifetime.clone()));
+        let worker = MergeWorker::new(volume.clone(), locks.clone(), freeing.clone(), recounter.clone());
+        let merger = Arc::new(Merger::new(volume.clone(), locks.clone(), lifetime.clone(), freeing.clone(), worker));
+        let stager =
+            Arc::new(Stager::new(volume.clone(), locks.clone(), lifetime.clone(), freeing.clone(), merger.clone()));
+        OpenStore {
+            committer: Committer::new(volume.clone(), locks.clone(), freeing.clone(), merger.clone(), stager.clone()),
+            watches: WatchHub::new(volume.feed()),
+            pool: run::pool(),
+            numbers: FileNumbers::new(volume.id()),
+            volume,
+            stager,
+            merger,
+            recounter,
+            freeing,
+            locks,
+            lifetime,
+        }
+    }
+
+    /// The catalogue of the newest state. It is made if the volume is blank, or has files that are not in tables yet.
+    pub fn catalogue(&self) -> Result<Catalogue, StoreError> {
+        let find = || Catalogue::find(&Edit::new(&self.volume, self.volume.begin()));
+        if let Some(catalogue) = find()? {
+            return Ok(catalogue);
+        }
+        let _trees = self.locks.lock_trees()?;
+        if let Some(catalogue) = find()? {
+            return Ok(catalogue);
+        }
+        let mut edit = Edit::new(&self.volume, self.volume.begin());
+        if old_files::root(&edit)?.is_some() {
+            return old_files::move_over(&self.volume, BATCH);
+        }
+        let mut other = None;
+        self.volume.newest().state().each_page(|page| {
+            other = other.or((page != PageId::ROOT).then_some(page));
+            Ok(())
+        })?;
+        if other.is_some() {
+            // Another program has pages here, and does not use page 0.
+            return Err(StoreError::NoStore);
+        }
+        let catalogue = Catalogue::make(&mut edit)?;
+        catalogue.take_first_page(&mut edit)?;
+        if self.volume.may_pack() {
+            catalogue.set_packs(&mut edit)?;
+        }
+        // A commit that is built on it comes later in the log.
+        drop(edit.finish().commit().map_err(of_commit)?);
+        Ok(catalogue)
+    }
+}
+
+/// All handles of an open store. When the last one is dropped the threads end, so that the volume closes at once.
+pub(crate) struct Handles(Weak<OpenStore>);
+
+impl Handles {
+    pub fn of(store: &Arc<OpenStore>) -> Arc<Handles> {
+        store.lifetime.handles(|| Handles(Arc::downgrade(store)))
+    }
+}
+
+impl Drop for Handles {
+    fn drop(&mut self) {
+        let Some(store) = self.0.upgrade().filter(|store| store.volume.is_here()) else { return };
+        let deadline = Instant::now() + END_MAX;
+        // A thread that takes longer closes the volume itself.
+        let wait = |ended: Option<Receiver<()>>| _ = ended.map(|ended| ended.recv_deadline(deadline));
+        wait(store.merger.end());
+        wait(store.freeing.take_ended());
+        wait(store.recounter.take_ended());
+        // Nothing would end it while the volume stays open.
+        store.volume.report(ConditionKind::MergeStuck, None);
+    }
+}

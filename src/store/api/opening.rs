@@ -1,0 +1,102 @@
+//! The short ways to a store.
+
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::store::api::Store;
+use crate::store::api::member::StoreMember;
+use crate::store::error::StoreError;
+use crate::volume::Volume;
+
+impl Store {
+    /// Opens a store, and creates it first if there has never been one. A single directory is made if it is missing.
+    ///
+    /// ```
+    /// use quorate::{Options, Store, Table};
+    ///
+    /// const USERS: Table<u64, &str> = Table::new("users");
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// # let path = dir.path().join("store");
+    /// let store = Store::open_or_create(&path, &Options::default())?;
+    /// store.insert(USERS, 7, "Ada")?.wait()?;
+    /// store.close()?;
+    ///
+    /// let store = Store::open_or_create(&path, &Options::default())?;
+    /// assert_eq!(store.read()?.table(USERS)?.len()?, 1);
+    /// # store.close()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// It creates nothing over a damaged store, beside other files, or where it can tell that a disk is not mounted.
+    /// [`Volume::open_or_create`] lists the cases, and what it cannot know.
+    ///
+    /// # Errors
+    /// Those of [`Volume::open_or_create`], or [`StoreError::NoStore`] if the volume holds another program's pages.
+    pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
+        Store::over(Volume::open_or_create(at, options)?)
+    }
+
+    /// [Joins](Store::join) a store, and creates it first where [`open_or_create`](Store::open_or_create) would. Any
+    /// number of processes may call it at once: all become members of one store.
+    ///
+    /// # Errors
+    /// Those of [`Volume::join_or_create`], and [`StoreError::NoStore`].
+    pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
+        StoreMember::over(Volume::join_or_create(at, options)?)
+    }
+
+    /// A writable store that begins with this one's newest state, and copies nothing. It is gone once it is closed or
+    /// dropped, or the process ends. [`Volume::scratch_fork`] tells more, and forks past states.
+    ///
+    /// ```
+    /// use quorate::{Options, Store, Table};
+    ///
+    /// const USERS: Table<u64, &str> = Table::new("users");
+    ///
+    /// # fn main() -> Result<(), quorate::StoreError> {
+    /// # let store = Store::temporary()?;
+    /// store.insert(USERS, 7, "Ada")?.wait()?;
+    /// let fork = store.scratch_fork(&Options::default())?;
+    /// fork.insert(USERS, 8, "Bob")?.wait()?;
+    /// assert_eq!((fork.read()?.table(USERS)?.len()?, store.read()?.table(USERS)?.len()?), (2, 1));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`Volume::scratch_fork`].
+    pub fn scratch_fork(&self, options: &Options) -> Result<Store, StoreError> {
+        Store::over(self.volume().scratch_fork(None, options).map_err(|e| StoreError::Fork(Box::new(e)))?)
+    }
+
+    /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process ends.
+    ///
+    /// ```
+    /// use quorate::{Store, Table};
+    ///
+    /// const USERS: Table<u64, &str> = Table::new("users");
+    ///
+    /// # fn main() -> Result<(), quorate::StoreError> {
+    /// let store = Store::temporary()?;
+    /// store.insert(USERS, 7, "Ada")?.wait()?;
+    /// assert_eq!(store.read()?.table(USERS)?.len()?, 1);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// [`Volume::temporary_with`] tells how it differs from a store on disks.
+    ///
+    /// # Errors
+    /// The process may start no more threads.
+    #[doc(alias = "in_memory")]
+    pub fn temporary() -> Result<Store, StoreError> {
+        Store::temporary_with(&Options::default())
+    }
+
+    /// A [temporary](Store::temporary) store with options, such as keys or a history window.
+    ///
+    /// # Errors
+    /// Those of [`Volume::temporary_with`].
+    pub fn temporary_with(options: &Options) -> Result<Store, StoreError> {
+        Store::over(Volume::temporary_with(options)?)
+    }
+}

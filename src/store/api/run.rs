@@ -1,0 +1,168 @@
+//! Calls that may block, as futures: a pool of threads runs them.
+
+use crate::engine::writer::pool::{Pool, PoolJob};
+use crate::error::WriteError;
+use crate::store::api::Store;
+use crate::store::api::member::StoreMember;
+use crate::store::error::StoreError;
+use parking_lot::Mutex;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+/// The most closures of one store, or of one member, that run at a time.
+const THREADS_MAX: usize = 16;
+
+/// The pool of a store or a member.
+pub(crate) fn pool() -> Arc<Pool> {
+    Pool::new("quorate-run", THREADS_MAX)
+}
+
+impl Store {
+    /// Runs a closure on another thread, so that the task that awaits it never blocks. It works on any executor.
+    ///
+    /// The closure begins after the first poll. At most 16 closures of a store run at a time, and the others wait in
+    /// order. The threads start on demand, and end after two seconds without work. Return a [`Commit`](crate::Commit) and
+    /// await it outside of the closure: that takes no thread.
+    ///
+    /// If the future is dropped before the closure has begun, it never runs. Otherwise it runs to its end, and its commits
+    /// stand.
+    ///
+    /// ```
+    /// # use quorate::{Store, Table};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let store = Store::temporary()?;
+    /// const USERS: Table<u64, &str> = Table::new("users");
+    /// let commit = store.run(|store| store.insert(USERS, 7, "Ada")).await?;
+    /// commit.await?;
+    /// let name = store.run(|store| store.read()?.table(USERS)?.get(7)).await?;
+    /// assert_eq!(name.unwrap().value(), "Ada");
+    /// # store.close()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of the closure, and [`StoreError::NoThread`].
+    ///
+    /// # Panics
+    /// A panic of the closure goes on in the task that awaits it.
+    pub fn run<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> Result<R, StoreError> + Send + 'static,
+    ) -> RunFuture<R> {
+        RunFuture::new(&self.inner.pool, &self._handles, self.clone(), work)
+    }
+}
+
+impl StoreMember {
+    /// See [`Store::run`].
+    ///
+    /// # Errors
+    /// Those of the closure, and [`StoreError::NoThread`].
+    pub fn run<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&StoreMember) -> Result<R, StoreError> + Send + 'static,
+    ) -> RunFuture<R> {
+        RunFuture::new(&self.0.pool, &self.0, self.clone(), work)
+    }
+}
+
+/// The future of [`Store::run`]. It borrows nothing, and keeps the store open until its closure has ended.
+#[must_use = "the closure does not run unless this is awaited"]
+pub struct RunFuture<R> {
+    pool: Arc<Pool>,
+    stage: RunStage,
+    outcome: Arc<Mutex<RunOutcome<R>>>,
+    /// The job's handle is the last one, so dropping it closes the store.
+    has_last_handle: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+enum RunStage {
+    /// The lock only makes the future `Sync`.
+    New(Mutex<PoolJob>),
+    /// The pool has it under this number.
+    Submitted(u64),
+    Done,
+}
+
+struct RunOutcome<R> {
+    result: Option<std::thread::Result<Result<R, StoreError>>>,
+    waker: Option<Waker>,
+}
+
+impl<R: Send + 'static> RunFuture<R> {
+    /// `count` is shared by all clones of `handle`.
+    fn new<H: Send + 'static>(
+        pool: &Arc<Pool>,
+        count: &Arc<impl Send + Sync + 'static>,
+        handle: H,
+        work: impl FnOnce(&H) -> Result<R, StoreError> + Send + 'static,
+    ) -> RunFuture<R> {
+        let outcome = Arc::new(Mutex::new(RunOutcome { result: None, waker: None }));
+        let shared = outcome.clone();
+        let job = move || {
+            let result = catch_unwind(AssertUnwindSafe(|| work(&handle)));
+            // The task may drop its own handle next, and open the store again.
+            drop(handle);
+            let mut outcome = shared.lock();
+            outcome.result = Some(result);
+            let waker = outcome.waker.take();
+            drop(outcome);
+            waker.into_iter().for_each(Waker::wake);
+        };
+        // The waker, and the drop of a result that nobody awaits, are the user's code. Their panics must not end the thread.
+        let job: PoolJob = Box::new(move || drop(catch_unwind(AssertUnwindSafe(job))));
+        let count = Arc::downgrade(count);
+        let has_last_handle = Box::new(move || count.strong_count() == 1);
+        RunFuture { pool: pool.clone(), stage: RunStage::New(Mutex::new(job)), outcome, has_last_handle }
+    }
+}
+
+impl<R> Future for RunFuture<R> {
+    type Output = Result<R, StoreError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        if !self.pool.is_here() {
+            return Poll::Ready(Err(WriteError::Forked.into()));
+        }
+        let number = match std::mem::replace(&mut self.stage, RunStage::Done) {
+            RunStage::New(job) => self.pool.submit(job.into_inner()).map_err(StoreError::NoThread)?,
+            RunStage::Submitted(number) => number,
+            RunStage::Done => panic!("the future of `run` was polled after it had ended"),
+        };
+        let mut outcome = self.outcome.lock();
+        let Some(result) = outcome.result.take() else {
+            outcome.waker = Some(context.waker().clone());
+            drop(outcome);
+            self.stage = RunStage::Submitted(number);
+            return Poll::Pending;
+        };
+        drop(outcome);
+        Poll::Ready(result.unwrap_or_else(|panic| resume_unwind(panic)))
+    }
+}
+
+impl<R> Drop for RunFuture<R> {
+    fn drop(&mut self) {
+        if !self.pool.is_here() {
+            return;
+        }
+        let job = match std::mem::replace(&mut self.stage, RunStage::Done) {
+            RunStage::New(job) => Some(job.into_inner()),
+            RunStage::Submitted(number) => self.pool.withdraw(number),
+            RunStage::Done => None,
+        };
+        if let Some(job) = job.filter(|_| (self.has_last_handle)()) {
+            // A close writes to the disks. If there is no thread for it, it happens here.
+            drop(self.pool.submit(Box::new(move || drop(catch_unwind(AssertUnwindSafe(|| drop(job)))))));
+        }
+    }
+}
+
+impl<R> std::fmt::Debug for RunFuture<R> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RunFuture").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,280 @@
+//! The changes of a table between two states.
+
+use crate::base::lsn::PageId;
+use crate::store::api::read::{Held, ReadTable, ReadTxn};
+use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
+use crate::store::buffer::stored::StoredTable;
+use crate::store::collections::ranges;
+use crate::store::error::StoreError;
+use crate::store::tree::diff::{self, Diff, KeySpan};
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::range::Entries;
+use crate::store::tree::rescue::OwnedEntry;
+use crate::store::tree::{Stored, Tree};
+use crate::store::types::{Key, Table, Value};
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::marker::PhantomData;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// An entry that is not the same in two states.
+pub struct Change<K: Value, V: Value> {
+    /// Its key.
+    pub key: Held<K>,
+    /// Its older value. None: it was added.
+    pub old: Option<Held<V>>,
+    /// Its newer value. None: it was removed.
+    pub new: Option<Held<V>>,
+}
+
+/// The entries of a table that differ between two states, in order of their keys: see [`ReadTxn::changes`]. After an
+/// error there are no more.
+pub struct Changes<K, V> {
+    entries: ChangedEntries,
+    failed: bool,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+/// A [`Change`] as bytes.
+pub(crate) struct EncodedChange {
+    pub key: Vec<u8>,
+    pub old: Option<Bytes>,
+    pub new: Option<Bytes>,
+}
+
+impl EncodedChange {
+    pub fn decode<K: Key, V: Value>(self) -> Result<Change<K, V>, StoreError> {
+        let held = |bytes: Option<Bytes>| bytes.map(Held::of_bytes).transpose();
+        Ok(Change { key: Held::of_key(self.key)?, old: held(self.old)?, new: held(self.new)? })
+    }
+}
+
+/// [`find_table`] for some types.
+pub(crate) type TableFinder = fn(&ReadTxn, &str) -> Result<Option<StoredTable>, StoreError>;
+
+/// A table that must have these types. None if there is no such table.
+pub(crate) fn find_table<K: Key, V: Value>(txn: &ReadTxn, name: &str) -> Result<Option<StoredTable>, StoreError> {
+    match txn.table(Table::<K, V>::new(name)) {
+        Ok(ReadTable { stored, .. }) => Ok(stored),
+        Err(StoreError::NoSuchTable(_)) => Ok(None),
+        Err(e) => Err(e),
+    }
+}
+
+/// Two states, of which any number of tables and ranges can be compared.
+pub(crate) struct Comparison {
+    old: TxnSnapshot,
+    new: TxnSnapshot,
+    /// The pages that differ, once they were needed.
+    pages: Option<Arc<BTreeSet<PageId>>>,
+}
+
+impl Comparison {
+    pub fn new(old: &ReadTxn, new: &ReadTxn) -> Comparison {
+        Comparison { old: old.snapshot().clone(), new: new.snapshot().clone(), pages: None }
+    }
+
+    pub fn is_of(&self, old: &ReadTxn, new: &ReadTxn) -> bool {
+        self.old.view.lsn() == old.lsn() && self.new.view.lsn() == new.lsn()
+    }
+
+    /// The entries that differ between the older and the newer state of a table.
+    pub fn entries(
+        &mut self,
+        (old, new): (Option<StoredTable>, Option<StoredTable>),
+        keys: &KeySpan,
+    ) -> Result<ChangedEntries, StoreError> {
+        let how = match (old.map(|table| table.tree), new.map(|table| table.tree)) {
+            (Some(before), Some(after)) if before == after => {
+                let pages = self.pages()?;
+                How::Diff(Diff::within(after, &self.new, pages, keys)?)
+            }
+            (before, after) => How::Walk(Box::new([
+                StateEntries::new(before, &self.old, keys)?,
+                StateEntries::new(after, &self.new, keys)?,
+            ])),
+        };
+        let old = TableState::new(&self.old, old)?;
+        let new = TableState::new(&self.new, new)?;
+        Ok(ChangedEntries { buffered: buffered_keys(&old, &new, keys), old, new, how, of_trees: None })
+    }
+
+    fn pages(&mut self) -> Result<Arc<BTreeSet<PageId>>, StoreError> {
+        match &self.pages {
+            Some(pages) => Ok(pages.clone()),
+            None => Ok(self.pages.insert(Arc::new(self.old.view.diff(&self.new.view)?.into_iter().collect())).clone()),
+        }
+    }
+}
+
+/// A table in one state.
+struct TableState {
+    pages: TxnSnapshot,
+    table: Option<StoredTable>,
+    /// They stay in memory until the comparison ends.
+    layers: Arc<BufferLayers>,
+}
+
+impl TableState {
+    fn new(pages: &TxnSnapshot, table: Option<StoredTable>) -> Result<TableState, StoreError> {
+        Ok(TableState { pages: pages.clone(), table, layers: pages.layers()?.unwrap_or_default() })
+    }
+
+    /// A key's value. `in_tree` is the one in the tree, if that is known.
+    fn value(&self, key: &[u8], in_tree: Option<Option<Stored>>) -> Result<Option<Stored>, StoreError> {
+        let Some(table) = self.table else { return Ok(None) };
+        table.buffered(&self.pages, key)?.or(in_tree).map_or_else(|| table.tree.get(&self.pages, key), Ok)
+    }
+}
+
+/// The keys that may differ although the trees agree on them, the highest one first.
+fn buffered_keys(old: &TableState, new: &TableState, keys: &KeySpan) -> Vec<Vec<u8>> {
+    let sides = [(old.table, &old.layers), (new.table, &new.layers)];
+    let pairs = [(sides[0], sides[1].1), (sides[1], sides[0].1)];
+    let hides = |((table, own), other): &((Option<StoredTable>, &Arc<BufferLayers>), &Arc<BufferLayers>)| {
+        table.is_some_and(|table| own.hides_more_than(other, table.number))
+    };
+    let all = old.table != new.table || pairs.iter().any(hides);
+    let range = (keys.from.clone(), keys.to.clone());
+    let mut found = Vec::new();
+    for ((table, own), other) in pairs {
+        let number = table.map(|table| table.number);
+        let entries = own.entries_beyond(other, all).filter(|entry| Some(entry.table) == number);
+        found.extend(entries.map(|entry| entry.key).filter(|key| ranges::contains(&range, key)));
+    }
+    found.sort_unstable();
+    found.dedup();
+    found.into_iter().rev().map(<[u8]>::to_vec).collect()
+}
+
+/// [`Changes`] as bytes.
+pub(crate) struct ChangedEntries {
+    old: TableState,
+    new: TableState,
+    how: How,
+    /// The next key in which the trees differ, once it was found.
+    of_trees: Option<diff::ChangedKey>,
+    /// See [`buffered_keys`].
+    buffered: Vec<Vec<u8>>,
+}
+
+enum How {
+    /// Both states have the tree.
+    Diff(Diff),
+    /// They have different trees, which are read whole.
+    Walk(Box<[StateEntries; 2]>),
+}
+
+/// The entries of one state, and the first one that is left.
+struct StateEntries {
+    entries: Option<Entries>,
+    first: Option<OwnedEntry>,
+}
+
+impl StateEntries {
+    fn new(tree: Option<Tree>, pages: &impl ReadPages, keys: &KeySpan) -> Result<StateEntries, StoreError> {
+        let to = keys.to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let entries = tree.map(|tree| Entries::new(tree, Bound::Included(&keys.from), to));
+        let mut walk = StateEntries { entries, first: None };
+        walk.take(pages)?;
+        Ok(walk)
+    }
+
+    /// The first entry. The next one becomes the first.
+    fn take(&mut self, pages: &impl ReadPages) -> Result<Option<OwnedEntry>, StoreError> {
+        let next = self.entries.as_mut().map_or(Ok(None), |entries| entries.next(pages))?;
+        let next = next.map(|(key, value)| (key.to_vec(), value));
+        Ok(std::mem::replace(&mut self.first, next))
+    }
+}
+
+impl ReadTxn {
+    /// The entries of a table that were added, changed or removed between an older state and this one.
+    ///
+    /// Only the leaves of keys that were written or merged are read, and branches above them, unless the table was loaded or made anew in between. To
+    /// wait for changes, use [`Store::watch`](crate::Store::watch).
+    ///
+    /// ```
+    /// # use quorate::{Store, Table};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let store = Store::temporary()?;
+    /// const USERS: Table<u64, &str> = Table::new("users");
+    /// store.insert(USERS, 7, "Ada")?.wait()?;
+    /// let before = store.read()?;
+    /// store.insert(USERS, 7, "Ada Lovelace")?.wait()?;
+    /// for change in store.read()?.changes(USERS, &before)? {
+    ///     let change = change?;
+    ///     assert_eq!(change.old.unwrap().value(), "Ada");
+    ///     assert_eq!(change.new.unwrap().value(), "Ada Lovelace");
+    /// }
+    /// # store.close()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`], or a state cannot be read. A table that is missing has no entries.
+    pub fn changes<K: Key, V: Value>(
+        &self,
+        table: Table<'_, K, V>,
+        older: &ReadTxn,
+    ) -> Result<Changes<K, V>, StoreError> {
+        let tables = (find_table::<K, V>(older, table.name())?, find_table::<K, V>(self, table.name())?);
+        let entries = Comparison::new(older, self).entries(tables, &KeySpan::default())?;
+        Ok(Changes { entries, failed: false, types: PhantomData })
+    }
+}
+
+impl ChangedEntries {
+    fn next_of_trees(&mut self) -> Result<Option<diff::ChangedKey>, StoreError> {
+        let [old, new] = match &mut self.how {
+            How::Diff(diff) => return diff.next(&self.old.pages, &self.new.pages),
+            How::Walk(both) => &mut **both,
+        };
+        let (a, b) = (old.first.as_ref().map(|e| &e.0), new.first.as_ref().map(|e| &e.0));
+        let has_old = b.is_none() || a.is_some() && a <= b;
+        let has_new = a.is_none() || b.is_some() && b <= a;
+        let old = if has_old { old.take(&self.old.pages)? } else { None };
+        let new = if has_new { new.take(&self.new.pages)? } else { None };
+        let key = old.as_ref().or(new.as_ref()).map(|entry| entry.0.clone());
+        Ok(key.map(|key| diff::ChangedKey { key, old: old.map(|entry| entry.1), new: new.map(|entry| entry.1) }))
+    }
+
+    pub fn next(&mut self) -> Result<Option<EncodedChange>, StoreError> {
+        loop {
+            if self.of_trees.is_none() {
+                self.of_trees = self.next_of_trees()?;
+            }
+            let of_trees = self.of_trees.take_if(|change| self.buffered.last().is_none_or(|key| change.key <= *key));
+            let buffered = self.buffered.pop_if(|key| of_trees.as_ref().is_none_or(|change| change.key == *key));
+            let (key, old, new) = match (of_trees, buffered) {
+                (Some(diff::ChangedKey { key, old, new }), _) => (key, Some(old), Some(new)),
+                (None, Some(key)) => (key, None, None),
+                (None, None) => return Ok(None),
+            };
+            let bytes = |state: &TableState, in_tree| {
+                state.value(&key, in_tree)?.map(|value| fetch(&state.pages, value)).transpose()
+            };
+            let old = bytes(&self.old, old)?;
+            let new = bytes(&self.new, new)?;
+            // A value may have been merged, or written again as it was.
+            if old != new {
+                return Ok(Some(EncodedChange { key, old, new }));
+            }
+        }
+    }
+}
+
+impl<K: Key, V: Value> Iterator for Changes<K, V> {
+    type Item = Result<Change<K, V>, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.failed {
+            return None;
+        }
+        let found = self.entries.next().and_then(|change| change.map(EncodedChange::decode).transpose());
+        self.failed = found.is_err();
+        found.transpose()
+    }
+}

@@ -1,0 +1,137 @@
+//! The changes that a watch has found, and its user has not taken yet. Pure.
+
+use crate::base::lsn::Lsn;
+use crate::store::api::since::EncodedChange;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// A watch takes no more changes once its unread ones have this many bytes.
+pub(super) const UNREAD_MAX: usize = 4 << 20;
+/// The memory of a change beside its key and values.
+const OVERHEAD: usize = 160;
+/// A value up to this length may be part of a page, all of which it would keep in memory.
+const COPIED_MAX: usize = 64 << 10;
+
+/// The old and the new value of each key.
+pub(super) type ValuesByKey = BTreeMap<Vec<u8>, (Option<Bytes>, Option<Bytes>)>;
+
+pub(super) struct Unread {
+    changes: ValuesByKey,
+    bytes: usize,
+    /// All changes up to here were added.
+    found: Lsn,
+    /// Some changes beyond `found` were added, too.
+    is_partial: bool,
+    /// All changes up to here were taken.
+    taken: Lsn,
+    /// The last batch that was taken was partial, so another one must follow, even an empty one.
+    owes_rest: bool,
+}
+
+/// Changes that were taken together.
+pub(super) struct EncodedBatch {
+    pub changes: ValuesByKey,
+    pub lsn: Lsn,
+    pub is_partial: bool,
+}
+
+fn size(key: &[u8], old: &Option<Bytes>, new: &Option<Bytes>) -> usize {
+    OVERHEAD + key.len() + old.iter().chain(new).map(Bytes::len).sum::<usize>()
+}
+
+impl Unread {
+    pub fn new(lsn: Lsn) -> Unread {
+        Unread { changes: BTreeMap::new(), bytes: 0, found: lsn, is_partial: false, taken: lsn, owes_rest: false }
+    }
+
+    /// The bytes that can still be added.
+    pub fn free_space(&self) -> usize {
+        UNREAD_MAX.saturating_sub(self.bytes)
+    }
+
+    /// Gives a change memory of its own, and returns its size.
+    pub fn detach(change: &mut EncodedChange) -> usize {
+        let values = change.old.iter_mut().chain(&mut change.new);
+        values.filter(|value| value.len() <= COPIED_MAX).for_each(|value| *value = Bytes::copy_from_slice(value));
+        size(&change.key, &change.old, &change.new)
+    }
+
+    /// Adds changes. With `reached` they are the last ones up to that state.
+    pub fn add(&mut self, changes: Vec<EncodedChange>, reached: Option<Lsn>) {
+        if changes.is_empty() && reached.is_none() {
+            return;
+        }
+        for EncodedChange { key, old, new } in changes {
+            let earlier = self.changes.remove(&key);
+            self.bytes -= earlier.as_ref().map_or(0, |(old, new)| size(&key, old, new));
+            let old = earlier.map_or(old, |(first, _)| first);
+            if old != new {
+                self.bytes += size(&key, &old, &new);
+                self.changes.insert(key, (old, new));
+            }
+        }
+        self.is_partial = reached.is_none();
+        self.found = reached.unwrap_or(self.found);
+        if !self.has_batch() && !self.is_partial {
+            self.taken = self.found;
+        }
+    }
+
+    pub fn has_batch(&self) -> bool {
+        !self.changes.is_empty() || self.owes_rest && !self.is_partial
+    }
+
+    pub fn take(&mut self) -> Option<EncodedBatch> {
+        if !self.has_batch() {
+            return None;
+        }
+        self.bytes = 0;
+        self.owes_rest = self.is_partial;
+        // A copy that has part of a later state is a copy of no state.
+        if !self.is_partial {
+            self.taken = self.found;
+        }
+        Some(EncodedBatch { changes: std::mem::take(&mut self.changes), lsn: self.taken, is_partial: self.is_partial })
+    }
+
+    pub fn taken(&self) -> Lsn {
+        self.taken
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn change(old: u8, new: u8) -> Vec<EncodedChange> {
+        let value = |n: u8| (n > 0).then(|| Bytes::from(vec![n]));
+        vec![EncodedChange { key: vec![7], old: value(old), new: value(new) }]
+    }
+
+    #[test]
+    fn changes_of_a_key_are_merged_and_those_that_cancel_out_are_dropped() {
+        let mut unread = Unread::new(Lsn(1));
+        unread.add(change(0, 1), Some(Lsn(2)));
+        unread.add(change(1, 2), Some(Lsn(3)));
+        assert_eq!(unread.taken(), Lsn(1));
+        let batch = unread.take().unwrap();
+        assert_eq!((batch.lsn, &batch.changes[&vec![7]]), (Lsn(3), &(None, Some(Bytes::from(vec![2])))));
+        unread.add(change(2, 0), Some(Lsn(4)));
+        unread.add(change(0, 2), Some(Lsn(5)));
+        assert!(unread.take().is_none());
+        assert_eq!((unread.taken(), unread.free_space()), (Lsn(5), UNREAD_MAX));
+    }
+
+    #[test]
+    fn a_partial_batch_keeps_the_lsn_and_is_followed_by_a_complete_one() {
+        let mut unread = Unread::new(Lsn(1));
+        unread.add(change(0, 1), None);
+        let batch = unread.take().unwrap();
+        assert_eq!((batch.lsn, batch.is_partial), (Lsn(1), true));
+        assert!(unread.take().is_none());
+        unread.add(Vec::new(), Some(Lsn(2)));
+        assert_eq!(unread.taken(), Lsn(1));
+        let batch = unread.take().unwrap();
+        assert_eq!((batch.lsn, batch.is_partial, batch.changes.len()), (Lsn(2), false, 0));
+    }
+}

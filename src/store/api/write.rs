@@ -1,0 +1,390 @@
+//! Transactions that change tables.
+//!
+//! A transaction reads an unchanging state, the newest one when it began. It notes the keys and ranges that it reads, and keeps
+//! its changes in memory. It commits if no commit since its begin has written one of these keys. So transactions are
+//! serializable in the order of their commits, and writing a key that was not read conflicts with nobody.
+
+mod extract;
+mod table;
+
+pub use extract::Extract;
+pub use table::WriteTable;
+
+use crate::base::lsn::PageId;
+use crate::store::api::Store;
+use crate::store::api::read::{ReadTable, ReadTxn, TableInfo};
+use crate::store::buffer::snapshot::{SeenPages, TxnSnapshot};
+use crate::store::buffer::stored::StoredTable;
+use crate::store::catalogue::{Catalogue, Part, TableEntry, check_name, is_users};
+use crate::store::commit::conflicts::OpenTxn;
+use crate::store::commit::direct::check_versions;
+use crate::store::commit::write_set::{Now, OpenedTable, WriteSet, reads_of};
+use crate::store::error::{StoreError, check_types};
+use crate::store::locks::turns::HeldTurn;
+use crate::store::transaction::changes::TableChanges;
+use crate::store::transaction::file_changes::FileChanges;
+use crate::store::transaction::reads::TableReads;
+use crate::store::transaction::staged::StagedPages;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::types::{Key, Table, Value};
+use crate::volume::commit::Commit;
+use crate::volume::mtr::Mtr;
+use crate::volume::view::View;
+use parking_lot::{Mutex, ReentrantMutex};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
+
+/// The most memory that the changes of a transaction take.
+const CHANGES_MAX: isize = 256 << 20;
+
+/// Changes to tables that become visible together, or not at all.
+///
+/// Dropping it is the abort. See [`Store::write`] and [`Store::update`].
+///
+/// It cannot commit after a panic in code that one of its changes has called: a closure, an iterator, a reader, or the
+/// encoding of a key or value.
+pub struct WriteTxn {
+    store: Store,
+    snapshot: TxnSnapshot,
+    open: OpenTxn,
+    /// It keeps other commits waiting.
+    turn: Option<HeldTurn>,
+    seen: SeenPages,
+    catalogue: Catalogue,
+    mtr: Mtr,
+    tables: Mutex<BTreeMap<String, OpenedTable>>,
+    /// All tables that there were, if the transaction has asked for them.
+    listed: Mutex<Option<Vec<(String, TableEntry)>>>,
+    /// Files that were changed. None: a handle has it.
+    pub(super) files: Mutex<BTreeMap<u64, Option<FileChanges>>>,
+    /// Threads that share the transaction open the tables of files one after the other.
+    pub(super) naming: ReentrantMutex<()>,
+    /// Memory that the notes of its reads take.
+    noted: Arc<AtomicUsize>,
+    /// Parts that the commit leaves behind.
+    pub(super) unused: Mutex<Vec<Part>>,
+    /// Pages that were written ahead of the commit. Each load has its own, so that one that fails leaves nothing.
+    staged: Mutex<Vec<StagedPages>>,
+    /// The state that has the tables which the transaction has loaded. All that it had read before was still the same.
+    loaded: Mutex<Option<TxnSnapshot>>,
+    /// Memory that the changes take.
+    bytes: AtomicIsize,
+    /// See [`WriteTxn::frees_space`].
+    frees_space: AtomicBool,
+    /// See [`WriteTxn::guard`].
+    is_poisoned: AtomicBool,
+    /// See [`WriteTxn::has_met_conflict`].
+    has_met_conflict: AtomicBool,
+}
+
+/// Sets the flag when it is dropped.
+struct Poison<'t>(&'t AtomicBool);
+
+impl Drop for Poison<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl WriteTxn {
+    pub(in crate::store) fn begin(store: &Store, turn: Option<HeldTurn>) -> Result<WriteTxn, StoreError> {
+        let inner = &store.inner;
+        let catalogue = inner.catalogue()?;
+        // In this order a commit or a rewind in between is noticed.
+        let open = inner.committer.conflicts.begin();
+        let mtr = inner.volume.begin();
+        Ok(WriteTxn {
+            store: store.clone(),
+            snapshot: TxnSnapshot::of_tables(inner.volume.newest())?,
+            open,
+            turn,
+            seen: SeenPages::default(),
+            catalogue,
+            mtr,
+            tables: Mutex::default(),
+            listed: Mutex::default(),
+            files: Mutex::default(),
+            naming: ReentrantMutex::default(),
+            noted: Arc::default(),
+            unused: Mutex::default(),
+            staged: Mutex::default(),
+            loaded: Mutex::default(),
+            bytes: AtomicIsize::new(0),
+            frees_space: AtomicBool::new(false),
+            is_poisoned: AtomicBool::new(false),
+            has_met_conflict: AtomicBool::new(false),
+        })
+    }
+
+    /// Runs a change that calls the user's code. After a panic in it the transaction cannot commit.
+    #[inline]
+    pub(super) fn guard<R>(&self, change: impl FnOnce() -> R) -> R {
+        let poison = Poison(&self.is_poisoned);
+        let result = change();
+        std::mem::forget(poison);
+        result
+    }
+
+    fn look_up(&self, name: &str) -> Result<OpenedTable, StoreError> {
+        let before = self.snapshot.table(name)?.map(Cow::into_owned);
+        let reads = Arc::new(TableReads::new(&self.noted));
+        let now = match &before {
+            Some(entry) => Now::Changed(Some(entry.clone()), entry.types.clone(), TableChanges::noting(&reads)),
+            None => Now::Missing,
+        };
+        Ok(OpenedTable { before, now, reads, is_fixed: false })
+    }
+
+    /// Calls `with` with a table that no handle has.
+    fn with_table<R>(
+        &self,
+        name: &str,
+        with: impl FnOnce(&mut OpenedTable) -> Result<R, StoreError>,
+    ) -> Result<R, StoreError> {
+        let mut tables = self.tables.lock();
+        if !tables.contains_key(name) {
+            tables.insert(name.into(), self.look_up(name)?);
+        }
+        match tables.get_mut(name) {
+            Some(OpenedTable { now: Now::Open, .. }) => Err(StoreError::TableIsOpen(name.into())),
+            Some(table) => with(table),
+            None => unreachable!("it was just put there"),
+        }
+    }
+
+    /// Calls `with` with what a name leads to. The transaction conflicts with another one that changes that.
+    fn with<R>(&self, name: &str, with: impl FnOnce(&mut Now) -> Result<R, StoreError>) -> Result<R, StoreError> {
+        self.with_table(name, |table| {
+            table.is_fixed = true;
+            with(&mut table.now)
+        })
+    }
+
+    /// Whether there is a table with this name.
+    pub(super) fn has_table(&self, name: &str) -> Result<bool, StoreError> {
+        self.with(name, |now| Ok(!matches!(now, Now::Missing)))
+    }
+
+    /// Opens a table, and makes it if there is none. A table can be open once at a time.
+    ///
+    /// # Errors
+    /// [`StoreError::OtherTypes`], or [`StoreError::TableIsOpen`].
+    pub fn table<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<WriteTable<'_, K, V>, StoreError> {
+        check_name(table.name())?;
+        self.open(table)
+    }
+
+    /// The same, for the store's own tables, too.
+    pub(in crate::store) fn open<K: Key, V: Value>(
+        &self,
+        table: Table<'_, K, V>,
+    ) -> Result<WriteTable<'_, K, V>, StoreError> {
+        let name = table.name();
+        let (entry, types, changes) = self.with_table(name, |opened| {
+            if let Now::Changed(_, types, _) = &opened.now {
+                check_types(&table, types)?;
+            }
+            Ok(match std::mem::replace(&mut opened.now, Now::Open) {
+                Now::Changed(entry, types, changes) => (entry, types, changes),
+                _ if opened.is_fixed => (None, table.types(), TableChanges::default()),
+                // Another transaction may make it first.
+                _ => (None, table.types(), TableChanges::noting(&opened.reads)),
+            })
+        })?;
+        // A tree that the transaction has loaded is newer than the state that it reads.
+        let loaded = changes.loaded.and_then(|_| self.loaded.lock().clone());
+        let is_buffered = loaded.is_none() && is_users(name);
+        let stored = entry.as_ref().map(|entry| StoredTable { is_buffered, ..StoredTable::of(name, entry) });
+        let read = ReadTable::new(loaded.unwrap_or_else(|| self.snapshot.clone()), stored, Some(changes));
+        Ok(WriteTable { txn: self, name: name.into(), entry, types, read })
+    }
+
+    /// Removes a table with all that it holds. The time that this takes does not depend on its size. Returns whether
+    /// there was one.
+    ///
+    /// # Errors
+    /// [`StoreError::TableIsOpen`].
+    pub fn remove_table(&self, name: &str) -> Result<bool, StoreError> {
+        check_name(name)?;
+        let removed = self.with(name, |now| Ok(std::mem::replace(now, Now::Missing)))?;
+        let Now::Changed(entry, _, changes) = removed else { return Ok(false) };
+        // One that this transaction has loaded.
+        let loaded = entry.filter(|_| changes.loaded.is_some());
+        self.unused.lock().extend(loaded.map(|entry| Part::Tree(entry.root)));
+        self.take_memory(-(changes.bytes() as isize))?;
+        Ok(true)
+    }
+
+    /// Gives a table another name.
+    ///
+    /// # Errors
+    /// [`StoreError::NoSuchTable`], [`StoreError::TableExists`], or [`StoreError::TableIsOpen`].
+    pub fn rename_table(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        [from, to].into_iter().try_for_each(check_name)?;
+        self.with(to, |now| match now {
+            Now::Missing => Ok(()),
+            _ if from == to => Ok(()),
+            _ => Err(StoreError::TableExists(to.into())),
+        })?;
+        let moved = self.with(from, |now| match now {
+            Now::Missing => Err(StoreError::NoSuchTable(from.into())),
+            now => Ok(std::mem::replace(now, Now::Missing)),
+        })?;
+        self.with(to, |now| {
+            *now = moved;
+            Ok(())
+        })
+    }
+
+    /// All tables as the transaction sees them, in order of their names.
+    ///
+    /// # Errors
+    /// The catalogue cannot be read, or a table is open.
+    pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
+        let before = self.catalogue.tables(&self.snapshot)?;
+        // A table that is made meanwhile is a conflict.
+        *self.listed.lock() = Some(before.clone());
+        let mut all: BTreeMap<String, [String; 2]> =
+            before.into_iter().map(|(name, entry)| (name, entry.types)).collect();
+        for (name, table) in &*self.tables.lock() {
+            match &table.now {
+                Now::Missing => drop(all.remove(name)),
+                Now::Open if is_users(name) => return Err(StoreError::TableIsOpen(name.clone())),
+                // Another thread works with files.
+                Now::Open => (),
+                Now::Changed(_, types, _) => drop(all.insert(name.clone(), types.clone())),
+            }
+        }
+        Ok(TableInfo::all(all))
+    }
+
+    /// Commits. The ticket resolves when the changes are durable; later transactions see them at once.
+    ///
+    /// # Errors
+    /// [`StoreError::Conflict`] if another transaction has changed what this one read: nothing of this one was written,
+    /// and it can be run again. [`StoreError::TooLarge`] if one commit cannot hold it. [`StoreError::Poisoned`] after a
+    /// panic in a change.
+    pub fn commit(self) -> Result<Commit, StoreError> {
+        self.commit_keeping_set().0
+    }
+
+    /// The same. The write set tells which tables it has used.
+    pub(super) fn commit_keeping_set(self) -> (Result<Commit, StoreError>, WriteSet) {
+        let is_poisoned = self.is_poisoned.load(Ordering::Relaxed);
+        let store = self.store.clone();
+        let (mut set, turn) = self.into_write_set();
+        let commit = match set.is_empty() {
+            _ if is_poisoned => Err(StoreError::Poisoned),
+            // It has read one state. Others see the same once that is durable.
+            true => Ok(store.inner.volume.commit_nothing()),
+            false => store.inner.committer.commit(&mut set, turn),
+        };
+        (commit, set)
+    }
+
+    /// Its views end here. They would keep a full volume from freeing space for the commit.
+    pub(super) fn into_write_set(self) -> (WriteSet, Option<HeldTurn>) {
+        let set = WriteSet {
+            open: self.open,
+            began: self.snapshot.view.lsn(),
+            mtr: self.mtr,
+            catalogue: self.catalogue,
+            seen: std::mem::take(&mut *self.seen.lock()),
+            tables: self.tables.into_inner(),
+            listed: self.listed.into_inner(),
+            files: self.files.into_inner(),
+            unused: self.unused.into_inner(),
+            staged: self.staged.into_inner(),
+            frees_space: self.frees_space.into_inner(),
+        };
+        (set, self.turn)
+    }
+
+    /// A number for a table that the transaction makes.
+    fn new_table_number(&self) -> Result<u32, StoreError> {
+        let inner = &self.store.inner;
+        let _trees = inner.locks.lock_trees()?;
+        let mut edit = Edit::new(&inner.volume, self.mtr.again());
+        let number = self.catalogue.new_number(&mut edit)?;
+        drop(edit.finish().commit().map_err(of_commit)?);
+        Ok(number)
+    }
+
+    /// The newest state. Fails if another transaction has changed what this one has read: a tree that was loaded leads to long
+    /// values of the old one, whose pages may be others' then.
+    fn newest_unchanged(&self) -> Result<TxnSnapshot, StoreError> {
+        let inner = &self.store.inner;
+        let newest = TxnSnapshot::of_tables(self.newest())?;
+        let tables = self.tables.lock();
+        let state = inner.locks.lock_commits(&self.mtr)?;
+        let has_conflict = inner.committer.conflicts.any_since(self.snapshot.view.lsn(), reads_of(&tables));
+        drop(state);
+        let checked =
+            if has_conflict { Err(StoreError::Conflict) } else { check_versions(&self.mtr, &self.seen.lock()) };
+        self.has_met_conflict.fetch_or(matches!(checked, Err(StoreError::Conflict)), Ordering::Relaxed);
+        checked.map(|()| newest)
+    }
+
+    /// Whether a call has returned a conflict. The caller may have wrapped it in an error of its own.
+    pub(super) fn has_met_conflict(&self) -> bool {
+        self.has_met_conflict.load(Ordering::Relaxed)
+    }
+
+    /// Whether the catalogue led to this tree when the transaction began.
+    fn is_named(&self, root: PageId) -> bool {
+        self.tables.lock().values().any(|table| table.before.as_ref().is_some_and(|entry| entry.root == root))
+    }
+
+    /// Begins to write pages ahead of the commit. They are freed again unless the transaction keeps them.
+    pub(super) fn begin_staging(&self) -> Result<StagedPages, StoreError> {
+        let inner = &self.store.inner;
+        inner.freeing.free_before_growing();
+        inner.merger.retry_while_full(|| inner.stager.begin(self.catalogue, || self.mtr.again()))
+    }
+
+    /// A later commit frees pages because of this one, so a full volume should take it.
+    pub(in crate::store) fn frees_space(&self) {
+        self.frees_space.store(true, Ordering::Relaxed);
+    }
+
+    /// The commit needs the pages.
+    pub(super) fn keep(&self, staged: StagedPages) {
+        self.staged.lock().push(staged);
+    }
+
+    pub(super) fn newest(&self) -> View {
+        self.store.inner.volume.newest()
+    }
+
+    /// The state that the transaction reads. The pages are noted, because the contents of files have no keys.
+    pub(super) fn all_pages(&self) -> TxnSnapshot {
+        self.snapshot.noting(&self.seen)
+    }
+
+    /// A number for a new file or directory.
+    pub(in crate::store) fn new_number(&self) -> Result<u64, StoreError> {
+        self.store.inner.numbers.unused_in(&ReadTxn { snapshot: self.snapshot.clone() })
+    }
+
+    pub(super) fn page_size(&self) -> usize {
+        self.snapshot.view.page_size()
+    }
+
+    /// Asks for more memory for changes, or gives some back if `bytes` is negative.
+    pub(super) fn take_memory(&self, bytes: isize) -> Result<(), StoreError> {
+        let take = |before: isize| {
+            let all = before.saturating_add(bytes);
+            (bytes <= 0 || all <= CHANGES_MAX).then_some(all)
+        };
+        let taken = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        taken.map(drop).map_err(|_| StoreError::TooLarge { most: CHANGES_MAX as u64 })
+    }
+}
+
+impl std::fmt::Debug for WriteTxn {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WriteTxn").field("lsn", &self.snapshot.view.lsn()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,102 @@
+//! Removing the entries that a closure chooses.
+
+use super::WriteTable;
+use crate::store::api::range::{EntryCursor, hold};
+use crate::store::api::read::HeldEntry;
+use crate::store::collections::ranges::RangeEnd;
+use crate::store::error::StoreError;
+use crate::store::types::{Key, KeyRange, Value};
+use std::iter::FusedIterator;
+
+impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
+    /// Removes the entries for which `keep` is false.
+    ///
+    /// # Errors
+    /// The table cannot be read, or [`StoreError::TooLarge`].
+    pub fn retain(
+        &mut self,
+        keep: impl for<'e> FnMut(K::SelfType<'e>, V::SelfType<'e>) -> bool,
+    ) -> Result<(), StoreError> {
+        self.retain_in(.., keep)
+    }
+
+    /// The same within a range of keys. Entries outside of it stay, and are not read.
+    ///
+    /// # Errors
+    /// The table cannot be read, or [`StoreError::TooLarge`].
+    pub fn retain_in<How>(
+        &mut self,
+        keys: impl KeyRange<K, How>,
+        mut keep: impl for<'e> FnMut(K::SelfType<'e>, V::SelfType<'e>) -> bool,
+    ) -> Result<(), StoreError> {
+        self.extract_in(keys, |key, value| !keep(key, value)).try_for_each(|entry| entry.map(drop))
+    }
+
+    /// Removes and returns the entries for which `take` is true, while the iterator is read from either end. Entries
+    /// that it has not come to stay.
+    pub fn extract<F>(&mut self, take: F) -> Extract<'_, 't, K, V, F>
+    where
+        F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
+    {
+        self.extract_in(.., take)
+    }
+
+    /// The same within a range of keys.
+    pub fn extract_in<How, F>(&mut self, keys: impl KeyRange<K, How>, take: F) -> Extract<'_, 't, K, V, F>
+    where
+        F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
+    {
+        let cursor = EntryCursor::new(self, self.txn.guard(|| KeyRange::encode_range(&keys)));
+        Extract { table: self, cursor, take }
+    }
+}
+
+/// Entries that are removed while they are read: see [`WriteTable::extract`]. After an error there are no more.
+#[must_use = "entries are removed only while the iterator is read: `retain` removes them at once"]
+pub struct Extract<'e, 't, K: Key, V: Value, F> {
+    table: &'e mut WriteTable<'t, K, V>,
+    cursor: EntryCursor,
+    take: F,
+}
+
+impl<K: Key, V: Value, F> Extract<'_, '_, K, V, F>
+where
+    F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
+{
+    fn find(&mut self, end: RangeEnd) -> Result<Option<HeldEntry<K, V>>, StoreError> {
+        loop {
+            let pages = &self.table.pages;
+            let found = self.cursor.step(end, pages, self.table.changes.as_deref(), |entry| hold::<K, V>(pages, entry));
+            let Some((key, value)) = found.transpose()? else { return Ok(None) };
+            if (self.take)(key.value(), value.value()) {
+                self.table.set(key.bytes().to_vec(), None).inspect_err(|_| self.cursor.stop())?;
+                return Ok(Some((key, value)));
+            }
+        }
+    }
+}
+
+impl<K: Key, V: Value, F> Iterator for Extract<'_, '_, K, V, F>
+where
+    F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
+{
+    type Item = Result<HeldEntry<K, V>, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.table.txn.guard(|| self.find(RangeEnd::Front)).transpose()
+    }
+}
+
+impl<K: Key, V: Value, F> DoubleEndedIterator for Extract<'_, '_, K, V, F>
+where
+    F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
+{
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.table.txn.guard(|| self.find(RangeEnd::Back)).transpose()
+    }
+}
+
+impl<K: Key, V: Value, F> FusedIterator for Extract<'_, '_, K, V, F> where
+    F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool
+{
+}

@@ -1,0 +1,407 @@
+//! A table within a transaction.
+
+use super::WriteTxn;
+use crate::store::api::file::ReadFile;
+use crate::store::api::range::{Range, RangeKeys};
+use crate::store::api::read::{Held, HeldEntry, ReadTable};
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::buffer::stored::StoredTable;
+use crate::store::catalogue::{Part, TableEntry};
+use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd, key_after, key_range};
+use crate::store::commit::write_set::Now;
+use crate::store::error::StoreError;
+use crate::store::transaction::changes::TableChanges;
+use crate::store::transaction::count;
+use crate::store::transaction::load::{Load, Loaded};
+use crate::store::transaction::staged::{PART, StagedPages};
+use crate::store::tree::blocks::Blocks;
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::staged_value::StagedValue;
+use crate::store::tree::{Stored, node};
+use crate::store::types::{
+    AsValue, EncodeError, Exact, Key, KeyPrefix, KeyRange, Updatable, Value, encode_bounds, encode_key, encode_value,
+    encode_value_by, key_bytes, value_bytes,
+};
+use bytes::Bytes;
+use std::borrow::Borrow;
+use std::error::Error;
+use std::ops::{Deref, RangeBounds};
+use std::sync::Arc;
+
+/// A table within a transaction, for reading and writing. It reads the transaction's own changes.
+pub struct WriteTable<'t, K: Key, V: Value> {
+    pub(in crate::store) txn: &'t WriteTxn,
+    pub(in crate::store) name: String,
+    pub(super) entry: Option<TableEntry>,
+    /// The names of the types of its keys and values.
+    pub(super) types: [String; 2],
+    pub(super) read: ReadTable<K, V>,
+}
+
+impl<K: Key, V: Value> Deref for WriteTable<'_, K, V> {
+    type Target = ReadTable<K, V>;
+
+    fn deref(&self) -> &ReadTable<K, V> {
+        &self.read
+    }
+}
+
+impl<K: Key, V: Value> Drop for WriteTable<'_, K, V> {
+    fn drop(&mut self) {
+        let changes = self.read.changes.take().map(Arc::unwrap_or_clone).unwrap_or_default();
+        if let Some(table) = self.txn.tables.lock().get_mut(&self.name) {
+            table.now = Now::Changed(self.entry.take(), std::mem::take(&mut self.types), changes);
+        }
+    }
+}
+
+impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
+    pub(in crate::store) fn encoded_key<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<Vec<u8>, EncodeError> {
+        self.txn.guard(|| key_bytes(&key))
+    }
+
+    fn encoded_value<'v, How>(&self, value: impl AsValue<'v, V, How>) -> Result<Bytes, EncodeError> {
+        self.txn.guard(|| value_bytes(&value)).map(Bytes::from)
+    }
+
+    pub(in crate::store) fn check_key(&self, key: &[u8]) -> Result<(), StoreError> {
+        let most = node::key_max(self.read.pages.page_size());
+        if key.len() > most { Err(StoreError::KeyTooLong { len: key.len(), most }) } else { Ok(()) }
+    }
+
+    pub(in crate::store) fn set(&mut self, key: Vec<u8>, value: Option<Stored>) -> Result<(), StoreError> {
+        self.check_key(&key)?;
+        let after = |len: u64| {
+            // After an error the next call of `len` counts anew, and meets it again.
+            let was_there = self.get_unnoted(&key).ok()?.is_some();
+            (len + u64::from(value.is_some())).checked_sub(was_there.into())
+        };
+        let len = self.known_len().and_then(after);
+        let txn = self.txn;
+        let changes = self.changes_mut();
+        changes.set(key, value, |bytes| txn.take_memory(bytes))?;
+        len.inspect(|len| changes.note_len(*len));
+        Ok(())
+    }
+
+    fn known_len(&self) -> Option<u64> {
+        self.read.changes.as_ref()?.known_len()
+    }
+
+    /// An iterator that shares them keeps them as they are.
+    pub(in crate::store) fn changes_mut(&mut self) -> &mut TableChanges {
+        Arc::make_mut(self.read.changes.get_or_insert_default())
+    }
+
+    /// Writes the bytes of a value. Long ones are written ahead, and take no memory.
+    pub(in crate::store) fn put(&mut self, key: Vec<u8>, value: Bytes) -> Result<(), StoreError> {
+        self.check_key(&key)?;
+        if value.len() <= PART {
+            return self.set(key, Some(Stored::Inline(value)));
+        }
+        let mut staged = self.txn.begin_staging()?;
+        let blocks = staged.contents(&value[..])?;
+        self.set_staged(key, staged, blocks)
+    }
+
+    /// Gives a key a value in staged pages. A change that is dropped gives them back.
+    pub(in crate::store) fn set_staged(
+        &mut self,
+        key: Vec<u8>,
+        staged: StagedPages,
+        blocks: Blocks,
+    ) -> Result<(), StoreError> {
+        self.set(key, Some(Stored::Staged(Arc::new(StagedValue { owner: Box::new(staged), blocks }))))?;
+        self.changes_mut().stager = Arc::downgrade(&self.txn.store.inner.stager);
+        Ok(())
+    }
+
+    /// All entries, in order of their keys. To change the table meanwhile, call [`Range::into_owned`].
+    pub fn iter(&self) -> Range<'_, K, V> {
+        Range::all(&self.read)
+    }
+
+    /// The entries within any [`KeyRange`], in order.
+    pub fn iter_in<How>(&self, keys: impl KeyRange<K, How>) -> Range<'_, K, V> {
+        Range::within(&self.read, KeyRange::encode_range(&keys))
+    }
+
+    /// All keys, in order. Long values are not read.
+    pub fn keys(&self) -> RangeKeys<'_, K, V> {
+        self.iter().keys()
+    }
+
+    /// The entries whose keys lie in a range: see [`ReadTable::range`].
+    pub fn range<'k, B: Borrow<K::SelfType<'k>>>(&self, keys: impl RangeBounds<B>) -> Range<'_, K, V> {
+        Range::within(&self.read, encode_bounds::<K, Exact, B>(&keys))
+    }
+
+    /// The entries whose keys begin with `prefix`: see [`ReadTable::prefix`].
+    pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> Range<'_, K, V> {
+        Range::with_prefix(&self.read, prefix)
+    }
+
+    /// Writes a value, in place of one that the key may have. It reads nothing, so transactions that write different
+    /// keys do not conflict.
+    ///
+    /// # Errors
+    /// [`StoreError::KeyTooLong`], [`StoreError::Encode`], or [`StoreError::TooLarge`].
+    pub fn insert<'k, 'v, KeyHow, ValueHow>(
+        &mut self,
+        key: impl AsValue<'k, K, KeyHow>,
+        value: impl AsValue<'v, V, ValueHow>,
+    ) -> Result<(), StoreError> {
+        let key = self.encoded_key(key)?;
+        let value = self.encoded_value(value)?;
+        self.put(key, value)
+    }
+
+    /// Removes a key, if it is there. It reads nothing.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`].
+    pub fn remove<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<(), StoreError> {
+        self.set(self.encoded_key(key)?, None)
+    }
+
+    /// Writes a value, and returns the one that the key had.
+    ///
+    /// # Errors
+    /// Those of [`insert`](Self::insert), or the table cannot be read.
+    pub fn replace<'k, 'v, KeyHow, ValueHow>(
+        &mut self,
+        key: impl AsValue<'k, K, KeyHow>,
+        value: impl AsValue<'v, V, ValueHow>,
+    ) -> Result<Option<Held<V>>, StoreError> {
+        let key = self.encoded_key(key)?;
+        let old = self.txn.guard(|| self.get_encoded(&key))?;
+        self.put(key, self.encoded_value(value)?)?;
+        Ok(old)
+    }
+
+    /// Removes a key, and returns its value.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`], or the table cannot be read.
+    pub fn take<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<Option<Held<V>>, StoreError> {
+        let key = self.encoded_key(key)?;
+        let old = self.txn.guard(|| self.get_encoded(&key))?;
+        if old.is_some() {
+            self.set(key, None)?;
+        }
+        Ok(old)
+    }
+
+    /// Makes a new value from the old one. `None` stands for a key that is not there, and removes it.
+    ///
+    /// In a table of `&str` the closure returns a `String`, and in one of `&[u8]` a `Vec<u8>`.
+    ///
+    /// # Errors
+    /// Those of [`replace`](Self::replace).
+    pub fn update<'k, T>(
+        &mut self,
+        key: impl Borrow<K::SelfType<'k>>,
+        change: impl for<'v> FnOnce(Option<V::SelfType<'v>>) -> Option<T>,
+    ) -> Result<(), StoreError>
+    where
+        V: Updatable<T>,
+    {
+        let key = self.encoded_key(key)?;
+        let old: Option<Held<V>> = self.txn.guard(|| self.get_encoded(&key))?;
+        let encode = |new: T| encode_value_by::<V>(|to| V::encode_new(&new, to));
+        let new = self.txn.guard(|| change(old.as_ref().map(Held::value)).map(encode));
+        match new.transpose()? {
+            Some(new) => self.put(key, new.into()),
+            None => self.set(key, None),
+        }
+    }
+
+    /// Removes the entry with the lowest key, and returns it.
+    ///
+    /// # Errors
+    /// The table cannot be read.
+    pub fn pop_first(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
+        let first = self.txn.guard(|| self.first())?;
+        first.iter().try_for_each(|(key, _)| self.set(key.bytes().to_vec(), None))?;
+        Ok(first)
+    }
+
+    /// Removes the entry with the highest key, and returns it.
+    ///
+    /// # Errors
+    /// The table cannot be read.
+    pub fn pop_last(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
+        let last = self.txn.guard(|| self.last())?;
+        last.iter().try_for_each(|(key, _)| self.set(key.bytes().to_vec(), None))?;
+        Ok(last)
+    }
+
+    /// Removes all entries whose keys lie in a range. The time that this takes does not depend on their number. But a
+    /// transaction that also calls [`len`](ReadTable::len) reads the range's leaves once.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`].
+    pub fn remove_range<'k, B: Borrow<K::SelfType<'k>>>(
+        &mut self,
+        keys: impl RangeBounds<B>,
+    ) -> Result<(), StoreError> {
+        let bounds = self.txn.guard(|| encode_bounds::<K, Exact, B>(&keys))?;
+        self.remove_keys(&key_range(bounds))
+    }
+
+    fn remove_keys(&mut self, range: &ByteRange) -> Result<(), StoreError> {
+        let after = |len: u64| match *range == ALL_KEYS {
+            true => Some(0),
+            false => len.checked_sub(count::within(&self.pages, self.stored, self.changes.as_ref()?, range).ok()?),
+        };
+        let len = self.known_len().and_then(after);
+        let txn = self.txn;
+        let changes = self.changes_mut();
+        txn.take_memory(changes.range_growth(range))?;
+        changes.remove_range(range);
+        len.inspect(|len| changes.note_len(*len));
+        Ok(())
+    }
+
+    /// Writes many entries, in any order, at the speed of the log. They may be more than memory holds, because they are
+    /// written ahead of the commit. Of several with the same key the last one counts.
+    ///
+    /// The table gets a new tree, so this is for loads that are large beside what it has. It counts as a read
+    /// of all keys, and as a write of the range from its lowest key to its highest.
+    ///
+    /// # Errors
+    /// [`StoreError::KeyTooLong`]; [`StoreError::Conflict`] if another transaction has changed what this one has read; or
+    /// the volume cannot be read or written.
+    pub fn load<'k, 'v>(
+        &mut self,
+        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+    ) -> Result<(), StoreError> {
+        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry::<K, V>), false)).map(drop)
+    }
+
+    /// Like [`load`](Self::load), for entries whose reading can fail: those of a file, or of another table.
+    ///
+    /// # Errors
+    /// Those of `load`, or the first error among the entries. Then nothing was loaded. An error of another type comes
+    /// as [`StoreError::Other`].
+    pub fn try_load<'k, 'v, KeyHow, ValueHow, E: Into<Box<dyn Error + Send + Sync>>>(
+        &mut self,
+        entries: impl IntoIterator<Item = Result<(impl AsValue<'k, K, KeyHow>, impl AsValue<'v, V, ValueHow>), E>>,
+    ) -> Result<(), StoreError> {
+        let encode = |entry: Result<_, E>| match entry {
+            Ok((key, value)) => Ok((key_bytes(&key)?, value_bytes(&value)?)),
+            Err(e) => Err(e.into().downcast().map_or_else(StoreError::Other, |e| *e)),
+        };
+        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode), false)).map(drop)
+    }
+
+    /// Like [`load`](Self::load), for `quorate load`, which refuses equal keys. Returns one that several entries have: then nothing was
+    /// loaded. The transaction has not changed the table before.
+    #[doc(hidden)]
+    pub fn load_distinct<'k, 'v>(
+        &mut self,
+        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry::<K, V>), true))
+    }
+
+    fn load_entries(
+        &mut self,
+        entries: impl Iterator<Item = Result<EncodedEntry, StoreError>>,
+        must_be_distinct: bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        let number = match &self.entry {
+            Some(entry) => entry.number,
+            None => self.txn.new_table_number()?,
+        };
+        self.note_all_read();
+        // Otherwise the entries that it has are loaded as well, and nothing is left of the old tree.
+        let is_unchanged = self.changes_mut().is_empty() && self.merge_buffered()?;
+        let mut staged = self.txn.begin_staging()?;
+        let mut load = Load::new(&mut staged, number);
+        if !is_unchanged {
+            let ReadTable { pages, changes, .. } = &self.read;
+            let mut entries = self.cursor(ALL_KEYS)?;
+            while let Some((key, value)) = entries.next(RangeEnd::Front, pages, changes.as_deref())? {
+                match value {
+                    Stored::Inline(bytes) => load.push(&key, &bytes)?,
+                    overflow => load.push_contents(&key, ReadFile::of_value(pages, overflow))?,
+                }
+            }
+        }
+        let mut outermost: Option<(Vec<u8>, Vec<u8>)> = None;
+        for entry in entries {
+            let (key, value) = entry?;
+            load.push(&key, &value)?;
+            match &mut outermost {
+                Some((_, last)) if key > *last => *last = key,
+                Some((first, _)) if key < *first => *first = key,
+                Some(_) => (),
+                None => outermost = Some((key.clone(), key)),
+            }
+            if must_be_distinct && load.repeated.is_some() {
+                return Ok(load.repeated);
+            }
+        }
+        let old = self.stored.filter(|_| is_unchanged).map(|table| (table.tree, &self.read.pages));
+        let Loaded { tree, entries, unused, repeated } = load.finish(old, || TxnSnapshot::new(self.txn.newest()))?;
+        if must_be_distinct && repeated.is_some() {
+            return Ok(repeated);
+        }
+        let pages = self.txn.newest_unchanged()?;
+        *self.txn.loaded.lock() = Some(pages.clone());
+        self.txn.keep(staged);
+        let replaced = self.stored.map(|StoredTable { tree, .. }| match is_unchanged {
+            true => Part::TreeAlone(tree.root),
+            false => Part::Tree(tree.root),
+        });
+        // A tree that the catalogue names is detached with its entry, unless its overflow values go on.
+        let is_named = self.entry.as_ref().is_some_and(|entry| self.txn.is_named(entry.root));
+        self.txn.unused.lock().extend(unused.into_iter().chain(replaced.filter(|_| is_unchanged || !is_named)));
+        self.txn.take_memory(-(self.changes_mut().bytes() as isize))?;
+        self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
+        let stored = StoredTable { number, tree, is_buffered: false };
+        // Also a load of nothing gives the table a new tree, which other loads must notice.
+        let keys = outermost.map_or(ALL_KEYS, |(first, last)| (first, Some(key_after(&last))));
+        let changes = self.changes_mut().after_load(entries, keys);
+        self.read = ReadTable::new(pages, Some(stored), Some(changes));
+        Ok(None)
+    }
+
+    /// Has the table's buffered entries merged, and goes on in the state after that. Returns whether its tree has all entries.
+    fn merge_buffered(&mut self) -> Result<bool, StoreError> {
+        let Some(table) = self.stored else { return Ok(true) };
+        if table.is_merged(&self.pages)? {
+            return Ok(true);
+        }
+        self.txn.store.inner.merger.merge_all()?;
+        self.read.pages = self.txn.newest_unchanged()?;
+        table.is_merged(&self.pages)
+    }
+
+    /// Removes all entries. The time that this takes does not depend on their number.
+    ///
+    /// # Errors
+    /// [`StoreError::TooLarge`].
+    pub fn clear(&mut self) -> Result<(), StoreError> {
+        self.remove_keys(&ALL_KEYS)
+    }
+}
+
+/// The bytes of a key and of its value.
+type EncodedEntry = (Vec<u8>, Vec<u8>);
+
+fn encode_entry<'k, 'v, K: Key, V: Value>(
+    (key, value): (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>),
+) -> Result<EncodedEntry, StoreError> {
+    Ok((encode_key::<K>(key.borrow())?, encode_value::<V>(value.borrow())?))
+}
+
+impl<'r, K: Key, V: Value> IntoIterator for &'r WriteTable<'_, K, V> {
+    type Item = Result<HeldEntry<K, V>, StoreError>;
+    type IntoIter = Range<'r, K, V>;
+
+    fn into_iter(self) -> Range<'r, K, V> {
+        self.iter()
+    }
+}

@@ -1,0 +1,421 @@
+//! Frees the parts of trees and block maps that nothing leads to any more, step by step in the background.
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
+use crate::engine::disk::limits::start_thread;
+use crate::store::background::lifetime::Lifetime;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::{Catalogue, Part};
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::store::tree::check;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::pages::{PagesMut, ReadPages};
+use crate::volume::Volume;
+use crate::volume::mtr::Mtr;
+use crossbeam_channel::Receiver;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The most pages that one step frees.
+const STEP: usize = 512;
+/// Steps of freeing before a commit is tried again on a full volume.
+const FREED: usize = 8;
+
+/// Parts that are taken apart in one step.
+#[derive(Default)]
+struct FreeStep {
+    /// The keys of their entries in the catalogue.
+    entries: Vec<Vec<u8>>,
+    freed: Vec<PageId>,
+    /// Parts below them that are left.
+    left: Vec<Part>,
+    /// The entries in the leaves of removed ranges, by the number of their table and the series of its count.
+    counted: BTreeMap<(u32, u32), u64>,
+}
+
+impl FreeStep {
+    /// Takes parts apart until there are enough pages. Many parts are single pages. One that is lost stays, and is the
+    /// error when no other is left.
+    fn of(pages: &impl ReadPages, parts: Vec<(Vec<u8>, Part)>) -> Result<FreeStep, StoreError> {
+        let mut step = FreeStep::default();
+        let mut lost = Vec::new();
+        let mut damage = None;
+        for (entry, part) in parts {
+            if step.freed.len() >= STEP {
+                break;
+            }
+            step.entries.push(entry);
+            step.left.push(part);
+            while step.freed.len() < STEP
+                && let Some(part) = step.left.pop()
+            {
+                let (named, below) = match part.take_apart(pages) {
+                    Err(e) if e.is_damage() => {
+                        lost.push(part);
+                        damage = Some(e);
+                        continue;
+                    }
+                    apart => apart?,
+                };
+                if let Part::Range { series, root } = part {
+                    let page = check::below(root, &pages.read(root)?)?;
+                    *step.counted.entry((page.table, series)).or_default() += page.entries;
+                }
+                step.freed.extend(named);
+                step.left.extend(below);
+            }
+        }
+        step.left.splice(..0, lost);
+        damage.filter(|_| step.freed.is_empty()).map_or(Ok(step), Err)
+    }
+
+    /// Frees the pages. The catalogue's entries for the parts are replaced by those of what is left.
+    fn free(self, catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
+        self.entries.iter().try_for_each(|entry| catalogue.forget(edit, entry))?;
+        for ((table, series), entries) in self.counted {
+            if let Some(entry) = catalogue.tree_entry(edit, table)?.filter(|entry| entry.series == series) {
+                catalogue.set_tree_entry(edit, table, entry.grown(-(entries as i64)))?;
+            }
+        }
+        let left = self.left;
+        seeded_bug!(HalfFreed: left = Vec::new());
+        left.into_iter().try_for_each(|part| catalogue.detach(edit, part))?;
+        self.freed.into_iter().try_for_each(|page| edit.free(page))
+    }
+}
+
+/// Frees some pages of the parts that were detached last, in the same commit, so that a full volume takes it.
+pub(crate) fn free_at_once(catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
+    FreeStep::of(edit, catalogue.detached(edit, STEP)?)?.free(catalogue, edit)
+}
+
+/// Parts that can be freed.
+struct FreeParts {
+    catalogue: Catalogue,
+    /// The keys of their entries in the catalogue, and the parts.
+    parts: Vec<(Vec<u8>, Part)>,
+    /// The state that has them.
+    snapshot: TxnSnapshot,
+}
+
+/// A step that can be committed.
+struct Ready {
+    /// It was begun before the state was read, so it notices a rewind after it.
+    mtr: Mtr,
+    catalogue: Catalogue,
+    step: FreeStep,
+    /// The state in which the parts were found.
+    at: Lsn,
+}
+
+/// Frees detached parts, and staged pages whose commit never came.
+pub(crate) struct Freeing {
+    volume: Volume,
+    locks: Arc<Locks>,
+    lifetime: Arc<Lifetime>,
+    /// The first list pages of the pages that are being staged. An id can be here twice, because the owner of staged pages may
+    /// outlive their commit, and a later one may get the same first page.
+    staged: Mutex<Vec<PageId>>,
+    /// Parts are freed one after the other, because their entries are told apart by keys that are used again.
+    turn: Mutex<()>,
+    /// Steps that were done.
+    steps: AtomicU64,
+    /// Pages that these steps have freed.
+    pages: AtomicU64,
+    /// The end of the last commit that has freed parts itself. Changed under the lock of the trees.
+    at_once: AtomicU64,
+    is_running: AtomicBool,
+    /// In a simulated volume: some parts should be freed.
+    is_wanted: AtomicBool,
+    /// In a simulated volume: the number of commits.
+    commits: AtomicU64,
+    /// Disconnected when the thread has ended.
+    ended: Mutex<Option<Receiver<()>>>,
+}
+
+impl Freeing {
+    pub fn new(volume: Volume, locks: Arc<Locks>, lifetime: Arc<Lifetime>) -> Freeing {
+        Freeing {
+            volume,
+            locks,
+            lifetime,
+            staged: Mutex::default(),
+            turn: Mutex::default(),
+            steps: AtomicU64::default(),
+            pages: AtomicU64::default(),
+            at_once: AtomicU64::default(),
+            is_running: AtomicBool::default(),
+            is_wanted: AtomicBool::default(),
+            commits: AtomicU64::default(),
+            ended: Mutex::default(),
+        }
+    }
+
+    /// A number that grows with each step.
+    pub fn steps(&self) -> u64 {
+        self.steps.load(Ordering::SeqCst)
+    }
+
+    pub fn pages(&self) -> u64 {
+        self.pages.load(Ordering::Relaxed)
+    }
+
+    /// A commit that ends at `lsn` has freed parts. The caller holds the lock of the trees.
+    pub fn has_freed_at_once(&self, lsn: Lsn) {
+        self.at_once.store(lsn.0, Ordering::SeqCst);
+    }
+
+    /// Takes the channel that is disconnected when the thread has ended.
+    pub fn take_ended(&self) -> Option<Receiver<()>> {
+        self.ended.lock().take()
+    }
+
+    /// The staged pages that begin with this list page are in use.
+    pub fn keep_staged(&self, first: PageId) {
+        self.staged.lock().push(first);
+    }
+
+    /// They are freed now, unless a commit has taken them.
+    pub fn release_staged(self: &Arc<Self>, first: PageId) {
+        let mut staged = self.staged.lock();
+        if let Some(own) = staged.iter().position(|other| *other == first) {
+            staged.swap_remove(own);
+        }
+        drop(staged);
+        self.free_soon();
+    }
+
+    #[cfg(test)]
+    pub fn staged(&self) -> Vec<PageId> {
+        self.staged.lock().clone()
+    }
+
+    /// Frees detached pages for a commit that has found the volume full. The thread may have freed some since `steps`.
+    pub fn has_freed_space(&self, steps: u64) -> bool {
+        (0..FREED).take_while(|_| matches!(self.free_some(), Ok(true))).count() > 0 || self.steps() != steps
+    }
+
+    /// Pages that were written ahead of a commit that never came, or else the parts that were detached last.
+    fn find_parts(&self) -> Result<Option<FreeParts>, StoreError> {
+        let before = TxnSnapshot::new(self.volume.newest());
+        let Some(catalogue) = Catalogue::find(&before)? else { return Ok(None) };
+        // Those that are in neither the set nor a state before it have only begun.
+        let (before, in_use) = (catalogue.staged_lists(&before)?, self.staged.lock().clone());
+        let snapshot = TxnSnapshot::new(self.volume.newest());
+        let Some(catalogue) = Catalogue::find(&snapshot)? else { return Ok(None) };
+        let mut staged = catalogue.staged_lists(&snapshot)?.into_iter();
+        let parts = match staged.find(|list| before.contains(list) && !in_use.contains(list)) {
+            Some(list) => vec![(Catalogue::staged_key(list), Part::Listed(list))],
+            None => catalogue.detached(&snapshot, STEP)?,
+        };
+        Ok((!parts.is_empty()).then_some(FreeParts { catalogue, parts, snapshot }))
+    }
+
+    /// Frees some pages of unused parts. Returns whether there were any.
+    pub fn free_some(&self) -> Result<bool, StoreError> {
+        self.locks.check_here()?;
+        let _alone = self.turn.lock();
+        let mtr = self.volume.begin();
+        match self.next_step() {
+            Ok(None) => Ok(false),
+            // The parts of the state that a rewind has made the newest one are found by the next step.
+            ready => match ready.and_then(|ready| ready.map_or(Ok(()), |ready| self.free(ready))) {
+                Err(e) if mtr.check_timeline().is_ok() => Err(e),
+                _ => Ok(true),
+            },
+        }
+    }
+
+    /// Takes unused parts apart. Nothing changes these pages, so they are read without the lock of the trees.
+    fn next_step(&self) -> Result<Option<Ready>, StoreError> {
+        let mtr = self.volume.begin();
+        let Some(FreeParts { catalogue, parts, snapshot }) = self.find_parts()? else { return Ok(None) };
+        let step = FreeStep::of(&snapshot, parts)?;
+        Ok(Some(Ready { mtr, catalogue, step, at: snapshot.view.lsn() }))
+    }
+
+    fn free(&self, Ready { mtr, catalogue, step, at }: Ready) -> Result<(), StoreError> {
+        let trees = self.locks.lock_trees()?;
+        // A commit on a full volume has freed the same parts, and their ids may be others' by now.
+        let are_gone = self.at_once.load(Ordering::SeqCst) > at.0;
+        seeded_bug!(FreedTwice: are_gone = false);
+        if are_gone {
+            return Ok(());
+        }
+        let mut edit = Edit::new(&self.volume, mtr);
+        let pages = step.freed.len() as u64;
+        step.free(&catalogue, &mut edit)?;
+        let commit = edit.finish().commit().map_err(of_commit)?;
+        drop(trees);
+        // So that freeing gets no further ahead than the disks are.
+        commit.wait()?;
+        self.steps.fetch_add(1, Ordering::SeqCst);
+        self.pages.fetch_add(pages, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Finishes the freeing before a commit that may have to wait for space. That commit would hold the lock of the trees, which
+    /// the freeing needs, and the cleaner would relocate the very pages that are to be freed. The caller has no lock.
+    pub fn free_before_growing(&self) {
+        if self.is_running.load(Ordering::Relaxed) && self.volume.is_here() {
+            self.volume.free_unused_near_limit();
+        }
+    }
+
+    /// Starts a thread that frees all detached parts, and then ends.
+    pub fn free_soon(self: &Arc<Self>) {
+        if self.volume.is_driven() {
+            self.is_wanted.store(true, Ordering::SeqCst);
+            return;
+        }
+        if self.lifetime.is_over() || self.is_running.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        let weak = self.lifetime.unpinned(self);
+        let (running, ended) = crossbeam_channel::bounded::<()>(0);
+        let free = move || {
+            // Dropped last, when the thread no longer keeps the volume open.
+            let _running = running;
+            while let Some(freeing) = weak.pin()
+                && freeing.free_on()
+            {}
+        };
+        match start_thread("quorate-free", 512 << 10, Duration::ZERO, free) {
+            Ok(_) => *self.ended.lock() = Some(ended),
+            // The next detached part tries again.
+            Err(_) => self.is_running.store(false, Ordering::SeqCst),
+        }
+    }
+
+    /// Frees all detached parts after every fourth commit, if the volume is simulated and has no threads: a thread
+    /// would let some commits pass, too. The caller has no lock.
+    pub fn free_if_simulated(&self) {
+        if !self.volume.is_driven() || self.commits.fetch_add(1, Ordering::SeqCst) % 4 != 3 {
+            return;
+        }
+        while self.is_wanted.swap(false, Ordering::SeqCst) {
+            // After an error the next detached part tries again.
+            while matches!(self.free_some(), Ok(true)) {}
+        }
+    }
+
+    /// A step of the thread. Returns whether there is another one.
+    fn free_on(&self) -> bool {
+        let result = if self.lifetime.is_over() { Ok(false) } else { self.free_some() };
+        if matches!(result, Ok(true)) {
+            return true;
+        }
+        self.is_running.store(false, Ordering::SeqCst);
+        // A part may have been detached just before that. After an error the next detached part tries again.
+        result.is_ok()
+            && !self.lifetime.is_over()
+            && matches!(self.find_parts(), Ok(Some(_)))
+            && !self.is_running.swap(true, Ordering::SeqCst)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::config::options::Options;
+    use crate::error::WriteError;
+    use crate::store::Store;
+    use crate::store::types::Table;
+
+    const BLOBS: Table<'static, u64, &[u8]> = Table::new("blobs");
+
+    /// A store with a long value, whose pages are no longer in use when `remove` has been called.
+    fn store() -> (tempfile::TempDir, Store) {
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let store = Store::create(dir.path(), &Options::default()).unwrap();
+        store.insert(BLOBS, 1, &[1; 300_000][..]).unwrap().wait().unwrap();
+        (dir, store)
+    }
+
+    /// A range is removed from the tree at once, and a key only by the merge.
+    fn remove_from_tree(store: &Store) {
+        store.update(|txn| txn.table(BLOBS)?.remove_range(1..=1)).unwrap().1.wait().unwrap();
+    }
+
+    fn check(store: &Store) {
+        store.volume().sync().wait().unwrap();
+        store.read().unwrap().verify().unwrap();
+    }
+
+    #[test]
+    pub fn parts_are_freed_once() {
+        let (_dir, store) = store();
+        let inner = &store.inner;
+        let alone = inner.freeing.turn.lock();
+        remove_from_tree(&store);
+        let ready = inner.freeing.next_step().unwrap().unwrap();
+        // As a commit does on a full volume.
+        {
+            let _trees = inner.locks.lock_trees().unwrap();
+            let mut edit = Edit::new(&inner.volume, inner.volume.begin());
+            free_at_once(&ready.catalogue, &mut edit).unwrap();
+            let commit = edit.finish().commit().unwrap();
+            inner.freeing.has_freed_at_once(commit.lsn());
+        }
+        // It gets the ids of these pages.
+        store.insert(BLOBS, 2, &[2; 300_000][..]).unwrap().wait().unwrap();
+        inner.freeing.free(ready).unwrap();
+        drop(alone);
+        check(&store);
+        let read = store.read().unwrap().table(BLOBS).unwrap();
+        assert!(read.get(2).unwrap().unwrap().value() == [2; 300_000]);
+    }
+
+    #[test]
+    fn freeing_goes_on_after_a_rewind() {
+        let (_dir, store) = store();
+        let inner = &store.inner;
+        let alone = inner.freeing.turn.lock();
+        remove_from_tree(&store);
+        store.volume().snapshot("removed").unwrap();
+        let ready = inner.freeing.next_step().unwrap().unwrap();
+        store.volume().backtrack("removed").unwrap();
+        assert!(matches!(inner.freeing.free(ready), Err(StoreError::Write(WriteError::Rewound))));
+        drop(alone);
+        store.wait_freed().unwrap();
+        check(&store);
+        assert!(store.volume().view().pages().unwrap().len() < 5);
+    }
+
+    #[test]
+    fn compact_and_close_finish_the_freeing() {
+        let ends: [fn(Store); 3] = [
+            |store| assert!(store.volume().compact(Duration::from_secs(120))),
+            |store| store.close().unwrap(),
+            |store| store.volume().clone().close().unwrap(),
+        ];
+        for (i, end) in ends.into_iter().enumerate() {
+            let (dir, store) = store();
+            store.wait_freed().unwrap();
+            // The thread ends, and no other one is started.
+            let ended = store.inner.freeing.ended.lock().take();
+            let _ = ended.map(|ended| ended.recv());
+            store.inner.freeing.is_running.store(true, Ordering::SeqCst);
+            store.remove(BLOBS, 1).unwrap().wait().unwrap();
+            assert!(store.read().unwrap().has_unfreed_pages().unwrap());
+            end(store);
+            let view = crate::Volume::open_read_only(dir.path(), &Options::default()).unwrap().view();
+            assert!(view.pages().unwrap().len() < 5, "end {i}");
+            assert!(!crate::ReadTxn::of(view).unwrap().has_unfreed_pages().unwrap(), "end {i}");
+        }
+    }
+
+    #[test]
+    fn a_store_that_is_opened_while_the_last_one_still_frees_has_the_same_locks() {
+        let (_dir, store) = store();
+        let (volume, thread) = (store.volume().clone(), store.inner.clone());
+        drop(store);
+        assert!(thread.lifetime.is_over());
+        let store = Store::over(volume).unwrap();
+        assert!(Arc::ptr_eq(&store.inner, &thread) && !thread.lifetime.is_over());
+    }
+}

@@ -1,0 +1,78 @@
+//! Lets the parts of an open store live and end together.
+//!
+//! A volume has one store at a time, because two with locks of their own would damage the tables. So a thread that works on one
+//! part keeps the whole store alive, and a store that is opened meanwhile is the same one.
+
+use parking_lot::Mutex;
+use std::any::Any;
+use std::ops::Deref;
+use std::sync::{Arc, Weak};
+
+/// An object of a higher layer, of which only the lifetime matters here.
+type Opaque = dyn Any + Send + Sync;
+
+pub(crate) struct Lifetime {
+    store: Weak<Opaque>,
+    /// All of the user's handles share this object.
+    handles: Mutex<Option<Weak<Opaque>>>,
+}
+
+/// A reference to a part that keeps its whole store alive.
+pub(crate) struct Pinned<T> {
+    part: Arc<T>,
+    /// Dropped last, so that the store drops its parts in its own order.
+    _store: Option<Arc<Opaque>>,
+}
+
+/// A reference to a part that keeps nothing alive.
+pub(crate) struct Unpinned<T> {
+    part: Weak<T>,
+    store: Weak<Opaque>,
+}
+
+impl Lifetime {
+    pub fn of(store: Weak<Opaque>) -> Lifetime {
+        Lifetime { store, handles: Mutex::default() }
+    }
+
+    /// The object that the user's handles share. `new` makes it if no handle is left.
+    pub fn handles<H: Any + Send + Sync>(&self, new: impl FnOnce() -> H) -> Arc<H> {
+        let mut handles = self.handles.lock();
+        let shared = handles.as_ref().and_then(Weak::upgrade).and_then(|shared| shared.downcast().ok());
+        shared.unwrap_or_else(|| {
+            let shared = Arc::new(new());
+            *handles = Some(Arc::<H>::downgrade(&shared));
+            shared
+        })
+    }
+
+    /// Whether the last handle is gone, so that the threads must end.
+    pub fn is_over(&self) -> bool {
+        self.handles.lock().as_ref().is_none_or(|handles| handles.strong_count() == 0)
+    }
+
+    /// The caller keeps the store alive during the call.
+    pub fn pin<T>(&self, part: &Arc<T>) -> Pinned<T> {
+        Pinned { part: part.clone(), _store: self.store.upgrade() }
+    }
+
+    pub fn unpinned<T>(&self, part: &Arc<T>) -> Unpinned<T> {
+        Unpinned { part: Arc::downgrade(part), store: self.store.clone() }
+    }
+}
+
+impl<T> Unpinned<T> {
+    /// None once the store is gone.
+    pub fn pin(&self) -> Option<Pinned<T>> {
+        let store = self.store.upgrade()?;
+        Some(Pinned { part: self.part.upgrade()?, _store: Some(store) })
+    }
+}
+
+impl<T> Deref for Pinned<T> {
+    type Target = Arc<T>;
+
+    fn deref(&self) -> &Arc<T> {
+        &self.part
+    }
+}

@@ -1,0 +1,430 @@
+//! Puts the entries of the oldest journal into the trees, in order of their keys and in small steps. Then it frees the journal.
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
+use crate::store::background::free::Freeing;
+use crate::store::background::recount::Recounter;
+use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
+use crate::store::buffer::layers::{BufferLayer, BufferLayers};
+use crate::store::buffer::lost::ListedPages;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
+use crate::store::catalogue::{Catalogue, is_users};
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::store::tree::Stored;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::merge::{KeyChange, TreeEffects};
+use crate::store::tree::pages::ReadPages;
+use crate::volume::Volume;
+use crate::volume::commit::Commit;
+use crate::volume::mtr::Mtr;
+use std::sync::Arc;
+
+/// A step ends at about this many bytes of log, or an eighth of its journal's limit. Commits wait behind it in the one log.
+const STEP_BYTES: usize = 128 << 10;
+/// The most leaves of a step. They are read at the same time.
+const STEP_LEAVES: usize = 64;
+/// The most keys of a step.
+const STEP_KEYS: usize = 2048;
+/// So many entries are brought into the processor's cache at once.
+const PREFETCHED: usize = 64;
+/// The most bytes of entries that move on to a newer journal, because their leaves cannot be read.
+const LEFT_MAX: usize = 256 << 10;
+/// The most that move on because the volume is full. Their journal must be longer than they are by this much, too.
+const LEFT_IF_FULL: usize = 64 << 10;
+/// With less space than this the freeing goes first. A step that waits for space would hold it up.
+const SPACE_FOR_STEP: u64 = 1 << 20;
+
+/// A merge under way.
+pub(crate) struct JournalMerge {
+    /// Its steps fail after a rewind, as this does.
+    mtr: Mtr,
+    catalogue: Catalogue,
+    layer: BufferLayer,
+    /// The address at which its journal was made.
+    pub made_at: Lsn,
+    keys: KeyRun,
+    /// The number of keys that are done.
+    done: usize,
+    /// Those of them that move on to a newer journal, their bytes, and the last reason.
+    left: Vec<SortedKey>,
+    left_bytes: usize,
+    damage: Option<String>,
+    /// The entries that replace no long value any more, as far as a full volume has had them checked.
+    checked: BufferLayers,
+    /// The last step. The next one is made while it is written.
+    in_flight: Option<Commit>,
+}
+
+/// The result of a step.
+pub(crate) enum MergeStep {
+    /// There is no journal to merge.
+    Idle,
+    Moved,
+    /// A journal is gone. Some of its entries may have moved on to a newer one, for this reason.
+    Ended(Option<String>),
+}
+
+impl JournalMerge {
+    /// The number of the next keys that belong to one table and to at most `most` leaves, and these leaves.
+    fn plan(&self, pages: &TxnSnapshot, most: usize) -> Result<(usize, Vec<PageId>), StoreError> {
+        let rest = &self.keys[self.done..];
+        let table = rest[0].table();
+        let of_table = &rest[..rest.partition_point(|key| key.table() == table)];
+        let Some(entry) = self.catalogue.tree_entry(pages, table)? else { return Ok((of_table.len(), Vec::new())) };
+        let keys = &of_table[..of_table.len().min(STEP_KEYS)];
+        let buffer = &self.layer.buffer;
+        let mut count = 0;
+        let mut leaves = Vec::new();
+        while count < keys.len() && leaves.len() < most {
+            let path = entry.tree.path_to(pages, keys[count].bytes(buffer))?;
+            let is_below = |key: &SortedKey, end: &[u8]| key.order(buffer, head_of(table, end), || end).is_lt();
+            count += keys[count..].partition_point(|key| path.end.as_deref().is_none_or(|end| is_below(key, end)));
+            leaves.push(path.leaf);
+        }
+        Ok((count, leaves))
+    }
+
+    /// The entry that the trees need for a key. None if it is hidden, or a newer journal has the key.
+    fn entry<'l>(&self, layers: &'l BufferLayers, key: &SortedKey) -> Option<JournalEntry<'l>> {
+        let found = layers.entry_of_oldest(key);
+        seeded_bug!(HiddenKeyMerged: found = found.or_else(|| layers.0[0].entry_in_cell(key.cell)));
+        found
+    }
+
+    /// Changes the leaves of some of the next `count` keys, and returns their number.
+    fn apply(&self, edit: &mut Edit, layers: &BufferLayers, count: usize) -> Result<usize, StoreError> {
+        let keys = &self.keys[self.done..][..count];
+        let table = keys[0].table();
+        // A table without an entry was removed.
+        let Some(entry) = self.catalogue.tree_entry(edit, table)? else { return Ok(count) };
+        let step_bytes = STEP_BYTES.min(self.layer.buffer.journal.limits.bytes as usize / 8).max(1);
+        let mut bytes = 0;
+        let mut places = Vec::new();
+        let mut changes: Vec<KeyChange<'_>> = Vec::new();
+        let mut end = count;
+        for (place, key) in keys.iter().enumerate() {
+            if bytes >= step_bytes {
+                end = place;
+                break;
+            }
+            if place % PREFETCHED == 0 {
+                layers.prefetch_oldest(&keys[place..count.min(place + PREFETCHED)]);
+            }
+            let Some(entry) = self.entry(layers, key) else { continue };
+            bytes += entry.len();
+            places.push(place);
+            changes.push((entry.key, entry.written()));
+        }
+        let mut effects = TreeEffects::default();
+        let mut done = 0;
+        while done < changes.len() && effects.logged < step_bytes {
+            done += entry.tree.change_leaf(edit, &changes[done..], &mut effects)?;
+        }
+        effects.overflow.iter().try_for_each(|(len, root)| self.catalogue.detach_overflow(edit, *len, *root))?;
+        if effects.growth != 0 {
+            self.catalogue.set_tree_entry(edit, table, entry.grown(effects.growth))?;
+        }
+        Ok(places.get(done).copied().unwrap_or(end))
+    }
+
+    /// Leaves the next keys to a later merge. Fails if they are too many.
+    fn leave(&mut self, count: usize, reason: StoreError) -> Result<(), StoreError> {
+        let keys = &self.keys[self.done..][..count];
+        let entries = keys.iter().filter_map(|key| self.layer.entry_in_cell(key.cell));
+        let bytes = self.left_bytes + entries.map(|entry| entry.len()).sum::<usize>();
+        if bytes > LEFT_MAX {
+            return Err(reason);
+        }
+        self.left.extend_from_slice(keys);
+        self.left_bytes = bytes;
+        self.damage = Some(reason.to_string());
+        self.done += count;
+        Ok(())
+    }
+
+    /// Leaves all other keys to a later merge, so that a full volume can free the journal. Fails if that frees no space.
+    fn leave_rest(&mut self, pages: &TxnSnapshot, layers: &BufferLayers, reason: StoreError) -> Result<(), StoreError> {
+        let mut bytes = self.left_bytes;
+        let mut rest = Vec::new();
+        let mut kept = Vec::new();
+        for keys in self.keys[self.done..].chunk_by(|a, b| a.table() == b.table()) {
+            // A table without an entry was removed.
+            kept.extend(self.catalogue.tree_entry(pages, keys[0].table())?.map(|_| keys));
+        }
+        for key in kept.into_iter().flatten() {
+            let Some(entry) = self.entry(layers, key) else { continue };
+            bytes += entry.len();
+            if bytes > LEFT_IF_FULL || bytes + LEFT_IF_FULL > self.layer.size().bytes as usize {
+                return Err(reason);
+            }
+            rest.push(*key);
+        }
+        if rest.is_empty() {
+            return Err(reason);
+        }
+        self.left.extend(rest);
+        self.left_bytes = bytes;
+        self.damage = Some(reason.to_string());
+        self.done = self.keys.len();
+        Ok(())
+    }
+}
+
+/// Makes the steps of merges, for whichever thread asks.
+pub(crate) struct MergeWorker {
+    volume: Volume,
+    locks: Arc<Locks>,
+    freeing: Arc<Freeing>,
+    recounter: Arc<Recounter>,
+}
+
+impl MergeWorker {
+    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>, recounter: Arc<Recounter>) -> MergeWorker {
+        MergeWorker { volume, locks, freeing, recounter }
+    }
+
+    /// Makes one step of the merge. If no journal is closed, it closes the open one if that is older than `before`.
+    pub(super) fn step(&self, work: &mut Option<JournalMerge>, before: Lsn) -> Result<MergeStep, StoreError> {
+        work.take_if(|merge| merge.mtr.check_timeline().is_err());
+        let merge = match work {
+            Some(merge) => merge,
+            None => match self.begin_merge(before)? {
+                Some(merge) => work.insert(merge),
+                None => return Ok(MergeStep::Idle),
+            },
+        };
+        // The freeing reports its own errors.
+        if !self.volume.has_room_for(SPACE_FOR_STEP) && matches!(self.freeing.free_some(), Ok(true)) {
+            return Ok(MergeStep::Moved);
+        }
+        let steps = self.freeing.steps();
+        let is_merged = merge.done >= merge.keys.len();
+        seeded_bug!(JournalFreedEarly: is_merged = is_merged || merge.done > 0);
+        let step = if is_merged { self.end_merge(merge) } else { self.merge_keys(merge) };
+        match step {
+            Ok(Some(last)) => {
+                let ended = work.take();
+                // Durable states have the journal until now, and readers would have to read it again.
+                last.wait()?;
+                self.locks.lock_newest().journals.iter().for_each(|journals| journals.release_merged(&self.volume));
+                Ok(MergeStep::Ended(ended.and_then(|merge| merge.damage)))
+            }
+            Ok(None) => Ok(MergeStep::Moved),
+            // The next step begins anew.
+            Err(_) if merge.mtr.check_timeline().is_err() => Ok(MergeStep::Moved),
+            Err(e) if e.is_full() => self.free_space_for(merge, steps, e).map(|()| MergeStep::Moved),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// Frees space, after a step has found the volume full. Fails with that error if there is nothing to do.
+    fn free_space_for(&self, merge: &mut JournalMerge, steps: u64, full: StoreError) -> Result<(), StoreError> {
+        let detached = self.detach_replaced_values((merge.catalogue, &merge.mtr), &mut merge.checked);
+        if self.freeing.has_freed_space(steps) {
+            return Ok(());
+        }
+        detached?;
+        let layers = self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
+        let pages = TxnSnapshot::new(self.volume.newest());
+        merge.leave_rest(&pages, &layers, full)
+    }
+
+    /// Merges, out of turn, the entries that remove or replace long values. It passes over those that `checked` has, and adds
+    /// the others to it. A merge takes space before it frees any, so a full volume cannot wait for their turn.
+    fn detach_replaced_values(
+        &self,
+        (catalogue, mtr): (Catalogue, &Mtr),
+        checked: &mut BufferLayers,
+    ) -> Result<(), StoreError> {
+        let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
+        let mut pages = TxnSnapshot::new(self.volume.newest());
+        for entry in layers.entries_beyond(checked, false).filter(|entry| entry.kind != JournalKind::Hide) {
+            let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { continue };
+            match table.tree.get(&pages, entry.key) {
+                Ok(Some(Stored::Overflow { .. })) => {
+                    // The view would keep the values from being reclaimed.
+                    drop(pages);
+                    self.detach_replaced((catalogue, mtr), entry)?;
+                    pages = TxnSnapshot::new(self.volume.newest());
+                }
+                // The merge reports a lost leaf when it gets there.
+                Err(e) if !e.is_damage() => return Err(e),
+                _ => (),
+            }
+        }
+        *checked = layers;
+        Ok(())
+    }
+
+    /// Puts the newest entry of a key into its tree, if that has a long value for it. The entry stays in its journal.
+    fn detach_replaced(
+        &self,
+        (catalogue, mtr): (Catalogue, &Mtr),
+        JournalEntry { table, key, .. }: JournalEntry<'_>,
+    ) -> Result<(), StoreError> {
+        // Keys are hidden only under this lock.
+        let _trees = self.locks.lock_trees()?;
+        let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
+        let mut edit = Edit::new(&self.volume, mtr.again());
+        let Some((newest, entry)) = layers.find(table, key).zip(catalogue.tree_entry(&edit, table)?) else {
+            return Ok(());
+        };
+        let mut effects = TreeEffects::default();
+        entry.tree.change_leaf(&mut edit, &[(key, newest.written())], &mut effects)?;
+        effects.overflow.iter().try_for_each(|(len, root)| catalogue.detach_overflow(&mut edit, *len, *root))?;
+        if edit.must_free {
+            catalogue.set_tree_entry(&mut edit, table, entry.grown(effects.growth))?;
+            edit.mtr().detaches();
+            drop(edit.finish().commit().map_err(of_commit)?);
+            self.freeing.free_soon();
+        }
+        Ok(())
+    }
+
+    /// Removes all journals, which cannot be read for this reason. That is the error as long as a user's table is left.
+    fn remove_lost_journals(&self, reason: StoreError) -> Result<(), StoreError> {
+        let mut edit = Edit::new(&self.volume, self.volume.begin());
+        let _trees = self.locks.lock_trees()?;
+        let mut state = self.locks.lock_commits(edit.mtr())?;
+        // Another call may have read them meanwhile.
+        let Some(catalogue) = state.catalogue(&self.volume)?.filter(|_| state.journals.is_none()) else {
+            return Ok(());
+        };
+        if catalogue.tables(&edit)?.iter().any(|(name, _)| is_users(name)) {
+            return Err(reason);
+        }
+        let mut broken = Vec::new();
+        for journal in catalogue.journals(&edit)? {
+            broken.extend(ListedPages::of(&edit, &journal)?.broken);
+            catalogue.remove_journal(&mut edit, &journal)?;
+        }
+        let mut mtr = edit.finish();
+        for (list, _) in broken {
+            // The list ends here, so that it can be freed. The pages that it has named cannot be found, and stay.
+            mtr.put(list, vec![0; self.volume.page_size()]);
+        }
+        mtr.detaches();
+        drop(mtr.commit().map_err(of_commit)?);
+        self.freeing.free_soon();
+        Ok(())
+    }
+
+    fn begin_merge(&self, before: Lsn) -> Result<Option<JournalMerge>, StoreError> {
+        if self.locks.lock_newest().journals.is_none() {
+            // Journals of an earlier writer are read without the lock, which commits to files need, too.
+            let read = TxnSnapshot::new(self.volume.newest()).layers().map(drop);
+            match read {
+                Err(e @ StoreError::JournalLost(_)) => self.remove_lost_journals(e)?,
+                read => read?,
+            }
+        }
+        // A long commit needs the open journal.
+        let trees = self.locks.lock_trees()?;
+        let mut state = self.locks.lock_newest();
+        let mtr = self.volume.begin();
+        state.follow(mtr.timeline());
+        let Some(catalogue) = state.catalogue(&self.volume)? else { return Ok(None) };
+        let journals = state.journals(&self.volume)?;
+        if journals.closed.is_empty() && journals.open.as_ref().is_some_and(|open| open.buffer.journal.made_at < before)
+        {
+            journals.close();
+        }
+        let Some(layer) = journals.closed.first().cloned() else { return Ok(None) };
+        let made_at = journals.made_at(&layer.buffer.journal);
+        if !before.is_none() && made_at >= before {
+            return Ok(None);
+        }
+        drop((state, trees));
+        let keys = layer.buffer.one_run(layer.end);
+        Ok(Some(JournalMerge {
+            mtr,
+            catalogue,
+            layer,
+            made_at,
+            keys,
+            done: 0,
+            left: Vec::new(),
+            left_bytes: 0,
+            damage: None,
+            checked: BufferLayers::default(),
+            in_flight: None,
+        }))
+    }
+
+    /// Merges the next keys. After an error of some page it tries one leaf alone, and leaves out the keys of that one.
+    fn merge_keys(&self, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
+        let mut count = 1;
+        let mut merge_leaves = |merge: &mut JournalMerge, most| {
+            let pages = TxnSnapshot::new(self.volume.newest());
+            count = 1;
+            let (planned, leaves) = merge.plan(&pages, most)?;
+            count = planned;
+            pages.prefetch(&leaves);
+            // The view would keep a full volume from freeing space for the step.
+            drop(pages);
+            self.append_step(merge, planned)
+        };
+        let merged = match merge_leaves(merge, STEP_LEAVES) {
+            Err(e) if e.is_damage() => merge_leaves(merge, 1),
+            merged => merged,
+        };
+        match merged {
+            Err(e) if e.is_damage() => merge.leave(count, e)?,
+            Err(e) => return Err(e),
+            Ok(commit) => {
+                commit.send();
+                merge.in_flight.replace(commit).map_or(Ok(()), |earlier| earlier.wait())?;
+            }
+        }
+        self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.merged =
+            merge.done as f64 / merge.keys.len() as f64;
+        Ok(None)
+    }
+
+    fn append_step(&self, merge: &mut JournalMerge, count: usize) -> Result<Commit, StoreError> {
+        // Keys are hidden only under this lock.
+        let _trees = self.locks.lock_trees()?;
+        let layers = self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
+        let mut edit = Edit::of_merge(&self.volume, merge.mtr.again());
+        let done = merge.apply(&mut edit, &layers, count)?;
+        let table = merge.keys[merge.done].table();
+        if merge.catalogue.tree_entry(&edit, table)?.is_some_and(|entry| entry.entries().is_none()) {
+            self.recounter.count_soon(merge.catalogue, table);
+        }
+        let must_free = edit.must_free;
+        let mut mtr = edit.finish();
+        if must_free {
+            mtr.detaches();
+        }
+        let commit = mtr.append().map_err(of_commit)?;
+        merge.done += done;
+        if must_free {
+            self.freeing.free_soon();
+        }
+        Ok(commit)
+    }
+
+    /// Removes the journal. Entries that could not be merged move on to the open one.
+    fn end_merge(&self, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
+        let _trees = self.locks.lock_trees()?;
+        let mut state = self.locks.lock_commits(&merge.mtr)?;
+        let journals = state.journals(&self.volume)?;
+        let layers = journals.layers();
+        let mut left = JournalBatch::default();
+        merge.left.iter().filter_map(|key| merge.entry(&layers, key)).for_each(|entry| left.push(entry));
+        if left.is_empty() {
+            merge.damage = None;
+        } else {
+            journals.ensure_capacity(&self.volume, (merge.catalogue, &merge.mtr), left.size(), true)?;
+        }
+        let mut edit = Edit::new(&self.volume, merge.mtr.again());
+        merge.catalogue.remove_journal(&mut edit, &merge.layer.buffer.journal)?;
+        edit.mtr().detaches();
+        let commit = journals.append(edit.finish(), self.volume.page_size(), &left).map_err(of_commit)?;
+        journals.remove_oldest();
+        self.freeing.free_soon();
+        Ok(Some(commit))
+    }
+}

@@ -1,0 +1,331 @@
+//! When journals are merged, and by which thread. A store has a thread for that as long as it has a journal.
+
+use crate::base::backoff::Backoff;
+use crate::base::lsn::Lsn;
+use crate::engine::disk::limits::start_thread;
+use crate::engine::writer::tickets::Parked;
+use crate::health::condition::ConditionKind;
+use crate::store::background::free::Freeing;
+use crate::store::background::lifetime::{Lifetime, Unpinned};
+use crate::store::background::merge::{JournalMerge, MergeStep, MergeWorker};
+use crate::store::background::trouble::{JournalsLeft, MergeTrouble};
+use crate::store::buffer::pace::{AGE_MAX, IDLE};
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::store::locks::state::CommitState;
+use crate::volume::Volume;
+use crossbeam_channel::Receiver;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// The pause after a step that has failed, or has left entries. It doubles with each further one, up to the second time.
+const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// The longest pause on a full volume, where a step fails at little cost.
+const AFTER_FULL_MAX: Duration = Duration::from_secs(4);
+/// A commit that waits for the merge checks again after this time, also without news.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Decides when journals are merged, and reports a merge that is stuck.
+pub(crate) struct Merger {
+    volume: Volume,
+    locks: Arc<Locks>,
+    lifetime: Arc<Lifetime>,
+    freeing: Arc<Freeing>,
+    worker: MergeWorker,
+    /// Tells commits that the merge has moved, or is stuck.
+    moved: Condvar,
+    /// It is held for a step, and taken before the lock of the trees.
+    work: Mutex<Option<JournalMerge>>,
+    sleeper: Arc<Parked>,
+    /// Disconnected when the thread has ended.
+    ended: Mutex<Option<Receiver<()>>>,
+    /// It is taken after the lock of commits.
+    trouble: Mutex<MergeTrouble>,
+    /// The number of commits that have removed tables or many buffered entries.
+    removals: AtomicU64,
+    /// In a simulated volume: the number of commits.
+    commits: AtomicU64,
+}
+
+impl Merger {
+    pub fn new(
+        volume: Volume,
+        locks: Arc<Locks>,
+        lifetime: Arc<Lifetime>,
+        freeing: Arc<Freeing>,
+        worker: MergeWorker,
+    ) -> Merger {
+        Merger {
+            volume,
+            locks,
+            lifetime,
+            freeing,
+            worker,
+            moved: Condvar::new(),
+            work: Mutex::default(),
+            sleeper: Arc::new(Parked::new()),
+            ended: Mutex::default(),
+            trouble: Mutex::default(),
+            removals: AtomicU64::default(),
+            commits: AtomicU64::default(),
+        }
+    }
+
+    /// No step is made until the guard is dropped.
+    #[cfg(test)]
+    pub fn hold(&self) -> impl Sized {
+        self.work.lock()
+    }
+
+    /// A commit may have removed the entries that cannot be merged, so they are tried again at once.
+    pub fn note_removal(&self) {
+        self.removals.fetch_add(1, Ordering::SeqCst);
+        self.sleeper.unpark();
+    }
+
+    fn removals(&self) -> u64 {
+        self.removals.load(Ordering::SeqCst)
+    }
+
+    /// Wakes the thread, which ends because the store has no handle left. Returns the channel that is disconnected then.
+    pub fn end(&self) -> Option<Receiver<()>> {
+        self.sleeper.unpark();
+        self.ended.lock().take()
+    }
+
+    /// Makes one step of the merge of the journals that are older than `before`, or with `Lsn::NONE` of all that are closed.
+    /// Returns whether there was any. The caller has no lock.
+    pub fn merge_some(&self, before: Lsn) -> Result<bool, StoreError> {
+        self.step_and_report(before).map(|step| !matches!(step, MergeStep::Idle))
+    }
+
+    fn step_and_report(&self, before: Lsn) -> Result<MergeStep, StoreError> {
+        self.locks.check_here()?;
+        let mut work = self.work.lock();
+        let removals = self.removals();
+        let is_newer = work.as_ref().is_some_and(|merge| !before.is_none() && merge.made_at >= before);
+        let step = if is_newer { Ok(MergeStep::Idle) } else { self.worker.step(&mut work, before) };
+        let mut state = self.locks.lock_newest();
+        if !matches!(step, Ok(MergeStep::Idle)) {
+            state.journals.iter_mut().for_each(|journals| journals.is_stuck = step.is_err());
+            self.moved.notify_all();
+        }
+        drop(self.report_merge(&state, |trouble| match &step {
+            Ok(MergeStep::Idle) => (),
+            Ok(MergeStep::Ended(Some(reason))) => {
+                trouble.has_moved();
+                trouble.has_left(reason.clone(), self.volume.appended(), removals);
+            }
+            Ok(_) => trouble.has_moved(),
+            Err(e) => trouble.has_failed(e.to_string(), removals),
+        }));
+        drop(state);
+        // The thread and a caller that waits for the merge take turns.
+        MutexGuard::unlock_fair(work);
+        step
+    }
+
+    /// Brings the trouble up to the newest state, changes it, and makes it the condition.
+    fn report_merge(
+        &self,
+        state: &CommitState,
+        change: impl FnOnce(&mut MergeTrouble),
+    ) -> MutexGuard<'_, MergeTrouble> {
+        let mut trouble = self.trouble.lock();
+        let has_held = trouble.holds();
+        let journals = state.journals.as_ref().filter(|_| has_held).map(|journals| JournalsLeft {
+            oldest: journals.layers().0.first().map(|layer| journals.made_at(&layer.buffer.journal)),
+            has_closed: !journals.closed.is_empty(),
+        });
+        trouble.follow(self.volume.begin().timeline(), journals);
+        change(&mut trouble);
+        if has_held || trouble.holds() {
+            // A writer that has ended has a condition of its own.
+            let is_watched = self.volume.takes_writes() && !self.lifetime.is_over();
+            self.volume.report(ConditionKind::MergeStuck, trouble.cause().filter(|_| is_watched));
+        }
+        trouble
+    }
+
+    /// Gains space for a commit that has found the volume full: by freeing, or else by a merge that is not stuck.
+    pub fn has_freed_space_or_merged(&self, steps: u64) -> bool {
+        self.freeing.has_freed_space(steps) || {
+            let is_stuck = self.trouble.lock().is_unchanged(self.removals());
+            // Its error becomes the condition.
+            drop((!is_stuck).then(|| self.merge_all()));
+            self.freeing.has_freed_space(steps)
+        }
+    }
+
+    /// Calls `write` again as long as it finds the volume full, and freeing or a merge gains space. The caller has no lock.
+    pub fn retry_while_full<R>(&self, mut write: impl FnMut() -> Result<R, StoreError>) -> Result<R, StoreError> {
+        loop {
+            let steps = self.freeing.steps();
+            match write() {
+                Err(e) if e.is_full() && self.has_freed_space_or_merged(steps) => (),
+                written => return written,
+            }
+        }
+    }
+
+    /// Lets the volume finish the merge and the freeing while this store is open. A simulated volume keeps its own schedule.
+    pub fn finish_before_compact_and_close(self: &Arc<Self>) {
+        if !self.volume.is_driven() {
+            let weak = self.lifetime.unpinned(self);
+            self.volume.free_unused_with(move |begun| weak.pin().is_some_and(|merger| merger.merge_or_free(begun)));
+        }
+    }
+
+    /// Makes a step of the merge of the journals that are older than `before`, or else of the freeing. Returns whether it has.
+    /// After an error the journals and the parts stay in the catalogue, and `Store::wait_freed` tells why.
+    fn merge_or_free(&self, before: Lsn) -> bool {
+        matches!(self.merge_some(before), Ok(true)) || matches!(self.freeing.free_some(), Ok(true))
+    }
+
+    /// Merges all that was committed before the call.
+    pub fn merge_all(&self) -> Result<(), StoreError> {
+        let before = self.volume.appended();
+        while self.merge_some(before)? {}
+        Ok(())
+    }
+
+    /// Starts the thread, or wakes it. A simulated volume keeps its own schedule.
+    pub fn merge_soon(self: &Arc<Self>, state: &mut CommitState) {
+        if self.volume.is_driven() || state.journals.as_ref().is_some_and(|journals| journals.is_empty()) {
+            return;
+        }
+        let sleeper = self.sleeper.clone();
+        if state.has_merger {
+            return sleeper.unpark();
+        }
+        let merger = self.lifetime.unpinned(self);
+        let (running, ended) = crossbeam_channel::bounded::<()>(0);
+        let run = move || {
+            // Dropped last, when the thread no longer keeps the volume open.
+            let _running = running;
+            let now = Instant::now();
+            let mut thread = MergerThread {
+                merger,
+                seen: (Lsn::NONE, 0, now),
+                backoff: Backoff::new(AFTER_FAILURE.0, AFTER_FAILURE.1),
+                paused_until: now,
+                has_failed: false,
+                has_ended: false,
+            };
+            while let Some(pause) = thread.turn() {
+                if !pause.is_zero() {
+                    sleeper.park(pause);
+                }
+            }
+        };
+        // Without a thread the commits merge when they have to.
+        if start_thread("quorate-merge", 1 << 20, Duration::ZERO, run).is_ok() {
+            state.has_merger = true;
+            *self.ended.lock() = Some(ended);
+        }
+    }
+
+    /// Waits for the next step of the merge, or makes it. A step that fails marks the merge as stuck, and then no commit waits.
+    pub fn wait_for_merge(self: &Arc<Self>, mut state: MutexGuard<'_, CommitState>) {
+        if !state.has_merger && self.volume.takes_writes() {
+            self.merge_soon(&mut state);
+        }
+        if state.has_merger {
+            self.moved.wait_for(&mut state, POLL_INTERVAL);
+        } else {
+            drop(state);
+            drop(self.merge_some(Lsn::NONE));
+        }
+    }
+
+    /// In a simulated volume makes a step after every other commit, and closes the journal now and then, as idle time would.
+    pub fn merge_if_simulated(&self) {
+        if !self.volume.is_driven() {
+            return;
+        }
+        let commits = self.commits.fetch_add(1, Ordering::SeqCst);
+        if commits % 2 == 1 {
+            // After an error the merge is stuck until a later step succeeds.
+            drop(self.merge_some(if commits % 32 == 31 { self.volume.appended() } else { Lsn::NONE }));
+        }
+    }
+}
+
+/// The memory of the thread between its turns.
+struct MergerThread {
+    merger: Unpinned<Merger>,
+    /// The open journal, its number of entries, and the time since which it has them.
+    seen: (Lsn, u32, Instant),
+    /// The pauses after failures, and the end of the last one.
+    backoff: Backoff,
+    paused_until: Instant,
+    /// Its last step has failed. After entries were left only the journal that has them waits.
+    has_failed: bool,
+    /// It has told the store of its end.
+    has_ended: bool,
+}
+
+impl MergerThread {
+    fn pause_for(&mut self, most: Duration) {
+        self.paused_until = Instant::now() + self.backoff.advance().min(most);
+        self.backoff.set_limit(most);
+    }
+
+    /// Does what is due. Returns the time until the next turn, or none at the end.
+    fn turn(&mut self) -> Option<Duration> {
+        let merger = self.merger.pin()?;
+        let now = Instant::now();
+        let mut state = merger.locks.lock_newest();
+        let trouble = merger.report_merge(&state, |_| ());
+        let waits = now < self.paused_until && trouble.is_unchanged(merger.removals());
+        if !trouble.holds() {
+            self.backoff.reset();
+        }
+        drop(trouble);
+        let is_over = merger.lifetime.is_over() || !merger.volume.takes_writes();
+        if is_over || state.journals.as_ref().is_some_and(|journals| journals.is_empty()) {
+            state.has_merger = false;
+            self.has_ended = true;
+            return None;
+        }
+        if waits && (self.has_failed || state.journals.as_ref().is_some_and(|journals| journals.closed.is_empty())) {
+            // Nothing reports a rewind.
+            return Some(IDLE.min(self.paused_until - now));
+        }
+        let mut before = Lsn::NONE;
+        if let Some(journals) = state.journals.as_ref().filter(|journals| journals.closed.is_empty())
+            && let Some(open) = &journals.open
+        {
+            if (self.seen.0, self.seen.1) != (open.buffer.journal.made_at, open.buffer.len()) {
+                self.seen = (open.buffer.journal.made_at, open.buffer.len(), now);
+            }
+            if now - self.seen.2 < IDLE && now.saturating_duration_since(open.opened_at) < AGE_MAX {
+                return Some(IDLE / 4);
+            }
+            before = open.buffer.journal.made_at + 1;
+        }
+        let may_be_empty = state.journals.is_none();
+        drop(state);
+        let step = merger.step_and_report(before);
+        self.has_failed = step.is_err();
+        match step {
+            // A state without a catalogue has no journal.
+            Ok(MergeStep::Idle) if may_be_empty => drop(merger.locks.lock_newest().journals(&merger.volume)),
+            Err(e) if e.is_full() => self.pause_for(AFTER_FULL_MAX),
+            Ok(MergeStep::Ended(Some(_))) | Err(_) => self.pause_for(AFTER_FAILURE.1),
+            Ok(_) => (),
+        }
+        Some(Duration::ZERO)
+    }
+}
+
+impl Drop for MergerThread {
+    /// After a panic commits merge by themselves, or start another thread.
+    fn drop(&mut self) {
+        if let Some(merger) = self.merger.pin().filter(|_| !self.has_ended) {
+            merger.locks.lock_newest().has_merger = false;
+        }
+    }
+}

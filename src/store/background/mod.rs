@@ -1,0 +1,16 @@
+//! The work that commits leave for later: merging journals, counting old tables, and freeing pages.
+//!
+//! Each part starts a thread when it has work. A commit that cannot wait for the thread makes the next steps itself.
+
+// From the top down.
+pub(crate) mod merger;
+
+pub(crate) mod merge;
+
+mod trouble;
+
+pub(crate) mod recount;
+
+pub(crate) mod free;
+
+pub(crate) mod lifetime;

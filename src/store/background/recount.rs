@@ -1,0 +1,110 @@
+//! Gives tables of format 2 their counts.
+//!
+//! The catalogue's count of such a table begins at an arbitrary number, and changes like any other. So the error that one state
+//! shows is that of all later states, and one commit corrects it. No lock is held while the leaves are read.
+
+use crate::engine::disk::limits::start_thread;
+use crate::store::background::lifetime::Lifetime;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::count::true_count;
+use crate::store::catalogue::{Catalogue, TreeEntry, is_users};
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::volume::Volume;
+use crate::volume::mtr::Mtr;
+use crossbeam_channel::{Receiver, TryRecvError};
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Counts one table at a time.
+pub(crate) struct Recounter {
+    volume: Volume,
+    locks: Arc<Locks>,
+    lifetime: Arc<Lifetime>,
+    /// The numbers of the tables for which it was started. After an error the next open tries again.
+    begun: Mutex<BTreeSet<u32>>,
+    /// Disconnected when the thread has ended.
+    ended: Mutex<Option<Receiver<()>>>,
+}
+
+impl Recounter {
+    pub fn new(volume: Volume, locks: Arc<Locks>, lifetime: Arc<Lifetime>) -> Recounter {
+        Recounter { volume, locks, lifetime, begun: Mutex::default(), ended: Mutex::default() }
+    }
+
+    /// Takes the channel that is disconnected when the thread has ended.
+    pub fn take_ended(&self) -> Option<Receiver<()>> {
+        self.ended.lock().take()
+    }
+
+    /// Counts all tables that have no count, unless earlier releases can still read the store.
+    pub fn count_all(&self, catalogue: Catalogue) -> Result<(), StoreError> {
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let tables = if Catalogue::has_counts(&pages)? { catalogue.tables(&pages)? } else { Vec::new() };
+        drop(pages);
+        for (name, table) in tables.into_iter().filter(|(name, _)| is_users(name)) {
+            self.change_count(catalogue, self.volume.begin(), |edit| {
+                let is_same = catalogue.table(edit, &name)?.is_some_and(|now| now == table);
+                let has_none = is_same && catalogue.tree_entry(edit, table.number)?.is_none();
+                Ok(has_none.then(|| (table.number, TreeEntry::uncounted(table.tree()))))
+            })?;
+            self.count_table(catalogue, table.number)?;
+        }
+        Ok(())
+    }
+
+    /// Counts a table in the background, unless another one is being counted.
+    pub fn count_soon(self: &Arc<Self>, catalogue: Catalogue, table: u32) {
+        let mut last = self.ended.lock();
+        let is_running = last.as_ref().is_some_and(|ended| ended.try_recv() == Err(TryRecvError::Empty));
+        if is_running || self.volume.is_driven() || !self.begun.lock().insert(table) {
+            return;
+        }
+        let weak = self.lifetime.unpinned(self);
+        let (running, ended) = crossbeam_channel::bounded::<()>(0);
+        let count = move || {
+            // Dropped last, when the thread no longer keeps the volume open.
+            let _running = running;
+            // Without its count `len` reads the table, and meets the same error.
+            drop(weak.pin().map(|recounter| recounter.count_table(catalogue, table)));
+        };
+        if start_thread("quorate-count", 512 << 10, Duration::ZERO, count).is_ok() {
+            *last = Some(ended);
+        }
+    }
+
+    /// Reads all leaves of a table that has no count, and commits the count. It gives up when the store is dropped.
+    fn count_table(&self, catalogue: Catalogue, table: u32) -> Result<(), StoreError> {
+        let mtr = self.volume.begin();
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let Some(then) = catalogue.tree_entry(&pages, table)?.filter(|entry| entry.entries().is_none()) else {
+            return Ok(());
+        };
+        let Some(count) = true_count(&pages, catalogue, table, then, || self.lifetime.is_over())? else {
+            return Ok(());
+        };
+        drop(pages);
+        self.change_count(catalogue, mtr, |edit| {
+            Ok(catalogue.tree_entry(edit, table)?.and_then(|now| now.corrected(then, count)).map(|now| (table, now)))
+        })
+    }
+
+    /// Commits the entry that `change` gives a table in the newest state.
+    fn change_count(
+        &self,
+        catalogue: Catalogue,
+        mtr: Mtr,
+        change: impl FnOnce(&Edit) -> Result<Option<(u32, TreeEntry)>, StoreError>,
+    ) -> Result<(), StoreError> {
+        let trees = self.locks.lock_trees()?;
+        let mut edit = Edit::new(&self.volume, mtr);
+        let Some((table, entry)) = change(&edit)? else { return Ok(()) };
+        catalogue.set_tree_entry(&mut edit, table, entry)?;
+        let commit = edit.finish().commit().map_err(of_commit)?;
+        drop(trees);
+        Ok(commit.wait()?)
+    }
+}

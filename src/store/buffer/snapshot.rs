@@ -1,0 +1,204 @@
+//! An unchanging state, as trees read it.
+
+use crate::base::lsn::{Lsn, PageId};
+use crate::store::buffer::holders::BufferHolder;
+use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::registry::BufferRegistry;
+use crate::store::catalogue::{Catalogue, TableEntry};
+use crate::store::error::StoreError;
+use crate::store::tree::Stored;
+use crate::store::tree::blocks::Blocks;
+use crate::store::tree::pages::ReadPages;
+use crate::volume::view::View;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock, Weak};
+
+/// The most pages that are noted. They take about 200 MB.
+const SEEN_MAX: usize = 4 << 20;
+/// The most branches that are kept.
+const BRANCHES_MAX: usize = 128;
+/// The most entries of tables that are kept.
+const TABLES_MAX: usize = 8;
+
+/// The versions of the pages of files that a transaction has read. It conflicts with one that changes them.
+pub(crate) type SeenPages = Arc<Mutex<BTreeMap<PageId, Lsn>>>;
+
+/// A view's state. For the files of a transaction that writes it notes the pages that are read.
+#[derive(Clone)]
+pub(crate) struct TxnSnapshot {
+    state: Arc<ViewState>,
+    seen: Option<SeenPages>,
+}
+
+/// A view, and what its readers have found in it. Nothing is replaced, so that threads share no lock.
+pub(crate) struct ViewState {
+    pub view: View,
+    catalogue: OnceLock<Option<Catalogue>>,
+    tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
+    /// The numbers of the tables that were counted first, and their lengths.
+    lens: [OnceLock<(u32, u64)>; TABLES_MAX],
+    /// Those that were found first. They last until they are taken from the holder.
+    layers: OnceLock<Option<Weak<BufferLayers>>>,
+    holder: OnceLock<Arc<BufferHolder>>,
+    /// In a rescue: its entries, which the registry does not know.
+    rescued: OnceLock<Arc<BufferLayers>>,
+    /// Each branch lies in the one place that its number gives.
+    branches: OnceLock<Box<[KeptBranch]>>,
+}
+
+type KeptBranch = OnceLock<(PageId, Bytes)>;
+
+/// The place of a branch.
+fn place(page: PageId) -> usize {
+    page.0 as usize % BRANCHES_MAX
+}
+
+impl Deref for TxnSnapshot {
+    type Target = ViewState;
+
+    fn deref(&self) -> &ViewState {
+        &self.state
+    }
+}
+
+impl TxnSnapshot {
+    pub fn new(view: View) -> TxnSnapshot {
+        let state = ViewState {
+            view,
+            catalogue: OnceLock::new(),
+            tables: Default::default(),
+            lens: Default::default(),
+            layers: OnceLock::new(),
+            holder: OnceLock::new(),
+            rescued: OnceLock::new(),
+            branches: OnceLock::new(),
+        };
+        TxnSnapshot { state: Arc::new(state), seen: None }
+    }
+
+    /// A state whose tables will be read. Fails if the volume holds another program's pages.
+    pub fn of_tables(view: View) -> Result<TxnSnapshot, StoreError> {
+        let pages = TxnSnapshot::new(view);
+        pages.catalogue()?;
+        BufferRegistry::of(&pages.view).hold_newest(&pages.holder);
+        Ok(pages)
+    }
+
+    /// A state that has these buffered entries, whatever its journals have.
+    pub fn with_layers(view: View, layers: BufferLayers) -> TxnSnapshot {
+        let pages = TxnSnapshot::new(view);
+        pages.layers.get_or_init(|| Some(Arc::downgrade(pages.rescued.get_or_init(|| Arc::new(layers)))));
+        pages
+    }
+
+    /// The same state, of which each page that is read is noted.
+    pub fn noting(&self, seen: &SeenPages) -> TxnSnapshot {
+        TxnSnapshot { state: self.state.clone(), seen: Some(seen.clone()) }
+    }
+
+    /// None if nothing was ever stored.
+    pub fn catalogue(&self) -> Result<Option<Catalogue>, StoreError> {
+        once(&self.catalogue, || Catalogue::find(self)).copied()
+    }
+
+    pub fn table(&self, name: &str) -> Result<Option<Cow<'_, TableEntry>>, StoreError> {
+        if let Some((_, entry)) = self.tables.iter().map_while(OnceLock::get).find(|(known, _)| **known == *name) {
+            self.view.state().check()?;
+            return Ok(Some(Cow::Borrowed(entry)));
+        }
+        let Some(catalogue) = self.catalogue()? else { return Ok(None) };
+        let Some(entry) = catalogue.table(self, name)? else { return Ok(None) };
+        let free = self.tables.iter().find(|place| place.get().is_none());
+        // Another thread may have taken the place.
+        free.inspect(|place| _ = place.set((name.into(), entry.clone())));
+        Ok(Some(Cow::Owned(entry)))
+    }
+
+    /// The length of a table, which `count` finds.
+    pub fn len_of(&self, table: u32, count: impl FnOnce() -> Result<u64, StoreError>) -> Result<u64, StoreError> {
+        if let Some((_, len)) = self.lens.iter().map_while(OnceLock::get).find(|(known, _)| *known == table) {
+            return Ok(self.view.state().check().map(|()| *len)?);
+        }
+        let len = count()?;
+        self.lens.iter().find(|place| place.get().is_none()).inspect(|place| _ = place.set((table, len)));
+        Ok(len)
+    }
+
+    /// The entries of its journals. None if it has no journal. A call may have to read them.
+    #[inline]
+    pub fn layers(&self) -> Result<Option<Arc<BufferLayers>>, StoreError> {
+        match self.layers.get().map(|layers| layers.as_ref().map(Weak::upgrade)) {
+            Some(None) => Ok(None),
+            Some(Some(Some(layers))) => Ok(Some(layers)),
+            _ => self.find_layers(),
+        }
+    }
+
+    fn find_layers(&self) -> Result<Option<Arc<BufferLayers>>, StoreError> {
+        // In a forked child the holder's lock may be held for ever.
+        self.view.state().reads().check_here()?;
+        if let Some(layers) = self.holder.get().and_then(|holder| holder.layers()) {
+            return Ok(Some(layers));
+        }
+        let journals = self.catalogue()?.map_or(Ok(Vec::new()), |catalogue| catalogue.journals(self))?;
+        let layers =
+            BufferRegistry::of(&self.view).layers(self, journals, &self.holder).map_err(StoreError::of_journal)?;
+        self.layers.get_or_init(|| layers.as_ref().map(Arc::downgrade));
+        Ok(layers)
+    }
+}
+
+/// The value of a cell. After an error the next call tries again.
+#[inline]
+fn once<T>(cell: &OnceLock<T>, find: impl FnOnce() -> Result<T, StoreError>) -> Result<&T, StoreError> {
+    match cell.get() {
+        Some(value) => Ok(value),
+        None => find().map(|value| cell.get_or_init(|| value)),
+    }
+}
+
+impl ReadPages for TxnSnapshot {
+    fn page_size(&self) -> usize {
+        self.view.page_size()
+    }
+
+    fn read(&self, page: PageId) -> Result<Bytes, StoreError> {
+        let read = self.view.read(page)?;
+        if let Some(seen) = &self.seen {
+            let mut seen = seen.lock();
+            seen.insert(page, read.lsn());
+            if seen.len() > SEEN_MAX {
+                return Err(StoreError::ReadTooMuch { most: SEEN_MAX });
+            }
+        }
+        Ok(read.into_bytes())
+    }
+
+    fn prefetch(&self, pages: &[PageId]) {
+        self.view.prefetch(pages);
+    }
+
+    fn kept_branch(&self, page: PageId) -> Option<&Bytes> {
+        let (kept, bytes) = self.branches.get()?[place(page)].get()?;
+        (*kept == page).then_some(bytes)
+    }
+
+    fn keep_branch(&self, page: PageId, bytes: Bytes) {
+        let branches = self.branches.get_or_init(|| (0..BRANCHES_MAX).map(|_| OnceLock::new()).collect());
+        // Another one may be there already.
+        let _ = branches[place(page)].set((page, bytes));
+    }
+}
+
+/// The bytes of a value. One in overflow pages is read whole.
+pub(crate) fn fetch(pages: &impl ReadPages, value: Stored) -> Result<Bytes, StoreError> {
+    match value {
+        Stored::Inline(bytes) => Ok(bytes),
+        Stored::Overflow { len, root } => Blocks { len, root }.read_whole(pages),
+        Stored::Staged(staged) => staged.blocks.read_whole(&TxnSnapshot::new(staged.owner.view())),
+    }
+}

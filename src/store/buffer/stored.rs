@@ -1,0 +1,220 @@
+//! A table as a state has it: the entries of its tree, and above them those of the write buffer.
+
+use crate::store::buffer::cursor::BufferCursor;
+use crate::store::buffer::journal::JournalEntry;
+use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::{TableEntry, is_users};
+use crate::store::collections::ranges::{self, ByteRange, RangeEnd};
+use crate::store::collections::small_bytes::SmallBytes;
+use crate::store::error::StoreError;
+use crate::store::tree::node::CellValue;
+use crate::store::tree::range::{Entries, SharedEntry};
+use crate::store::tree::{Stored, Tree};
+use bytes::Bytes;
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// The next entry, if one is left.
+pub(crate) type NextEntry = Result<Option<SharedEntry>, StoreError>;
+/// The next key that a layer knows of, if one is left, and its value if it has one.
+pub(crate) type NextKey = Result<Option<(SmallBytes, Option<Stored>)>, StoreError>;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct StoredTable {
+    pub number: u32,
+    pub tree: Tree,
+    /// False for the store's own tables, so that files never depend on a journal, and for a tree that a transaction has loaded.
+    pub is_buffered: bool,
+}
+
+/// The value that a buffered entry gives its key. It is copied, so that it does not keep the buffer in memory.
+pub(crate) fn value_of(entry: JournalEntry<'_>) -> Option<Stored> {
+    entry.written().map(|value| Stored::Inline(Bytes::copy_from_slice(value)))
+}
+
+impl StoredTable {
+    pub fn of(name: &str, entry: &TableEntry) -> StoredTable {
+        StoredTable { number: entry.number, tree: entry.tree(), is_buffered: is_users(name) }
+    }
+
+    #[inline]
+    pub fn layers(&self, pages: &TxnSnapshot) -> Result<Option<Arc<BufferLayers>>, StoreError> {
+        if self.is_buffered { pages.layers() } else { Ok(None) }
+    }
+
+    /// A key's value, if the write buffer tells it.
+    #[inline]
+    pub fn buffered(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Option<Stored>>, StoreError> {
+        let Some(layers) = self.layers(pages)? else { return Ok(None) };
+        let Some(entry) = layers.find(self.number, key) else { return Ok(None) };
+        pages.view.state().check()?;
+        Ok(Some(value_of(entry)))
+    }
+
+    pub fn get(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+        self.buffered(pages, key)?.map_or_else(|| self.tree.get(pages, key), Ok)
+    }
+
+    /// The buffered entries within a range, if there may be any.
+    pub fn buffer_cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<Option<BufferCursor>, StoreError> {
+        let Some(layers) = self.layers(pages)? else { return Ok(None) };
+        // In a forked child the lock of the sorted keys may be held for ever.
+        pages.view.state().reads().check_here()?;
+        Ok(BufferCursor::new(&layers, self.number, keys))
+    }
+
+    /// Whether the tree alone has all entries.
+    pub fn is_merged(&self, pages: &TxnSnapshot) -> Result<bool, StoreError> {
+        let cursor = self.buffer_cursor(pages, &ranges::ALL_KEYS)?;
+        Ok(cursor.is_none_or(|mut cursor| cursor.peek(RangeEnd::Front).is_none()))
+    }
+
+    pub fn cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<TableCursor, StoreError> {
+        let (from, to) = ranges::bounds(keys);
+        let tree = Some(Entries::new(self.tree, from, to));
+        Ok(TableCursor { tree, buffered: self.buffer_cursor(pages, keys)?, peeked: Peeked::default() })
+    }
+}
+
+/// The entries that were read at either end of a lower layer, and not returned yet.
+pub(crate) struct Peeked<V>([Option<(SmallBytes, V)>; 2]);
+
+impl<V> Default for Peeked<V> {
+    fn default() -> Peeked<V> {
+        Peeked([None, None])
+    }
+}
+
+impl<V> Peeked<V> {
+    pub fn is_empty(&self) -> bool {
+        self.0.iter().all(Option::is_none)
+    }
+
+    /// The entry at one end. `next` reads it from the layer.
+    #[inline]
+    pub fn take_or(
+        &mut self,
+        end: RangeEnd,
+        next: impl FnOnce() -> Result<Option<(SmallBytes, V)>, StoreError>,
+    ) -> Result<Option<(SmallBytes, V)>, StoreError> {
+        match self.0[end as usize].take() {
+            None => Ok(next()?.or_else(|| self.0[end.other() as usize].take())),
+            peeked => Ok(peeked),
+        }
+    }
+
+    /// Returns the lower layer's entry if it comes before the upper layer's key. Otherwise it waits here, or is replaced.
+    #[inline]
+    pub fn if_before(
+        &mut self,
+        end: RangeEnd,
+        lower: Option<(SmallBytes, V)>,
+        upper: &[u8],
+    ) -> Option<(SmallBytes, V)> {
+        match end.order(lower.as_ref()?.0[..].cmp(upper)) {
+            Ordering::Less => return lower,
+            Ordering::Equal => (),
+            Ordering::Greater => self.0[end as usize] = lower,
+        }
+        None
+    }
+
+    pub fn cut(&mut self, end: RangeEnd, key: &[u8]) {
+        self.0.iter_mut().for_each(|peeked| drop(peeked.take_if(|entry| end.cuts_off(key, &entry.0))));
+    }
+}
+
+/// The entries of a table within a range, in order, from both ends. The default has none.
+#[derive(Default)]
+pub(crate) struct TableCursor {
+    tree: Option<Entries>,
+    buffered: Option<BufferCursor>,
+    peeked: Peeked<Stored>,
+}
+
+impl TableCursor {
+    /// The entry at one end of those that are left.
+    #[inline]
+    pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextEntry {
+        if let (Some(tree), None) = (&mut self.tree, &self.buffered) {
+            return if end == RangeEnd::Front { tree.next(pages) } else { tree.next_back(pages) };
+        }
+        while let Some((key, value)) = self.next_key(end, pages)? {
+            if let Some(value) = value {
+                return Ok(Some((key, value)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The same, but it stops at each buffered key that is removed or hidden. So it never looks far ahead.
+    #[inline]
+    pub fn next_key(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextKey {
+        let Some(tree) = &mut self.tree else { return Ok(None) };
+        let of_tree = || if end == RangeEnd::Front { tree.next(pages) } else { tree.next_back(pages) };
+        let with_value = |entry: Option<SharedEntry>| Ok(entry.map(|(key, value)| (key, Some(value))));
+        let old = self.peeked.take_or(end, of_tree)?;
+        let Some(buffered) = &mut self.buffered else { return with_value(old) };
+        let Some((entry, counts)) = buffered.peek_any(end) else { return with_value(old) };
+        if !counts && old.as_ref().is_some_and(|(key, _)| **key == *entry.key) {
+            buffered.pass(end);
+            buffered.skipped += 1;
+            return with_value(old);
+        }
+        if let Some(old) = self.peeked.if_before(end, old, entry.key) {
+            return with_value(Some(old));
+        }
+        let found = (SmallBytes::copy(entry.key), if counts { value_of(entry) } else { None });
+        buffered.pass(end);
+        buffered.skipped += u64::from(found.1.is_none());
+        Ok(Some(found))
+    }
+
+    /// Leaves out the entries below a key, or those from that key on, without reading them.
+    pub fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
+        self.peeked.cut(end, key);
+        self.buffered.iter_mut().for_each(|buffered| buffered.cut(end, key));
+        let Some(tree) = &mut self.tree else { return Ok(()) };
+        if end == RangeEnd::Front { tree.seek(key) } else { tree.seek_back(key) }
+    }
+
+    /// Calls `each` with the entries that are left, in order, until it returns false. Keys and values are borrowed.
+    pub fn visit(
+        mut self,
+        pages: &TxnSnapshot,
+        mut each: impl FnMut(&[u8], CellValue<'_>) -> Result<bool, StoreError>,
+    ) -> Result<(), StoreError> {
+        if !self.peeked.is_empty() {
+            while let Some((key, value)) = self.next(RangeEnd::Front, pages)?
+                && each(&key, value.as_value())?
+            {}
+            return Ok(());
+        }
+        let Some(mut tree) = self.tree else { return Ok(()) };
+        let Some(mut buffered) = self.buffered else { return tree.visit(pages, each) };
+        let mut goes_on = true;
+        let mut skipped = 0;
+        let mut either = |key: &[u8], value: Option<CellValue<'_>>| {
+            skipped += u64::from(value.is_none());
+            value.map_or(Ok(true), |value| each(key, value))
+        };
+        tree.visit(pages, |key, value| {
+            while let Some(entry) = buffered.peek(RangeEnd::Front).filter(|entry| entry.key <= key) {
+                let replaces = entry.key == key;
+                goes_on = either(entry.key, entry.written().map(CellValue::Inline))?;
+                buffered.pass(RangeEnd::Front);
+                if replaces || !goes_on {
+                    return Ok(goes_on);
+                }
+            }
+            goes_on = either(key, Some(value))?;
+            Ok(goes_on)
+        })?;
+        if goes_on {
+            buffered.visit(|entry| either(entry.key, entry.written().map(CellValue::Inline)))?;
+        }
+        buffered.skipped += skipped;
+        Ok(())
+    }
+}

@@ -1,0 +1,94 @@
+//! Compares the catalogue's count of a table with the entries in its leaves.
+
+use crate::base::lsn::PageId;
+use crate::store::catalogue::{Catalogue, Part, TreeEntry};
+use crate::store::error::StoreError;
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::{Tree, check};
+
+/// Counts the entries below some pages, one page at a time.
+struct LeafWalk {
+    left: Vec<PageId>,
+    entries: u64,
+}
+
+impl LeafWalk {
+    /// Returns the count once it is complete.
+    fn step(&mut self, pages: &impl ReadPages) -> Result<Option<u64>, StoreError> {
+        let Some(page) = self.left.pop() else { return Ok(Some(self.entries)) };
+        let below = check::below(page, &pages.read(page)?)?;
+        self.entries += below.entries;
+        self.left.extend(below.pages);
+        Ok(None)
+    }
+}
+
+/// The parts of removed ranges that a table's count still includes.
+fn unfreed(pages: &impl ReadPages, catalogue: Catalogue, table: u32, series: u32) -> Result<LeafWalk, StoreError> {
+    let mut left = Vec::new();
+    for part in catalogue.unused(pages)? {
+        if let Part::Range { series: own, root } = part
+            && own == series
+            && check::below(root, &pages.read(root)?)?.table == table
+        {
+            left.push(root);
+        }
+    }
+    Ok(LeafWalk { left, entries: 0 })
+}
+
+/// Fails unless a table's entry has the count that its tree has.
+pub(crate) fn check_count(
+    pages: &impl ReadPages,
+    catalogue: Catalogue,
+    table: u32,
+    tree: Tree,
+    entries: u64,
+) -> Result<(), StoreError> {
+    let Some(entry) = catalogue.tree_entry(pages, table)? else { return Ok(()) };
+    let mut walk = unfreed(pages, catalogue, table, entry.series)?;
+    while walk.step(pages)?.is_none() {}
+    match entry.tree == tree && entry.entries().is_none_or(|count| count == entries + walk.entries) {
+        true => Ok(()),
+        false => Err(StoreError::Damaged { page: tree.root, what: "the catalogue has another count of its table" }),
+    }
+}
+
+/// The count that a table's entry should have. None if `is_over` has become true before all leaves were read.
+pub(crate) fn true_count(
+    pages: &impl ReadPages,
+    catalogue: Catalogue,
+    table: u32,
+    entry: TreeEntry,
+    is_over: impl Fn() -> bool,
+) -> Result<Option<u64>, StoreError> {
+    let mut walk = unfreed(pages, catalogue, table, entry.series)?;
+    walk.left.push(entry.tree.root);
+    while !is_over() {
+        if let Some(entries) = walk.step(pages)? {
+            return Ok(Some(entries));
+        }
+    }
+    Ok(None)
+}
+
+/// A table's count of `entries`, less the removed ranges that it includes. It reads those or the tree, whichever is smaller.
+pub(crate) fn without_unfreed(
+    pages: &impl ReadPages,
+    catalogue: Catalogue,
+    table: u32,
+    tree: Tree,
+    series: u32,
+    entries: u64,
+) -> Result<u64, StoreError> {
+    let mut removed = unfreed(pages, catalogue, table, series)?;
+    let mut left = LeafWalk { left: vec![tree.root], entries: 0 };
+    loop {
+        if let Some(removed) = removed.step(pages)? {
+            return Ok(entries.saturating_sub(removed));
+        }
+        if let Some(entries) = left.step(pages)? {
+            return Ok(entries);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The store's own tables for files.
+//!
+//! Two tables hold the files. One leads from a directory's number and a name to the number of a file or of another
+//! directory, the other from a file's number to its contents, which are a value. A path is names with slashes between
+//! them, and a name is any text: so every text is a path, and comes back as it was.
+
+use crate::store::catalogue::{Catalogue, Part, TableEntry};
+use crate::store::error::StoreError;
+use crate::store::tree::Stored;
+use crate::store::tree::blocks::{Blocks, Detached};
+use crate::store::tree::edit::Edit;
+use crate::store::tree::node::CellValue;
+use crate::store::tree::pages::ReadPages;
+use crate::store::types::{Table, own_key};
+
+pub(crate) const NAMES: Table<'static, (u64, &str), u64> = Table::new("\0names");
+pub(crate) const CONTENTS: Table<'static, u64, &[u8]> = Table::new("\0contents");
+
+/// The number of the directory in which paths begin.
+pub(crate) const TOP: u64 = 0;
+
+/// Contents as a block map. Those of a new file lie beside its number.
+pub(crate) fn blocks_of(stored: Stored) -> Blocks {
+    stored.blocks().unwrap_or(Blocks::EMPTY)
+}
+
+/// The table of all contents, and the contents of one file.
+pub(crate) fn contents_of(
+    catalogue: &Catalogue,
+    pages: &impl ReadPages,
+    number: u64,
+) -> Result<(TableEntry, Blocks), StoreError> {
+    let table = catalogue.table(pages, CONTENTS.name())?.ok_or(StoreError::FileIsGone)?;
+    let stored = table.tree().get(pages, &own_key::<u64>(&number))?.ok_or(StoreError::FileIsGone)?;
+    Ok((table, blocks_of(stored)))
+}
+
+/// Changes the contents of a file in the newest state.
+pub(crate) fn change(
+    catalogue: &Catalogue,
+    edit: &mut Edit,
+    number: u64,
+    change: impl FnOnce(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
+) -> Result<(), StoreError> {
+    let (table, mut blocks) = contents_of(catalogue, edit, number)?;
+    let before = blocks;
+    for part in change(edit, &mut blocks)? {
+        catalogue.detach(edit, Part::Blocks { level: part.level, root: part.root })?;
+    }
+    if blocks != before {
+        let key = own_key::<u64>(&number);
+        table.tree().insert(edit, &key, CellValue::Overflow { len: blocks.len, root: blocks.root })?;
+        edit.written.add_key(table.number, &key);
+    }
+    Ok(())
+}

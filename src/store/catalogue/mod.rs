@@ -1,0 +1,429 @@
+//! The catalogue: a tree that knows all tables, and the parts of trees that are still to be freed.
+//!
+//! Page 0 names its root. So every page of the volume is page 0, or is reached from the catalogue.
+
+pub(crate) mod attributes;
+pub(crate) mod count;
+pub(crate) mod files;
+pub(crate) mod journals;
+pub(crate) mod old_files;
+pub(crate) mod page_list;
+mod trees;
+
+pub(crate) use trees::TreeEntry;
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::PageId;
+use crate::error::{Undecodable, WriteError};
+use crate::store::catalogue::old_files::OldPart;
+use crate::store::error::StoreError;
+use crate::store::tree::blocks::{Blocks, Detached};
+use crate::store::tree::node::{self, CellValue, Damage};
+use crate::store::tree::pages::{PagesMut, ReadPages, is_zero};
+use crate::store::tree::range::Entries;
+use crate::store::tree::{Stored, Tree, check};
+use crate::store::types::{DecodeError, decode_key, decode_value, own_key, own_prefix, own_value, prefix_end};
+use std::ops::Bound;
+
+/// The begin of page 0: the mark, the version of the layout, and the catalogue's root.
+const MARK: &[u8; 8] = b"QSTORE01";
+/// The mark of a store that may have journals, and counts of entries.
+const BUFFERED_MARK: &[u8; 8] = b"QSTORE02";
+const ROOT_AT: usize = 8;
+const FIRST_PAGE_USED: usize = 16;
+
+/// Kinds of entries, which are the first part of their keys.
+const COUNTER: u8 = 0;
+const TABLE: u8 = 1;
+const LIMBO: u8 = 2;
+const STAGED: u8 = 3;
+const JOURNAL: u8 = 4;
+const TREE: u8 = 5;
+const PACKS: u8 = 6;
+
+/// The counter of tables: the last number that was given to one.
+const TABLES: u8 = 0;
+/// That of journals.
+const JOURNALS: u8 = 1;
+
+/// The names of the store's own tables begin with it.
+const SYSTEM: char = '\0';
+
+/// Whether it is not the name of one of the store's own tables.
+pub(crate) fn is_users(name: &str) -> bool {
+    !name.starts_with(SYSTEM)
+}
+
+/// Refuses the names of the store's own tables.
+pub(crate) fn check_name(name: &str) -> Result<(), StoreError> {
+    if is_users(name) { Ok(()) } else { Err(StoreError::TableName(name.into())) }
+}
+
+/// The catalogue of a store, by its tree.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Catalogue {
+    tree: Tree,
+}
+
+/// An entry of a table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct TableEntry {
+    /// Each page of its tree has this number. It is never given to another table.
+    pub number: u32,
+    pub root: PageId,
+    /// The names of the types of its keys and values.
+    pub types: [String; 2],
+}
+
+/// A part of a tree or of a block map that nothing leads to any more.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Part {
+    Tree(PageId),
+    /// A subtree of a removed range, whose entries the table's count includes: see [`TreeEntry`].
+    Range {
+        series: u32,
+        root: PageId,
+    },
+    Blocks {
+        level: u32,
+        root: PageId,
+    },
+    /// List pages, and the pages that they name: staged ones, or those of a merged journal.
+    Listed(PageId),
+    /// List pages alone.
+    List(PageId),
+    /// The pages of a tree without its overflow values, which another tree has.
+    TreeAlone(PageId),
+    /// Pages of files that were kept before there were tables.
+    Old(OldPart, PageId),
+}
+
+impl Part {
+    fn encode(self) -> Vec<u8> {
+        own_value::<(u8, u32, u64)>(&match self {
+            Part::Tree(root) => (0, 0, root.0),
+            Part::Blocks { level, root } => (1, level, root.0),
+            Part::Listed(root) => (2, 0, root.0),
+            Part::List(root) => (3, 0, root.0),
+            Part::TreeAlone(root) => (4, 0, root.0),
+            Part::Old(OldPart::Root, root) => (5, 0, root.0),
+            Part::Old(OldPart::Directories, root) => (6, 0, root.0),
+            Part::Old(OldPart::Index, root) => (7, 0, root.0),
+            Part::Old(OldPart::Contents, root) => (8, 0, root.0),
+            Part::Range { series, root } => (9, series, root.0),
+        })
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Part, StoreError> {
+        let (kind, level, root) = decode_value::<(u8, u32, u64)>(bytes)?;
+        let root = PageId(root);
+        Ok(match kind {
+            0 => Part::Tree(root),
+            1 => Part::Blocks { level, root },
+            2 => Part::Listed(root),
+            3 => Part::List(root),
+            4 => Part::TreeAlone(root),
+            5 => Part::Old(OldPart::Root, root),
+            6 => Part::Old(OldPart::Directories, root),
+            7 => Part::Old(OldPart::Index, root),
+            8 => Part::Old(OldPart::Contents, root),
+            9 => Part::Range { series: level, root },
+            _ => return Err(DecodeError::new("a part of another release waits to be freed").into()),
+        })
+    }
+
+    /// The part's own page, pages that it names, and the parts below it.
+    pub fn take_apart(self, pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
+        Ok(match self {
+            Part::Tree(root) | Part::Range { root, .. } => {
+                let below = check::below(root, &pages.read(root)?)?;
+                let overflow =
+                    below.overflow.into_iter().filter_map(|(len, root)| Part::overflow(pages.page_size(), len, root));
+                let part = |root| {
+                    if let Part::Range { series, .. } = self { Part::Range { series, root } } else { Part::Tree(root) }
+                };
+                (vec![root], below.pages.into_iter().map(part).chain(overflow).collect())
+            }
+            Part::TreeAlone(root) => {
+                let below = check::below(root, &pages.read(root)?)?;
+                (vec![root], below.pages.into_iter().map(Part::TreeAlone).collect())
+            }
+            Part::Blocks { level, root } => {
+                let below = Detached { level, root }.below(pages)?;
+                (
+                    vec![root],
+                    below.into_iter().map(|part| Part::Blocks { level: part.level, root: part.root }).collect(),
+                )
+            }
+            Part::Listed(root) => {
+                let (next, mut named) = page_list::listed(&pages.read(root)?);
+                named.push(root);
+                (named, next.map(Part::Listed).into_iter().collect())
+            }
+            Part::List(root) => {
+                let (next, _) = page_list::listed(&pages.read(root)?);
+                (vec![root], next.map(Part::List).into_iter().collect())
+            }
+            Part::Old(part, root) => part.take_apart(pages, root)?,
+        })
+    }
+
+    /// The blocks of a value or a file. None if they are one hole.
+    pub fn overflow(page_size: usize, len: u64, root: PageId) -> Option<Part> {
+        let part = Blocks { len, root }.detached(page_size)?;
+        Some(Part::Blocks { level: part.level, root: part.root })
+    }
+}
+
+fn table_key(name: &str) -> Vec<u8> {
+    own_key::<(u8, &str)>(&(TABLE, name))
+}
+
+impl Catalogue {
+    /// The number that its own tree has among tables.
+    pub const NUMBER: u32 = 0;
+
+    pub fn tree(&self) -> Tree {
+        self.tree
+    }
+
+    /// The catalogue of a state. None if nothing was stored since there are tables.
+    pub fn find(pages: &impl ReadPages) -> Result<Option<Catalogue>, StoreError> {
+        let Some(first) = pages.first_page()? else { return Ok(None) };
+        let root = first[ROOT_AT..].first_chunk().map(|root| PageId(u64::from_le_bytes(*root)));
+        let is_ours =
+            (first.starts_with(MARK) || first.starts_with(BUFFERED_MARK)) && is_zero(&first[FIRST_PAGE_USED..]);
+        match root {
+            Some(root) if is_ours => Ok(Some(Catalogue { tree: Tree { root } })),
+            _ if is_zero(&first) || old_files::root(pages)?.is_some() => Ok(None),
+            _ => Err(StoreError::NoStore),
+        }
+    }
+
+    /// Makes an empty catalogue. Nothing leads to it yet.
+    pub fn make(pages: &mut impl PagesMut) -> Result<Catalogue, StoreError> {
+        let root = pages.alloc()?;
+        Ok(Catalogue { tree: Tree::format(pages, root, Catalogue::NUMBER)? })
+    }
+
+    /// Lets page 0 lead to the catalogue, and to nothing else.
+    pub fn take_first_page(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
+        let first = pages.edit(PageId::ROOT)?;
+        first.fill(0);
+        first[..ROOT_AT].copy_from_slice(MARK);
+        first[ROOT_AT..FIRST_PAGE_USED].copy_from_slice(&self.tree.root.0.to_le_bytes());
+        Ok(())
+    }
+
+    /// Notes that the store packs its pages by default. Releases that do not know the entry pass over it.
+    pub fn set_packs(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
+        self.put(pages, &own_key::<(u8,)>(&(PACKS,)), &[])
+    }
+
+    /// Whether the store packs its pages by default.
+    pub fn packs(&self, pages: &impl ReadPages) -> Result<bool, StoreError> {
+        Ok(self.get(pages, &own_key::<(u8,)>(&(PACKS,)))?.is_some())
+    }
+
+    fn get(&self, pages: &impl ReadPages, key: &[u8]) -> Result<Option<bytes::Bytes>, StoreError> {
+        self.tree.get(pages, key)?.map(|stored| self.inline(stored)).transpose()
+    }
+
+    fn inline(&self, stored: Stored) -> Result<bytes::Bytes, StoreError> {
+        match stored {
+            Stored::Inline(bytes) => Ok(bytes),
+            Stored::Overflow { .. } | Stored::Staged(_) => {
+                Err(StoreError::Damaged { page: self.tree.root, what: "an entry of the catalogue is too long" })
+            }
+        }
+    }
+
+    fn put(&self, pages: &mut impl PagesMut, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        // The names of a table and of its types share the space of an entry.
+        let most = node::inline_max(pages.page_size(), value.len());
+        if key.len() > most {
+            return Err(StoreError::KeyTooLong { len: key.len(), most });
+        }
+        Undecodable::unless(self.decodes(key, value), "an entry of the catalogue").map_err(WriteError::from)?;
+        self.tree.insert(pages, key, CellValue::Inline(value)).map(drop)
+    }
+
+    /// Whether an entry can be read. No entry of a new kind can be written until it is listed here.
+    fn decodes(&self, key: &[u8], value: &[u8]) -> bool {
+        match key.first().copied() {
+            Some(TABLE) => decode_key::<(u8, String)>(key).is_ok() && TableEntry::decode(value).is_ok(),
+            Some(LIMBO) => decode_key::<(u8, u64)>(key).is_ok() && Part::decode(value).is_ok(),
+            Some(STAGED) => decode_key::<(u8, u64)>(key).is_ok(),
+            Some(COUNTER) => decode_value::<u64>(value).is_ok(),
+            Some(JOURNAL) => self.decode_journal(key, value).is_ok(),
+            Some(TREE) => TreeEntry::decode(value).is_ok(),
+            Some(PACKS) => true,
+            _ => false,
+        }
+    }
+
+    /// Counts one up, and returns the new number.
+    fn count(&self, pages: &mut impl PagesMut, counter: u8) -> Result<u64, StoreError> {
+        let key = own_key::<(u8, u8)>(&(COUNTER, counter));
+        let last = match self.get(pages, &key)? {
+            Some(last) => decode_value::<u64>(&last)?,
+            None => 0,
+        };
+        let next = last.checked_add(1).ok_or(Damage("a counter has no number left").at(self.tree.root))?;
+        self.put(pages, &key, &own_value::<u64>(&next)).map(|()| next)
+    }
+
+    /// The entries of one kind, in order of their keys.
+    fn entries(&self, kind: u8) -> Entries {
+        let from = own_prefix::<(u8,)>(&(kind,));
+        let to = prefix_end(from.clone());
+        Entries::new(self.tree, Bound::Included(&from), to.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
+    }
+
+    pub fn table(&self, pages: &impl ReadPages, name: &str) -> Result<Option<TableEntry>, StoreError> {
+        self.get(pages, &table_key(name))?.map(|bytes| TableEntry::decode(&bytes)).transpose()
+    }
+
+    /// All tables, in order of their names.
+    pub fn tables(&self, pages: &impl ReadPages) -> Result<Vec<(String, TableEntry)>, StoreError> {
+        let (mut entries, mut all) = (self.entries(TABLE), Vec::new());
+        while let Some((key, value)) = entries.next(pages)? {
+            let (_, name) = decode_key::<(u8, String)>(&key)?;
+            all.push((name, TableEntry::decode(&self.inline(value)?)?));
+        }
+        Ok(all)
+    }
+
+    /// A number that no table ever had.
+    pub fn new_number(&self, pages: &mut impl PagesMut) -> Result<u32, StoreError> {
+        u32::try_from(self.count(pages, TABLES)?).map_err(|_| StoreError::TooManyTables)
+    }
+
+    /// Makes an empty table.
+    pub fn make_table(
+        &self,
+        pages: &mut impl PagesMut,
+        name: &str,
+        types: [String; 2],
+    ) -> Result<TableEntry, StoreError> {
+        let number = self.new_number(pages)?;
+        let root = pages.alloc()?;
+        Tree::format(pages, root, number)?;
+        let entry = TableEntry { number, root, types };
+        self.set_table(pages, name, &entry)?;
+        Ok(entry)
+    }
+
+    pub fn set_table(&self, pages: &mut impl PagesMut, name: &str, entry: &TableEntry) -> Result<(), StoreError> {
+        self.put(pages, &table_key(name), &entry.encode())
+    }
+
+    /// Removes a table's entry. Its pages stay.
+    pub fn remove_table(&self, pages: &mut impl PagesMut, name: &str) -> Result<(), StoreError> {
+        seeded_bug!(TableEntryStays: return Ok(()));
+        self.tree.remove(pages, &table_key(name)).map(drop)
+    }
+
+    /// Remembers a part that must be freed.
+    pub fn detach(&self, pages: &mut impl PagesMut, part: Part) -> Result<(), StoreError> {
+        pages.must_free();
+        let last = self.entries(LIMBO).next_back(pages)?.map(|(key, _)| decode_key::<(u8, u64)>(&key)).transpose()?;
+        let number = last.map_or(0, |(_, last)| last + 1);
+        self.put(pages, &own_key::<(u8, u64)>(&(LIMBO, number)), &part.encode())
+    }
+
+    /// Remembers that the pages of a value must be freed, which is no longer in its table.
+    pub fn detach_overflow(&self, pages: &mut impl PagesMut, len: u64, root: PageId) -> Result<(), StoreError> {
+        Part::overflow(pages.page_size(), len, root).map_or(Ok(()), |part| self.detach(pages, part))
+    }
+
+    /// The parts that were detached last, `most` at most, and the keys of their entries.
+    pub fn detached(&self, pages: &impl ReadPages, most: usize) -> Result<Vec<(Vec<u8>, Part)>, StoreError> {
+        let (mut entries, mut all) = (self.entries(LIMBO), Vec::new());
+        while all.len() < most
+            && let Some((key, value)) = entries.next_back(pages)?
+        {
+            let key = key.to_vec();
+            all.push((key, Part::decode(&self.inline(value)?)?));
+        }
+        Ok(all)
+    }
+
+    /// The key of the entry of pages that are written ahead. `list` is their first list page.
+    pub fn staged_key(list: PageId) -> Vec<u8> {
+        own_key::<(u8, u64)>(&(STAGED, list.0))
+    }
+
+    /// Pages are being written ahead of a commit. `list` is their first list page.
+    pub fn begin_staging(&self, pages: &mut impl PagesMut, list: PageId) -> Result<(), StoreError> {
+        self.put(pages, &Catalogue::staged_key(list), &[])
+    }
+
+    /// The pages are no longer ahead of a commit. Returns whether they were.
+    pub fn end_staging(&self, pages: &mut impl PagesMut, list: PageId) -> Result<bool, StoreError> {
+        Ok(self.tree.remove(pages, &Catalogue::staged_key(list))?.is_some())
+    }
+
+    /// The first list pages of all pages that are written ahead of a commit, or were by a process that died.
+    pub fn staged_lists(&self, pages: &impl ReadPages) -> Result<Vec<PageId>, StoreError> {
+        let (mut entries, mut all) = (self.entries(STAGED), Vec::new());
+        while let Some((key, _)) = entries.next(pages)? {
+            all.push(PageId(decode_key::<(u8, u64)>(&key)?.1));
+        }
+        Ok(all)
+    }
+
+    /// The parts that are to be freed, and those that are written ahead of a commit.
+    pub fn unused(&self, pages: &impl ReadPages) -> Result<Vec<Part>, StoreError> {
+        let mut all = Vec::new();
+        let mut entries = self.entries(LIMBO);
+        while let Some((_, value)) = entries.next(pages)? {
+            all.push(Part::decode(&self.inline(value)?)?);
+        }
+        all.extend(self.staged_lists(pages)?.into_iter().map(Part::Listed));
+        Ok(all)
+    }
+
+    /// The part with this entry is being freed.
+    pub fn forget(&self, pages: &mut impl PagesMut, key: &[u8]) -> Result<(), StoreError> {
+        self.tree.remove(pages, key).map(drop)
+    }
+}
+
+impl TableEntry {
+    pub fn tree(&self) -> Tree {
+        Tree { root: self.root }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let [key, value] = &self.types;
+        own_value::<(u32, u64, &str, &str)>(&(self.number, self.root.0, key, value))
+    }
+
+    fn decode(bytes: &[u8]) -> Result<TableEntry, StoreError> {
+        let (number, root, key, value) = decode_value::<(u32, u64, String, String)>(bytes)?;
+        Ok(TableEntry { number, root: PageId(root), types: [key, value] })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_that_an_open_would_refuse_does_not_decode() {
+        let catalogue = Catalogue { tree: Tree { root: PageId(1) } };
+        let journal = |entries| own_value::<(u64, u64, u32, u32)>(&(8, 2, entries, 100));
+        let part = |kind| own_value::<(u8, u32, u64)>(&(kind, 0, 2));
+        for (kind, value, decodes) in [
+            (JOURNAL, journal(100), true),
+            (JOURNAL, journal(u32::MAX), false),
+            (LIMBO, part(0), true),
+            (LIMBO, part(200), false),
+            (TREE, vec![1], false),
+            (200, vec![], false),
+        ] {
+            assert_eq!(catalogue.decodes(&own_key::<(u8, u64)>(&(kind, 1)), &value), decodes, "{kind} {value:?}");
+        }
+    }
+}

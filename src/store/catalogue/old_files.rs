@@ -1,0 +1,353 @@
+//! Files as they were kept before there were tables. The next open for writing moves them into the store's tables.
+//!
+//! Page 0 is their root. The hash of a file's name selects one of its chains of directory pages, whose entries have the
+//! name, the length, and two pages of the file: `top` and `newest`. The contents are the leaves of a tree of index
+//! pages below `top`, and all but the last child of an index page are full. All index pages are also chained from
+//! `newest` back to the first one.
+//!
+//! The contents are whole pages, so a move makes new block maps that lead to the same pages. All that it makes is
+//! written ahead, and named by index pages of the root's `pending` chain, from which the next command or move frees them
+//! if the process dies. One last MTR gives page 0 to the store.
+
+#[cfg(test)]
+mod tests;
+
+use crate::base::lsn::PageId;
+use crate::store::catalogue::files::{CONTENTS, NAMES, TOP};
+use crate::store::catalogue::{Catalogue, Part, TableEntry};
+use crate::store::error::StoreError;
+use crate::store::tree::Stored;
+use crate::store::tree::blocks::{Blocks, read_blocks};
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::node::CellValue;
+use crate::store::tree::pages::{PagesMut, ReadPages};
+use crate::store::tree::rescue::OnLoss;
+use crate::store::types::{decode_value, own_key, own_value};
+use crate::volume::Volume;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+const ROOT: &[u8; 8] = b"QFROOT01";
+const DIRECTORY: &[u8; 8] = b"QFDIR-01";
+const INDEX: &[u8; 8] = b"QFINDX01";
+/// Offsets in the root: the chain of an unfinished import, the chain of a removed file, then the directory chains.
+const PENDING_AT: usize = 8;
+const GARBAGE_AT: usize = 16;
+const CHAINS_AT: usize = 64;
+/// In a directory page lies the next one of its chain, and in an index page the one before it.
+const NEXT_AT: usize = 8;
+/// The bytes that a directory page uses, or the level of an index page.
+const USED_AT: usize = 16;
+const LEVEL_AT: usize = 16;
+/// The entries of a directory page, or the ids in an index page. A 0 ends the ids.
+const ITEMS_AT: usize = 24;
+/// The highest level that an index page can have.
+const LEVEL_MAX: u32 = 6;
+
+/// The file of a `quorate bench` that was killed. It is not moved.
+const BENCH_FILE: &str = "quorate bench (temporary)";
+
+/// A file's entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OldFile {
+    pub len: u64,
+    top: PageId,
+    newest: PageId,
+}
+
+fn number(page: &[u8], at: usize) -> u64 {
+    page.get(at..at + 8).and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_le_bytes)
+}
+
+fn set_number(page: &mut [u8], at: usize, number: u64) {
+    page[at..at + 8].copy_from_slice(&number.to_le_bytes());
+}
+
+/// A page that another one names. None is the end of a chain.
+fn page_at(page: &[u8], at: usize) -> Option<PageId> {
+    Some(PageId(number(page, at))).filter(|page| *page != PageId::ROOT)
+}
+
+fn damaged(page: PageId) -> StoreError {
+    StoreError::Damaged { page, what: "it should belong to the files of an earlier release" }
+}
+
+fn read(pages: &impl ReadPages, page: PageId, mark: &[u8; 8]) -> Result<Bytes, StoreError> {
+    let bytes = pages.read(page)?;
+    if bytes.starts_with(mark) { Ok(bytes) } else { Err(damaged(page)) }
+}
+
+/// Page 0, if it is the root of such files.
+pub(crate) fn root(pages: &impl ReadPages) -> Result<Option<Bytes>, StoreError> {
+    Ok(pages.first_page()?.filter(|first| first.starts_with(ROOT)))
+}
+
+/// The ids in an index page.
+fn ids(index: &[u8]) -> Vec<PageId> {
+    (ITEMS_AT..index.len() - 7).step_by(8).map_while(|at| page_at(index, at)).collect()
+}
+
+/// The most ids in an index page.
+fn fanout(page_size: usize) -> u64 {
+    (page_size - ITEMS_AT) as u64 / 8
+}
+
+/// The places in the root of all directory chains.
+fn chains(page_size: usize) -> impl Iterator<Item = usize> {
+    (CHAINS_AT..page_size - 7).step_by(8)
+}
+
+/// The place in the root of the chain that has the name.
+fn chain_of(name: &str, page_size: usize) -> usize {
+    // FNV-1a.
+    let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325u64, |h, b| (h ^ u64::from(b)).wrapping_mul(0x100_0000_01b3));
+    CHAINS_AT + (hash % chains(page_size).count() as u64) as usize * 8
+}
+
+/// A directory page: the next one of its chain, and its entries.
+type Directory = (Option<PageId>, Vec<(String, OldFile)>);
+
+fn directory(pages: &impl ReadPages, page: PageId) -> Result<Directory, StoreError> {
+    let bytes = read(pages, page, DIRECTORY)?;
+    let damaged = || damaged(page);
+    let mut rest = bytes.get(ITEMS_AT..number(&bytes, USED_AT) as usize).ok_or_else(damaged)?;
+    let mut entries = Vec::new();
+    while let [low, high, body @ ..] = rest {
+        let end = 24 + usize::from(u16::from_le_bytes([*low, *high]));
+        let name = body.get(24..end).and_then(|name| std::str::from_utf8(name).ok()).ok_or_else(damaged)?;
+        let (top, newest) = (PageId(number(body, 8)), PageId(number(body, 16)));
+        entries.push((name.into(), OldFile { len: number(body, 0), top, newest }));
+        rest = &body[end..];
+    }
+    Ok((page_at(&bytes, NEXT_AT), entries))
+}
+
+/// Gives each directory page with its entries to `each`, or to `lost` the error if it cannot be read.
+fn each_directory(
+    pages: &impl ReadPages,
+    lost: OnLoss<'_>,
+    mut each: impl FnMut(PageId, Vec<(String, OldFile)>),
+) -> Result<(), StoreError> {
+    let Some(root) = root(pages)? else { return Ok(()) };
+    for chain in chains(root.len()) {
+        let mut next = page_at(&root, chain);
+        while let Some(page) = next.take() {
+            match directory(pages, page) {
+                Ok((after, entries)) => {
+                    each(page, entries);
+                    next = after;
+                }
+                Err(e) => lost(e)?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// All files. `lost` is given the error of each directory page that cannot be read.
+pub(crate) fn list(pages: &impl ReadPages, lost: OnLoss<'_>) -> Result<BTreeMap<String, OldFile>, StoreError> {
+    let mut files = BTreeMap::new();
+    each_directory(pages, lost, |_, entries| files.extend(entries))?;
+    files.remove(BENCH_FILE);
+    Ok(files)
+}
+
+/// The directory pages of a state whose files were not moved, and parts with all its other pages but page 0.
+pub(crate) fn all_pages(pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
+    let (mut directories, mut chains) = (Vec::new(), Vec::new());
+    if let Some(root) = root(pages)? {
+        chains.extend([PENDING_AT, GARBAGE_AT].into_iter().filter_map(|chain| page_at(&root, chain)));
+    }
+    each_directory(pages, &mut Err, |page, entries| {
+        directories.push(page);
+        chains.extend(entries.into_iter().map(|(_, file)| file.newest).filter(|newest| *newest != PageId::ROOT));
+    })?;
+    Ok((directories, chains.into_iter().map(|page| Part::Old(OldPart::Contents, page)).collect()))
+}
+
+/// The file of that name.
+pub(crate) fn find(pages: &impl ReadPages, name: &str) -> Result<Option<OldFile>, StoreError> {
+    let Some(root) = root(pages)? else { return Ok(None) };
+    let mut next = page_at(&root, chain_of(name, root.len()));
+    while let Some(page) = next {
+        let (after, entries) = directory(pages, page)?;
+        if let Some((_, file)) = entries.into_iter().find(|(other, _)| other == name) {
+            return Ok(Some(file));
+        }
+        next = after;
+    }
+    Ok(None)
+}
+
+impl OldFile {
+    /// The pages of the contents from a block on, as far as one index page names them.
+    fn blocks(self, pages: &impl ReadPages, block: u64) -> Result<Vec<PageId>, StoreError> {
+        let (mut page, mut above, fanout) = (self.top, LEVEL_MAX + 1, fanout(pages.page_size()));
+        loop {
+            let index = read(pages, page, INDEX)?;
+            let level = number(&index, LEVEL_AT) as u32;
+            if level >= above || number(&index, LEVEL_AT) > LEVEL_MAX.into() {
+                return Err(damaged(page));
+            }
+            let child = block / fanout.pow(level) % fanout;
+            let below = ids(&index).split_off(ids(&index).len().min(child as usize));
+            let first = *below.first().ok_or_else(|| damaged(page))?;
+            if level == 0 {
+                return Ok(below);
+            }
+            (page, above) = (first, level);
+        }
+    }
+
+    /// Reads from `offset` on, and returns how many bytes there were.
+    pub fn read_at(self, pages: &impl ReadPages, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
+        read_blocks(pages.page_size(), self.len, offset, out, |block| {
+            self.blocks(pages, block)?.first().map(|page| pages.read(*page)).transpose()
+        })
+    }
+}
+
+/// Pages that nothing leads to any more.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OldPart {
+    /// A copy of the root. All files were moved.
+    Root,
+    /// A chain of directory pages, with the index pages of their files.
+    Directories,
+    /// A chain of index pages.
+    Index,
+    /// A chain of index pages, with the pages of contents that they name.
+    Contents,
+}
+
+impl OldPart {
+    /// The part's own page, pages that it names, and the parts below it.
+    pub fn take_apart(self, pages: &impl ReadPages, page: PageId) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
+        let part = |old| move |page| Part::Old(old, page);
+        Ok(match self {
+            OldPart::Root => {
+                let root = read(pages, page, ROOT)?;
+                let directories = chains(root.len()).filter_map(|chain| page_at(&root, chain));
+                let pending = page_at(&root, PENDING_AT).map(part(OldPart::Index));
+                (vec![page], directories.map(part(OldPart::Directories)).chain(pending).collect())
+            }
+            OldPart::Directories => {
+                let (next, entries) = directory(pages, page)?;
+                let files = entries.into_iter().filter(|(_, file)| file.newest != PageId::ROOT).map(|(name, file)| {
+                    part(if name == BENCH_FILE { OldPart::Contents } else { OldPart::Index })(file.newest)
+                });
+                (vec![page], files.chain(next.map(part(self))).collect())
+            }
+            OldPart::Index | OldPart::Contents => {
+                let index = read(pages, page, INDEX)?;
+                let has_contents = self == OldPart::Contents && number(&index, LEVEL_AT) == 0;
+                let mut named = if has_contents { ids(&index) } else { Vec::new() };
+                named.push(page);
+                (named, page_at(&index, NEXT_AT).map(part(self)).into_iter().collect())
+            }
+        })
+    }
+}
+
+/// Frees the pages that an interrupted command or move has left.
+fn free_chain(volume: &Volume, chain: usize) -> Result<(), StoreError> {
+    loop {
+        let mut edit = Edit::new(volume, volume.begin());
+        let Some(first) = page_at(&edit.read(PageId::ROOT)?, chain) else { return Ok(()) };
+        let next = page_at(&read(&edit, first, INDEX)?, NEXT_AT).unwrap_or(PageId::ROOT);
+        let (freed, _) = OldPart::Contents.take_apart(&edit, first)?;
+        freed.into_iter().try_for_each(|page| edit.free(page))?;
+        set_number(edit.edit(PageId::ROOT)?, chain, next.0);
+        drop(edit.finish().commit().map_err(of_commit)?);
+    }
+}
+
+/// Writes new pages ahead of the MTR that leads to them.
+struct PendingPages<'v> {
+    volume: &'v Volume,
+    edit: Edit,
+    /// Bytes of changed pages that one MTR may have.
+    batch: usize,
+}
+
+impl PendingPages<'_> {
+    /// Commits what was changed. The new pages belong to the root's `pending` chain from then on.
+    fn write(&mut self) -> Result<(), StoreError> {
+        let (edit, volume) = (&mut self.edit, self.volume);
+        let new: Vec<PageId> = edit.new_and_changed().0.into_iter().collect();
+        for named in new.chunks(fanout(edit.page_size()) as usize) {
+            let before = number(&edit.read(PageId::ROOT)?, PENDING_AT);
+            let page = edit.alloc()?;
+            let index = edit.edit(page)?;
+            index[..8].copy_from_slice(INDEX);
+            set_number(index, NEXT_AT, before);
+            named.iter().enumerate().for_each(|(i, named)| set_number(index, ITEMS_AT + 8 * i, named.0));
+            set_number(edit.edit(PageId::ROOT)?, PENDING_AT, page.0);
+        }
+        let edit = std::mem::replace(edit, Edit::new(volume, volume.begin()));
+        // The MTR that needs them comes later in the log.
+        drop(edit.finish().commit().map_err(of_commit)?);
+        Ok(())
+    }
+
+    /// The same, if so much was changed that an MTR should take no more.
+    fn write_if_large(&mut self) -> Result<(), StoreError> {
+        if self.edit.changed_bytes() < self.batch { Ok(()) } else { self.write() }
+    }
+
+    /// A block map that leads to the pages of a file.
+    fn map(&mut self, file: OldFile) -> Result<Blocks, StoreError> {
+        let (mut map, mut block) = (Blocks::EMPTY, 0);
+        map.grow(&mut self.edit, file.len)?;
+        while block < file.len.div_ceil(self.edit.page_size() as u64) {
+            let pages = file.blocks(&self.edit, block)?;
+            map.lead_to(&mut self.edit, block, &pages)?;
+            block += pages.len() as u64;
+            self.write_if_large()?;
+        }
+        Ok(map)
+    }
+}
+
+/// Gives a file its path. `last` is the last number that was given to a file or directory.
+fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Result<u64, StoreError> {
+    let mut above = TOP;
+    for name in path.split('/') {
+        let key = own_key::<(u64, &str)>(&(above, name));
+        above = match names.tree().get(edit, &key)? {
+            Some(Stored::Inline(number)) => decode_value::<u64>(&number)?,
+            _ => {
+                *last += 1;
+                names.tree().insert(edit, &key, CellValue::Inline(&own_value::<u64>(last)))?;
+                *last
+            }
+        };
+    }
+    Ok(above)
+}
+
+/// Moves all files into tables of a new store, or none. An MTR has about `batch` bytes of changed pages. The caller
+/// holds the lock of the trees.
+pub(crate) fn move_over(volume: &Volume, batch: usize) -> Result<Catalogue, StoreError> {
+    [PENDING_AT, GARBAGE_AT].into_iter().try_for_each(|chain| free_chain(volume, chain))?;
+    let mut ahead = PendingPages { volume, edit: Edit::new(volume, volume.begin()), batch };
+    let files = list(&ahead.edit, &mut Err)?;
+    let catalogue = Catalogue::make(&mut ahead.edit)?;
+    let names = catalogue.make_table(&mut ahead.edit, NAMES.name(), NAMES.types())?;
+    let contents = catalogue.make_table(&mut ahead.edit, CONTENTS.name(), CONTENTS.types())?;
+    let mut last = TOP;
+    for (path, file) in files {
+        let Blocks { len, root } = ahead.map(file)?;
+        let number = name(&mut ahead.edit, &names, &path, &mut last)?;
+        contents.tree().insert(&mut ahead.edit, &own_key::<u64>(&number), CellValue::Overflow { len, root })?;
+        ahead.write_if_large()?;
+    }
+    ahead.write()?;
+    let mut edit = ahead.edit;
+    let (root, copy) = (edit.read(PageId::ROOT)?, edit.alloc()?);
+    edit.edit(copy)?.copy_from_slice(&root);
+    catalogue.detach(&mut edit, Part::Old(OldPart::Root, copy))?;
+    catalogue.take_first_page(&mut edit)?;
+    drop(edit.finish().commit().map_err(of_commit)?);
+    Ok(catalogue)
+}

@@ -1,0 +1,6 @@
+//! Collections of byte keys in memory. Pure.
+
+pub(crate) mod ranges;
+pub(crate) mod shared_map;
+pub(crate) mod small_bytes;
+pub(crate) mod written_keys;

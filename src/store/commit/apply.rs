@@ -1,0 +1,92 @@
+//! Puts the changes of a transaction into the newest trees. The caller holds the lock of the trees.
+
+use crate::base::lsn::PageId;
+use crate::store::catalogue::{Catalogue, Part, TableEntry, TreeEntry};
+use crate::store::collections::ranges::ALL_KEYS;
+use crate::store::error::StoreError;
+use crate::store::transaction::changes::TableChanges;
+use crate::store::tree::blocks::Blocks;
+use crate::store::tree::edit::Edit;
+use crate::store::tree::node::{self, CellValue, Node};
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::{Stored, Tree};
+use std::ops::Bound;
+
+/// Writes a value, beside its key if it is short enough there. Returns the one that it replaces.
+fn insert(pages: &mut Edit, tree: Tree, key: &[u8], value: &Stored) -> Result<Option<Stored>, StoreError> {
+    match value {
+        Stored::Inline(bytes) if bytes.len() > node::inline_max(pages.page_size(), key.len()) => {
+            let mut blocks = Blocks::EMPTY;
+            blocks.write_at(pages, 0, bytes)?;
+            tree.insert(pages, key, CellValue::Overflow { len: blocks.len, root: blocks.root })
+        }
+        Stored::Staged(staged) => {
+            staged.owner.hand_over(pages)?;
+            tree.insert(pages, key, value.as_value())
+        }
+        _ => tree.insert(pages, key, value.as_value()),
+    }
+}
+
+/// Applies all changes of a table to its tree. The store's own tables are not `counted`.
+pub(crate) fn apply(
+    catalogue: &Catalogue,
+    pages: &mut Edit,
+    table: &TableEntry,
+    is_counted: bool,
+    changes: &TableChanges,
+) -> Result<(), StoreError> {
+    let tree = table.tree();
+    if !is_counted {
+        return change(catalogue, pages, tree, changes, Part::Tree).map(drop);
+    }
+    let before = catalogue.tree_entry(pages, table.number)?;
+    let mut entry = before.unwrap_or(TreeEntry::uncounted(tree));
+    if let Some(entries) = changes.loaded {
+        entry = entry.recounted(tree, entries);
+    } else if entry.entries().is_none() {
+        entry = counted_if_small(pages, entry)?;
+    }
+    let series = entry.series;
+    entry = entry.grown(change(catalogue, pages, tree, changes, |root| Part::Range { series, root })?);
+    if !changes.removed().is_empty() {
+        entry = counted_if_small(pages, entry)?;
+    }
+    if before == Some(entry) { Ok(()) } else { catalogue.set_tree_entry(pages, table.number, entry) }
+}
+
+/// A tree of one leaf tells its count.
+fn counted_if_small(pages: &impl ReadPages, entry: TreeEntry) -> Result<TreeEntry, StoreError> {
+    let bytes = pages.read(entry.tree.root)?;
+    let root = Node::open(&bytes).map_err(|damage| damage.at(entry.tree.root))?;
+    Ok(if root.is_leaf() { entry.recounted(entry.tree, root.len() as u64) } else { entry })
+}
+
+/// Returns the entries that the tree has gained. Those in the subtrees of removed ranges do not count, and `part` names these.
+fn change(
+    catalogue: &Catalogue,
+    pages: &mut Edit,
+    tree: Tree,
+    changes: &TableChanges,
+    part: impl Fn(PageId) -> Part,
+) -> Result<i64, StoreError> {
+    let mut growth = 0;
+    for (from, to) in changes.removed().iter() {
+        let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let detached = tree.detach(pages, Bound::Included(from), to)?;
+        growth -= detached.entries as i64;
+        detached.pages.into_iter().try_for_each(|root| catalogue.detach(pages, part(root)))?;
+        detached.overflow.into_iter().try_for_each(|(len, root)| catalogue.detach_overflow(pages, len, root))?;
+    }
+    for (key, value) in changes.written(&ALL_KEYS) {
+        let old = match value {
+            Some(value) => insert(pages, tree, key, value)?,
+            None => tree.remove(pages, key)?,
+        };
+        growth += i64::from(value.is_some()) - i64::from(old.is_some());
+        if let Some(Stored::Overflow { len, root }) = old {
+            catalogue.detach_overflow(pages, len, root)?;
+        }
+    }
+    Ok(growth)
+}

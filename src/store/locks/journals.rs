@@ -1,0 +1,251 @@
+//! The journals of the newest state, as their writer knows them.
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
+use crate::error::WriteError;
+use crate::store::buffer::index::WriteBuffer;
+use crate::store::buffer::journal::{JournalBatch, JournalEnd};
+use crate::store::buffer::layers::{BufferLayer, BufferLayers};
+use crate::store::buffer::pace;
+use crate::store::buffer::registry::BufferRegistry;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::Catalogue;
+use crate::store::catalogue::journals::{Journal, JournalSize};
+use crate::store::error::StoreError;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::volume::Volume;
+use crate::volume::commit::Commit;
+use crate::volume::mtr::Mtr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+/// With so many journals that wait for the merge, commits go to no other. There are more than one only after kills.
+const CLOSED_MAX: usize = 4;
+/// The space for a merge is checked again after so many bytes of log.
+const SPACE_CHECKED_FOR: u64 = 256 << 10;
+
+/// The journal that takes commits.
+pub(crate) struct OpenJournal {
+    pub buffer: Arc<WriteBuffer>,
+    end: JournalEnd,
+    pub opened_at: Instant,
+}
+
+pub(crate) struct Journals {
+    registry: Arc<BufferRegistry>,
+    /// Those that wait for the merge, oldest first.
+    pub closed: Vec<BufferLayer>,
+    pub open: Option<OpenJournal>,
+    /// The number of the last journal that it has found, and has not made.
+    last_found: u64,
+    /// The share of the oldest one that is merged.
+    pub merged: f64,
+    /// The most that was left to merge since no journal was closed, in full journals.
+    backlog: f64,
+    /// The last step of the merge has failed.
+    pub is_stuck: bool,
+    /// The volume had space for a merge when the log was a little below this address.
+    has_space_until: Lsn,
+}
+
+/// The way of a commit that could go to a journal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Admission {
+    Append,
+    /// It needs a new journal, or the end of a long commit.
+    Open,
+    /// It waits for the next step of the merge.
+    Wait,
+    /// It changes the trees, because the merge cannot keep up its part.
+    Direct,
+}
+
+/// The share of a full journal that a closed one has.
+fn weight(layer: &BufferLayer, limits: JournalSize) -> f64 {
+    pace::fill(layer.size(), limits)
+}
+
+impl Journals {
+    /// Reads the journals that an earlier writer has left, or this one before a rewind. None of them takes more commits.
+    pub fn of(newest: &TxnSnapshot) -> Result<Journals, StoreError> {
+        let closed = newest.layers()?.map_or(Vec::new(), |layers| layers.0.clone());
+        seeded_bug!(LeftJournalOverlooked: closed = Vec::new());
+        Ok(Journals {
+            registry: BufferRegistry::of(&newest.view),
+            last_found: closed.last().map_or(0, |layer| layer.buffer.journal.number),
+            closed,
+            open: None,
+            merged: 0.0,
+            backlog: 0.0,
+            is_stuck: false,
+            has_space_until: Lsn::NONE,
+        })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.closed.is_empty() && self.open.is_none()
+    }
+
+    /// The address at which a journal was made. Those that it has found count as older than all addresses.
+    pub fn made_at(&self, journal: &Journal) -> Lsn {
+        if journal.number > self.last_found { journal.made_at } else { Lsn::NONE }
+    }
+
+    /// The buffered entries of the newest state.
+    pub fn layers(&self) -> BufferLayers {
+        let open = self.open.as_ref().map(|open| BufferLayer::new(open.buffer.clone(), open.end.size.entries));
+        BufferLayers(self.closed.iter().cloned().chain(open).collect())
+    }
+
+    /// Leaves the open journal to the merge.
+    pub fn close(&mut self) {
+        self.closed.extend(self.open.take().map(|open| BufferLayer::new(open.buffer, open.end.size.entries)));
+    }
+
+    /// Does that if it costs opens or readers too much, and no merge is under way. Returns whether it has.
+    pub fn close_if_due(&mut self, volume: &Volume) -> bool {
+        let is_due = self.open.as_ref().filter(|_| self.closed.is_empty()).is_some_and(|open| {
+            let Journal { made_at, limits, .. } = open.buffer.journal;
+            let log = volume.appended().0.saturating_sub(made_at.0);
+            pace::should_end(open.end.size, limits, log, open.buffer.wasted.load(Ordering::Relaxed))
+        });
+        if is_due {
+            self.close();
+        }
+        is_due
+    }
+
+    /// The oldest journal is no longer in the newest state.
+    pub fn remove_oldest(&mut self) {
+        self.closed.remove(0);
+        self.merged = 0.0;
+        if self.closed.is_empty() {
+            self.backlog = 0.0;
+        }
+    }
+
+    /// Lets the buffers go that no durable state needs any more.
+    pub fn release_merged(&self, volume: &Volume) {
+        self.announce(volume, volume.appended());
+        self.registry.forget_past();
+    }
+
+    /// Tells readers and the cleaner which journals the state at this address has.
+    fn announce(&self, volume: &Volume, at: Lsn) {
+        let layers = self.layers();
+        self.registry.keep(at, &layers);
+        volume.expect_frees_from(layers.0.first().map(|oldest| oldest.buffer.journal.made_at));
+    }
+
+    /// The share of its work that the merge has left, of a full journal at most.
+    fn unmerged(&mut self, limits: JournalSize) -> f64 {
+        let all: f64 = self.closed.iter().map(|layer| weight(layer, limits)).sum();
+        self.backlog = self.backlog.max(all);
+        let done = self.closed.first().map_or(0.0, |oldest| weight(oldest, limits) * self.merged);
+        (all - done) / self.backlog.max(1.0)
+    }
+
+    /// A merge takes space before it frees any. So a volume that is nearly full keeps no journal.
+    pub fn has_space_for_merge(&mut self, volume: &Volume, more: JournalSize) -> bool {
+        let now = volume.appended();
+        if now < self.has_space_until {
+            return true;
+        }
+        let sizes = self.closed.iter().map(BufferLayer::size).chain(self.open.as_ref().map(|open| open.end.size));
+        let buffered: u64 = sizes.chain([more]).map(|size| u64::from(size.bytes)).sum();
+        let has_space = volume.has_room_for(4 * (buffered + SPACE_CHECKED_FOR));
+        self.has_space_until = if has_space { now + SPACE_CHECKED_FOR } else { Lsn::NONE };
+        has_space
+    }
+
+    /// Decides about a commit of this size, and closes the open journal if its time has come.
+    pub fn admit(&mut self, volume: &Volume, size: JournalSize, limits: JournalSize) -> Admission {
+        let held_up = if self.is_stuck { Admission::Direct } else { Admission::Wait };
+        let had_space = !self.has_space_until.is_none();
+        if !self.has_space_for_merge(volume, size) {
+            // Only once: each commit that hides a key would open another journal, with the space that is kept for removals.
+            if had_space && self.closed.len() < CLOSED_MAX {
+                self.close();
+            }
+            // The space that is left is the merge's.
+            return if self.closed.is_empty() { Admission::Direct } else { held_up };
+        }
+        if self.closed.len() >= CLOSED_MAX {
+            return held_up;
+        }
+        let Some(open) = &self.open else { return Admission::Open };
+        let own = open.buffer.journal.limits;
+        let used = open.end.size;
+        let is_full = !used.plus(size).fits(own);
+        if self.closed.is_empty() {
+            if is_full {
+                self.close();
+            }
+            return if is_full || self.close_if_due(volume) { Admission::Open } else { Admission::Append };
+        }
+        let is_ahead = !self.is_stuck && pace::must_wait(pace::fill(used, own), self.unmerged(limits));
+        if is_full || is_ahead { held_up } else { Admission::Append }
+    }
+
+    /// The same beside a long commit, which needs this much space in the open journal. No merge goes on meanwhile.
+    pub fn admit_beside(&mut self, volume: &Volume, size: JournalSize, needed: JournalSize) -> Admission {
+        let size = size.plus(needed);
+        if self.has_capacity(size) && self.has_space_for_merge(volume, size) {
+            Admission::Append
+        } else {
+            Admission::Open
+        }
+    }
+
+    /// Whether the open journal can take this much more.
+    fn has_capacity(&self, size: JournalSize) -> bool {
+        self.open.as_ref().is_some_and(|open| open.end.size.plus(size).fits(open.buffer.journal.limits))
+    }
+
+    /// Opens a journal with at least these limits, unless the open one has space for `size`. The caller holds the lock of the
+    /// trees, too. With `is_urgent` a full volume takes it.
+    pub fn ensure_capacity(
+        &mut self,
+        volume: &Volume,
+        (catalogue, mtr): (Catalogue, &Mtr),
+        size: JournalSize,
+        is_urgent: bool,
+    ) -> Result<(), StoreError> {
+        if self.has_capacity(size) {
+            return Ok(());
+        }
+        let usual = pace::limits(volume.write_buffer_bytes());
+        let limits = if size.fits(usual) { usual } else { usual.plus(size) };
+        let mut edit = Edit::new(volume, mtr.again());
+        let journal = catalogue.make_journal(&mut edit, volume.appended(), limits)?;
+        let buffer = self.registry.buffer(journal)?;
+        if is_urgent {
+            edit.mtr().detaches();
+        }
+        // The commit that needs it comes later in the log.
+        let made = edit.finish().append().map_err(of_commit)?;
+        self.close();
+        self.open = Some(OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: Instant::now() });
+        self.announce(volume, made.lsn());
+        Ok(())
+    }
+
+    /// Appends an MTR with entries for which the open journal has space.
+    pub fn append(&mut self, mut mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
+        let Some(open) = self.open.as_mut().filter(|_| !batch.is_empty()) else {
+            assert!(batch.is_empty(), "a journal was opened for the entries");
+            return mtr.append();
+        };
+        let end = open.end.write(&mut mtr, page_size, batch)?;
+        // A reader whose view has the commit waits here until the buffer has it, too.
+        let mut filler = open.buffer.filler();
+        let commit = mtr.append()?;
+        if batch.size().entries > 1 {
+            open.buffer.prefetch(batch.iter().map(|(entry, _)| entry));
+        }
+        assert!(batch.iter().all(|(entry, bytes)| filler.push(entry, bytes)), "the journal has room for the entries");
+        open.end = end;
+        Ok(commit)
+    }
+}

@@ -1,0 +1,199 @@
+//! Files by their numbers, for the mount and SQLite. Changes come in as data, so no code of the caller runs under a lock.
+//!
+//! [`RawFiles`] opens the files of a store, [`RawFile`] reads one, and a list of [`FileChange`]s is one commit. The mount also
+//! has names and attributes, in `inodes`. SQLite also has transactions of any size on one file, in `transaction`.
+
+#[cfg(feature = "mount")]
+pub(crate) mod inodes;
+#[cfg(feature = "sqlite")]
+pub(crate) mod transaction;
+#[cfg(feature = "sqlite")]
+pub(crate) mod weak;
+
+use crate::store::api::Store;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::{Catalogue, files};
+use crate::store::error::StoreError;
+use crate::store::tree::blocks::{Blocks, Detached, LEN_MAX};
+use crate::store::tree::edit::Edit;
+use crate::store::tree::pages::ReadPages;
+use crate::volume::Volume;
+use crate::volume::commit::Commit;
+use crate::volume::mtr::Mtr;
+use crate::volume::view::View;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The files of a store. After a rewind its commits fail.
+pub(crate) struct RawFiles {
+    store: Store,
+    catalogue: Catalogue,
+    /// It notices a rewind since the files were opened.
+    opened: Mtr,
+}
+
+/// A change to the contents of a file.
+pub(crate) enum FileChange<'b> {
+    Write {
+        offset: u64,
+        bytes: &'b [u8],
+    },
+    SetLen(u64),
+    /// Makes the file at least `len` bytes long, and gives pages to the holes among these blocks.
+    Allocate {
+        len: u64,
+        blocks: Range<u64>,
+    },
+}
+
+impl FileChange<'_> {
+    /// Returns the parts of the map that are no longer in use.
+    fn apply(&self, edit: &mut Edit, map: &mut Blocks) -> Result<Vec<Detached>, StoreError> {
+        match self {
+            FileChange::Write { offset, bytes } => map.write_at(edit, *offset, bytes)?,
+            FileChange::SetLen(len) => return map.set_len(edit, *len),
+            FileChange::Allocate { len, blocks } => {
+                map.grow(edit, *len)?;
+                blocks.clone().try_for_each(|block| map.block_to_write(edit, block).map(drop))?;
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+impl RawFiles {
+    pub fn open(store: Store) -> Result<RawFiles, StoreError> {
+        let opened = store.volume().begin();
+        let catalogue = store.inner.catalogue()?;
+        Ok(RawFiles { store, catalogue, opened })
+    }
+
+    /// A file in the state of a view.
+    pub fn file(&self, view: View, number: u64) -> Result<RawFile, StoreError> {
+        let state = TxnSnapshot::new(view);
+        let (_, blocks) = files::contents_of(&self.catalogue, &state, number)?;
+        Ok(RawFile { state, blocks })
+    }
+
+    /// Appends one commit with changes to files, by their numbers. The write to the disks begins with [`Commit::send`], with a
+    /// later commit, with a wait, or after 20 ms.
+    pub fn append(&self, changes: &[(u64, FileChange<'_>)]) -> Result<Commit, StoreError> {
+        self.append_like(&self.opened, changes, false)
+    }
+
+    /// The same for changes that have waited in a queue, and for which log was set aside. A file that was removed since has
+    /// taken its changes with it.
+    pub fn append_queued(&self, changes: &[(u64, FileChange<'_>)]) -> Result<Commit, StoreError> {
+        let mut mtr = self.opened.again();
+        mtr.uses_set_aside();
+        self.append_like(&mtr, changes, true)
+    }
+
+    fn append_like(
+        &self,
+        mtr: &Mtr,
+        changes: &[(u64, FileChange<'_>)],
+        skips_removed: bool,
+    ) -> Result<Commit, StoreError> {
+        self.store.inner.committer.change_files((self.catalogue, mtr), &BTreeMap::new(), |edit| {
+            for of_file in changes.chunk_by(|a, b| a.0 == b.0) {
+                let changed = files::change(&self.catalogue, edit, of_file[0].0, |edit, map| {
+                    let mut detached = Vec::new();
+                    for (_, change) in of_file {
+                        detached.extend(change.apply(edit, map)?);
+                    }
+                    Ok(detached)
+                });
+                match changed {
+                    Err(StoreError::FileIsGone) if skips_removed => (),
+                    changed => changed?,
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Waits until all commits so far are durable.
+    pub fn sync(&self) -> Result<(), StoreError> {
+        Ok(self.opened.again().commit()?.wait()?)
+    }
+
+    /// Fails if the volume has ended, or was rewound.
+    pub fn check_running(&self) -> Result<(), StoreError> {
+        Ok(self.opened.check_running()?)
+    }
+
+    /// A number that grows whenever pages of removed files are freed.
+    pub fn freeing_steps(&self) -> u64 {
+        self.store.inner.freeing.steps()
+    }
+
+    /// Frees some of these pages. Returns whether there were any.
+    pub fn free_some(&self) -> Result<bool, StoreError> {
+        self.store.inner.freeing.free_some()
+    }
+
+    pub fn volume(&self) -> &Volume {
+        self.store.volume()
+    }
+}
+
+/// The place and the length of a file's contents. It is valid only in the state in which it was found.
+#[derive(Clone, Copy)]
+pub(crate) struct BlockMap(Blocks);
+
+impl BlockMap {
+    /// The longest file.
+    pub const LEN_MAX: u64 = LEN_MAX;
+
+    pub fn len(self) -> u64 {
+        self.0.len
+    }
+}
+
+/// A file in a state that does not change. It is made of blocks of a page's size.
+pub(crate) struct RawFile {
+    state: TxnSnapshot,
+    blocks: Blocks,
+}
+
+impl RawFile {
+    /// A file whose map in this state is known already.
+    pub fn with_map(view: View, map: BlockMap) -> RawFile {
+        RawFile { state: TxnSnapshot::new(view), blocks: map.0 }
+    }
+
+    pub fn map(&self) -> BlockMap {
+        BlockMap(self.blocks)
+    }
+
+    /// Reads from `offset` on, and returns how many bytes there were.
+    pub fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
+        self.blocks.read_at(&self.state, offset, out)
+    }
+
+    /// Those of some blocks that lie before the end of the file.
+    fn existing(&self, blocks: &Range<u64>) -> Range<u64> {
+        blocks.start..blocks.end.min(self.blocks.len.div_ceil(self.state.page_size() as u64))
+    }
+
+    /// Begins to bring blocks into the cache, and does not wait for them.
+    pub fn start_prefetch(&self, blocks: Range<u64>) {
+        let view = &self.state.view;
+        // The read of such a block reports the error.
+        let pages = self.existing(&blocks).filter_map(|block| self.blocks.page(&self.state, block).ok()?);
+        view.start_prefetch(&pages.filter(|page| !view.is_cached(*page)).collect::<Vec<_>>());
+    }
+
+    /// Brings blocks into the cache. Returns the number of those that have a page.
+    pub fn load(&self, blocks: Range<u64>) -> Result<u64, StoreError> {
+        let existing = self.existing(&blocks);
+        self.blocks.prefetch(&self.state, existing.clone())?;
+        existing.map(|block| Ok(u64::from(self.blocks.block(&self.state, block)?.is_some()))).sum()
+    }
+
+    /// The same number, for which only the map is read.
+    pub fn count_allocated(&self, blocks: Range<u64>) -> Result<u64, StoreError> {
+        self.existing(&blocks).map(|block| Ok(u64::from(self.blocks.page(&self.state, block)?.is_some()))).sum()
+    }
+}

@@ -1,0 +1,230 @@
+//! Transactions of any size on single files: a durable state, with the changes that become the next commit.
+//!
+//! A file's first block is its *header*. Each commit gives the header a new version, by which others notice the commit.
+
+use crate::base::lsn::{Lsn, PageId};
+use crate::store::api::Store;
+use crate::store::api::file::ReadFile;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::files;
+use crate::store::error::StoreError;
+use crate::store::raw::{BlockMap, RawFile, RawFiles};
+use crate::store::transaction::file_changes::FileChanges;
+use crate::store::tree::blocks::Blocks;
+use crate::store::tree::pages::ReadPages;
+use crate::volume::commit::Commit;
+use std::collections::BTreeMap;
+
+/// Changed blocks are written ahead of the commit when they take this much memory, or a sixteenth of the memory limit.
+/// Less in tests, so that small transactions do it, too.
+const MEMORY_MAX: isize = if cfg!(test) { 128 << 10 } else { 16 << 20 };
+
+/// A file on which transactions begin.
+pub(crate) struct VersionedFile {
+    files: RawFiles,
+    number: u64,
+    /// The state that was read last, and the contents in it.
+    last: (Lsn, BlockMap),
+}
+
+/// A durable state of the file, and changes above it.
+pub(crate) struct FileTxn {
+    base: RawFile,
+    changes: FileChanges,
+}
+
+/// The file as it was in one state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FileVersion {
+    pub lsn: Lsn,
+    blocks: Blocks,
+    /// The page of the first block. Each commit gives it a new version.
+    header: Option<PageId>,
+}
+
+impl FileVersion {
+    pub const NONE: FileVersion = FileVersion { lsn: Lsn::NONE, blocks: Blocks::EMPTY, header: None };
+
+    /// Page 0 is never a block, and stands for none.
+    pub fn numbers(self) -> [u64; 4] {
+        [self.lsn.0, self.blocks.len, self.blocks.root.0, self.header.map_or(0, |header| header.0)]
+    }
+
+    pub fn len(self) -> u64 {
+        self.blocks.len
+    }
+
+    /// The address of the record that made the file's header. None if it has none.
+    pub fn header_lsn(file: &ReadFile) -> Result<Option<Lsn>, StoreError> {
+        let Some((state, blocks)) = file.blocks() else { return Ok(None) };
+        blocks.page(state, 0)?.map(|header| Ok(state.view.read(header)?.lsn())).transpose()
+    }
+
+    pub fn of_numbers([lsn, len, root, header]: [u64; 4]) -> FileVersion {
+        let blocks = Blocks { len, root: PageId(root) };
+        FileVersion { lsn: Lsn(lsn), blocks, header: (header != 0).then_some(PageId(header)) }
+    }
+
+    fn of(state: &TxnSnapshot, blocks: Blocks) -> Result<FileVersion, StoreError> {
+        Ok(FileVersion { lsn: state.view.lsn(), blocks, header: blocks.page(state, 0)? })
+    }
+
+    /// The version of a file in the state at `lsn`, and whether it has changed since `known`. A missing file is empty.
+    pub fn of_file(file: Option<&ReadFile>, lsn: Lsn, known: FileVersion) -> Result<(FileVersion, bool), StoreError> {
+        let Some((state, blocks)) = file.and_then(ReadFile::blocks) else {
+            let is_changed = lsn != known.lsn && (file.is_some() || known.blocks != Blocks::EMPTY);
+            return Ok((FileVersion { lsn, ..FileVersion::NONE }, is_changed));
+        };
+        let version = FileVersion::of(state, blocks)?;
+        // A state with unsettled commits may be followed by an earlier one.
+        Ok((version, lsn < known.lsn || version.is_changed_since(state, known)?))
+    }
+
+    /// Whether the file was replaced or has had a commit after `known`. This version is of `state`.
+    fn is_changed_since(self, state: &TxnSnapshot, known: FileVersion) -> Result<bool, StoreError> {
+        if self.lsn <= known.lsn {
+            return Ok(false);
+        }
+        if (self.blocks, self.header) != (known.blocks, known.header) {
+            return Ok(true);
+        }
+        let Some(header) = self.header else { return Ok(false) };
+        Ok(state.view.read(header)?.lsn() >= known.lsn)
+    }
+}
+
+impl VersionedFile {
+    /// Opens the file, and makes it if there is none.
+    pub fn open(store: Store, path: &str) -> Result<VersionedFile, StoreError> {
+        let files = RawFiles::open(store)?;
+        let (number, commit) = files.store.update(|txn| Ok(txn.file(path)?.number))?;
+        let mut file = VersionedFile { files, number, last: (Lsn::NONE, BlockMap(Blocks::EMPTY)) };
+        // Only a new file is waited for, so that a volume that cannot be written any more can still be read.
+        if file.begin().is_err() {
+            commit.wait()?;
+        }
+        Ok(file)
+    }
+
+    /// Another handle of the file, which notices the same rewinds.
+    pub fn again(&self) -> VersionedFile {
+        let RawFiles { store, catalogue, opened } = &self.files;
+        let files = RawFiles { store: store.clone(), catalogue: *catalogue, opened: opened.again() };
+        VersionedFile { files, ..*self }
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.files.store
+    }
+
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Pins the newest durable state.
+    pub fn begin(&mut self) -> Result<FileTxn, StoreError> {
+        let view = self.files.volume().view();
+        self.files.opened.check_timeline()?;
+        let lsn = view.lsn();
+        let base = if self.last.0 == lsn {
+            RawFile::with_map(view, self.last.1)
+        } else {
+            self.files.file(view, self.number)?
+        };
+        self.last = (lsn, base.map());
+        Ok(FileTxn { changes: FileChanges::new(base.blocks), base })
+    }
+}
+
+impl FileTxn {
+    /// The file without the changes.
+    pub fn base(&self) -> &RawFile {
+        &self.base
+    }
+
+    pub fn version(&self) -> Result<FileVersion, StoreError> {
+        FileVersion::of(&self.base.state, self.base.blocks)
+    }
+
+    /// Whether the file was replaced or has had a commit after `known`.
+    pub fn is_changed_since(&self, known: FileVersion) -> Result<bool, StoreError> {
+        self.version()?.is_changed_since(&self.base.state, known)
+    }
+
+    pub fn len(&self) -> u64 {
+        self.changes.len()
+    }
+
+    pub fn has_changes(&self) -> bool {
+        !self.changes.is_unchanged()
+    }
+
+    pub fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
+        self.changes.read_at(&self.base.state, offset, out)
+    }
+
+    /// After an error the transaction must be rolled back.
+    pub fn write_at(&mut self, file: &VersionedFile, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        let memory = self.changes.memory(self.base.state.page_size());
+        if memory >= crate::base::memory::share(MEMORY_MAX as u64, 16) as isize {
+            let RawFiles { store, catalogue, opened } = &file.files;
+            self.changes.spill(|| store.inner.stager.begin(*catalogue, || opened.again()))?;
+        }
+        self.changes.write_at(&self.base.state, offset, bytes, |_| Ok(()))
+    }
+
+    pub fn set_len(&mut self, len: u64) -> Result<(), StoreError> {
+        self.changes.set_len(self.base.state.page_size(), len)
+    }
+
+    pub fn roll_back(&mut self) {
+        self.changes = FileChanges::new(self.base.blocks);
+    }
+}
+
+/// Commits all changes to these files of the store of `first`, or none. It is a conflict if a file was replaced, or another
+/// commit has changed its header. Returns the new version of each file.
+pub(crate) fn commit(
+    first: &VersionedFile,
+    parts: Vec<(FileTxn, &VersionedFile)>,
+) -> Result<(Commit, Vec<FileVersion>), StoreError> {
+    let mut seen = BTreeMap::new();
+    let mut changed = Vec::new();
+    // The views end here. They would keep a full volume from freeing space for the commit.
+    for (FileTxn { base: RawFile { state, blocks: base }, changes }, file) in parts {
+        file.files.opened.check_timeline()?;
+        if let Some(header) = base.page(&state, 0)? {
+            seen.insert(header, state.view.read(header)?.lsn());
+        }
+        changed.push((file.number, base, changes));
+    }
+    let RawFiles { store, catalogue, opened } = &first.files;
+    let committer = &store.inner.committer;
+    let mut after = Vec::new();
+    let commit = committer.change_files((*catalogue, opened), &seen, |edit| {
+        after.clear();
+        for (number, base, changes) in &changed {
+            files::change(catalogue, edit, *number, |edit, blocks| {
+                if blocks != base {
+                    return Err(StoreError::Conflict);
+                }
+                let detached = changes.apply(edit, blocks)?;
+                let header = blocks.page(edit, 0)?;
+                if let Some(header) = header.filter(|header| seen.contains_key(header)) {
+                    // In exclusive locking mode SQLite does not count its commits. Readers notice them by this version.
+                    let page = edit.read(header)?;
+                    if page[..] == store.volume().read(header)?[..] {
+                        edit.mtr().patch(header, 0, &page[..1]);
+                    }
+                }
+                after.push((*blocks, header));
+                Ok(detached)
+            })?;
+        }
+        Ok(())
+    })?;
+    let commit = committer.sent(commit);
+    let versions =
+        after.into_iter().map(|(blocks, header)| FileVersion { lsn: commit.lsn(), blocks, header }).collect();
+    Ok((commit, versions))
+}

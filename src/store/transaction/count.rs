@@ -1,0 +1,117 @@
+//! Counts the entries of a table without reading it whole.
+
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::buffer::stored::StoredTable;
+use crate::store::catalogue::count::without_unfreed;
+use crate::store::collections::ranges::{self, ALL_KEYS, ByteRange};
+use crate::store::error::StoreError;
+use crate::store::transaction::changes::TableChanges;
+use crate::store::tree::Tree;
+use crate::store::tree::merge::AscendingSearch;
+use crate::store::tree::range::Entries;
+
+/// A lookup in a tree takes about as long as passing over so many buffered entries.
+const LOOKUP_COST: u64 = 8;
+
+/// The entries of a table's tree. While a removed range is being freed it reads that or the tree, whichever is smaller.
+fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
+    let Some(catalogue) = pages.catalogue()? else { return Ok(0) };
+    let entry = catalogue.tree_entry(pages, table.number)?;
+    let Some((entries, series)) = entry.and_then(|entry| Some((entry.entries()?, entry.series))) else {
+        return of_leaves(pages, table.tree, &ALL_KEYS);
+    };
+    // A lost page of a removed range is not any table's fault.
+    let counted = without_unfreed(pages, catalogue, table.number, table.tree, series, entries);
+    counted.or_else(|e| if e.is_damage() { of_leaves(pages, table.tree, &ALL_KEYS) } else { Err(e) })
+}
+
+fn of_leaves(pages: &TxnSnapshot, tree: Tree, keys: &ByteRange) -> Result<u64, StoreError> {
+    let (from, to) = ranges::bounds(keys);
+    Entries::new(tree, from, to).count(pages)
+}
+
+/// The entries of a range that the write buffer adds to the tree's. None if `is_late` has become true before that was known.
+pub(crate) fn buffered_growth(
+    pages: &TxnSnapshot,
+    table: StoredTable,
+    keys: &ByteRange,
+    is_late: impl Fn() -> bool,
+) -> Result<Option<i64>, StoreError> {
+    let Some(mut cursor) = table.buffer_cursor(pages, keys)? else { return Ok(Some(0)) };
+    let mut growth = Some(0);
+    let mut lookups = 0;
+    let mut search = AscendingSearch::new(table.tree);
+    cursor.visit(|entry| {
+        let is_in_tree = search.has(pages, entry.key)?;
+        growth =
+            growth.filter(|_| !is_late()).map(|sum| sum + i64::from(entry.written().is_some()) - i64::from(is_in_tree));
+        lookups += 1;
+        Ok::<_, StoreError>(growth.is_some())
+    })?;
+    cursor.skipped += lookups * LOOKUP_COST;
+    Ok(growth)
+}
+
+/// The stored entries of a range. `loaded` is the count of a tree that the catalogue does not have yet.
+fn of_stored(
+    pages: &TxnSnapshot,
+    table: StoredTable,
+    keys: &ByteRange,
+    loaded: Option<u64>,
+) -> Result<u64, StoreError> {
+    let with_buffer =
+        |in_tree: u64| Ok(in_tree.saturating_add_signed(buffered_growth(pages, table, keys, || false)?.unwrap_or(0)));
+    match (*keys == ALL_KEYS, loaded) {
+        (true, Some(loaded)) => Ok(loaded),
+        (true, None) => pages.len_of(table.number, || with_buffer(of_tree(pages, table)?)),
+        (false, _) => with_buffer(of_leaves(pages, table.tree, keys)?),
+    }
+}
+
+/// The entries of a table, with the changes of a transaction.
+pub(crate) fn len(
+    pages: &TxnSnapshot,
+    table: Option<StoredTable>,
+    changes: Option<&TableChanges>,
+) -> Result<u64, StoreError> {
+    let loaded = changes.and_then(|changes| changes.loaded);
+    let stored = |keys: &ByteRange| table.map_or(Ok(0), |table| of_stored(pages, table, keys, loaded));
+    let Some(changes) = changes else { return stored(&ALL_KEYS) };
+    if let Some(len) = changes.known_len() {
+        return Ok(len);
+    }
+    let mut len = stored(&ALL_KEYS)?;
+    for (from, to) in changes.removed().iter() {
+        len = len.saturating_sub(stored(&(from.clone(), to.clone()))?);
+    }
+    let len = len.saturating_add_signed(written_growth(pages, table, changes, &ALL_KEYS)?);
+    changes.note_len(len);
+    Ok(len)
+}
+
+/// The entries of a range that the keys which a transaction has written add to the stored ones that it has not removed.
+fn written_growth(
+    pages: &TxnSnapshot,
+    table: Option<StoredTable>,
+    changes: &TableChanges,
+    keys: &ByteRange,
+) -> Result<i64, StoreError> {
+    let growth = changes.written(keys).map(|(key, value)| {
+        let table = table.filter(|_| changes.removed().around(key).is_none());
+        let was_there = table.map_or(Ok(None), |table| table.get(pages, key))?.is_some();
+        Ok(i64::from(value.is_some()) - i64::from(was_there))
+    });
+    growth.sum()
+}
+
+/// The entries within a range, with the changes of a transaction. It reads the leaves that the transaction has not removed.
+pub(crate) fn within(
+    pages: &TxnSnapshot,
+    table: Option<StoredTable>,
+    changes: &TableChanges,
+    keys: &ByteRange,
+) -> Result<u64, StoreError> {
+    let parts = changes.removed().lacks_of(keys);
+    let stored = parts.iter().filter_map(|part| Some(of_stored(pages, table?, part, changes.loaded)));
+    Ok(stored.sum::<Result<u64, _>>()?.saturating_add_signed(written_growth(pages, table, changes, keys)?))
+}

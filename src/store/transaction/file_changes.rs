@@ -1,0 +1,248 @@
+//! The changes that a transaction makes to a file, before they are in the file's block map.
+
+use crate::store::error::StoreError;
+use crate::store::transaction::spill::Spill;
+use crate::store::transaction::staged::StagedPages;
+use crate::store::tree::blocks::{Blocks, Detached, LEN_MAX};
+use crate::store::tree::pages::{PagesMut, ReadPages};
+use std::collections::BTreeMap;
+
+/// A file as its transaction sees it.
+pub(crate) struct FileChanges {
+    /// The contents when the transaction began, of which the first `kept` bytes still count.
+    base: Blocks,
+    kept: u64,
+    len: u64,
+    /// Blocks that were written, whole.
+    written: BTreeMap<u64, Vec<u8>>,
+    /// Blocks that were written before those, and have left memory.
+    spill: Option<Spill>,
+    /// `base` was written ahead, and replaces the old contents.
+    is_new: bool,
+    /// Contents that were written ahead, and replaced by later ones.
+    unused: Vec<Blocks>,
+}
+
+impl FileChanges {
+    pub fn new(base: Blocks) -> FileChanges {
+        FileChanges {
+            base,
+            kept: base.len,
+            len: base.len,
+            written: BTreeMap::new(),
+            spill: None,
+            is_new: false,
+            unused: Vec::new(),
+        }
+    }
+
+    /// Replaces the whole contents by some that were written ahead.
+    pub fn replace(&mut self, contents: Blocks) {
+        let unused = self.staged().collect();
+        *self = FileChanges { is_new: true, unused, ..FileChanges::new(contents) };
+    }
+
+    /// All contents that were written ahead.
+    pub fn staged(&self) -> impl Iterator<Item = Blocks> {
+        self.unused.iter().copied().chain(self.is_new.then_some(self.base))
+    }
+
+    pub fn len(&self) -> u64 {
+        self.len
+    }
+
+    /// Whether the contents were written ahead, and are not those of the state in which the transaction began.
+    pub fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    pub fn is_unchanged(&self) -> bool {
+        !self.is_new
+            && self.written.is_empty()
+            && self.spill.is_none()
+            && self.len == self.base.len
+            && self.kept == self.len
+    }
+
+    /// Reads a part of one block as it is now. Bytes behind the end are zeros.
+    fn read_part(&self, pages: &impl ReadPages, at: u64, out: &mut [u8]) -> Result<(), StoreError> {
+        let size = pages.page_size() as u64;
+        if let Some(written) = self.written.get(&(at / size)) {
+            out.copy_from_slice(&written[(at % size) as usize..][..out.len()]);
+        } else if !self.spill.as_ref().map_or(Ok(false), |spill| spill.read_part(at, out))? {
+            let (kept, cut) = out.split_at_mut(self.kept.saturating_sub(at).min(out.len() as u64) as usize);
+            self.base.read_at(pages, at, kept)?;
+            cut.fill(0);
+        }
+        Ok(())
+    }
+
+    fn block(&self, pages: &impl ReadPages, block: u64) -> Result<Vec<u8>, StoreError> {
+        let mut bytes = vec![0; pages.page_size()];
+        self.read_part(pages, block * pages.page_size() as u64, &mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Writes the blocks that are in memory ahead of the commit. After an error the changes must be dropped.
+    pub fn spill(&mut self, begin: impl FnOnce() -> Result<StagedPages, StoreError>) -> Result<(), StoreError> {
+        let spill = match &mut self.spill {
+            Some(spill) => spill,
+            none => none.insert(Spill::new(begin()?)),
+        };
+        spill.write(std::mem::take(&mut self.written), self.len)
+    }
+
+    /// Reads from `offset` on, and returns how many bytes there were.
+    pub fn read_at(&self, pages: &impl ReadPages, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
+        let size = pages.page_size() as u64;
+        let len = self.len.saturating_sub(offset).min(out.len() as u64) as usize;
+        let mut done = 0;
+        while done < len {
+            let at = offset + done as u64;
+            let within = (at % size) as usize;
+            let part = &mut out[done..len.min(done + size as usize - within)];
+            self.read_part(pages, at, part)?;
+            done += part.len();
+        }
+        Ok(len)
+    }
+
+    /// The memory that the blocks take.
+    pub fn memory(&self, page_size: usize) -> isize {
+        (self.written.len() * page_size) as isize
+    }
+
+    /// Writes from `offset` on, all bytes or none. `take` is asked for the memory that this takes more.
+    pub fn write_at(
+        &mut self,
+        pages: &impl ReadPages,
+        offset: u64,
+        bytes: &[u8],
+        take: impl FnOnce(isize) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let end = offset.saturating_add(bytes.len() as u64);
+        if end > LEN_MAX {
+            return Err(StoreError::TooLong { len: end, most: LEN_MAX });
+        }
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        let size = pages.page_size() as u64;
+        let (first, last) = (offset / size, (end - 1) / size);
+        // Blocks that keep some of their old bytes. Only those at the ends can, and reading them can fail.
+        let mut old = BTreeMap::new();
+        for block in [first, last] {
+            let is_whole = offset <= block * size && (block + 1) * size <= end;
+            if !is_whole && !self.written.contains_key(&block) && !old.contains_key(&block) {
+                old.insert(block, self.block(pages, block)?);
+            }
+        }
+        let new = last - first + 1 - self.written.range(first..=last).count() as u64;
+        take((new * size) as isize)?;
+        let mut done = 0;
+        while done < bytes.len() {
+            let at = offset + done as u64;
+            let within = (at % size) as usize;
+            let part = &bytes[done..bytes.len().min(done + size as usize - within)];
+            let as_it_was = || old.remove(&(at / size)).unwrap_or_else(|| vec![0; size as usize]);
+            let block = self.written.entry(at / size).or_insert_with(as_it_was);
+            block[within..within + part.len()].copy_from_slice(part);
+            done += part.len();
+        }
+        self.len = self.len.max(end);
+        Ok(())
+    }
+
+    /// Makes the file shorter, or longer by a hole.
+    pub fn set_len(&mut self, page_size: usize, len: u64) -> Result<(), StoreError> {
+        if len > LEN_MAX {
+            return Err(StoreError::TooLong { len, most: LEN_MAX });
+        }
+        self.written.split_off(&len.div_ceil(page_size as u64));
+        let within = (len % page_size as u64) as usize;
+        if within > 0
+            && let Some(last) = self.written.get_mut(&(len / page_size as u64))
+        {
+            last[within..].fill(0);
+        }
+        self.spill.iter_mut().for_each(|spill| spill.cut(len));
+        self.kept = self.kept.min(len);
+        self.len = len;
+        Ok(())
+    }
+
+    /// Puts the changes into the newest contents, which are those from which they were made. Returns the parts of the
+    /// map that are no longer in use.
+    pub fn apply(&self, pages: &mut impl PagesMut, blocks: &mut Blocks) -> Result<Vec<Detached>, StoreError> {
+        let mut detached = Vec::new();
+        if self.is_new {
+            let unused = self.unused.iter().copied().chain([std::mem::replace(blocks, self.base)]);
+            detached.extend(unused.filter_map(|unused| unused.detached(pages.page_size())));
+        }
+        detached.extend(blocks.cut(pages, self.kept)?);
+        if let Some(spill) = &self.spill {
+            detached.extend(spill.apply(pages, blocks)?);
+        }
+        let size = pages.page_size() as u64;
+        for (block, bytes) in &self.written {
+            let len = self.len.saturating_sub(block * size).min(size) as usize;
+            blocks.write_at(pages, block * size, &bytes[..len])?;
+        }
+        blocks.grow(pages, self.len)?;
+        Ok(detached)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::tree::pages::memory::MemoryPages;
+    use proptest::prelude::*;
+
+    const SIZE: usize = 4096;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+        #[test]
+        fn a_file_reads_as_an_array_before_and_after_the_commit(
+            steps in prop::collection::vec((0u8..5, 0u64..5 * SIZE as u64, 0usize..2 * SIZE), 1..25),
+        ) {
+            let mut pages = MemoryPages::new(SIZE);
+            let (mut blocks, mut model) = (Blocks::EMPTY, Vec::<u8>::new());
+            let mut changes = FileChanges::new(blocks);
+            for (i, (kind, at, len)) in steps.into_iter().enumerate() {
+                match kind {
+                    0 => {
+                        changes.apply(&mut pages, &mut blocks).unwrap();
+                        changes = FileChanges::new(blocks);
+                        prop_assert!(changes.is_unchanged());
+                    }
+                    1 => {
+                        changes.set_len(SIZE, at).unwrap();
+                        model.resize(at as usize, 0);
+                    }
+                    _ => {
+                        // One that is refused changes nothing.
+                        let refused = |_| Err(StoreError::Conflict);
+                        let result = changes.write_at(&pages, at, &vec![99; len], refused);
+                        prop_assert_eq!(result.is_err(), len > 0);
+                        let (before, mut taken) = (changes.memory(SIZE), 0);
+                        let take = |more| {
+                            taken = more;
+                            Ok(())
+                        };
+                        changes.write_at(&pages, at, &vec![i as u8 + 1; len], take).unwrap();
+                        prop_assert_eq!(changes.memory(SIZE), before + taken);
+                        if len > 0 {
+                            model.resize(model.len().max(at as usize + len), 0);
+                            model[at as usize..at as usize + len].fill(i as u8 + 1);
+                        }
+                    }
+                }
+                let mut read = vec![77; 8 * SIZE];
+                let len = changes.read_at(&pages, 0, &mut read).unwrap();
+                prop_assert!(read[..len] == model);
+            }
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The entries of a table as a transaction sees it: those that are stored, with the transaction's changes.
+
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::buffer::stored::{NextEntry, NextKey, Peeked, StoredTable, TableCursor};
+use crate::store::collections::ranges;
+use crate::store::collections::ranges::{ByteRange, RangeEnd, key_after};
+use crate::store::error::StoreError;
+use crate::store::transaction::changes::TableChanges;
+use crate::store::transaction::reads::{SharedSpan, TableReads};
+use crate::store::tree::Stored;
+use crate::store::tree::node::CellValue;
+
+/// After so many removed keys in a row the transaction remembers their range. Then later cursors jump over it, and draining
+/// a table from one end takes linear time.
+const GAP_MIN: u64 = 8;
+
+/// Entries in order, from both ends. Between two calls the transaction may remove entries that were returned. The default has
+/// none.
+#[derive(Default)]
+pub(crate) struct Merged {
+    stored: StoredEntries,
+    /// The keys that were read, and those that are left. None outside of a transaction that writes.
+    span: Option<SharedSpan>,
+    /// The keys that were left before the last step. It is kept for its memory.
+    before: ByteRange,
+}
+
+/// The stored entries that the transaction has not removed with their ranges.
+#[derive(Default)]
+struct StoredEntries {
+    cursor: TableCursor,
+    peeked: Peeked<Option<Stored>>,
+    /// The number of keys and ranges without entries that were passed over.
+    skipped: u64,
+}
+
+impl StoredEntries {
+    /// It stops at each key without a value. A key of the transaction may come first, and then none behind it is looked at.
+    fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextKey {
+        self.peeked.take_or(end, || {
+            let Some((key, value)) = self.cursor.next_key(end, pages)? else { return Ok(None) };
+            let Some((from, to)) = changes.removed().around(&key) else { return Ok(Some((key, value))) };
+            match if end == RangeEnd::Front { to.as_ref() } else { Some(from) } {
+                Some(edge) => self.cursor.cut(end, edge)?,
+                None => self.cursor = TableCursor::default(),
+            }
+            Ok(Some((key, None)))
+        })
+    }
+
+    fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
+        self.peeked.cut(end, key);
+        self.cursor.cut(end, key)
+    }
+}
+
+/// Moves one end of a range past a key.
+fn pass(left: &mut ByteRange, end: RangeEnd, key: &[u8]) {
+    if end == RangeEnd::Front {
+        key.clone_into(&mut left.0);
+        left.0.push(0);
+    } else {
+        key.clone_into(left.1.get_or_insert_default());
+    }
+}
+
+impl Merged {
+    /// The entries within a range. A table that is new is not stored yet. A transaction has `changes`, and all calls get them.
+    pub fn new(
+        table: Option<StoredTable>,
+        pages: &TxnSnapshot,
+        changes: Option<&TableChanges>,
+        keys: ByteRange,
+    ) -> Result<Merged, StoreError> {
+        let cursor = table.map_or(Ok(TableCursor::default()), |table| table.cursor(pages, &keys))?;
+        let span = changes.map(|changes| TableReads::span(changes.reads.as_deref(), keys));
+        Ok(Merged { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
+    }
+
+    /// Whether a stored entry waits behind a key of the transaction.
+    pub fn has_peeked(&self) -> bool {
+        !self.stored.peeked.is_empty()
+    }
+
+    /// Leaves out all entries below the key. They do not count as read.
+    pub fn seek(&mut self, key: &[u8], changes: Option<&TableChanges>) -> Result<(), StoreError> {
+        if let Some((span, changes)) = self.span.as_mut().zip(changes) {
+            let left = span.lock().left.clone();
+            if let Some((_, to)) = left.filter(|(from, _)| &from[..] < key) {
+                *span = TableReads::span(changes.reads.as_deref(), (key.to_vec(), to));
+            }
+        }
+        self.stored.cut(RangeEnd::Front, key)
+    }
+
+    /// The entry at one end of those that are left.
+    #[inline]
+    pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: Option<&TableChanges>) -> NextEntry {
+        match changes {
+            None => self.stored.cursor.next(end, pages),
+            Some(changes) => self.next_with(end, pages, changes),
+        }
+    }
+
+    fn next_with(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextEntry {
+        let Some(mut span) = self.span.as_ref().map(|span| span.lock()) else { return Ok(None) };
+        let Some(left) = &mut span.left else { return Ok(None) };
+        self.before.0.clone_from(&left.0);
+        self.before.1.clone_from(&left.1);
+        let skipped = self.stored.skipped;
+        let found = find(&mut self.stored, left, end, pages, changes)?;
+        if self.stored.skipped >= skipped + GAP_MIN {
+            let (from, to) = self.before.clone();
+            changes.note_gap(&match (&found, end) {
+                (None, _) => (from, to),
+                (Some((key, _)), RangeEnd::Front) => (from, Some(key.to_vec())),
+                (Some((key, _)), RangeEnd::Back) => (key_after(key), to),
+            });
+        }
+        match &found {
+            Some((key, _)) => pass(left, end, key),
+            None => span.left = None,
+        }
+        Ok(found)
+    }
+
+    /// Calls `each` with the entries that are left, in order, until it returns false. The transaction has changed none, and
+    /// none was [peeked](Self::has_peeked).
+    pub fn visit_unchanged(
+        self,
+        pages: &TxnSnapshot,
+        mut each: impl FnMut(&[u8], CellValue<'_>) -> Result<bool, StoreError>,
+    ) -> Result<(), StoreError> {
+        let Some(span) = self.span else { return self.stored.cursor.visit(pages, each) };
+        // All of them count as read, unless `each` ends the visit.
+        let Some(mut left) = span.lock().left.take() else { return Ok(()) };
+        self.stored.cursor.visit(pages, |key, value| {
+            let goes_on = each(key, value)?;
+            if !goes_on {
+                pass(&mut left, RangeEnd::Front, key);
+                span.lock().left = Some(left.clone());
+            }
+            Ok(goes_on)
+        })
+    }
+}
+
+/// The entry at one end of `left`, which moves past the removed keys before that.
+fn find(
+    stored: &mut StoredEntries,
+    left: &mut ByteRange,
+    end: RangeEnd,
+    pages: &TxnSnapshot,
+    changes: &TableChanges,
+) -> NextEntry {
+    while !ranges::is_empty(left) {
+        if let Some((from, to)) = changes.gap_at_end_of(end, left) {
+            let Some(edge) = (if end == RangeEnd::Front { to } else { Some(from) }) else { break };
+            stored.cut(end, &edge)?;
+            if end == RangeEnd::Front { left.0 = edge } else { left.1 = Some(edge) }
+        } else {
+            let old = stored.next(end, pages, changes)?;
+            let first = match end.next(&mut changes.written(left)) {
+                Some((key, value)) => {
+                    stored.peeked.if_before(end, old, key).or_else(|| Some((key.clone().into(), value.clone())))
+                }
+                None => old,
+            };
+            match first {
+                None => break,
+                Some((key, Some(value))) => return Ok(Some((key, value))),
+                Some((key, None)) => pass(left, end, &key),
+            }
+        }
+        stored.skipped += 1;
+    }
+    Ok(None)
+}

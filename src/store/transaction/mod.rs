@@ -1,0 +1,11 @@
+//! The reads and changes of a transaction before its commit: in memory, or in staged pages.
+
+pub(crate) mod addition;
+pub(crate) mod changes;
+pub(crate) mod count;
+pub(crate) mod file_changes;
+pub(crate) mod load;
+pub(crate) mod merged;
+pub(crate) mod reads;
+pub(crate) mod spill;
+pub(crate) mod staged;

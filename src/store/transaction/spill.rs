@@ -1,0 +1,79 @@
+//! Changed blocks of a file that are written ahead of their commit, so that a transaction of any size takes little
+//! memory.
+//!
+//! They form a sparse block map of their own. The commit swaps them with the file's blocks, and frees that map.
+
+use crate::store::error::StoreError;
+use crate::store::transaction::staged::{PART, StagedPages};
+use crate::store::tree::blocks::{Blocks, Detached};
+use crate::store::tree::pages::PagesMut;
+use std::collections::BTreeMap;
+
+/// The blocks of a file that were written ahead. Dropping it frees them, unless they were committed.
+pub(crate) struct Spill {
+    staged: StagedPages,
+    /// Oldest first. Staged pages cannot be freed, so a truncation only hides the end of a layer, and a new one begins.
+    layers: Vec<BlockLayer>,
+}
+
+/// Blocks, of which the first `kept` bytes count.
+struct BlockLayer {
+    blocks: Blocks,
+    kept: u64,
+}
+
+impl Spill {
+    pub fn new(staged: StagedPages) -> Spill {
+        Spill { staged, layers: Vec::new() }
+    }
+
+    /// Writes whole blocks of a file that has `len` bytes.
+    pub fn write(&mut self, written: BTreeMap<u64, Vec<u8>>, len: u64) -> Result<(), StoreError> {
+        let whole = self.layers.pop_if(|layer| layer.kept == layer.blocks.len);
+        let mut blocks = whole.map_or(Blocks::EMPTY, |layer| layer.blocks);
+        let (size, mut written) = (self.staged.page_size() as u64, written.into_iter());
+        while written.len() > 0 {
+            self.staged.make(|edit| {
+                while edit.changed_bytes() < PART
+                    && let Some((block, bytes)) = written.next()
+                {
+                    blocks.write_at(edit, block * size, &bytes[..(len - block * size).min(size) as usize])?;
+                }
+                Ok(())
+            })?;
+        }
+        self.layers.push(BlockLayer { blocks, kept: blocks.len });
+        Ok(())
+    }
+
+    /// Reads a part of one block. Returns false if the block is not here.
+    pub fn read_part(&self, at: u64, out: &mut [u8]) -> Result<bool, StoreError> {
+        let (pages, size) = (self.staged.pages(), self.staged.page_size() as u64);
+        for layer in self.layers.iter().rev().filter(|layer| at / size * size < layer.kept) {
+            if let Some(block) = layer.blocks.block(&pages, at / size)? {
+                let (kept, cut) = out.split_at_mut(layer.kept.saturating_sub(at).min(out.len() as u64) as usize);
+                kept.copy_from_slice(&block[(at % size) as usize..][..kept.len()]);
+                cut.fill(0);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The file was truncated to `len` bytes.
+    pub fn cut(&mut self, len: u64) {
+        self.layers.iter_mut().for_each(|layer| layer.kept = layer.kept.min(len));
+    }
+
+    /// Puts the blocks into the file. Returns the parts of maps that are not in use afterwards.
+    pub fn apply(&self, pages: &mut impl PagesMut, file: &mut Blocks) -> Result<Vec<Detached>, StoreError> {
+        self.staged.end(pages)?;
+        let mut detached = Vec::new();
+        for &BlockLayer { mut blocks, kept } in &self.layers {
+            detached.extend(blocks.cut(pages, kept)?);
+            file.swap_in(pages, &mut blocks)?;
+            detached.extend(blocks.detached(pages.page_size()));
+        }
+        Ok(detached)
+    }
+}

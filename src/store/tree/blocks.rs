@@ -1,0 +1,448 @@
+//! Block maps: the contents of files and of large values.
+//!
+//! The contents are cut into blocks of a page's size. A map page holds the ids of up to `page size / 8` blocks, or of
+//! map pages one level below; 0 stands for a hole, which reads as zeros. The level of the top page follows from the
+//! length, and at level 0 it is the only block itself. Pages have no header, so a block that is cached is read without
+//! a copy.
+
+use crate::base::lsn::PageId;
+use crate::store::error::StoreError;
+use crate::store::tree::pages::{PagesMut, ReadPages};
+use bytes::Bytes;
+use std::ops::Range;
+
+/// Blocks that are read at once. The smallest cache holds them.
+pub(crate) const BATCH: u64 = 16;
+
+/// The page id that stands for a hole. Page 0 is never a block.
+const HOLE: PageId = PageId(0);
+
+/// The longest contents: more than any volume can hold.
+pub(crate) const LEN_MAX: u64 = 1 << 60;
+
+/// The contents of a file or of a large value: their length, and the top page of their map.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Blocks {
+    pub len: u64,
+    pub root: PageId,
+}
+
+/// A part of a map that is no longer in use: a map page, or at level 0 a block.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Detached {
+    pub level: u32,
+    pub root: PageId,
+}
+
+/// Page ids in a map page.
+fn fanout(page_size: usize) -> u64 {
+    page_size as u64 / 8
+}
+
+/// The number of blocks that a page of this level leads to.
+fn blocks_below(page_size: usize, level: u32) -> u64 {
+    fanout(page_size).saturating_pow(level)
+}
+
+/// The level of the top page of contents with this length.
+fn levels(page_size: usize, len: u64) -> u32 {
+    let blocks = len.div_ceil(page_size as u64);
+    (0..).find(|level| blocks_below(page_size, *level) >= blocks).unwrap_or(u32::MAX)
+}
+
+/// The pages that contents of this length take without holes.
+pub(crate) fn pages_of(page_size: usize, len: u64) -> u64 {
+    let mut level = len.div_ceil(page_size as u64);
+    let mut all = level;
+    while level > 1 {
+        level = level.div_ceil(fanout(page_size));
+        all += level;
+    }
+    all
+}
+
+fn id_at(map: &[u8], i: u64) -> PageId {
+    let bytes = map.chunks_exact(8).nth(i as usize).and_then(|id| id.try_into().ok());
+    PageId(u64::from_le_bytes(bytes.unwrap_or_default()))
+}
+
+fn set_id(map: &mut [u8], i: u64, id: PageId) {
+    map[i as usize * 8..][..8].copy_from_slice(&id.0.to_le_bytes());
+}
+
+/// Reads contents of `len` bytes from `offset` on, and returns how many bytes there were. `read` gives a block, or None
+/// for a hole.
+pub(crate) fn read_blocks(
+    page_size: usize,
+    len: u64,
+    offset: u64,
+    out: &mut [u8],
+    read: impl Fn(u64) -> Result<Option<Bytes>, StoreError>,
+) -> Result<usize, StoreError> {
+    let len = len.saturating_sub(offset).min(out.len() as u64) as usize;
+    let mut done = 0;
+    while done < len {
+        let at = offset + done as u64;
+        let within = (at % page_size as u64) as usize;
+        let part = &mut out[done..len.min(done + page_size - within)];
+        match read(at / page_size as u64)? {
+            Some(block) => part.copy_from_slice(&block[within..within + part.len()]),
+            None => part.fill(0),
+        }
+        done += part.len();
+    }
+    Ok(len)
+}
+
+impl Blocks {
+    pub const EMPTY: Blocks = Blocks { len: 0, root: HOLE };
+
+    /// The map, as something that can be freed.
+    pub fn detached(self, page_size: usize) -> Option<Detached> {
+        (self.root != HOLE).then(|| Detached { level: levels(page_size, self.len), root: self.root })
+    }
+
+    /// The page of a block. None is a hole.
+    pub fn page(self, pages: &impl ReadPages, block: u64) -> Result<Option<PageId>, StoreError> {
+        let size = pages.page_size();
+        let (mut id, mut level) = (self.root, levels(size, self.len));
+        while id != HOLE && level > 0 {
+            level -= 1;
+            id = id_at(&pages.read(id)?, block / blocks_below(size, level) % fanout(size));
+        }
+        Ok(Some(id).filter(|id| *id != HOLE))
+    }
+
+    /// Reads from `offset` on, and returns how many bytes there were.
+    pub fn read_at(self, pages: &impl ReadPages, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
+        let (size, end) = (pages.page_size() as u64, offset.saturating_add(out.len() as u64).min(self.len));
+        read_blocks(pages.page_size(), self.len, offset, out, |block| {
+            if (block - offset / size).is_multiple_of(BATCH) {
+                self.prefetch(pages, block..end.div_ceil(size).min(block + BATCH))?;
+            }
+            self.block(pages, block)
+        })
+    }
+
+    /// A block. None is a hole.
+    pub fn block(self, pages: &impl ReadPages, block: u64) -> Result<Option<Bytes>, StoreError> {
+        self.page(pages, block)?.map(|page| pages.read(page)).transpose()
+    }
+
+    /// Brings blocks into the cache, with reads that are in flight at the same time.
+    pub fn prefetch(self, pages: &impl ReadPages, blocks: Range<u64>) -> Result<(), StoreError> {
+        if blocks.start + 1 < blocks.end {
+            let ids: Result<Vec<_>, _> = blocks.filter_map(|block| self.page(pages, block).transpose()).collect();
+            pages.prefetch(&ids?);
+        }
+        Ok(())
+    }
+
+    /// Reads all bytes. A single block is not copied.
+    pub fn read_whole(self, pages: &impl ReadPages) -> Result<Bytes, StoreError> {
+        let (size, mut bytes) = (pages.page_size() as u64, Vec::new());
+        if self.len <= size && self.root != HOLE {
+            let mut block = pages.read(self.root)?;
+            block.truncate(self.len as usize);
+            return Ok(block);
+        }
+        let len = usize::try_from(self.len).ok().filter(|len| bytes.try_reserve_exact(*len).is_ok());
+        let len = len.ok_or(StoreError::NoMemory { len: self.len })?;
+        while bytes.len() < len {
+            let part = (len - bytes.len()).min(size as usize);
+            match self.page(pages, bytes.len() as u64 / size)? {
+                Some(page) => bytes.extend_from_slice(&pages.read(page)?[..part]),
+                None => bytes.resize(bytes.len() + part, 0),
+            }
+        }
+        Ok(bytes.into())
+    }
+
+    /// Writes from `offset` on, and makes the contents longer if need be.
+    pub fn write_at(&mut self, pages: &mut impl PagesMut, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        let size = pages.page_size() as u64;
+        self.grow(pages, offset.saturating_add(bytes.len() as u64))?;
+        let mut done = 0;
+        while done < bytes.len() {
+            let at = offset + done as u64;
+            let within = (at % size) as usize;
+            let part = &bytes[done..bytes.len().min(done + size as usize - within)];
+            let block = self.block_to_write(pages, at / size)?;
+            pages.edit(block)?[within..within + part.len()].copy_from_slice(part);
+            done += part.len();
+        }
+        Ok(())
+    }
+
+    /// Makes the contents longer, by a hole.
+    pub fn grow(&mut self, pages: &mut impl PagesMut, len: u64) -> Result<(), StoreError> {
+        if len > LEN_MAX {
+            return Err(StoreError::TooLong { len, most: LEN_MAX });
+        }
+        if len <= self.len {
+            return Ok(());
+        }
+        let size = pages.page_size();
+        for _ in levels(size, self.len)..levels(size, len) {
+            if self.root != HOLE {
+                let top = pages.alloc()?;
+                set_id(pages.edit(top)?, 0, self.root);
+                self.root = top;
+            }
+        }
+        self.len = len;
+        Ok(())
+    }
+
+    /// Lets holes from a block on lead to pages that exist. The contents are long enough.
+    pub fn lead_to(
+        &mut self,
+        pages: &mut impl PagesMut,
+        mut block: u64,
+        mut blocks: &[PageId],
+    ) -> Result<(), StoreError> {
+        let size = pages.page_size();
+        if levels(size, self.len) == 0 {
+            self.root = blocks.first().copied().unwrap_or(HOLE);
+            return Ok(());
+        }
+        while !blocks.is_empty() {
+            let (map, _) = self.page_above(pages, block, 1)?;
+            let from = block % fanout(size);
+            let (now, later) = blocks.split_at(blocks.len().min((fanout(size) - from) as usize));
+            let map = pages.edit(map)?;
+            (from..).zip(now).for_each(|(i, page)| set_id(map, i, *page));
+            (block, blocks) = (block + now.len() as u64, later);
+        }
+        Ok(())
+    }
+
+    /// The page of a level that leads to a block, or is it, and the map page and place that lead there. Holes are
+    /// filled.
+    fn page_above(
+        &mut self,
+        pages: &mut impl PagesMut,
+        block: u64,
+        lowest: u32,
+    ) -> Result<(PageId, Option<(PageId, u64)>), StoreError> {
+        let size = pages.page_size();
+        if self.root == HOLE {
+            self.root = pages.alloc()?;
+        }
+        let (mut id, mut parent) = (self.root, None);
+        for level in (lowest..levels(size, self.len)).rev() {
+            let i = block / blocks_below(size, level) % fanout(size);
+            let mut below = id_at(&pages.read(id)?, i);
+            if below == HOLE {
+                below = pages.alloc()?;
+                set_id(pages.edit(id)?, i, below);
+            }
+            parent = Some((id, i));
+            id = below;
+        }
+        Ok((id, parent))
+    }
+
+    /// The page of a block, made if it was a hole.
+    pub fn block_to_write(&mut self, pages: &mut impl PagesMut, block: u64) -> Result<PageId, StoreError> {
+        let (id, parent) = self.page_above(pages, block, 0)?;
+        if !pages.must_move(id) {
+            return Ok(id);
+        }
+        let (old, new) = (pages.read(id)?, pages.alloc()?);
+        pages.edit(new)?.copy_from_slice(&old);
+        pages.free(id)?;
+        match parent {
+            Some((parent, i)) => set_id(pages.edit(parent)?, i, new),
+            None => self.root = new,
+        }
+        Ok(new)
+    }
+
+    /// Makes the contents shorter or longer. Returns the parts of the map that are not in use afterwards.
+    pub fn set_len(&mut self, pages: &mut impl PagesMut, len: u64) -> Result<Vec<Detached>, StoreError> {
+        let detached = self.cut(pages, len)?;
+        self.grow(pages, len)?;
+        Ok(detached)
+    }
+
+    /// Takes all blocks that `other` has. `other` gets the blocks that they replace. No block is read or copied.
+    pub fn swap_in(&mut self, pages: &mut impl PagesMut, other: &mut Blocks) -> Result<(), StoreError> {
+        self.grow(pages, other.len)?;
+        other.grow(pages, self.len)?;
+        [self.root, other.root] = swap(pages, levels(pages.page_size(), self.len), [self.root, other.root])?;
+        Ok(())
+    }
+
+    /// Makes the contents shorter. Returns the parts of the map that are no longer in use: at most one for each level.
+    pub fn cut(&mut self, pages: &mut impl PagesMut, len: u64) -> Result<Vec<Detached>, StoreError> {
+        let size = pages.page_size();
+        let mut detached = Vec::new();
+        if len >= self.len {
+            return Ok(detached);
+        }
+        let old = levels(size, self.len);
+        if len == 0 {
+            detached.extend(self.detached(size));
+            *self = Blocks::EMPTY;
+            return Ok(detached);
+        }
+        // The page that holds both the new end and blocks behind it is split in two: one goes on, one is detached.
+        let (mut id, last) = (self.root, (len - 1) / size as u64);
+        for level in (1..=old).rev() {
+            if id == HOLE {
+                break;
+            }
+            let map = pages.read(id)?;
+            let i = last / blocks_below(size, level - 1) % fanout(size);
+            let behind = (i as usize + 1) * 8;
+            if map[behind..].iter().any(|byte| *byte != 0) {
+                let other = pages.alloc()?;
+                pages.edit(other)?[behind..].copy_from_slice(&map[behind..]);
+                pages.edit(id)?[behind..].fill(0);
+                detached.push(Detached { level, root: other });
+            }
+            id = id_at(&map, i);
+        }
+        let within = (len % size as u64) as usize;
+        if id != HOLE && within > 0 {
+            // Contents that grow again must not show old bytes.
+            pages.edit(id)?[within..].fill(0);
+        }
+        for _ in levels(size, len)..old {
+            if self.root != HOLE {
+                let below = id_at(&pages.read(self.root)?, 0);
+                pages.free(self.root)?;
+                self.root = below;
+            }
+        }
+        self.len = len;
+        Ok(detached)
+    }
+}
+
+/// [`Blocks::swap_in`] for two parts of maps at the same place. Returns the pages that lead to the parts afterwards.
+fn swap(pages: &mut impl PagesMut, level: u32, [mine, other]: [PageId; 2]) -> Result<[PageId; 2], StoreError> {
+    if other == HOLE {
+        return Ok([mine, other]);
+    }
+    if mine == HOLE || level == 0 {
+        return Ok([other, mine]);
+    }
+    let mut maps = [pages.read(mine)?.to_vec(), pages.read(other)?.to_vec()];
+    for i in 0..fanout(pages.page_size()) {
+        let below = swap(pages, level - 1, maps.each_ref().map(|map| id_at(map, i)))?;
+        maps.iter_mut().zip(below).for_each(|(map, id)| set_id(map, i, id));
+    }
+    let mut ids = [mine, other];
+    for (id, map) in ids.iter_mut().zip(maps) {
+        if pages.must_move(*id) {
+            pages.free(*id)?;
+            *id = pages.alloc()?;
+        }
+        pages.edit(*id)?.copy_from_slice(&map);
+    }
+    Ok(ids)
+}
+
+impl Detached {
+    /// The parts directly below this one.
+    pub fn below(self, pages: &impl ReadPages) -> Result<Vec<Detached>, StoreError> {
+        if self.level == 0 {
+            return Ok(Vec::new());
+        }
+        let map = pages.read(self.root)?;
+        let ids = (0..fanout(map.len())).map(|i| id_at(&map, i)).filter(|id| *id != HOLE);
+        Ok(ids.map(|root| Detached { level: self.level - 1, root }).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::tree::pages::memory::MemoryPages;
+    use proptest::prelude::*;
+
+    const SIZE: usize = 4096;
+
+    #[derive(Clone, Debug)]
+    enum Step {
+        Write(u64, usize),
+        Cut(u64),
+        Grow(u64),
+    }
+
+    fn step() -> impl Strategy<Value = Step> {
+        // Some offsets lie behind a map page of the first and of the second level.
+        let at = prop_oneof![0..3 * SIZE as u64, 511 * SIZE as u64..514 * SIZE as u64, Just((SIZE as u64) << 18)];
+        prop_oneof![
+            (at.clone(), 0..2 * SIZE).prop_map(|(at, len)| Step::Write(at, len)),
+            at.clone().prop_map(Step::Cut),
+            at.prop_map(Step::Grow),
+        ]
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+        #[test]
+        fn contents_are_as_in_an_array_and_no_page_is_lost(steps in prop::collection::vec(step(), 1..30)) {
+            let mut pages = MemoryPages::new(SIZE);
+            let (mut blocks, mut detached) = (Blocks::EMPTY, Vec::<Detached>::new());
+            // Only written parts are kept, because the contents can be long.
+            let (mut model, mut len) = (std::collections::BTreeMap::<u64, u8>::new(), 0);
+            for (i, step) in steps.into_iter().enumerate() {
+                match step {
+                    Step::Write(at, n) => {
+                        blocks.write_at(&mut pages, at, &vec![i as u8 + 1; n]).unwrap();
+                        model.extend((at..at + n as u64).map(|at| (at, i as u8 + 1)));
+                        len = len.max(at + n as u64);
+                    }
+                    Step::Cut(to) => {
+                        detached.extend(blocks.cut(&mut pages, to).unwrap());
+                        model.retain(|at, _| *at < to);
+                        len = len.min(to);
+                    }
+                    Step::Grow(to) => {
+                        blocks.grow(&mut pages, to).unwrap();
+                        len = len.max(to);
+                    }
+                }
+                prop_assert_eq!(blocks.len, len);
+                if len < 1 << 22 {
+                    let mut right = vec![99; len as usize];
+                    blocks.read_at(&pages, 0, &mut right).unwrap();
+                    prop_assert!(blocks.read_whole(&pages).unwrap() == right);
+                }
+                let size = SIZE as u64;
+                let ends = [2 * size - 100, 512 * size - 100, size << 18, len.saturating_sub(100)];
+                for around in ends.into_iter().chain([i as u64 * 500]) {
+                    let mut read = vec![99; 200];
+                    let n = blocks.read_at(&pages, around, &mut read).unwrap();
+                    prop_assert_eq!(n as u64, len.saturating_sub(around).min(200));
+                    let right = (around..).map(|at| model.get(&at).copied().unwrap_or(0));
+                    prop_assert!(read[..n].iter().copied().eq(right.take(n)));
+                }
+            }
+            detached.extend(blocks.detached(SIZE));
+            let mut seen = 0;
+            while let Some(one) = detached.pop() {
+                detached.extend(one.below(&pages).unwrap());
+                seen += 1;
+            }
+            prop_assert_eq!(seen, pages.pages.len());
+        }
+    }
+
+    #[test]
+    fn contents_beyond_the_limit_are_refused() {
+        let mut pages = MemoryPages::new(SIZE);
+        let mut blocks = Blocks::EMPTY;
+        assert!(blocks.write_at(&mut pages, u64::MAX, &[1, 2]).is_err());
+        assert!(blocks.grow(&mut pages, LEN_MAX + 1).is_err());
+        blocks.write_at(&mut pages, LEN_MAX - 1, &[7]).unwrap();
+        assert!(matches!(blocks.read_whole(&pages), Err(StoreError::NoMemory { len: LEN_MAX })));
+        let mut read = [1; 4];
+        assert_eq!(blocks.read_at(&pages, LEN_MAX - 1, &mut read).unwrap(), 1);
+        assert_eq!(read[0], 7);
+    }
+}

@@ -1,0 +1,216 @@
+//! The pages that a commit changes. They are made in memory, and logged as one mini-transaction (MTR).
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
+use crate::base::page::Page;
+use crate::engine::writer::append::content::KnownPage;
+use crate::error::{ReadError, WriteError};
+use crate::store::collections::written_keys::WrittenKeys;
+use crate::store::error::StoreError;
+use crate::store::tree::difference;
+use crate::store::tree::pages::{PagesMut, ReadPages, zeros};
+use crate::volume::Volume;
+use crate::volume::mtr::Mtr;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The most memory that changed pages take.
+const MEMORY_MAX: usize = 256 << 20;
+
+/// Pages that are being changed, over the newest state of a volume. Nothing else may change them meanwhile. Dropping it
+/// drops the changes.
+pub(crate) struct Edit {
+    volume: Volume,
+    mtr: Mtr,
+    changed: BTreeMap<PageId, Changed>,
+    /// New pages are written ahead, so blocks are written to new pages.
+    is_staging: bool,
+    /// A part is to be freed in the background.
+    pub must_free: bool,
+    /// The entries of files that were changed, for the transactions that have read them.
+    pub written: WrittenKeys,
+    /// New pages are logged as images, so that they are cached.
+    is_merge: bool,
+}
+
+enum Changed {
+    New(Arc<Vec<u8>>),
+    Old { before: Page, now: Arc<Vec<u8>> },
+    Freed,
+}
+
+/// The bytes of a page that is being changed. The page is copied if it is changed while they are in use.
+struct Shared(Arc<Vec<u8>>);
+
+impl AsRef<[u8]> for Shared {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Edit {
+    /// Begins with an MTR that has no changes yet.
+    pub fn new(volume: &Volume, mtr: Mtr) -> Edit {
+        Edit {
+            volume: volume.clone(),
+            mtr,
+            changed: BTreeMap::new(),
+            is_staging: false,
+            must_free: false,
+            written: WrittenKeys::default(),
+            is_merge: false,
+        }
+    }
+
+    /// An edit that writes many leaves anew.
+    pub fn of_merge(volume: &Volume, mut mtr: Mtr) -> Edit {
+        mtr.hands_over_images();
+        Edit { is_merge: true, ..Edit::new(volume, mtr) }
+    }
+
+    /// An edit whose new pages are written ahead of its commit.
+    pub fn staging(volume: &Volume, mtr: Mtr) -> Edit {
+        Edit { is_staging: true, ..Edit::new(volume, mtr) }
+    }
+
+    /// The pages that are new, with their contents. Other pages that are changed have them before and now.
+    pub fn take_new(&mut self) -> Vec<(PageId, Bytes)> {
+        let new = self.changed.extract_if(.., |_, changed| matches!(changed, Changed::New(_)));
+        let new = new.filter_map(|(page, changed)| match changed {
+            Changed::New(now) => Some((page, Bytes::from_owner(Shared(now)))),
+            _ => None,
+        });
+        new.collect()
+    }
+
+    /// The pages that are new, and those that existed before and are changed.
+    pub fn new_and_changed(&self) -> (BTreeSet<PageId>, Vec<PageId>) {
+        let (mut new, mut old) = (BTreeSet::new(), Vec::new());
+        for (page, changed) in &self.changed {
+            match changed {
+                Changed::New(_) => drop(new.insert(*page)),
+                Changed::Old { .. } => old.push(*page),
+                Changed::Freed => (),
+            }
+        }
+        (new, old)
+    }
+
+    /// Bytes of the pages that are changed.
+    pub fn changed_bytes(&self) -> usize {
+        self.changed.len() * self.page_size()
+    }
+
+    /// The MTR, to which the pages belong that were allocated.
+    pub fn mtr(&mut self) -> &mut Mtr {
+        &mut self.mtr
+    }
+
+    /// The MTR with all changes.
+    pub fn finish(self) -> Mtr {
+        let Edit { mut mtr, changed, is_merge, .. } = self;
+        for (page, changed) in changed {
+            match changed {
+                Changed::New(now) if is_merge => drop(mtr.put(page, Bytes::from_owner(Shared(now)))),
+                Changed::New(now) => log(&mut mtr, page, zeros(now.len()), None, now),
+                Changed::Old { before, now } => log(&mut mtr, page, &before, Some(before.lsn()), now),
+                Changed::Freed => drop(mtr.free(page)),
+            }
+        }
+        mtr
+    }
+
+    fn check_memory(&self) -> Result<(), StoreError> {
+        if self.changed_bytes() < MEMORY_MAX {
+            return Ok(());
+        }
+        Err(StoreError::TooLarge { most: MEMORY_MAX as u64 })
+    }
+}
+
+/// Logs what changed, or the whole page if that is more than half of it. `seen` is the version of `old`.
+fn log(mtr: &mut Mtr, page: PageId, old: &[u8], seen: Option<Lsn>, now: Arc<Vec<u8>>) {
+    let ranges = difference::ranges(old, &now);
+    if ranges.is_empty() {
+        return;
+    }
+    let bytes: usize = ranges.iter().map(|(from, to)| to - from).sum();
+    let now = Bytes::from_owner(Shared(now));
+    if bytes > now.len() / 2 {
+        mtr.put(page, now);
+        return;
+    }
+    let patch: Vec<(u32, &[u8])> = ranges.into_iter().map(|(from, to)| (from as u32, &now[from..to])).collect();
+    mtr.patch_known(page, &patch, seen.map(|seen| KnownPage { seen, bytes: now.clone() }));
+}
+
+/// An MTR that is too large is a transaction that is too large. Other errors stay.
+pub(crate) fn of_commit(e: WriteError) -> StoreError {
+    match e {
+        WriteError::MtrTooLarge { most } => StoreError::TooLarge { most },
+        WriteError::Conflict(_) => StoreError::Conflict,
+        other => other.into(),
+    }
+}
+
+impl ReadPages for Edit {
+    fn page_size(&self) -> usize {
+        self.volume.page_size()
+    }
+
+    fn read(&self, page: PageId) -> Result<Bytes, StoreError> {
+        match self.changed.get(&page) {
+            Some(Changed::New(now) | Changed::Old { now, .. }) => Ok(Bytes::from_owner(Shared(now.clone()))),
+            Some(Changed::Freed) => Err(ReadError::NoSuchPage(page).into()),
+            None => Ok(self.volume.read(page)?.into_bytes()),
+        }
+    }
+}
+
+impl PagesMut for Edit {
+    fn alloc(&mut self) -> Result<PageId, StoreError> {
+        self.check_memory()?;
+        let page = self.mtr.alloc()?;
+        self.changed.insert(page, Changed::New(Arc::new(vec![0; self.page_size()])));
+        Ok(page)
+    }
+
+    fn edit(&mut self, page: PageId) -> Result<&mut [u8], StoreError> {
+        if !self.changed.contains_key(&page) {
+            self.check_memory()?;
+            let before = self.volume.read(page)?;
+            seeded_bug!(StalePage: before = self.volume.view().read(page).unwrap_or(before));
+            let now = Arc::new(before.to_vec());
+            self.changed.insert(page, Changed::Old { before, now });
+        }
+        match self.changed.get_mut(&page) {
+            Some(Changed::New(now) | Changed::Old { now, .. }) => {
+                let now: &mut Vec<u8> = Arc::make_mut(now);
+                Ok(now)
+            }
+            _ => Err(ReadError::NoSuchPage(page).into()),
+        }
+    }
+
+    fn must_free(&mut self) {
+        self.must_free = true;
+    }
+
+    fn must_move(&self, page: PageId) -> bool {
+        self.is_staging && !matches!(self.changed.get(&page), Some(Changed::New(_)))
+    }
+
+    fn free(&mut self, page: PageId) -> Result<(), StoreError> {
+        match self.changed.insert(page, Changed::Freed) {
+            Some(Changed::New(_)) => {
+                self.changed.remove(&page);
+                self.mtr.free(page);
+            }
+            Some(Changed::Freed) => return Err(ReadError::NoSuchPage(page).into()),
+            // The page is not read, because its contents do not matter.
+            _ => (),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,388 @@
+//! Ordered maps from keys to values, as B+ trees, and the pages and block maps that they are made of.
+//!
+//! - A tree is named by its root, whose page id never changes: a root that is full moves its content down.
+//! - Only a root may be a leaf without entries, and no branch is without a child. One with a single child and no key
+//!   may remain where pages hold few long keys.
+//! - After an error the changes that were made must be dropped.
+
+pub(crate) mod batch;
+pub(crate) mod blocks;
+pub(crate) mod build;
+pub(crate) mod check;
+mod detach;
+pub(crate) mod diff;
+pub(crate) mod difference;
+pub(crate) mod edit;
+pub(crate) mod merge;
+pub(crate) mod node;
+pub(crate) mod pages;
+pub(crate) mod range;
+mod relocate;
+pub(crate) mod rescue;
+pub(crate) mod staged_value;
+#[cfg(test)]
+mod tests;
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::PageId;
+use crate::store::error::StoreError;
+use crate::store::tree::blocks::Blocks;
+use crate::store::tree::node::{CellValue, Damage, Entry, LEVEL_MAX, Node, Place};
+use crate::store::tree::pages::{PagesMut, ReadPages};
+use crate::store::tree::staged_value::StagedValue;
+use bytes::Bytes;
+use std::sync::Arc;
+
+/// A tree, by its root.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Tree {
+    pub root: PageId,
+}
+
+/// A value that was read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Stored {
+    /// Its bytes.
+    Inline(Bytes),
+    /// The place of its bytes, which is the caller's matter.
+    Overflow { len: u64, root: PageId },
+    /// Its bytes are written already, and its transaction has not committed yet. No tree has it.
+    Staged(Arc<StagedValue>),
+}
+
+impl Stored {
+    /// The pages of a value that does not lie beside its key.
+    pub fn blocks(&self) -> Option<Blocks> {
+        match self {
+            Stored::Inline(_) => None,
+            Stored::Overflow { len, root } => Some(Blocks { len: *len, root: *root }),
+            Stored::Staged(staged) => Some(staged.blocks),
+        }
+    }
+
+    /// An inline value is a part of the page, which stays in memory as long.
+    fn of(value: CellValue<'_>, page: &Bytes) -> Stored {
+        match value {
+            CellValue::Inline(bytes) => Stored::Inline(page.slice_ref(bytes)),
+            CellValue::Overflow { len, root } => Stored::Overflow { len, root },
+        }
+    }
+
+    pub fn as_value(&self) -> CellValue<'_> {
+        match self {
+            Stored::Inline(bytes) => CellValue::Inline(bytes),
+            Stored::Overflow { len, root } => CellValue::Overflow { len: *len, root: *root },
+            Stored::Staged(staged) => CellValue::Overflow { len: staged.blocks.len, root: staged.blocks.root },
+        }
+    }
+
+    /// An inline value is copied, so that its page can be changed in place.
+    fn copy(value: CellValue<'_>) -> Stored {
+        match value {
+            CellValue::Inline(bytes) => Stored::Inline(Bytes::copy_from_slice(bytes)),
+            CellValue::Overflow { len, root } => Stored::Overflow { len, root },
+        }
+    }
+}
+
+/// A step from a branch to one of its children.
+#[derive(Clone, Copy)]
+struct Descent {
+    branch: PageId,
+    child: usize,
+}
+
+/// Opens a page that lies directly below `above`, or the root.
+#[inline]
+fn open(bytes: &[u8], page: PageId, above: Option<u8>) -> Result<Node<'_>, StoreError> {
+    let node = Node::open(bytes).map_err(|damage| damage.at(page))?;
+    if above.is_some_and(|above| above != node.place().level + 1) {
+        return Err(Damage("its level does not follow from its parent's").at(page));
+    }
+    Ok(node)
+}
+
+impl Tree {
+    /// Makes an empty tree at a page that exists.
+    pub fn format(pages: &mut impl PagesMut, root: PageId, table: u32) -> Result<Tree, StoreError> {
+        let place = Place { table, level: 0, first: PageId(0) };
+        node::write(pages.edit(root)?, place, &[], 0).map_err(|damage| damage.at(root))?;
+        Ok(Tree { root })
+    }
+
+    pub fn get(&self, pages: &impl ReadPages, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+        let (page, bytes) = self.leaf_of(pages, |node| node.before(key, true))?;
+        let damaged = |damage: Damage| damage.at(page);
+        let node = open(&bytes, page, None)?;
+        let Ok(index) = node.find(key).map_err(damaged)? else { return Ok(None) };
+        Ok(Some(Stored::of(node.entry(index).map_err(damaged)?.value, &bytes)))
+    }
+
+    /// The leaf to which `child_of` leads: it finds the number of the child in each branch.
+    fn leaf_of(
+        &self,
+        pages: &impl ReadPages,
+        mut child_of: impl FnMut(Node<'_>) -> Result<usize, Damage>,
+    ) -> Result<(PageId, Bytes), StoreError> {
+        let (mut page, mut above) = (self.root, None);
+        loop {
+            let kept = pages.kept_branch(page);
+            let read = if kept.is_none() { pages.read(page)? } else { Bytes::new() };
+            // A search waits for one line of memory after the other. This asks for header, slots and prefix at once.
+            std::hint::black_box(read.iter().take(512).step_by(64).chain(read.last()).fold(0, |all, byte| all ^ byte));
+            let node = open(kept.unwrap_or(&read), page, above)?;
+            if node.is_leaf() {
+                return Ok((page, read));
+            }
+            let child = child_of(node).and_then(|child| node.child(child)).map_err(|damage| damage.at(page))?;
+            let level = node.place().level;
+            if kept.is_none() {
+                pages.keep_branch(page, read);
+            }
+            (page, above) = (child, Some(level));
+        }
+    }
+
+    /// The steps to the leaf that covers the key, and the leaf.
+    fn descend(&self, pages: &impl ReadPages, key: &[u8]) -> Result<(Vec<Descent>, PageId), StoreError> {
+        let (mut page, mut above, mut path) = (self.root, None, Vec::with_capacity(8));
+        loop {
+            let bytes = pages.read(page)?;
+            let node = open(&bytes, page, above)?;
+            if node.is_leaf() {
+                return Ok((path, page));
+            }
+            let child = node.before(key, true).map_err(|damage| damage.at(page))?;
+            path.push(Descent { branch: page, child });
+            above = Some(node.place().level);
+            page = node.child(child).map_err(|damage| damage.at(page))?;
+        }
+    }
+
+    /// Puts a value at a key, and returns the one that it replaces. An inline value is no longer than [`node::inline_max`].
+    pub fn insert(
+        &self,
+        pages: &mut impl PagesMut,
+        key: &[u8],
+        value: CellValue<'_>,
+    ) -> Result<Option<Stored>, StoreError> {
+        let most = node::key_max(pages.page_size());
+        if key.len() > most {
+            return Err(StoreError::KeyTooLong { len: key.len(), most });
+        }
+        debug_assert!(node::fits(pages.page_size(), key, value), "a longer value has overflow pages");
+        let (path, leaf) = self.descend(pages, key)?;
+        let damaged = |damage: Damage| damage.at(leaf);
+        let page = pages.edit(leaf)?;
+        let node = Node::open(page).map_err(damaged)?;
+        let (index, old) = match node.find(key).map_err(damaged)? {
+            Err(index) => (index, None),
+            Ok(index) => {
+                let old = Stored::copy(node.entry(index).map_err(damaged)?.value);
+                if node::replace(page, index, value).map_err(damaged)? {
+                    return Ok(Some(old));
+                }
+                node::remove(page, index..index + 1).map_err(damaged)?;
+                (index, Some(old))
+            }
+        };
+        self.put(pages, path, leaf, index, key, value)?;
+        Ok(old)
+    }
+
+    /// Removes a key, and returns its value.
+    pub fn remove(&self, pages: &mut impl PagesMut, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+        let (path, leaf) = self.descend(pages, key)?;
+        let damaged = |damage: Damage| damage.at(leaf);
+        let (index, old) = {
+            let bytes = pages.read(leaf)?;
+            let node = Node::open(&bytes).map_err(damaged)?;
+            let Ok(index) = node.find(key).map_err(damaged)? else { return Ok(None) };
+            (index, Stored::copy(node.entry(index).map_err(damaged)?.value))
+        };
+        node::remove(pages.edit(leaf)?, index..index + 1).map_err(damaged)?;
+        self.settle(pages, path, leaf)?;
+        Ok(Some(old))
+    }
+
+    /// Puts an entry into a page. If that is full it is split, and its parent gets an entry more.
+    fn put(
+        &self,
+        pages: &mut impl PagesMut,
+        mut path: Vec<Descent>,
+        page: PageId,
+        index: usize,
+        key: &[u8],
+        value: CellValue<'_>,
+    ) -> Result<(), StoreError> {
+        if node::insert(pages.edit(page)?, index, key, value).map_err(|damage| damage.at(page))? {
+            return Ok(());
+        }
+        let (page, Descent { branch, child }) = match path.pop() {
+            Some(step) => (page, step),
+            None => (self.move_down(pages)?, Descent { branch: self.root, child: 0 }),
+        };
+        let (left, separator, right) = split(pages, page, index, key, value)?;
+        node::set_child(pages.edit(branch)?, child, left).map_err(|damage| damage.at(branch))?;
+        seeded_bug!(SplitUnnamed: return Ok(()));
+        self.put(pages, path, branch, child, &separator, CellValue::Inline(&right.0.to_le_bytes()))
+    }
+
+    /// Moves the root's content to a new page, which becomes its only child.
+    fn move_down(&self, pages: &mut impl PagesMut) -> Result<PageId, StoreError> {
+        let old = pages.read(self.root)?;
+        let place = open(&old, self.root, None)?.place();
+        if place.level == LEVEL_MAX {
+            return Err(Damage("its tree is higher than any can be").at(self.root));
+        }
+        let child = pages.alloc()?;
+        pages.edit(child)?.copy_from_slice(&old);
+        let place = Place { level: place.level + 1, first: child, ..place };
+        node::write(pages.edit(self.root)?, place, &[], 0).map_err(|damage| damage.at(self.root))?;
+        Ok(child)
+    }
+
+    /// Takes a page out of the tree if it is empty or nearly so, and then those above it.
+    fn settle(&self, pages: &mut impl PagesMut, mut path: Vec<Descent>, mut page: PageId) -> Result<(), StoreError> {
+        while let Some(step) = path.pop() {
+            let bytes = pages.read(page)?;
+            let node = open(&bytes, page, None)?;
+            let without = match node.is_blank() {
+                true => Some(step.child),
+                false if node.used() > pages.page_size() / 4 => None,
+                false => merge(pages, step, page, node)?,
+            };
+            if let Some(child) = without {
+                pages.free(page)?;
+                let branch = pages.edit(step.branch)?;
+                node::remove_children(branch, child..child + 1).map_err(|damage| damage.at(step.branch))?;
+            }
+            page = step.branch;
+        }
+        self.move_up(pages)
+    }
+
+    /// Moves the content of the root's only child into the root, as long as it has only one.
+    fn move_up(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
+        loop {
+            let bytes = pages.read(self.root)?;
+            let root = open(&bytes, self.root, None)?;
+            let Place { table, level, first } = root.place();
+            if root.is_leaf() || !root.is_empty() {
+                return Ok(());
+            }
+            if root.is_blank() {
+                return Tree::format(pages, self.root, table).map(|_| ());
+            }
+            let child = pages.read(first)?;
+            open(&child, first, Some(level))?;
+            pages.edit(self.root)?.copy_from_slice(&child);
+            pages.free(first)?;
+        }
+    }
+}
+
+/// Splits a full page, and puts an entry into one of the halves. Returns the left page, the separator, the right page.
+///
+/// Where keys come in order the split is at that end, so that the pages behind are full.
+fn split(
+    pages: &mut impl PagesMut,
+    page: PageId,
+    index: usize,
+    key: &[u8],
+    value: CellValue<'_>,
+) -> Result<(PageId, Vec<u8>, PageId), StoreError> {
+    let damaged = |damage: Damage| damage.at(page);
+    let old = pages.read(page)?;
+    let node = open(&old, page, None)?;
+    let (len, place) = (node.len(), node.place());
+    if len < 2 {
+        return Err(Damage("it is full, but has fewer than two entries").at(page));
+    }
+    let entries = node.entries(0..len).map_err(damaged)?;
+    // `at` is the right page's first entry, or in a branch the one that goes up.
+    let up = usize::from(!node.is_leaf());
+    let (at, prefix_max) = match index {
+        0 => (1 - up, entries[len - 1].common(key)),
+        _ if index == len => (len - 1, entries[0].common(key)),
+        _ => (middle(&entries), usize::MAX),
+    };
+    let separator = match (node.is_leaf(), index == at) {
+        (false, _) => entries[at].key(),
+        (true, true) => node::separator(key, &entries[at].key()).to_vec(),
+        (true, false) => node::separator(&entries[at - 1].key(), &entries[at].key()).to_vec(),
+    };
+    let first = if node.is_leaf() { PageId(0) } else { node.child(at + 1).map_err(damaged)? };
+    let new = pages.alloc()?;
+    let (left, right) = if index == 0 { (new, page) } else { (page, new) };
+    if index == 0 {
+        node::write(pages.edit(new)?, place, &entries[..at], prefix_max).map_err(damaged)?;
+        let page = pages.edit(page)?;
+        node::remove(page, 0..at + up).map_err(damaged)?;
+        node::set_first(page, first).map_err(damaged)?;
+    } else {
+        node::write(pages.edit(new)?, Place { first, ..place }, &entries[at + up..], prefix_max).map_err(damaged)?;
+        node::remove(pages.edit(page)?, at..len).map_err(damaged)?;
+    }
+    let (half, index) = if index <= at { (left, index) } else { (right, index - at - up) };
+    if !node::insert(pages.edit(half)?, index, key, value).map_err(damaged)? {
+        return Err(Damage("half of it has no room for an entry").at(page));
+    }
+    Ok((left, separator, right))
+}
+
+/// The entry at which the bytes of a page are halved.
+fn middle(entries: &[Entry<'_>]) -> usize {
+    let all: usize = entries.iter().map(|entry| entry.size(0)).sum();
+    let mut before = 0;
+    let at = entries.iter().position(|entry| {
+        let size = entry.size(0);
+        before += size;
+        2 * before - size >= all
+    });
+    at.unwrap_or(0).clamp(1, entries.len() - 1)
+}
+
+/// Moves all entries of a page into a neighbour of the same parent, if one has space. Returns the child that the parent
+/// must lose then.
+fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>) -> Result<Option<usize>, StoreError> {
+    let parent = pages.read(step.branch)?;
+    let parent = open(&parent, step.branch, None)?;
+    let damaged = |damage: Damage| damage.at(step.branch);
+    for neighbour in [step.child.wrapping_sub(1), step.child + 1].into_iter().filter(|at| *at <= parent.len()) {
+        let is_left = neighbour < step.child;
+        let separator = parent.entry(neighbour.min(step.child)).map_err(damaged)?.key();
+        let neighbour = parent.child(neighbour).map_err(damaged)?;
+        let damaged = |damage: Damage| damage.at(neighbour);
+        let (len, first) = {
+            let bytes = pages.read(neighbour)?;
+            let other = open(&bytes, neighbour, parent.place().level.into())?;
+            if other.used_with(&node, separator.len()) > pages.page_size() / 4 * 3 {
+                continue;
+            }
+            (other.len(), other.place().first)
+        };
+        let entries = node.entries(0..node.len()).map_err(|damage| damage.at(page))?;
+        let mut entries: Vec<_> = entries.iter().map(|entry| (entry.key(), entry.value)).collect();
+        // Between two branches lies the right one's first child, behind the separator.
+        let (left_first, right_first) = if is_left { (first, node.place().first) } else { (node.place().first, first) };
+        let between = right_first.0.to_le_bytes();
+        if !node.is_leaf() {
+            entries.insert(if is_left { 0 } else { entries.len() }, (separator, CellValue::Inline(&between)));
+        }
+        let to = pages.edit(neighbour)?;
+        for (key, value) in entries.iter().rev() {
+            if !node::insert(to, if is_left { len } else { 0 }, key, *value).map_err(damaged)? {
+                return Err(Damage("it has less room than it says").at(neighbour));
+            }
+        }
+        node::set_first(to, left_first).map_err(damaged)?;
+        if is_left {
+            return Ok(Some(step.child));
+        }
+        // The right neighbour takes over the page's own separator.
+        node::set_child(pages.edit(step.branch)?, step.child, neighbour).map_err(|damage| damage.at(step.branch))?;
+        return Ok(Some(step.child + 1));
+    }
+    Ok(None)
+}

@@ -1,0 +1,35 @@
+//! Lists the files of a volume of which parts are lost.
+
+use crate::base::lsn::PageId;
+use crate::store::error::StoreError;
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::{Stored, Tree, check};
+
+/// Is given each error. It returns the error if that ends the reading.
+pub(crate) type OnLoss<'l> = &'l mut dyn FnMut(StoreError) -> Result<(), StoreError>;
+
+/// An entry of a tree: its key and its value.
+pub(crate) type OwnedEntry = (Vec<u8>, Stored);
+
+/// All entries of a tree, but for those below pages that cannot be read.
+pub(crate) fn readable_entries(
+    pages: &impl ReadPages,
+    tree: Tree,
+    lost: OnLoss<'_>,
+) -> Result<Vec<OwnedEntry>, StoreError> {
+    let (mut all, mut left) = (Vec::new(), vec![tree.root]);
+    while let Some(page) = left.pop() {
+        match below(pages, page, &mut all) {
+            Ok(children) => left.extend(children.into_iter().rev()),
+            Err(e) => lost(e)?,
+        }
+    }
+    Ok(all)
+}
+
+/// The children of a page. The entries of a leaf are added to `all`.
+fn below(pages: &impl ReadPages, page: PageId, all: &mut Vec<OwnedEntry>) -> Result<Vec<PageId>, StoreError> {
+    let bytes = pages.read(page)?;
+    all.extend(check::entries(page, &bytes)?);
+    Ok(check::below(page, &bytes)?.pages)
+}

@@ -1,0 +1,35 @@
+//! Values whose pages are written before the commit that puts them into a tree.
+
+use crate::store::error::StoreError;
+use crate::store::tree::blocks::Blocks;
+use crate::store::tree::edit::Edit;
+use crate::volume::view::View;
+
+/// A value that is written ahead of its commit. If it is dropped before, its pages are freed.
+pub(crate) struct StagedValue {
+    pub owner: Box<dyn PageOwner>,
+    pub blocks: Blocks,
+}
+
+/// Owns the pages of a value until a tree does.
+pub(crate) trait PageOwner: Send + Sync {
+    /// A state that has the pages.
+    fn view(&self) -> View;
+
+    /// From this commit on the pages belong to the structures that lead to them.
+    fn hand_over(&self, commit: &mut Edit) -> Result<(), StoreError>;
+}
+
+impl PartialEq for StagedValue {
+    fn eq(&self, other: &StagedValue) -> bool {
+        self.blocks == other.blocks
+    }
+}
+
+impl Eq for StagedValue {}
+
+impl std::fmt::Debug for StagedValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.blocks.fmt(f)
+    }
+}

@@ -1,0 +1,218 @@
+//! The types of keys and values, and tables that have them.
+
+mod arguments;
+mod basic;
+mod coding;
+mod compound;
+#[cfg(feature = "cli")]
+pub mod named;
+#[cfg(feature = "serde")]
+pub(crate) mod serialized;
+#[cfg(test)]
+mod tests;
+
+pub use arguments::{AsValue, KeyRange, Updatable};
+pub(crate) use arguments::{EncodedBounds, Exact, encode_bounds, key_bytes, value_bytes};
+#[cfg(feature = "redb")]
+pub(crate) use coding::encode_pair;
+pub use coding::{DecodeError, Decoder, EncodeError, Encoder};
+pub(crate) use coding::{
+    decode, decode_key, decode_value, encode_key, encode_prefix, encode_value, encode_value_by, own_key, own_prefix,
+    own_value, prefix_end,
+};
+
+use std::borrow::Cow;
+use std::fmt;
+use std::marker::PhantomData;
+
+/// The name of the type of JSON values.
+const JSON: &str = "quorate::Json";
+
+/// A type that a table can hold as values, and as keys if it is a [`Key`] as well.
+///
+/// | type | comes back |
+/// |---|---|
+/// | `()`, `bool`, `char`, `u8` to `u128`, `i8` to `i128`, `f32`, `f64`, `Uuid`, `SystemTime` | as itself |
+/// | `&str`, `&[u8]` | borrowed from the page, without a copy |
+/// | `String`, `Vec<u8>` | as a copy |
+/// | `Option<T>`, `Vec<T>`, `[T; N]`, tuples of up to eight types | as itself, with its parts as above |
+/// | `Json<T>`, `Postcard<T>` (feature `serde`; values only) | as a `T` |
+///
+/// `String` is stored like `&str`, and `Vec<u8>` like `&[u8]`: a table can be opened with either. `usize` is missing
+/// because its size differs between machines: take `u64`.
+///
+/// # A type of your own
+///
+/// A type is stored as one that exists already, in most cases a tuple:
+///
+/// ```
+/// use quorate::{DecodeError, Decoder, Encoder, Key, Table, Value};
+/// use std::borrow::Cow;
+///
+/// struct Version {
+///     major: u32,
+///     minor: u32,
+///     label: String,
+/// }
+///
+/// impl Value for Version {
+///     type SelfType<'a> = Version;
+///
+///     fn type_name() -> Cow<'static, str> {
+///         "my-program::Version".into()
+///     }
+///
+///     fn encode(version: &Version, to: Encoder<'_>) {
+///         <(u32, u32, &str)>::encode(&(version.major, version.minor, &version.label), to);
+///     }
+///
+///     fn decode(from: Decoder<'_, '_>) -> Result<Version, DecodeError> {
+///         let (major, minor, label) = <(u32, u32, String)>::decode(from)?;
+///         Ok(Version { major, minor, label })
+///     }
+/// }
+///
+/// // Versions are in order of their major numbers, then of their minor numbers.
+/// impl Key for Version {}
+///
+/// const RELEASES: Table<Version, &str> = Table::new("releases");
+/// ```
+#[diagnostic::on_unimplemented(
+    note = "for a type with `Serialize` and `Deserialize`, write `Json<{Self}>` or `Postcard<{Self}>` (feature `serde`)"
+)]
+pub trait Value: 'static {
+    /// The type with references that live for `'a`: `&'a str` for `&str`, and the type itself if it has none.
+    type SelfType<'a>;
+
+    /// The name that a table keeps of the type. A table that is opened with a type of another name is refused, so the
+    /// name stays the same for as long as the bytes mean the same. Begin it with the name of your program or crate.
+    fn type_name() -> Cow<'static, str>;
+
+    /// Writes the value, or refuses it with [`Encoder::fail`].
+    fn encode(value: &Self::SelfType<'_>, to: Encoder<'_>);
+
+    /// Reads what [`encode`](Self::encode) has written. Bytes that cannot be a value of the type are an error.
+    fn decode<'a>(from: Decoder<'_, 'a>) -> Result<Self::SelfType<'a>, DecodeError>;
+
+    /// Writes an array. Only bytes have a quicker way than this one.
+    #[doc(hidden)]
+    fn encode_array(array: &[Self::SelfType<'_>], mut to: Encoder<'_>) {
+        for (n, item) in (1..).zip(array) {
+            Self::encode(item, to.item(n == array.len()));
+        }
+    }
+
+    /// Reads an array.
+    #[doc(hidden)]
+    fn decode_array<'a, const N: usize>(mut from: Decoder<'_, 'a>) -> Result<[Self::SelfType<'a>; N], DecodeError> {
+        let items: Result<Vec<_>, _> = (1..=N).map(|n| Self::decode(from.item(n == N))).collect();
+        items?.try_into().map_err(|_| DecodeError::new("an array has another length"))
+    }
+
+    /// Writes a list. Bytes are written like text.
+    #[doc(hidden)]
+    fn encode_list(list: &[Self::SelfType<'_>], to: Encoder<'_>) {
+        to.list(list.iter(), |item, to| Self::encode(item, to));
+    }
+
+    /// Reads a list.
+    #[doc(hidden)]
+    fn decode_list<'a>(from: Decoder<'_, 'a>) -> Result<Vec<Self::SelfType<'a>>, DecodeError> {
+        from.list(|from| Self::decode(from))
+    }
+}
+
+/// A type that a table can have as keys.
+///
+/// Keys are in the order of their encoded bytes. For all types of [`Value`]'s list that is the order of the type
+/// itself: numbers by size, text and bytes from the first byte on, tuples, arrays and lists from the first part on,
+/// `None` before `Some`. Floating-point numbers are in the order of [`f64::total_cmp`], so `-0.0` and `0.0` are two keys. A
+/// type of your own has the order of the type that it is stored as.
+#[diagnostic::on_unimplemented(
+    note = "keys need an order: take a number, text, or a tuple of the fields that name the entry"
+)]
+pub trait Key: Value {}
+
+/// The beginnings that keys of the type `K` can have: the first parts of a tuple, as a tuple, or the beginning of text
+/// or bytes.
+///
+/// Keys `(&str, u64, bool)` can begin with `("Ada",)`, and with `("Ada", 7)`.
+pub trait KeyPrefix<K: Key> {
+    /// The bytes with which the keys begin, and no others.
+    #[doc(hidden)]
+    fn encode(&self) -> Vec<u8>;
+
+    /// The same, or the error of a part that cannot be encoded. Tables call this one.
+    #[doc(hidden)]
+    fn try_encode(&self) -> Result<Vec<u8>, EncodeError> {
+        Ok(self.encode())
+    }
+}
+
+/// A table's name and types.
+///
+/// ```
+/// use quorate::Table;
+///
+/// const USERS: Table<u64, &str> = Table::new("users");
+/// // A set has no values.
+/// const ADMINS: Table<u64, ()> = Table::new("admins");
+/// // Several values for a key (a multimap) are a set of pairs.
+/// const GROUPS: Table<(&str, u64), ()> = Table::new("groups");
+/// ```
+pub struct Table<'a, K, V> {
+    name: &'a str,
+    /// The names of the types, if they are not those of `K` and `V`.
+    stored_types: Option<[&'a str; 2]>,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<'a, K: Key, V: Value> Table<'a, K, V> {
+    /// Names a table. Nothing is looked up or made yet.
+    pub const fn new(name: &'a str) -> Table<'a, K, V> {
+        Table { name, stored_types: None, types: PhantomData }
+    }
+
+    /// Names a table that keeps other names of its types than those of `K` and `V`, because a type was renamed. For
+    /// programs that copy tables of any types, `K` and `V` can be bytes: those as which the named types are stored. See
+    /// [`TableInfo`](crate::TableInfo).
+    pub const fn with_types(name: &'a str, [key, value]: [&'a str; 2]) -> Table<'a, K, V> {
+        Table { name, stored_types: Some([key, value]), types: PhantomData }
+    }
+
+    /// The table's name.
+    pub const fn name(&self) -> &'a str {
+        self.name
+    }
+
+    /// The names of the types of keys and values, which the table keeps.
+    pub(crate) fn types(&self) -> [String; 2] {
+        match self.stored_types {
+            Some(names) => names.map(String::from),
+            None => [K::type_name().into(), V::type_name().into()],
+        }
+    }
+
+    /// Whether its keys and values have the types with these names.
+    pub(crate) fn has_types(&self, stored: &[String; 2]) -> bool {
+        match self.stored_types {
+            Some(names) => *stored == names,
+            None => stored[0] == K::type_name() && stored[1] == V::type_name(),
+        }
+    }
+}
+
+impl<K, V> Clone for Table<'_, K, V> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<K, V> Copy for Table<'_, K, V> {}
+
+impl<K: Key, V: Value> fmt::Debug for Table<'_, K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [key, value] = self.types();
+        write!(f, "Table<{key}, {value}>({:?})", self.name)
+    }
+}
