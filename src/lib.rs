@@ -59,6 +59,16 @@ pub mod manual;
 #[doc = include_str!("../README.md")]
 mod readme {}
 
+// Shared with the integration tests.
+#[cfg(test)]
+#[path = "../tests/common/own_process.rs"]
+mod own_process;
+
+#[cfg(test)]
+#[allow(dead_code, reason = "the integration tests use the rest")]
+#[path = "../tests/common/random.rs"]
+mod random;
+
 #[cfg(test)]
 #[path = "../tests/common/waits.rs"]
 mod waits;

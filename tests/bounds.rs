@@ -1,7 +1,7 @@
 //! Upper bounds: the write calls of a short run, disk and memory of an empty volume, the bytes that recovery reads.
 //! Also the log across protection groups, commits of many threads, and tickets on executors.
 
-use crate::common::{self, Child, let_time_pass, resident_private, say};
+use crate::common::{self, Child, block_on, let_time_pass, resident_private, say};
 use quorate::{Options, PageId, ReadError, Slot, Volume, WriteError};
 use std::fs;
 use std::future::Future;
@@ -345,24 +345,6 @@ fn several_threads_commit_at_once() {
     assert_eq!(pages.len() as u64, 1 + THREADS * EACH, "a page id was allocated twice");
     let root = volume.read(PageId::ROOT).unwrap();
     assert!((0..THREADS).all(|t| root[t as usize * 8..][..8] == EACH.to_le_bytes()));
-}
-
-/// An executor of one task: the thread parks until it is woken.
-fn block_on<F: Future>(future: F) -> F::Output {
-    struct Unpark(std::thread::Thread);
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
-    let mut future = pin!(future);
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(done) => return done,
-            Poll::Pending => std::thread::park(),
-        }
-    }
 }
 
 type Boxed = Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -8,7 +8,7 @@
 //! `QUORATE_CORPUS_SECONDS` it mutates for that time instead. An input that fails is stored as
 //! `target/tmp/corpus-<target>`. To run it again, copy it to `fuzz/corpus/<target>/`.
 
-use crate::common;
+use crate::common::{self, Random};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -77,44 +77,28 @@ fn fail(why: &str) -> ! {
     std::process::abort()
 }
 
-/// splitmix64. The same seed gives the same mutations.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let z = (self.0 ^ self.0 >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let z = (z ^ z >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ z >> 31
-    }
-
-    fn below(&mut self, n: usize) -> usize {
-        (self.next() % n.max(1) as u64) as usize
-    }
-
-    fn mutate(&mut self, seeds: &[Vec<u8>]) -> Vec<u8> {
-        let mut bytes = seeds[self.below(seeds.len())].clone();
-        for _ in 0..=self.below(6) {
-            let at = self.below(bytes.len() + 1);
-            match self.below(6) {
-                0 => bytes.truncate(at),
-                1 => bytes.extend((0..self.below(200)).map(|_| self.next() as u8)),
-                2 => {
-                    let other = &seeds[self.below(seeds.len())];
-                    bytes.splice(at.., other[self.below(other.len() + 1)..].iter().copied());
-                }
-                3 => {
-                    let value = [0, 1, 0x7F, 0x80, 0xFF][self.below(5)];
-                    let end = bytes.len().min(at + 1 + self.below(8));
-                    bytes[at..end].fill(value);
-                }
-                _ if at < bytes.len() => bytes[at] ^= 1 << self.below(8),
-                _ => bytes.push(self.next() as u8),
+fn mutate(random: &mut Random, seeds: &[Vec<u8>]) -> Vec<u8> {
+    let mut bytes = seeds[random.index(seeds.len())].clone();
+    for _ in 0..=random.index(6) {
+        let at = random.index(bytes.len() + 1);
+        match random.index(6) {
+            0 => bytes.truncate(at),
+            1 => bytes.extend((0..random.index(200)).map(|_| random.next() as u8)),
+            2 => {
+                let other = &seeds[random.index(seeds.len())];
+                bytes.splice(at.., other[random.index(other.len() + 1)..].iter().copied());
             }
+            3 => {
+                let value = [0, 1, 0x7F, 0x80, 0xFF][random.index(5)];
+                let end = bytes.len().min(at + 1 + random.index(8));
+                bytes[at..end].fill(value);
+            }
+            _ if at < bytes.len() => bytes[at] ^= 1 << random.index(8),
+            _ => bytes.push(random.next() as u8),
         }
-        bytes.truncate(LEN_MAX);
-        bytes
     }
+    bytes.truncate(LEN_MAX);
+    bytes
 }
 
 fn number_in(variable: &str) -> Option<u64> {
@@ -156,10 +140,10 @@ fn run(target: &'static str, function: fn(&[u8]), mutations: u64) {
     seeds.iter().for_each(|s| one(s.clone()));
     seeds.push(Vec::new());
     let begun = Instant::now();
-    let mut random = Random(seed);
+    let mut random = Random::new(seed);
     let mut count = 0;
     while time.map_or(count < mutations, |time| begun.elapsed() < time) {
-        one(random.mutate(&seeds));
+        one(mutate(&mut random, &seeds));
         count += 1;
     }
     println!("{target}: {} seeds, {count} mutations", seeds.len() - 1);

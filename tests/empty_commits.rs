@@ -1,6 +1,6 @@
 //! Commits that change no byte. The writer acknowledges them without a write, and a writer that was taken over does not.
 
-use crate::common::{self, PATIENCE, until};
+use crate::common::{self, PATIENCE, block_on, until};
 use quorate::{Commit, Options, PageId, Store, StoreError, Table, Volume, WriteError};
 use std::error::Error;
 use std::path::Path;
@@ -31,28 +31,6 @@ fn yes(answer: bool) -> Answer {
     if answer { Ok(()) } else { Err("no".into()) }
 }
 
-struct Bell(Sender<()>);
-
-impl Wake for Bell {
-    fn wake(self: Arc<Self>) {
-        // The ticket may be ready before its task is woken.
-        let _ = self.0.send(());
-    }
-}
-
-/// Awaits a ticket, and polls it again only when it was woken.
-fn awaited(commit: Commit) -> Result<(), WriteError> {
-    let (ring, rung) = channel();
-    let waker = Waker::from(Arc::new(Bell(ring)));
-    let mut commit = pin!(commit);
-    loop {
-        match commit.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(result) => return result,
-            Poll::Pending => rung.recv_timeout(PATIENCE).expect("the task is woken"),
-        }
-    }
-}
-
 fn polled(commit: &Commit) -> Result<(), WriteError> {
     let mut is_durable = Ok(false);
     until(|| {
@@ -70,7 +48,7 @@ const COMMITS: [(&str, Call); 12] = [
         Ok(mtr.commit()?.wait()?)
     }),
     ("a sync", |s| Ok(s.volume().sync().wait()?)),
-    ("a sync that is awaited", |s| Ok(awaited(s.volume().sync())?)),
+    ("a sync that is awaited", |s| Ok(block_on(s.volume().sync())?)),
     ("a sync that is polled", |s| Ok(polled(&s.volume().sync())?)),
     ("a take of an absent key", |s| Ok(s.update(|txn| txn.table(ROLES)?.take("ada"))?.1.wait()?)),
     ("an update that reads", |s| Ok(s.update(|txn| txn.table(ROLES)?.contains("ada"))?.1.wait()?)),
@@ -141,7 +119,7 @@ fn threads_and_tasks_get_their_answers_beside_other_commits() {
     std::thread::scope(|scope| {
         scope.spawn(|| (0..20).for_each(|n| store.insert(ROLES, "n", &*n.to_string()).unwrap().wait().unwrap()));
         for _ in 0..2 {
-            scope.spawn(|| (0..300).for_each(|_| awaited(store.volume().sync()).unwrap()));
+            scope.spawn(|| (0..300).for_each(|_| block_on(store.volume().sync()).unwrap()));
             scope.spawn(|| (0..300).for_each(|_| assert!(store.volume().sync().wait_for(PATIENCE).unwrap())));
         }
     });
@@ -183,7 +161,7 @@ fn with_two_slots_the_wait_ends_like_a_stall() {
     let volume = Volume::open(dir.path(), &quiet().stall_max(Duration::from_secs(1))).unwrap();
     ["az-0", "az-1"].iter().for_each(|az| common::remove_live(&dir.path().join(az)));
     assert!(!volume.sync().wait_for(Duration::ZERO).unwrap());
-    assert!(matches!(awaited(volume.sync()), Err(WriteError::ReadOnly(_))));
+    assert!(matches!(block_on(volume.sync()), Err(WriteError::ReadOnly(_))));
 }
 
 #[cfg(feature = "sqlite")]

@@ -3,6 +3,7 @@
 
 use crate::common::{Child, PATIENCE, cases, dir, holds_within, in_own_process, let_time_pass, patch, say, until};
 use quorate::{Commit, OpenError, Options, PageId, Point, Reader, Slot, Store, Table, Volume};
+use rustix::process::Signal;
 use std::io::{PipeWriter, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -217,14 +218,14 @@ fn a_lock_that_a_child_inherited_is_told_as_such() {
     Volume::create(temp.path(), &Options::default()).unwrap().close().unwrap();
     let mut parent = Child::start(a_parent_that_is_killed, &[(AT, temp.path().display().to_string())]);
     let forked = parent.until("forked ", MOST).unwrap();
-    let (dead, child) = (parent.process.id(), forked["forked ".len()..].parse::<u32>().unwrap());
+    let (dead, child) = (parent.id(), forked["forked ".len()..].parse::<u32>().unwrap());
     match Volume::open(temp.path(), &Options::default()) {
         Err(OpenError::Locked { pid, .. }) => assert_eq!(pid, dead),
         other => panic!("{other:?}"),
     }
     // Not by `Child::kill`, which would wait for the output that the child holds open.
-    parent.process.kill().unwrap();
-    parent.process.wait().unwrap();
+    parent.signal(Signal::KILL);
+    parent.wait();
     let refused = Volume::open(temp.path(), &Options::default());
     let taken = Volume::take_over(temp.path(), &Options::default()).map(|volume| volume.close().unwrap());
     assert!(crate::common::run("kill", &["-9", &child.to_string()]));
@@ -261,12 +262,11 @@ fn the_lock_of_a_process_that_is_still_exiting_is_not_reported_as_inherited() {
     let temp = dir();
     Volume::create(temp.path(), &Options::default()).unwrap().close().unwrap();
     for _ in 0..cases(3, 20) {
-        let mut writer =
-            Child::start(a_writer_without_children_that_is_killed, &[(AT, temp.path().display().to_string())]);
+        let writer = Child::start(a_writer_without_children_that_is_killed, &[(AT, temp.path().display().to_string())]);
         writer.until("opened", PATIENCE).unwrap();
-        writer.process.kill().unwrap();
+        writer.signal(Signal::KILL);
         until(|| match Volume::open(temp.path(), &Options::default()) {
-            Err(OpenError::Locked { pid, .. }) if pid == writer.process.id() => false,
+            Err(OpenError::Locked { pid, .. }) if pid == writer.id() => false,
             opened => opened.map(|_| true).unwrap(),
         });
     }

@@ -1,5 +1,6 @@
 //! Limits of the process: they cost time, and no slot and no commit.
 
+use crate::common::own_process::{assert_passes, test_command};
 use crate::common::{PATIENCE, dir_for_other_accounts, patch, until, until_or};
 use crate::members::heir;
 use quorate::{Event, FollowError, Limit, Options, PageId, Via, Volume};
@@ -17,24 +18,21 @@ const USER: u32 = 64001;
 
 /// Runs a test in a process of its own, by an ordinary user. Returns a directory there, and none in the caller, which has
 /// nothing left to do.
-fn alone<F: Fn()>(_test: F) -> Option<PathBuf> {
-    let name = std::any::type_name::<F>().split_once("::").unwrap().1;
+fn alone(test: impl Fn()) -> Option<PathBuf> {
     if let Some(at) = std::env::var_os(AT) {
         return Some(at.into());
     }
     let (temp, program) = dir_for_other_accounts(&std::env::current_exe().unwrap());
     let at = temp.path().join("volume");
     std::fs::create_dir(&at).unwrap();
-    let mut command = Command::new(program);
-    command.args([name, "--exact", "--nocapture", "--include-ignored"]).env(AT, &at).current_dir("/");
+    let mut command = test_command(&program, &test);
+    command.env(AT, &at).current_dir("/");
     if rustix::process::geteuid().is_root() {
         std::os::unix::fs::chown(&at, Some(USER), Some(USER)).unwrap();
         std::os::unix::fs::chown(temp.path(), Some(USER), Some(USER)).unwrap();
         command.uid(USER).gid(USER);
     }
-    let output = command.output().unwrap();
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && out.contains("1 passed"), "{name} failed in its own process: {out}{err}");
+    assert_passes(&mut command);
     None
 }
 

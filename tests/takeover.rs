@@ -3,6 +3,7 @@
 
 use crate::common::{self, Child, let_time_pass, say, until, until_or};
 use quorate::{AskError, CloseError, Lsn, OpenError, Options, PageId, ReadError, Unknown, Volume, WriteError};
+use rustix::process::Signal;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -139,7 +140,7 @@ fn take_over(io_uring: bool, stopped: bool) {
     let (child, _, epoch) = child(dir.path(), io_uring);
     let_time_pass(Duration::from_millis(50));
     if stopped {
-        child.signal("STOP");
+        child.signal(Signal::STOP);
     }
     let begun = Instant::now();
     let volume = Volume::take_over(dir.path(), &options()).unwrap();
@@ -152,7 +153,7 @@ fn take_over(io_uring: bool, stopped: bool) {
         step(&volume, (1 << 40) + n).unwrap().wait().unwrap();
     }
     if stopped {
-        child.signal("CONT");
+        child.signal(Signal::CONT);
     }
     let said = child.join(SOON);
     let (sent, acked) = (numbers(&said, "sent"), numbers(&said, "acked"));
@@ -337,13 +338,13 @@ fn a_stopped_writer_is_not_asked() {
     let (child, pid, _) = child(dir.path(), true);
     let writer = Volume::open_read_only(dir.path(), &options()).unwrap().running_writer().unwrap();
     writer.snapshot("while it runs").unwrap();
-    child.signal("STOP");
+    child.signal(Signal::STOP);
     // The kernel stops the process a little later.
     until(|| std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap().contains(") T "));
     let begun = Instant::now();
     assert!(matches!(writer.scrub(), Err(AskError::Stopped { pid: stopped }) if stopped == pid));
     assert!(begun.elapsed() < common::AT_ONCE, "it waits for an answer");
-    child.signal("CONT");
+    child.signal(Signal::CONT);
     writer.snapshot("when it goes on").unwrap();
     child.kill();
 }

@@ -28,8 +28,7 @@ fn now(watch: &mut Watch<u64, u64>) -> Listed {
 
 /// The next result of the future, which only the store's thread brings.
 fn awaited(watch: &mut Watch<u64, u64>) -> Result<Listed, StoreError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    runtime.block_on(async { tokio::time::timeout(PATIENCE, watch.changed()).await.unwrap().map(listed) })
+    crate::common::block_on(watch.changed()).map(listed)
 }
 
 fn put(store: &Store, key: u64, value: u64) {

@@ -17,6 +17,7 @@ use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::{read_around, rejoin, slot_files};
 use crate::fuzzing::memory::{FileImage, MemoryDir, Slots};
+use crate::random::Random;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -259,13 +260,8 @@ fn the_model_does_what_the_engine_does() {
         hurt: 3,
         ..MoveLimits::default()
     };
-    let mut random = 0x9E37_79B9_7F4A_7C15_u64;
-    let mut below = |n: usize| {
-        random ^= random << 13;
-        random ^= random >> 7;
-        random ^= random << 17;
-        (random >> 33) as usize % n
-    };
+    let mut random = Random::new(1);
+    let mut below = |n: usize| random.index(n);
     let (mut read, mut opened, mut refused, mut jobs) = (0, 0, 0, 0);
     for n in 0..160 {
         let setting = Setting { bounds: MoveLimits { beyond: n % 2 == 1, ..bounds }, ..Setting::default() };

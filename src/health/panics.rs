@@ -56,18 +56,3 @@ fn record(panic: &(dyn std::any::Any + Send)) -> String {
 pub(crate) fn first() -> Option<Condition> {
     FIRST.get().cloned()
 }
-
-/// A recorded panic would be a condition in all other tests. So this runs the calling test in a process of its own, and
-/// returns true only there.
-#[cfg(test)]
-pub(crate) fn in_own_process() -> bool {
-    const ALONE: &str = "QUORATE_PANICS_ALONE";
-    if std::env::var_os(ALONE).is_some() {
-        return true;
-    }
-    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    let output = command.args([std::thread::current().name().unwrap(), "--exact"]).env(ALONE, "1").output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && said.contains("1 passed"), "{said}");
-    false
-}

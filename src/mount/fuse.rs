@@ -529,7 +529,8 @@ mod tests {
 
     #[test]
     fn a_panic_in_a_call_is_answered_and_is_a_condition() {
-        if !panics::in_own_process() {
+        // A recorded panic would be a condition in all other tests.
+        if !crate::own_process::in_own_process(a_panic_in_a_call_is_answered_and_is_a_condition) {
             return;
         }
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();

@@ -1,7 +1,7 @@
 //! The command, run by root for other users, beside containers, and on disks of its own.
 
 use crate::command::{command, ok, run, text};
-use crate::common::{self, Mount, until};
+use crate::common::{self, Child, Mount, until};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::process::{Command, Stdio};
 
@@ -26,20 +26,19 @@ fn a_program_in_another_container_does_what_the_command_asks() {
     let v = text(dir.path());
     ok(&["create", v]);
     let bench = command(&["bench", v, "--seconds", "600", "--only", "read_hot_1"]);
-    let mut container = Command::new("unshare")
+    let mut unshare = Command::new("unshare");
+    unshare
         .args(["--pid", "--fork", "--kill-child"])
         .arg(bench.get_program())
         .args(bench.get_args())
-        .stdout(Stdio::null())
-        .spawn()
-        .unwrap();
+        .stdout(Stdio::null());
+    let mut container = Child::spawn(&mut unshare);
     until(|| {
-        assert!(container.try_wait().unwrap().is_none());
+        assert!(!container.has_ended());
         ok(&["info", v]).contains("writer        a process in another container")
     });
     ok(&["snapshot", v, "from outside"]);
-    container.kill().unwrap();
-    container.wait().unwrap();
+    container.kill();
     assert!(ok(&["snapshots", v]).contains("from outside"));
 }
 

@@ -1,6 +1,6 @@
 //! Disks that are full, hang or die. They are small file systems on loop devices.
 
-use crate::common::{self, Mount, let_time_pass, until_or};
+use crate::common::{self, Mount, let_time_pass, until, until_or};
 use quorate::{Away, CloseError, OpenError, Options, PageId, Placement, Volume, WriteError};
 use std::time::{Duration, Instant};
 
@@ -62,12 +62,15 @@ fn a_full_az_does_not_stall_commits() {
         println!("2000 commits in {:?}, slowest {slowest:?}", begun.elapsed());
         assert!(slowest < common::AT_ONCE, "{slowest:?}");
         // A slot that has just freed its old log has that space, until more commits have used it up.
-        let deadline = Instant::now() + common::PATIENCE;
         let mut health = volume.health();
-        while health.slots.iter().any(|s| s.slot.az() == 1 && !s.full) && Instant::now() < deadline {
-            put(&volume, PageId::ROOT, 2000).unwrap().wait().unwrap();
-            health = volume.health();
-        }
+        until(|| {
+            let is_full = health.slots.iter().all(|s| s.slot.az() != 1 || s.full);
+            if !is_full {
+                put(&volume, PageId::ROOT, 2000).unwrap().wait().unwrap();
+                health = volume.health();
+            }
+            is_full
+        });
         for s in &health.slots {
             let full = s.slot.az() == 1;
             assert_eq!(s.full, full, "{s:?}");

@@ -2,7 +2,7 @@
 //! space comes back. The disks are small file systems on loop devices.
 
 use crate::command::{command, ok, run, text};
-use crate::common::{self, Mount, Random, let_time_pass};
+use crate::common::{self, Child, Mount, Random, let_time_pass};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -89,10 +89,9 @@ fn something_can_be_removed_after_kills() {
     let mut random = Random::seeded();
     for _ in 0..12 {
         let args = ["import", &volume.volume, text(&volume.file), "--name", "more"];
-        let mut import = command(&args).stderr(std::process::Stdio::null()).spawn().unwrap();
+        let import = Child::spawn(command(&args).stderr(std::process::Stdio::null()));
         let_time_pass(Duration::from_millis(random.below(400)));
-        import.kill().unwrap();
-        import.wait().unwrap();
+        import.kill();
     }
     volume.is_no_dead_end(&["file-0", "file-1", "file-2"]);
 }

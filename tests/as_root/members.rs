@@ -1,6 +1,6 @@
 //! Members beside a frozen disk, and as another user in a container.
 
-use crate::common::{self, Mount, until};
+use crate::common::{self, Child, Mount, until};
 use crate::members::processes::Group;
 
 #[test]
@@ -50,8 +50,8 @@ fn another_user_follows_from_a_container_and_can_ask_for_nothing() {
     let script = r#"mount -o bind,ro "$CONTAINED_AT" "$CONTAINED_AT" && exec "$0" --ignored another_user_follows_from"#;
     let mut command = std::process::Command::new("unshare");
     command.args(["-fpinum", "--mount-proc", "sh", "-c", script]).arg(std::env::current_exe().unwrap());
-    let mut child = command.env("CONTAINED_AT", dir.path()).spawn().unwrap();
+    let mut child = Child::spawn(command.env("CONTAINED_AT", dir.path()));
     until(|| volume.health().members.len() == 1);
     common::patch(&volume, PageId::ROOT, 0, &[7]);
-    assert!(child.wait().unwrap().success());
+    assert!(child.wait().success());
 }

@@ -1,9 +1,8 @@
 //! The verbs on a bucket, with a directory as the bucket. tests/stores has real servers.
 
 use super::interface::check_keys;
-use super::members::Running;
 use super::{command, fails, json, ok, ran, run, text};
-use crate::common::{self, let_time_pass, until};
+use crate::common::{self, Child, let_time_pass, until};
 use quorate::backup::{Archive, Bucket};
 use quorate::{Options, Store, Table};
 use std::fs;
@@ -161,7 +160,7 @@ fn a_backup_tells_that_its_volume_has_lost_its_name() {
     let (dir, a, url) = site();
     let errors = fs::File::create(at(&dir, "errors")).unwrap();
     let mut backup = command(&["backup", "run", &a, &url, "--rpo", "1s"]);
-    let _backup = Running(backup.stderr(errors).spawn().unwrap(), String::new());
+    let _backup = Child::spawn(backup.stderr(errors));
     until(|| run(&["backup", "status", &a]).code == 0);
     let azs = ["x", "y", "z"].map(|name| at(&dir, name));
     azs.iter().for_each(|az| fs::create_dir(az).unwrap());
@@ -193,7 +192,7 @@ fn a_standby_takes_over_and_the_old_side_follows_it() {
     let b = at(&dir, "b");
     ok(&["put", &a, "t", "k", "1"]);
     ok(&["backup", "run", &a, &url, "--once", "--plain"]);
-    let mut standby = Running::start(&["follow", &b, "--from", &url, "--poll", "1s"]);
+    let (mut standby, _) = super::start(&["follow", &b, "--from", &url, "--poll", "1s"]);
     until(|| run(&["get", &b, "t", "k"]).out.trim() == "1");
     fails(&["put", &b, "t", "k", "2"], 1, &[]);
 
@@ -201,9 +200,9 @@ fn a_standby_takes_over_and_the_old_side_follows_it() {
     let end = facts("switch", &["switch", &a])["switched"].to_string();
     fails(&["put", &a, "t", "k", "3"], 1, &["follow"]);
     fails(&["promote", &b, "--end", "99999999999"], 1, &["check --end"]);
-    assert!(standby.0.try_wait().unwrap().is_none(), "a promotion that was refused has stopped the standby");
+    assert!(!standby.has_ended(), "a promotion that was refused has stopped the standby");
     ok(&["promote", &b, "--end", &end]);
-    assert!(standby.0.wait().unwrap().success());
+    assert!(standby.wait().success());
     assert_eq!(ok(&["get", &b, "t", "k"]).trim(), "2");
     ok(&["put", &b, "t", "k", "4"]);
     ok(&["backup", "run", &b, &url, "--once", "--plain"]);
@@ -232,11 +231,10 @@ fn shippers_and_standbys_are_killed_beside_a_writer() {
             store.update(insert).unwrap().1.wait().unwrap();
             rows += 1;
         }
-        let start = |args: &[&str]| command(args).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        for mut child in [start(&ship), start(&ship), start(&follow)] {
+        let start = |args: &[&str]| Child::spawn(command(args).stdout(Stdio::null()).stderr(Stdio::null()));
+        for child in [start(&ship), start(&ship), start(&follow)] {
             let_time_pass(Duration::from_millis(random.below(80)));
-            child.kill().unwrap();
-            child.wait().unwrap();
+            child.kill();
         }
         if round % 4 == 3 {
             ok(&ship);
@@ -310,15 +308,14 @@ fn a_switch_that_is_killed_loses_no_commit() {
     let (dir, a, url) = site();
     let (store, mut last) = (Store::open(a.as_str(), &Options::default()).unwrap(), 0);
     ok(&["backup", "run", &a, &url, "--once"]);
-    let mut switch = command(&["switch", &a]).stdout(Stdio::null()).spawn().unwrap();
+    let switch = Child::spawn(command(&["switch", &a]).stdout(Stdio::null()));
     let is_fenced = || (0..3).filter(|az| dir.path().join(format!("a/az-{az}/fenced")).exists()).count() > 1;
     let put = |n: u64| store.insert(Table::<&str, u64>::new("t"), "k", n).is_ok_and(|commit| commit.wait().is_ok());
     until(|| {
         last += u64::from(put(last + 1));
         is_fenced()
     });
-    switch.kill().unwrap();
-    switch.wait().unwrap();
+    switch.kill();
     last += u64::from(put(last + 1));
     drop(store);
     let followed = run(&["follow", &a, "--from", &url, "--once"]);
@@ -356,16 +353,14 @@ fn a_restore_that_is_killed_begins_anew_also_with_a_relative_path() {
     ok(&["backup", "verify", &url]);
     let restore = || {
         let mut restore = command(&["restore", &url, "b"]);
-        restore.current_dir(dir.path()).stdout(Stdio::null()).spawn().unwrap()
+        Child::spawn(restore.current_dir(dir.path()).stdout(Stdio::null()))
     };
     let b = at(&dir, "b");
     until(|| {
         drop(fs::remove_dir_all(&b));
-        let mut killed = restore();
-        while killed.try_wait().unwrap().is_none() && !dir.path().join("b/az-2/slot-5/seg-00000000").exists() {}
-        killed.kill().and_then(|()| killed.wait()).unwrap();
+        restore().kill_when(|| dir.path().join("b/az-2/slot-5/seg-00000000").exists());
         run(&["info", &b]).err.contains("was not finished")
     });
-    assert!(restore().wait().unwrap().success());
+    assert!(restore().wait().success());
     assert_eq!(ok(&["get", &b, "t", "k"]), "1");
 }

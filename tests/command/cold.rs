@@ -1,7 +1,7 @@
 //! The command `cold`, and what the other commands do and tell about cold log.
 
 use crate::command::{fails, json, ok, ran, run, text};
-use crate::common::{self, until};
+use crate::common::{self, Child, until};
 use quorate::{Cold, Options, PageId, Placement, Volume};
 use serde_json::Value;
 
@@ -251,13 +251,12 @@ fn fragments_wait_for_a_member_of_the_second_release_to_leave() {
     common::patch(&volume, PageId::ROOT, 0, b"x");
     // If the test fails, the member takes over and ends.
     let mut old = std::process::Command::new(std::env::var("QUORATE_SECOND_RELEASE").unwrap());
-    let mut member = old.args(["run", v, "--silent-after", "2m", "--", "true"]).spawn().unwrap();
+    let member = Child::spawn(old.args(["run", v, "--silent-after", "2m", "--", "true"]));
     until(|| volume.health().members.iter().any(|member| member.seen.0 > 0));
     fails(&["cold", v, "2+4"], 1, &[&format!("process {}", member.id()), "0.2.0"]);
     assert_eq!(volume.health().cold.wanted, Cold::Off);
 
-    member.kill().unwrap();
-    member.wait().unwrap();
+    member.kill();
     until(|| volume.health().members.is_empty());
     ok(&["cold", v, "2+4"]);
     volume.close().unwrap();

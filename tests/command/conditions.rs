@@ -1,9 +1,8 @@
 //! Real processes get stuck, die and recover. The check, `info`, `top` and the metrics tell the same of it.
 
-use super::members::Running;
 use super::{json, ok, run, text};
-use crate::common::{self, until};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::common::{self, Child, until};
+use rustix::process::Signal;
 use std::fs;
 use std::io::Write;
 
@@ -40,24 +39,24 @@ fn becomes_well(volume: &str) {
     until(|| names(volume).is_empty());
 }
 
-fn signal(process: &Running, signal: Signal) {
-    kill_process(Pid::from_child(&process.0), signal).unwrap();
-}
-
 /// A process that writes the volume, or joins it as an heir.
-fn writer(volume: &str) -> Running {
-    Running::start(&["run", volume, "--heir", "--silent-after", "1h", "--", "sleep", "600"])
+fn writer(volume: &str) -> Child {
+    super::start(&["run", volume, "--heir", "--silent-after", "1h", "--", "sleep", "600"]).0
 }
 
-struct Exporter(Running);
+struct Exporter {
+    _process: Child,
+    address: String,
+}
 
 impl Exporter {
     fn start(volume: &str) -> Exporter {
-        Exporter(Running::start(&["metrics", volume, "--listen", "127.0.0.1:0", "--json"]))
+        let (_process, line) = super::start(&["metrics", volume, "--listen", "127.0.0.1:0", "--json"]);
+        Exporter { _process, address: json(&line)["listening"].as_str().unwrap().into() }
     }
 
     fn get(&self, series: &str) -> Option<f64> {
-        let mut stream = std::net::TcpStream::connect(json(&self.0.1)["listening"].as_str().unwrap()).unwrap();
+        let mut stream = std::net::TcpStream::connect(&self.address).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").unwrap();
         let answer = std::io::read_to_string(stream).unwrap();
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
@@ -78,12 +77,12 @@ fn a_writer_that_is_stopped_or_dead_is_seen_and_its_counters_do_not_fall() {
     let counter = "slot_written_bytes_total{slot=\"0\"}";
     until(|| exporter.get(counter) > Some(0.0) && exporter.get("status") == Some(0.0));
     let before = exporter.get(counter);
-    signal(&process, Signal::STOP);
+    process.signal(Signal::STOP);
     shows(a, "writer_silent");
     assert!(exporter.holds("writer_silent") && exporter.get(counter) >= before);
     assert!(!ok(&["metrics", a]).contains("\nquorate_commits_total"));
     assert!(ok(&["top", a]).starts_with("status    CRITICAL\ncritical  process "));
-    signal(&process, Signal::CONT);
+    process.signal(Signal::CONT);
     becomes_well(a);
     drop(process);
     shows(a, "writer_died");
@@ -98,11 +97,11 @@ fn a_stopped_member_is_seen_beside_the_writer() {
     let volume = quorate::Volume::open(std::path::Path::new(a), &quorate::Options::default()).unwrap();
     let member = writer(a);
     until(|| volume.health().members.len() == 1);
-    signal(&member, Signal::STOP);
-    until(|| fs::read_to_string(format!("/proc/{}/stat", member.0.id())).unwrap().contains(") T "));
+    member.signal(Signal::STOP);
+    until(|| fs::read_to_string(format!("/proc/{}/stat", member.id())).unwrap().contains(") T "));
     assert!(volume.health().condition(quorate::ConditionKind::MemberStuck).is_some());
     shows(a, "member_stuck");
-    signal(&member, Signal::CONT);
+    member.signal(Signal::CONT);
     becomes_well(a);
 }
 
@@ -120,8 +119,8 @@ fn a_dead_heir_is_seen_until_another_joins_and_one_that_leaves_is_not() {
     let mut next = writer(a);
     linked(2);
     assert_eq!(names(a), [""; 0]);
-    signal(&next, Signal::TERM);
-    assert!(next.0.wait().unwrap().success());
+    next.signal(Signal::TERM);
+    assert!(next.wait().success());
     linked(1);
     assert_eq!(names(a), [""; 0]);
 }
@@ -150,14 +149,14 @@ fn a_standby_that_is_blind_stopped_or_dead_is_seen() {
     let (_dir, at) = site();
     let (far, url) = (&at("far"), &format!("file://{}", at("bucket")));
     ok(&["backup", "run", &at("a"), url, "--once"]);
-    let standby = Running::start(&["follow", far, "--from", url]);
+    let (standby, _) = super::start(&["follow", far, "--from", url]);
     becomes_well(far);
     until(|| ok(&["metrics", far]).contains("\nquorate_standby_caught_up_timestamp_seconds 1"));
     fs::rename(at("bucket"), at("away")).unwrap();
     shows(far, "standby_failing");
     fs::rename(at("away"), at("bucket")).unwrap();
     becomes_well(far);
-    signal(&standby, Signal::STOP);
+    standby.signal(Signal::STOP);
     shows(far, "standby_silent");
     drop(standby);
     shows(far, "standby_stopped");
@@ -174,7 +173,7 @@ fn a_backup_that_was_killed_is_seen_before_it_is_late() {
     let (a, url) = (&at("a"), &format!("file://{}", at("bucket")));
     let once = || ok(&["backup", "run", a, url, "--once"]);
     let start = || {
-        let process = Running(super::command(&["backup", "run", a, url]).spawn().unwrap(), String::new());
+        let process = Child::spawn(&mut super::command(&["backup", "run", a, url]));
         until(|| (0..3).all(|az| fs::exists(at(&format!("a/az-{az}/condition-backup_stopped"))).unwrap()));
         process
     };
@@ -183,9 +182,9 @@ fn a_backup_that_was_killed_is_seen_before_it_is_late() {
     // A run beside it ends in order, and leaves the first one's files alone.
     once();
     assert_eq!(names(a), [""; 0]);
-    signal(&process, Signal::STOP);
+    process.signal(Signal::STOP);
     shows(a, "backup_stopped");
-    signal(&process, Signal::CONT);
+    process.signal(Signal::CONT);
     becomes_well(a);
     drop(process);
     shows(a, "backup_stopped");
@@ -214,14 +213,14 @@ fn a_backup_that_runs_during_a_move_is_seen_when_it_dies() {
     let (_dir, at) = site();
     let (a, url) = (&at("a"), &format!("file://{}", at("bucket")));
     ok(&["backup", "run", a, url, "--once"]);
-    let mut process = Running(super::command(&["backup", "run", a, url]).spawn().unwrap(), String::new());
+    let mut process = Child::spawn(&mut super::command(&["backup", "run", a, url]));
     until(|| (0..3).all(|az| fs::exists(at(&format!("a/az-{az}/condition-backup_stopped"))).unwrap()));
     let azs = ["x", "y", "z"].map(&at);
     azs.iter().for_each(|az| fs::create_dir(az).unwrap());
     let moved = &azs.join(",");
     ok(&["move", a, moved]);
     until(|| !names(moved).contains(&"backup_stopped".into()));
-    assert_eq!(process.0.try_wait().unwrap(), None);
+    assert!(!process.has_ended());
     drop(process);
     shows(moved, "backup_stopped");
 }
@@ -251,14 +250,14 @@ fn a_backup_that_is_locked_out_does_not_blame_the_bucket() {
     }
     ok(&["create", v, "--key", old]);
     ok(&["put", v, "t", "k", "1", "--key", old]);
-    let backup =
-        super::command(&["backup", "run", v, url, "--key", old]).stderr(fs::File::create(errors).unwrap()).spawn();
-    let mut backup = Running(backup.unwrap(), String::new());
+    let mut backup = Child::spawn(
+        super::command(&["backup", "run", v, url, "--key", old]).stderr(fs::File::create(errors).unwrap()),
+    );
     until(|| run(&["get", url, "t", "k", "--key", old]).code == 0);
     ok(&["key", "set", v, new, "--key", old]);
     ok(&["put", v, "t", "k", "2", "--key", new]);
     until(|| fs::read_to_string(errors).unwrap().contains("error: "));
-    assert_eq!(backup.0.wait().unwrap().code(), Some(1));
+    assert_eq!(backup.wait().code(), Some(1));
     let said = fs::read_to_string(errors).unwrap();
     assert!(said.contains("does not open the volume") && !said.contains("the bucket cannot be used"), "{said}");
 }
@@ -292,14 +291,14 @@ fn a_switch_beside_a_stopped_writer_changes_nothing() {
     ok(&["backup", "run", a, url, "--once"]);
     let process = writer(a);
     until(|| run(&["members", a]).code == 0);
-    signal(&process, Signal::STOP);
+    process.signal(Signal::STOP);
     let failed = run(&["switch", a]);
     assert!(
         failed.code == 1 && failed.err.contains("is stopped") && failed.err.contains("not begun"),
         "{}",
         failed.err
     );
-    signal(&process, Signal::CONT);
+    process.signal(Signal::CONT);
     // The writer takes requests in order, so it has read all earlier ones by now.
     ok(&["snapshot", a, "later"]);
     ok(&["backup", "run", a, url, "--once"]);
@@ -351,14 +350,14 @@ fn a_backup_that_has_outlasted_its_disks_is_seen_when_it_stops() {
     let (_dir, at) = site();
     let (a, url) = (&at("a"), &format!("file://{}", at("bucket")));
     ok(&["backup", "run", a, url, "--once"]);
-    let process = Running(super::command(&["backup", "run", a, url]).spawn().unwrap(), String::new());
+    let process = Child::spawn(&mut super::command(&["backup", "run", a, url]));
     let file = |az| at(&format!("a/az-{az}/condition-backup_stopped"));
     let is_armed = || (0..3).all(|az| fs::metadata(file(az)).is_ok_and(|file| file.len() > 0));
     until(is_armed);
     (0..2).for_each(|az| fs::remove_file(file(az)).unwrap());
     until(is_armed);
     assert_eq!(names(a), [""; 0]);
-    signal(&process, Signal::STOP);
+    process.signal(Signal::STOP);
     shows(a, "backup_stopped");
 }
 

@@ -2,7 +2,7 @@
 
 use super::interface::check_keys;
 use super::{command, fails, json, ok, run, text};
-use crate::common::{self, let_time_pass};
+use crate::common::{self, Child, let_time_pass};
 use quorate::{Options, Volume};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -169,11 +169,9 @@ fn a_killed_import_leaves_a_file_whole_or_not_at_all() {
         if round >= 8 && cut > 0 {
             break;
         }
-        let mut child = command(&["import", v, text(&b), "--name", "file"]).stdout(Stdio::piped()).spawn().unwrap();
+        let child = Child::with_lines(&mut command(&["import", v, text(&b), "--name", "file"]));
         let_time_pass(whole * (round % 8 + 1) / 9);
-        child.kill().unwrap();
-        let said = BufReader::new(child.stdout.take().unwrap()).lines().next();
-        child.wait().unwrap();
+        let said = child.kill().pop();
         let is = export(&at, "file");
         assert!(said.is_none() || is == new, "an acknowledged import is missing");
         if said.is_some() || round >= 8 {
@@ -438,15 +436,12 @@ fn reading_beside_a_busy_writer_never_sees_damage() {
 #[cfg(feature = "sim")]
 #[test]
 fn a_closed_pipe_ends_the_command_quietly() {
-    let child = command(&["sim", "--seed", "5", "--steps", "5000", "--verbose"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn();
-    let mut child = child.unwrap();
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut sim = command(&["sim", "--seed", "5", "--steps", "5000", "--verbose"]);
+    let mut child = Child::spawn(sim.stdout(Stdio::piped()).stderr(Stdio::piped()));
+    let mut lines = BufReader::new(child.process.stdout.take().unwrap()).lines();
     assert!(lines.next().is_some());
     drop(lines);
-    let ended = super::ran(child.wait_with_output().unwrap());
+    let ended = super::ran(child.output());
     assert_eq!((ended.code, ended.err.as_str()), (141, ""));
 }
 
@@ -492,18 +487,13 @@ fn a_killed_export_leaves_nothing() {
     ok(&["create", text(&v)]);
     ok(&["import", text(&v), text(&big)]);
     std::fs::create_dir(&out).unwrap();
-    let mut export = command(&["export", text(&v), "big", text(&out.join("big"))]).spawn().unwrap();
-    let begun = Instant::now();
+    let export = Child::spawn(&mut command(&["export", text(&v), "big", text(&out.join("big"))]));
     let counts = format!("/proc/{}/io", export.id());
     let written = || {
         let io = std::fs::read_to_string(&counts).unwrap_or_default();
         io.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse::<u64>().ok()).unwrap_or(0)
     };
-    while written() < 1_000_000 && export.try_wait().unwrap().is_none() {
-        assert!(begun.elapsed() < common::PATIENCE);
-    }
-    export.kill().unwrap();
-    export.wait().unwrap();
+    export.kill_when(|| written() >= 1_000_000);
     // A fast machine may have finished it.
     let left: Vec<_> = std::fs::read_dir(&out).unwrap().map(|file| file.unwrap().file_name()).collect();
     assert!(left.iter().all(|name| name == "big"), "{left:?}");

@@ -196,13 +196,12 @@ mod as_root {
         fs::create_dir(&at).unwrap();
         for _ in 0..2 {
             let mut mount = crate::command::command(&["mount", db, text(&at), "--at", "monday"]);
-            let mut mount = mount.stdout(std::process::Stdio::piped()).spawn().unwrap();
-            let mut lines = BufReader::new(mount.stdout.take().unwrap()).lines();
-            assert!(lines.next().unwrap().unwrap().starts_with("mounted at"));
+            let mut mount = common::Child::with_lines(&mut mount);
+            assert!(mount.line(common::PATIENCE).unwrap().starts_with("mounted at"));
             let before = fs::read(at.join("file"));
             let written = fs::File::options().write(true).open(at.join("file")).and_then(|file| file.write_at(b"x", 9));
             let (after, listed) = (fs::read(at.join("file")), run(&["forks", db]).out);
-            assert!(common::run("umount", &[text(&at)]) && mount.wait().unwrap().success());
+            assert!(common::run("umount", &[text(&at)]) && mount.wait().success());
             assert!(before.unwrap() == [1; 100_000] && written.unwrap() == 1 && after.unwrap()[8..11] == [1, b'x', 1]);
             assert!(listed.contains("(scratch)"), "{listed}");
         }

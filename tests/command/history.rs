@@ -1,7 +1,7 @@
 //! Snapshots, the history window, rewinds and clones.
 
 use super::{command, fails, json, ok, run, text};
-use crate::common::{self, let_time_pass};
+use crate::common::{self, Child, let_time_pass};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Stdio;
@@ -153,14 +153,12 @@ fn a_clone_that_was_killed_never_passes_for_whole() {
     // Bytes that the clone has written on its first slot when it is killed. With 1 it has just begun.
     let (mut refused, mut whole) = (0, 0);
     for at_bytes in [0, 1, 100_000, 1_000_000, 2_000_000, 4_000_000, 6_000_000, u64::MAX] {
-        let mut clone = command(&["clone", v, c]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let clone = Child::spawn(command(&["clone", v, c]).stdout(Stdio::null()).stderr(Stdio::null()));
         let written = || {
             let files = std::fs::read_dir(other.join("az-0/slot-0")).into_iter().flatten().flatten();
             files.filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512 + 1).sum::<u64>()
         };
-        while clone.try_wait().unwrap().is_none() && written() < at_bytes {}
-        clone.kill().unwrap();
-        clone.wait().unwrap();
+        clone.kill_when(|| written() >= at_bytes);
         let ran = run(&["export", c, "a", text(&out)]);
         if ran.code == 0 {
             assert!(std::fs::read(&out).unwrap() == contents, "a part of the clone passes for the whole");

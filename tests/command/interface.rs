@@ -286,7 +286,6 @@ fn json_output_keeps_its_keys() {
 #[cfg(all(feature = "encrypt", feature = "sqlite"))]
 #[test]
 fn json_output_of_keys_and_processes_keeps_its_keys() {
-    use super::members::Running;
     let dir = common::dir();
     let paths = ["volume", "sealed", "key", "database"].map(|name| dir.path().join(name));
     let [v, sealed, key, database] = paths.each_ref().map(|path| text(path));
@@ -304,9 +303,9 @@ fn json_output_of_keys_and_processes_keeps_its_keys() {
     check("sqlite --export", &["sqlite", v, "db", "--export", database]);
     check("sqlite --import", &["sqlite", v, "copy", "--import", database]);
     check("branches", &["branches", v]);
-    let writer = Running::start(&["run", v, "--json", "--silent-after", "1h"]);
+    let writer = super::start(&["run", v, "--json", "--silent-after", "1h"]);
     until(|| run(&["members", v]).code == 0);
-    let heir = Running::start(&["run", v, "--json", "--silent-after", "1h"]);
+    let heir = super::start(&["run", v, "--json", "--silent-after", "1h"]);
     check_keys("run", &heir.1);
     until(|| super::ok(&["members", v]).contains("heir"));
     check("who", &["who", v]);
@@ -314,6 +313,6 @@ fn json_output_of_keys_and_processes_keeps_its_keys() {
     check("metrics", &["metrics", v]);
     check("top", &["top", v]);
     check("hand-over", &["hand-over", v]);
-    check_keys("metrics --listen", &Running::start(&["metrics", v, "--listen", "127.0.0.1:0", "--json"]).1);
+    check_keys("metrics --listen", &super::start(&["metrics", v, "--listen", "127.0.0.1:0", "--json"]).1);
     drop((writer, heir));
 }

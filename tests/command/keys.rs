@@ -1,7 +1,7 @@
 //! The command on encrypted volumes.
 
 use super::{command, fails, json, ok, ran, text};
-use crate::common::{self, Child, let_time_pass, until};
+use crate::common::{self, Child, PATIENCE, let_time_pass, until};
 use quorate::{Keys, Options, PageId, Store, Volume};
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -97,13 +97,12 @@ fn a_new_key_rewrites_nothing_and_reseal_tells_its_progress() {
     assert!(store.volume().health().tail - before < 1 << 20);
     // The view keeps the plain log, so the verb cannot end before it has printed a line of progress.
     let view = store.volume().view();
-    let mut reseal = command(&["reseal", v, "--key", key, "--json"]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(reseal.stdout.take().unwrap()).lines().map(|line| json(&line.unwrap()));
-    let first = lines.next().unwrap();
-    assert!(first["reseal"]["old_bytes"].is_u64() && reseal.try_wait().unwrap().is_none(), "{first}");
+    let mut reseal = Child::with_lines(&mut command(&["reseal", v, "--key", key, "--json"]));
+    let first = json(&reseal.line(PATIENCE).unwrap());
+    assert!(first["reseal"]["old_bytes"].is_u64() && !reseal.has_ended(), "{first}");
     drop(view);
-    let last = lines.last().unwrap();
-    assert!(reseal.wait().unwrap().success() && last["old_bytes"] == 0 && last["plain_bytes"] == 0, "{last}");
+    let last = json(&reseal.join(PATIENCE).pop().unwrap());
+    assert!(last["old_bytes"] == 0 && last["plain_bytes"] == 0, "{last}");
     store.close().unwrap();
 }
 
@@ -158,12 +157,11 @@ fn no_key_lies_in_memory_that_a_core_dump_has() {
     let paths = ["volume", "key"].map(|name| dir.path().join(name));
     let [v, key] = paths.each_ref().map(|path| text(path));
     let keys = create_with_keys(v, key);
-    let mut child =
-        command(&["sqlite", v, "db", "--key", key]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    writeln!(child.stdin.as_ref().unwrap(), "CREATE TABLE t(x); SELECT 7;").unwrap();
-    assert_eq!(BufReader::new(child.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap(), "7");
+    let mut child = Child::with_lines(command(&["sqlite", v, "db", "--key", key]).stdin(Stdio::piped()));
+    writeln!(child.process.stdin.as_ref().unwrap(), "CREATE TABLE t(x); SELECT 7;").unwrap();
+    assert_eq!(child.line(PATIENCE).unwrap(), "7");
     let found = copies_in(child.id(), &keys);
-    assert!(child.wait().unwrap().success());
+    assert!(child.wait().success());
     assert!(found.contains(&(0, true)) && found.iter().all(|(_, is_left_out)| *is_left_out), "{found:?}");
 }
 
@@ -184,9 +182,9 @@ fn no_key_is_left_in_memory_after_a_close() {
     let keys = create_with_keys(text(&dir.path().join("volume")), text(&dir.path().join("key")));
     let mut child = Child::start(child_that_uses_a_key, &[("QUORATE_KEYS_AT", text(dir.path()).into())]);
     child.until("open", common::PATIENCE).unwrap();
-    assert!(copies_in(child.process.id(), &keys).contains(&(0, true)));
+    assert!(copies_in(child.id(), &keys).contains(&(0, true)));
     fs::write(dir.path().join("close"), "").unwrap();
     // The volume's threads end after the close.
-    until(|| copies_in(child.process.id(), &keys).is_empty());
-    assert_eq!(child.process.try_wait().unwrap(), None);
+    until(|| copies_in(child.id(), &keys).is_empty());
+    assert!(!child.has_ended());
 }

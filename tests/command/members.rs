@@ -1,28 +1,10 @@
 //! The verbs for writers and members.
 
-use super::{command, fails, json, ok, run, text};
+use super::{command, fails, json, ok, run, start, text};
 use crate::common::{self, until};
 use quorate::{Options, Store, Table};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Stdio};
-
-/// A verb that runs until it is dropped, and its first line.
-pub struct Running(pub Child, pub String);
-
-impl Running {
-    pub fn start(args: &[&str]) -> Running {
-        let mut running = Running(command(args).stdout(Stdio::piped()).spawn().unwrap(), String::new());
-        BufReader::new(running.0.stdout.as_mut().unwrap()).read_line(&mut running.1).unwrap();
-        running
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
-    }
-}
 
 #[test]
 fn a_command_runs_wherever_the_writer_is() {
@@ -37,20 +19,7 @@ fn a_command_runs_wherever_the_writer_is() {
     // The process that is watched is a child of the command.
     let script = r#"sleep 600 & echo "$0 $!" > "$1.new" && mv "$1.new" "$1"; wait"#;
     let heir = |name| {
-        Running::start(&[
-            "run",
-            at,
-            "--address",
-            name,
-            "--silent-after",
-            "2m",
-            "--",
-            "sh",
-            "-c",
-            script,
-            name,
-            text(&log),
-        ])
+        start(&["run", at, "--address", name, "--silent-after", "2m", "--", "sh", "-c", script, name, text(&log)])
     };
     let runs = |name: &str| {
         until(|| std::fs::read_to_string(&log).is_ok_and(|line| line.starts_with(name)));
@@ -79,7 +48,7 @@ fn a_drill_of_the_writer_lets_an_heir_take_over() {
     let dir = common::dir();
     let at = text(dir.path());
     ok(&["create", at]);
-    let _both = [(); 2].map(|()| Running::start(&["run", at]));
+    let _both = [(); 2].map(|()| start(&["run", at]));
     let writer = || {
         until(|| run(&["members", at]).out.contains("tier 0"));
         Some(run(&["who", at, "--json"])).filter(|who| who.code == 0).map(|who| json(&who.out)["pid"].clone())
@@ -112,7 +81,7 @@ fn a_live_volume_is_shown_measured_and_drilled() {
         until(|| ok(&["drill", at, victim, number, "--for", "100ms"]).contains("6 of 6 slots are whole"));
     }
     fails(&["drill", at, "--writer"], 1, &["no heir"]);
-    let server = Running::start(&["metrics", at, "--listen", "127.0.0.1:0", "--json"]);
+    let server = start(&["metrics", at, "--listen", "127.0.0.1:0", "--json"]);
     let get = |path: &str| {
         let mut stream = std::net::TcpStream::connect(json(&server.1)["listening"].as_str().unwrap()).unwrap();
         stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).unwrap();

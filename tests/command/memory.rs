@@ -69,11 +69,11 @@ mod as_root {
         // Returns what the mount has told.
         let mounted = |more: &[&str], work: &dyn Fn() -> bool| {
             let mut command = groups.command(&["mount", text(&volume), text(&at)]);
-            let mut mount = command.args(more).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-            BufReader::new(mount.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+            let mount = common::Child::with_lines(command.args(more).stderr(Stdio::piped()));
+            mount.line(common::PATIENCE);
             let has_worked = work();
             common::run("umount", &["-l", text(&at)]);
-            let ended = mount.wait_with_output().unwrap();
+            let ended = mount.output();
             assert!(has_worked && ended.status.success(), "{ended:?}");
             String::from_utf8(ended.stderr).unwrap()
         };

@@ -33,6 +33,7 @@ mod unsettled;
 mod words;
 mod wrong_backups;
 
+use crate::common::{Child, PATIENCE};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
@@ -40,6 +41,13 @@ pub fn command(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.args(args).stdin(Stdio::null());
     command
+}
+
+/// Starts a command that runs until it is stopped, and waits for its first line.
+fn start(args: &[&str]) -> (Child, String) {
+    let child = Child::with_lines(&mut command(args));
+    let line = child.line(PATIENCE).unwrap_or_else(|| panic!("{args:?} prints nothing"));
+    (child, line)
 }
 
 pub struct Ran {

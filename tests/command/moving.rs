@@ -2,7 +2,7 @@
 
 use super::interface::check_keys;
 use super::{command, fails, json, ok, run, text};
-use crate::common::{self, until};
+use crate::common::{self, Child, until};
 use quorate::{OpenError, Options, PageId, Placement, Volume};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -72,15 +72,14 @@ fn a_move_that_was_killed_goes_on() {
         ok(&["create", text(&trial)]);
         ok(&["import", text(&trial), file!(), "--name", "a"]);
         let mut moving = command(&["move", text(&trial), &argument(&azs)]);
-        let mut moving = moving.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let mut moving = Child::spawn(moving.stdout(Stdio::null()).stderr(Stdio::null()));
         // Killed once so many of nine steps have begun: a slot's directory is there, or an AZ is a link.
         let steps = || {
             let slots = (0..6).filter(|slot| common::slot(&at, *slot).exists()).count();
             slots + (0..3).filter(|az| trial.join(format!("az-{az}")).is_symlink()).count()
         };
-        until(|| steps() > case as usize * 5 % 9 || moving.try_wait().unwrap().is_some());
-        moving.kill().unwrap();
-        moving.wait().unwrap();
+        until(|| steps() > case as usize * 5 % 9 || moving.has_ended());
+        moving.kill();
         assert_eq!(ok(&["export", text(&trial), "a", "-"]), fs::read_to_string(file!()).unwrap());
         moved(&trial, &azs);
         fs::remove_dir_all(&trial).unwrap();

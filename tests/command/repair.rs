@@ -2,7 +2,7 @@
 //! removed.
 
 use super::{fails, ok, run, text};
-use crate::common::{self, let_time_pass, slot, until, until_or};
+use crate::common::{self, Child, let_time_pass, slot, until, until_or};
 use quorate::{Options, PageId, ReplaceError, Slot, Volume};
 use std::fs;
 use std::os::unix::fs::{FileExt, symlink};
@@ -549,14 +549,11 @@ fn a_repair_that_waits_for_a_missing_disk_says_so() {
         volume.wait_repaired(Duration::from_millis(10));
         volume.health().slots[2].fault.as_ref().is_some_and(|why| why.contains("its directory is missing"))
     });
-    let mut repair = super::command(&["repair", v, "--wait", "--timeout", "240"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut repair = super::command(&["repair", v, "--wait", "--timeout", "240"]);
+    let mut repair = Child::spawn(repair.stdout(Stdio::null()).stderr(Stdio::piped()));
     let mut said = String::new();
-    std::io::BufRead::read_line(&mut std::io::BufReader::new(repair.stderr.take().unwrap()), &mut said).unwrap();
-    repair.kill().unwrap();
-    repair.wait().unwrap();
+    std::io::BufRead::read_line(&mut std::io::BufReader::new(repair.process.stderr.take().unwrap()), &mut said)
+        .unwrap();
+    repair.kill();
     assert!(said.contains("waits for slot 2: its directory is missing"), "{said}");
 }

@@ -1,7 +1,7 @@
 //! `quorate settings`: the settings stay with their volume, whatever happens to its disks.
 
 use super::{command, fails, json, ok, run, text};
-use crate::common::{self, let_time_pass};
+use crate::common::{self, Child, let_time_pass};
 use quorate::{Options, Volume};
 use serde_json::Value;
 use std::fs;
@@ -31,8 +31,8 @@ fn changes_are_made_all_or_none_beside_a_writer() {
     ok(&["settings", at, "sleep-after="]);
     assert_eq!([value(at, "port"), value(at, "sleep_after")], ["5433".into(), Value::Null]);
     let changes = ["readers=2", "engine=mysql", "listen=::1", "user=me", "reader-port=7"];
-    let children = changes.map(|change| command(&["settings", at, change]).stdout(Stdio::null()).spawn().unwrap());
-    children.into_iter().for_each(|mut child| assert!(child.wait().unwrap().success()));
+    let children = changes.map(|change| Child::spawn(command(&["settings", at, change]).stdout(Stdio::null())));
+    children.into_iter().for_each(|mut child| assert!(child.wait().success()));
     let all = json(&ok(&["settings", at, "--json"]));
     assert_eq!(all.as_object().unwrap().values().filter(|value| !value.is_null()).count(), 6, "{all}");
     volume.close().unwrap();
@@ -84,10 +84,10 @@ fn a_killed_change_leaves_the_old_settings_or_the_new_ones() {
     ok(&["settings", at, "port=1", "max-connections=1"]);
     for round in 2..common::cases(30, 300) {
         let changes = [format!("port={round}"), format!("max-connections={round}")];
-        let mut child = command(&["settings", at, &changes[0], &changes[1]]).stdout(Stdio::null()).spawn().unwrap();
+        let mut child = Child::spawn(command(&["settings", at, &changes[0], &changes[1]]).stdout(Stdio::null()));
         let_time_pass(Duration::from_millis(round % 30 * 2));
-        child.kill().unwrap();
-        let is_done = child.wait().unwrap().success();
+        child.signal(rustix::process::Signal::KILL);
+        let is_done = child.wait().success();
         let all = json(&ok(&["settings", at, "--json"]));
         assert!(all["port"].is_string() && all["port"] == all["max_connections"], "{all}");
         assert!(!is_done || all["port"].as_str() == Some(&round.to_string()), "{all}");

@@ -1,7 +1,7 @@
 //! Processes that end early, one after the other.
 
 use super::{command, ok, text};
-use crate::common::{self, Random};
+use crate::common::{self, Child, Random};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -46,14 +46,10 @@ fn killed_imports_leave_a_volume_small() {
     let import = ["import", v, text(&file)];
     let mut most = 0;
     for _ in 0..common::cases(16, 60) {
-        let mut child = command(&import).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let child = Child::with_lines(command(&import).stderr(Stdio::null()));
         // A fast import is killed when it has stored the file, or it would close the volume.
-        let (mut out, (stored, has_stored)) = (child.stdout.take().unwrap(), std::sync::mpsc::channel::<()>());
-        let reader = std::thread::spawn(move || out.read(&mut [0]).map(|_| (drop(stored), out)));
-        has_stored.recv_timeout(Duration::from_millis(250 + random.below(300))).unwrap_err();
-        child.kill().unwrap();
-        child.wait().unwrap();
-        reader.join().unwrap().unwrap();
+        child.line(Duration::from_millis(250 + random.below(300)));
+        child.kill();
         most = most.max(disk_use(&volume));
     }
     println!("at most {} MiB on disk", most >> 20);

@@ -3,7 +3,7 @@
 mod json_values;
 
 use super::{Ran, command, fails, json, ok, ran, run, text};
-use crate::common;
+use crate::common::{self, Child};
 use quorate::{Options, Store, Table};
 use std::fs;
 use std::io::Write;
@@ -14,12 +14,9 @@ const GROUPS: Table<(&str, u64), &[u8]> = Table::new("groups");
 
 /// Runs a verb with this standard input.
 fn with_input(args: &[&str], input: &[u8]) -> Ran {
-    let pipes = |command: &mut std::process::Command| {
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
-    };
-    let mut child = pipes(&mut command(args));
-    child.stdin.take().unwrap().write_all(input).unwrap();
-    ran(child.wait_with_output().unwrap())
+    let mut child = Child::spawn(command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()));
+    child.process.stdin.take().unwrap().write_all(input).unwrap();
+    ran(child.output())
 }
 
 #[test]

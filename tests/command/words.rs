@@ -1,7 +1,7 @@
 //! The words that people type and read: how volumes are named, moments in time, standard input and output, and errors.
 
 use super::{command, fails, json, ok, ran, run, text};
-use crate::common::{self, holds_within};
+use crate::common::{self, Child, holds_within};
 use quorate::{Options, Volume};
 use std::ffi::OsString;
 use std::io::Write;
@@ -144,9 +144,9 @@ fn files_go_through_pipes() {
     ok(&["create", v]);
     fails(&["import", v, "-"], 2, &["add --name"]);
     let mut import = command(&["import", v, "-", "--name", "piped"]);
-    let mut import = import.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
-    import.stdin.take().unwrap().write_all(b"through a pipe").unwrap();
-    assert!(import.wait().unwrap().success());
+    let mut import = Child::spawn(import.stdin(Stdio::piped()).stdout(Stdio::null()));
+    import.process.stdin.take().unwrap().write_all(b"through a pipe").unwrap();
+    assert!(import.wait().success());
     assert_eq!(ok(&["export", v, "piped", "-"]), "through a pipe");
     assert!(!std::path::Path::new("-").exists());
 }
@@ -183,16 +183,15 @@ fn a_killed_bench_leaves_no_file() {
     let v = text(dir.path());
     ok(&["create", v]);
     let mut bench = command(&["bench", v, "--seconds", "60", "--only", "read_hot_1"]);
-    let mut bench = bench.stdout(Stdio::null()).spawn().unwrap();
+    let mut bench = Child::spawn(bench.stdout(Stdio::null()));
     // The file is stored once the log has its 64 MiB.
     let log = || Volume::open_read_only(dir.path(), &Options::default()).map_or(0, |reader| reader.visible().0);
     let is_stored = || {
-        assert!(bench.try_wait().unwrap().is_none());
+        assert!(!bench.has_ended());
         log() >= 64 << 20
     };
     assert!(holds_within(Duration::from_secs(300), is_stored));
-    bench.kill().unwrap();
-    bench.wait().unwrap();
+    bench.kill();
     assert_eq!(ok(&["ls", v]), "");
     ok(&["import", v, file!(), "--name", "a"]);
     // The pages of the benchmark's file are free again.

@@ -1,10 +1,10 @@
 //! A bucket's place holds another backup than the one that the volume has shipped.
 
-use super::members::Running;
 use super::{command, fails, json, ok, run, text};
-use crate::common::{self, until};
+use crate::common::{self, Child, until};
 use quorate::backup::{BackupError, record_drill};
 use quorate::{Lsn, Options, PageId};
+use rustix::process::Signal;
 use std::fs;
 use std::path::Path;
 
@@ -137,24 +137,23 @@ fn only_a_drill_that_compares_ends_a_difference() {
 fn a_running_backup_adds_nothing_to_an_older_copy() {
     let (_dir, url, at) = site();
     let a = &at("a");
-    let mut backup = Running(command(&["backup", "run", a, &url, "--rpo", "1s"]).spawn().unwrap(), String::new());
+    let mut backup = Child::spawn(&mut command(&["backup", "run", a, &url, "--rpo", "1s"]));
     let put_and_wait = |value| {
         ok(&["put", a, "t", "k", value]);
         until(|| json(&run(&["backup", "status", a, "--json"]).out)["backup"]["bytes_left"] == 0);
     };
     put_and_wait("2");
     // The copy has the running term. The backup rests, so that no file of it comes or goes meanwhile.
-    let pid = rustix::process::Pid::from_child(&backup.0);
     let resting = |work: &dyn Fn()| {
-        rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
+        backup.signal(Signal::STOP);
         work();
-        rustix::process::kill_process(pid, rustix::process::Signal::CONT).unwrap();
+        backup.signal(Signal::CONT);
     };
     resting(&|| common::copy(at("bucket").as_ref(), at("old").as_ref()));
     put_and_wait("3");
     resting(&|| replace(&at("bucket"), &at("old")));
     ok(&["put", a, "t", "k", "4"]);
-    until(|| backup.0.try_wait().unwrap().is_some());
+    until(|| backup.has_ended());
     let found = conditions(a);
     assert!(found.contains("backup_failing") && found.contains("--anew"), "{found}");
     assert_eq!(shipped_value(&url), "2");

@@ -1,23 +1,29 @@
 //! Shared by the tests on real files: directories, child processes that can be killed, copies of directories, small
 //! disks.
 
+mod child;
 pub mod fixture;
+pub mod own_process;
 pub mod random;
 pub mod random_writes;
 mod waits;
 
+pub use child::{Child, say};
+pub use own_process::in_own_process;
 pub use random::Random;
 pub use waits::{PATIENCE, holds_within, let_time_pass, until, until_or};
 
 use quorate::{PageId, Placement, Volume};
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader, ErrorKind, Write};
+use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
 /// The limit for calls that must return at once, also on a busy machine. The things that they must not wait for take
 /// longer: a disk hangs until the test lets it go on, and [`Options::stall_max`](quorate::Options::stall_max) is 30 s.
@@ -69,6 +75,27 @@ pub fn until_closed(at: &Path) {
 /// [`let_time_pass`] for a task: the others go on meanwhile.
 pub async fn let_tasks_run(time: Duration) {
     tokio::time::sleep(time).await;
+}
+
+/// An executor of one task. It polls the future again only when it was woken.
+#[track_caller]
+pub fn block_on<F: Future>(future: F) -> F::Output {
+    struct Notify(Sender<()>);
+    impl Wake for Notify {
+        fn wake(self: Arc<Self>) {
+            // The future may be ready before its task is woken.
+            let _ = self.0.send(());
+        }
+    }
+    let (notify, woken) = channel();
+    let waker = Waker::from(Arc::new(Notify(notify)));
+    let mut future = std::pin::pin!(future);
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => woken.recv_timeout(PATIENCE).expect("the task is woken"),
+        }
+    }
 }
 
 /// Commits one patch, durably.
@@ -165,12 +192,6 @@ pub fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// One line of a child process, written at once: lines of several threads do not mix.
-pub fn say(line: impl std::fmt::Display) {
-    let mut out = std::io::stdout().lock();
-    out.write_all(format!("{line}\n").as_bytes()).and_then(|()| out.flush()).unwrap();
-}
-
 /// The processor time that this thread has taken. Other processes do not change it, whatever they do.
 pub fn processor_time() -> Duration {
     let times = fs::read_to_string("/proc/thread-self/schedstat").unwrap();
@@ -184,108 +205,6 @@ pub fn resident_private() -> u64 {
     let mut numbers = numbers.split(' ').skip(1).map(|number| number.parse::<u64>().unwrap());
     let (all, of_files) = (numbers.next().unwrap(), numbers.next().unwrap());
     (all - of_files) * 4096
-}
-
-/// The name by which the test harness knows a test function: its path without the crate's name.
-fn name_of<F: Fn()>(_: F) -> &'static str {
-    std::any::type_name::<F>().split_once("::").unwrap().1
-}
-
-/// Gives a test a process of its own, because it measures or changes its process: other tests run beside it in this
-/// one.
-///
-/// In the process of its own this returns true. Otherwise it starts that process, checks that the test passed there,
-/// and returns false: the caller has nothing left to do.
-pub fn in_own_process(test: impl Fn()) -> bool {
-    const ALONE: &str = "QUORATE_TEST_ALONE";
-    let test = name_of(test);
-    if std::env::var(ALONE).is_ok_and(|alone| alone == test) {
-        return true;
-    }
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args([test, "--exact", "--nocapture", "--include-ignored"])
-        .env(ALONE, test)
-        .stdin(Stdio::null())
-        .output()
-        .unwrap();
-    let out = String::from_utf8_lossy(&output.stdout);
-    println!("{out}");
-    let passed = output.status.success() && out.contains("1 passed");
-    assert!(passed, "{test} failed in its own process: {}", String::from_utf8_lossy(&output.stderr));
-    false
-}
-
-/// A child process that runs one test of this program. Its output is read line by line.
-pub struct Child {
-    pub process: std::process::Child,
-    lines: Receiver<String>,
-}
-
-impl Child {
-    /// `test` must return at once if the variables are not set, because the harness runs it as a test, too.
-    pub fn start(test: impl Fn(), variables: &[(&str, String)]) -> Child {
-        let mut process = Command::new(std::env::current_exe().unwrap())
-            .args([name_of(test), "--exact", "--nocapture", "--include-ignored", "--test-threads=1"])
-            .envs(variables.iter().map(|(k, v)| (k, v)))
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let out = BufReader::new(process.stdout.take().unwrap());
-        let (send, lines) = channel();
-        std::thread::spawn(move || out.lines().map_while(Result::ok).try_for_each(|line| send.send(line)));
-        Child { process, lines }
-    }
-
-    /// The next line. None: the child ended, or none came within `most`.
-    pub fn line(&self, most: Duration) -> Option<String> {
-        self.lines.recv_timeout(most).ok()
-    }
-
-    /// Reads up to a line that begins with `begins`. None: the child ended, or none came within `most`.
-    pub fn until(&self, begins: &str, most: Duration) -> Option<String> {
-        let deadline = Instant::now() + most;
-        loop {
-            let line = self.line(deadline.saturating_duration_since(Instant::now()))?;
-            if line.starts_with(begins) {
-                return Some(line);
-            }
-        }
-    }
-
-    /// The lines that have come and were not read yet.
-    pub fn pending(&self) -> Vec<String> {
-        self.lines.try_iter().collect()
-    }
-
-    /// Kills the child with SIGKILL. Returns the lines that were not read yet.
-    pub fn kill(mut self) -> Vec<String> {
-        let _ = self.process.kill();
-        self.process.wait().unwrap();
-        self.lines.iter().collect()
-    }
-
-    pub fn signal(&self, name: &str) {
-        let done = Command::new("kill").args([&format!("-{name}"), &self.process.id().to_string()]).status().unwrap();
-        assert!(done.success());
-    }
-
-    /// Waits until the child ends by itself, and checks that it succeeded. Returns the lines that were not read yet.
-    pub fn join(mut self, most: Duration) -> Vec<String> {
-        if !holds_within(most, || self.process.try_wait().unwrap().is_some()) {
-            panic!("the child did not end in {most:?}: {:#?}", self.kill());
-        }
-        let lines: Vec<String> = self.lines.iter().collect();
-        assert!(self.process.wait().unwrap().success(), "the child failed: {lines:#?}");
-        lines
-    }
-}
-
-impl Drop for Child {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 /// A small file system on a loop device. Dropping it thaws and unmounts it.

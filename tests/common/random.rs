@@ -1,4 +1,5 @@
-//! The random numbers of the tests. None comes from the clock, so each run can be repeated.
+//! The random numbers of the tests. None comes from the clock, so each run can be repeated. The unit tests use this
+//! file, too.
 
 use std::env::VarError;
 
@@ -42,6 +43,11 @@ impl Random {
 
     pub fn below(&mut self, n: u64) -> u64 {
         self.next() % n
+    }
+
+    /// An index into a collection of `len` elements.
+    pub fn index(&mut self, len: usize) -> usize {
+        self.below(len as u64) as usize
     }
 }
 

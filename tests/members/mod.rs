@@ -228,7 +228,7 @@ fn a_writer_of_the_first_release_is_followed_and_replaced() {
     names.clone().for_each(|name| std::fs::write(dir.path().join(&name), name).unwrap());
     std::fs::create_dir(&at).unwrap();
     assert!(old("create").status().unwrap().success());
-    let mut writer = old("import").args(names).spawn().unwrap();
+    let mut writer = common::Child::spawn(old("import").args(names));
     let stored = || std::fs::read_to_string(&log).unwrap();
     until(|| stored().contains("stored"));
     let member = Store::join(at.as_path(), &heir(0)).unwrap();
@@ -237,7 +237,7 @@ fn a_writer_of_the_first_release_is_followed_and_replaced() {
     until(|| count() > first + 20);
     assert!(member.member().health().via == Via::Files && member.writer().is_err());
     member.member().promote().unwrap();
-    assert!(!writer.wait().unwrap().success());
+    assert!(!writer.wait().success());
     let store = member.writer().unwrap();
     store.replace_file("new", &b"x"[..]).unwrap().1.wait().unwrap();
     for name in stored().lines().map(|line| line.split(' ').nth(1).unwrap()) {

@@ -6,6 +6,7 @@
 use super::MOST;
 use crate::common::{self, Child, Random, let_time_pass, say, until};
 use quorate::{Member, Options, PageId, Placement, ReadError, View, Volume, WriteError};
+use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -125,7 +126,7 @@ impl Group {
     fn listen(&mut self) -> &Group {
         for i in 0..4 {
             self.check(i, self.children[i].pending());
-            assert_eq!(self.children[i].process.try_wait().unwrap(), None, "child {i} has ended");
+            assert!(!self.children[i].has_ended(), "child {i} has ended");
         }
         self
     }
@@ -146,7 +147,7 @@ impl Group {
         let i = child.unwrap_or(self.listen().acked.1);
         let new = self.start(i);
         let old = std::mem::replace(&mut self.children[i], new);
-        old.signal("KILL");
+        old.signal(Signal::KILL);
         meanwhile(&mut || self.await_commits());
         self.check(i, old.kill());
     }
@@ -154,9 +155,9 @@ impl Group {
     fn strike(&mut self, random: &mut Random) {
         let (writer, any) = (self.listen().acked.1, random.below(4) as usize);
         let pause = |children: &[Child], millis| {
-            children.iter().for_each(|child| child.signal("STOP"));
+            children.iter().for_each(|child| child.signal(Signal::STOP));
             let_time_pass(Duration::from_millis(millis));
-            children.iter().for_each(|child| child.signal("CONT"));
+            children.iter().for_each(|child| child.signal(Signal::CONT));
         };
         match random.below(10) {
             0..3 => self.kill(None, |_| ()),
@@ -205,10 +206,10 @@ fn a_stopped_writer_is_replaced_and_then_follows() {
     let writer = || Volume::open_read_only(common::placement(dir.path()), &Options::default()).ok()?.running_writer();
     until(|| writer().is_some_and(|writer| writer.members().is_ok_and(|members| members.len() == 2)));
     let (stopped, begun) = (group.listen().acked.1, Instant::now());
-    group.children[stopped].signal("STOP");
+    group.children[stopped].signal(Signal::STOP);
     until(|| group.listen().acked.1 != stopped);
     println!("replaced after {:?}", begun.elapsed());
-    group.children[stopped].signal("CONT");
+    group.children[stopped].signal(Signal::CONT);
     group.finish();
 }
 
@@ -226,7 +227,7 @@ fn members_that_join_beside_a_stopped_writer_wait_for_the_heir_among_them() {
     let at = dir.path().to_str().unwrap();
     let writer = Child::start(child_main, &[("MEMBER_AT", at.into()), ("MEMBER_KIND", "0".into())]);
     until(|| count(&closed.view()).is_ok_and(|(n, _)| n > 0));
-    writer.signal("STOP");
+    writer.signal(Signal::STOP);
     let acknowledged = count(&closed.view()).unwrap().0;
     let reader = Volume::join(dir.path(), &Options::default()).unwrap();
     let heir = Volume::join(dir.path(), &Options::default().heir(0)).unwrap();

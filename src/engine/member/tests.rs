@@ -49,7 +49,8 @@ fn append(volume: &Volume) -> Result<crate::Commit, WriteError> {
 
 #[test]
 fn a_panic_in_a_thread_of_a_member_ends_its_reads_and_is_a_condition() {
-    if panics::in_own_process() {
+    // A recorded panic would be a condition in all other tests.
+    if crate::own_process::in_own_process(a_panic_in_a_thread_of_a_member_ends_its_reads_and_is_a_condition) {
         with_heir(|_, heir| {
             heir.or_give_up(|| panic!("a seeded panic"));
             let names: Vec<_> = heir.health().conditions.into_iter().map(|condition| condition.name).collect();

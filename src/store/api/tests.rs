@@ -1,6 +1,7 @@
 #![allow(unused_must_use, reason = "most tests wait for the last commit alone")]
 
 use super::*;
+use crate::random::Random;
 use crate::{Held, ReadTable};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -176,11 +177,8 @@ fn long_values_come_back_and_their_pages_are_freed() {
 fn scripts_of_transactions_match_a_map() {
     let (dir, mut store) = store();
     let mut model = BTreeMap::<u64, u64>::new();
-    let mut random = 1u64;
-    let mut draw = |below: u64| {
-        random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (random >> 33) % below
-    };
+    let mut random = Random::new(1);
+    let mut draw = |below: u64| random.below(below);
     for round in 0..60 {
         let aborts = draw(4) == 0;
         let mut changed = model.clone();
@@ -413,11 +411,8 @@ fn changes_between_two_states_are_the_differences_of_two_maps() {
         entries.collect::<BTreeMap<_, _>>()
     };
     let mut states = vec![store.read().unwrap()];
-    let mut random = 9u64;
-    let mut draw = |below: u64| {
-        random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (random >> 33) % below
-    };
+    let mut random = Random::new(9);
+    let mut draw = |below: u64| random.below(below);
     for round in 0..12u64 {
         let txn = store.write().unwrap();
         let mut table = txn.table(BLOBS).unwrap();

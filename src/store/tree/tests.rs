@@ -5,6 +5,7 @@ use super::check::below;
 use super::diff::{ChangedKey, Diff, KeySpan};
 use super::range::Entries;
 use super::*;
+use crate::random::Random;
 use crate::store::tree::node::{inline_max, key_max};
 use crate::store::tree::pages::memory::MemoryPages;
 use proptest::prelude::*;
@@ -254,23 +255,6 @@ proptest! {
     }
 }
 
-/// splitmix64, with a fixed seed in each test.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ z >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ z >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ z >> 31
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        (self.next() % limit as u64) as usize
-    }
-}
-
 /// A tree of the keys from 0 on, as numbers of 8 bytes, with values of 100 bytes.
 fn numbers(size: usize, count: u64) -> (MemoryPages, Tree) {
     let (mut pages, tree) = new(size);
@@ -285,15 +269,15 @@ fn numbers(size: usize, count: u64) -> (MemoryPages, Tree) {
 #[test]
 fn branches_are_split_and_merged() {
     let (mut pages, tree) = new(4096);
-    let (mut model, mut random) = (Model::new(), Random(3));
+    let (mut model, mut random) = (Model::new(), Random::new(3));
     // Four keys fill a page, and two of them differ in the last byte alone, so that separators are long, too.
     let (fill, mut highest) = (vec![7; key_max(4096) - 9], 0);
     for round in 0..8 {
         for _ in 0..400 {
-            let number = random.below(1_000) as u64;
+            let number = random.below(1_000);
             let key = [&(number / 2).to_be_bytes()[..], &fill, &[number as u8 % 2]].concat();
             // It grows, and then it shrinks.
-            if round % 2 == 0 || random.below(4) == 0 {
+            if round % 2 == 0 || random.index(4) == 0 {
                 tree.insert(&mut pages, &key, CellValue::Inline(b"value")).unwrap();
                 model.insert(key, Stored::Inline(Bytes::from_static(b"value")));
             } else if let Some((key, _)) = model.range(key..).next() {
@@ -395,7 +379,7 @@ fn changed_bytes(before: &MemoryPages, now: &MemoryPages) -> usize {
 #[test]
 fn an_insert_changes_few_bytes() {
     let (mut pages, tree) = new(16 << 10);
-    let mut random = Random(1);
+    let mut random = Random::new(1);
     let mut insert = |pages: &mut MemoryPages| {
         let key = [random.next().to_be_bytes(), random.next().to_be_bytes()].concat();
         let value: Vec<u8> = (0..100).map(|_| random.next() as u8).collect();
@@ -420,10 +404,10 @@ fn values_of_other_lengths_do_not_rewrite_a_page_each_time() {
     for n in 0..1_000_u64 {
         tree.insert(&mut pages, &n.to_be_bytes(), CellValue::Inline(&[n as u8; 100])).unwrap();
     }
-    let (mut rewritten, mut random) = (0, Random(4));
+    let (mut rewritten, mut random) = (0, Random::new(4));
     for _ in 0..1_000 {
         let before = pages.clone();
-        let (n, len) = (random.below(1_000) as u64, 90 + random.below(20));
+        let (n, len) = (random.below(1_000), 90 + random.index(20));
         tree.insert(&mut pages, &n.to_be_bytes(), CellValue::Inline(&vec![n as u8; len])).unwrap();
         rewritten += usize::from(changed_bytes(&before, &pages) > 1_000);
     }
@@ -468,7 +452,7 @@ fn wrong_input_is_refused() {
 
 /// Everything that can be done with a tree whose pages may be damaged. Errors are right, and so are wrong entries.
 fn use_damaged(pages: &mut MemoryPages, tree: Tree, random: &mut Random) {
-    let key = |random: &mut Random| (random.below(600) as u64).to_be_bytes();
+    let key = |random: &mut Random| random.below(600).to_be_bytes();
     let _ = tree.check(pages, &mut |page, bytes| drop(below(page, bytes)));
     for forward in [true, false] {
         let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
@@ -482,7 +466,7 @@ fn use_damaged(pages: &mut MemoryPages, tree: Tree, random: &mut Random) {
     let old = pages.clone();
     for _ in 0..20 {
         let _ = tree.get(pages, &key(random));
-        let value = vec![3; random.below(900)];
+        let value = vec![3; random.index(900)];
         // After an error a transaction is dropped.
         let before = pages.clone();
         if tree.insert(pages, &key(random), CellValue::Inline(&value)).is_err() {
@@ -506,17 +490,17 @@ fn use_damaged(pages: &mut MemoryPages, tree: Tree, random: &mut Random) {
 
 #[test]
 fn damaged_pages_cause_errors_alone() {
-    let mut random = Random(2);
+    let mut random = Random::new(2);
     let (whole, tree) = numbers(4096, 600);
     let ids: Vec<_> = whole.pages.keys().copied().collect();
     for _ in 0..100 {
         let mut pages = whole.clone();
-        for _ in 0..=random.below(4) {
+        for _ in 0..=random.index(4) {
             // Branches are few, and headers small: they are damaged as often as the rest.
-            let page = if random.below(2) == 0 { tree.root } else { ids[random.below(ids.len())] };
-            let part = if random.below(2) == 0 { 64 } else { 4096 };
-            let at = random.below(part);
-            pages.edit(page).unwrap()[at] = if random.below(2) == 0 { random.next() as u8 } else { 0 };
+            let page = if random.index(2) == 0 { tree.root } else { ids[random.index(ids.len())] };
+            let part = if random.index(2) == 0 { 64 } else { 4096 };
+            let at = random.index(part);
+            pages.edit(page).unwrap()[at] = if random.index(2) == 0 { random.next() as u8 } else { 0 };
         }
         use_damaged(&mut pages, tree, &mut random);
     }

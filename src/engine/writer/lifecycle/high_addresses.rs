@@ -68,17 +68,9 @@ fn put(volume: &Volume, page: PageId, byte: u8, times: usize) -> Result<(), Writ
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn a_volume_of_6554_groups_opens_with_a_few_blocks_and_is_full_at_64_tib() {
-    const ALONE: &str = "QUORATE_FAR_ALONE";
-    if std::env::var_os(ALONE).is_some() {
-        return alone();
+    if crate::own_process::in_own_process(a_volume_of_6554_groups_opens_with_a_few_blocks_and_is_full_at_64_tib) {
+        alone();
     }
-    let module = module_path!().trim_start_matches("quorate::");
-    let name = format!("{module}::a_volume_of_6554_groups_opens_with_a_few_blocks_and_is_full_at_64_tib");
-    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    let output = command.args([name.as_str(), "--exact", "--nocapture", "--ignored"]).env(ALONE, "1").output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    println!("{said}");
-    assert!(output.status.success() && said.contains("1 passed"), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 fn alone() {
