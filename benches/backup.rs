@@ -8,8 +8,10 @@
 //! is restored.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
-mod flags;
+mod common;
 
+use common::statistics::quantile;
+use common::{PAGE, add_pages, flags, microseconds, patch, seconds};
 use quorate::backup::{Archive, Backup, Bucket, ObjectStore};
 use quorate::{Lsn, Options, PageId, Volume};
 use serde_json::json;
@@ -21,7 +23,6 @@ use std::time::{Duration, Instant};
 
 const MOST: Duration = Duration::from_secs(1800);
 const SECOND: Duration = Duration::from_secs(1);
-const PAGE: usize = 16 << 10;
 
 /// Makes the bucket of a name.
 type Buckets<'a> = &'a dyn Fn(&str) -> Bucket;
@@ -55,19 +56,7 @@ impl ObjectStore for Far {
 }
 
 fn commit(volume: &Volume, n: u64) -> Lsn {
-    let mut mtr = volume.begin();
-    mtr.patch(PageId::ROOT, 0, &n.to_le_bytes());
-    mtr.commit().and_then(|commit| commit.wait().map(|()| commit.lsn())).unwrap()
-}
-
-fn seconds<T>(run: impl FnOnce() -> T) -> (f64, T) {
-    let (begun, result) = (Instant::now(), run());
-    (begun.elapsed().as_secs_f64(), result)
-}
-
-fn quantile(mut values: Vec<f64>, q: f64) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[(values.len() as f64 * q) as usize]
+    patch(volume, PageId::ROOT, &n.to_le_bytes()).unwrap()
 }
 
 fn backed_up(at: &Path, bucket: Bucket) -> Volume {
@@ -89,7 +78,7 @@ fn commits(dir: &Path, bucket: Buckets<'_>, rounds: u64) {
     let mut times = [Vec::new(), Vec::new()];
     for side in (0..rounds).flat_map(|_| [0, 1]) {
         for n in 0..2000 {
-            times[side].push(seconds(|| commit(&volumes[side], n)).0 * 1e6);
+            times[side].push(microseconds(|| commit(&volumes[side], n)));
             std::thread::sleep(Duration::from_millis(1));
         }
         std::thread::sleep(SECOND);
@@ -102,12 +91,7 @@ fn restore(dir: &Path, bucket: Buckets<'_>, mib: u64) {
     let (bucket, options) = (bucket(&format!("b{mib}")), Options::default().whole_max(Duration::ZERO));
     let (at, volume) = (dir.join(format!("restored{mib}")), create(&dir.join("old"), &options));
     for n in 0..mib {
-        let mut mtr = volume.begin();
-        for _ in 0..(1 << 20) / PAGE {
-            let page = mtr.alloc().unwrap();
-            mtr.put(page, vec![n as u8 | 1; PAGE]);
-        }
-        mtr.commit().unwrap().wait().unwrap();
+        add_pages(&volume, (1 << 20) / PAGE, |_| vec![n as u8 | 1; PAGE]);
     }
     volume.close().unwrap();
     quorate::backup::ship(dir.join("old"), &Backup::to(bucket.clone()).plain(true), &options, || true).unwrap();

@@ -6,8 +6,10 @@
 //! ```
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
-mod flags;
+mod common;
 
+use common::statistics::quantile;
+use common::{PAGE, add_pages, flags, microseconds, patch};
 use quorate::{Cold, Options, PageId, Store, Table, Volume};
 use serde_json::json;
 use std::fs;
@@ -15,7 +17,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const PAGE: usize = 16 << 10;
 const FORMS: [Cold; 3] = [Cold::Off, Cold::TwoPlusFour, Cold::ThreePlusThree];
 const MOST: Duration = Duration::from_secs(3600);
 const READS: u64 = 6000;
@@ -32,27 +33,11 @@ fn scrambled(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-fn percentile(times: &mut [f64], of_100: usize) -> f64 {
-    times.sort_by(f64::total_cmp);
-    times[times.len() * of_100 / 100]
-}
-
-fn microseconds<T>(work: impl FnOnce() -> T) -> f64 {
-    let begun = Instant::now();
-    std::hint::black_box(work());
-    begun.elapsed().as_secs_f64() * 1e6
-}
-
 /// Makes a closed volume of pages that have no zeros, with its log in this form.
 fn create(at: &Path, form: Cold, pages: u64) {
     let volume = Volume::create(at, &Options::default().cold(form)).unwrap();
     for _ in 0..pages / 256 {
-        let mut mtr = volume.begin();
-        for _ in 0..256 {
-            let page = mtr.alloc().unwrap();
-            mtr.put(page, (scrambled(page.0) | 0x0101_0101_0101_0101).to_le_bytes().repeat(PAGE / 8));
-        }
-        mtr.commit().unwrap().wait().unwrap();
+        add_pages(&volume, 256, |page| (scrambled(page.0) | 0x0101_0101_0101_0101).to_le_bytes().repeat(PAGE / 8));
     }
     assert!(volume.wait_cold(MOST).unwrap());
     volume.close().unwrap();
@@ -121,11 +106,7 @@ fn code_alone(at: &Path, form: Cold) {
 fn commits(volume: &Volume, threads: u64) -> Vec<f64> {
     let begun = Instant::now();
     let client = |page: u64| {
-        let commit = || {
-            let mut mtr = volume.begin();
-            mtr.patch(PageId(page), 0, &[7; 100]);
-            mtr.commit().unwrap().wait().unwrap()
-        };
+        let commit = || patch(volume, PageId(page), &[7; 100]).unwrap();
         std::iter::from_fn(|| (begun.elapsed() < TURN).then(|| microseconds(commit))).collect::<Vec<_>>()
     };
     std::thread::scope(|scope| {
@@ -148,7 +129,7 @@ fn code_beside_commits(at: &Path, form: Cold) {
             volume.pause_repair(turn % 2 == 1);
             times[turn % 2].extend(commits(&volume, threads));
         }
-        let [beside, without] = times.map(|mut times| percentile(&mut times, 99));
+        let [beside, without] = times.map(|times| quantile(times, 0.99));
         tell(&format!("p99 of {threads}"), form, beside / without);
         let mib = ((volume.health().cold.fragment_bytes - before) / form.cost()) >> 20;
         tell(&format!("coding beside {threads}"), form, mib as f64 / (TURN * turns as u32).as_secs_f64());
@@ -168,7 +149,9 @@ fn read_in_turns(what: &str, volumes: [&Path; 3], pages: u64, first: u64) {
     for (form, mut times) in FORMS.into_iter().zip(times) {
         // A virtual disk is slow at first where it was just written.
         times.drain(..times.len() / 2);
-        [50, 90].into_iter().for_each(|p| tell(&format!("{what}, p{p}"), form, percentile(&mut times, p)));
+        for (name, part) in [("p50", 0.5), ("p90", 0.9)] {
+            tell(&format!("{what}, {name}"), form, quantile(times.iter().copied(), part));
+        }
     }
 }
 

@@ -8,14 +8,17 @@
 //! `--pause` is the idle time before a first commit, in seconds. Each result is a line of JSON.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
-mod flags;
+mod common;
 
+use common::statistics::{median, quantile};
+use common::tied_child::TiedChild;
+use common::{flags, microseconds, patch};
 use quorate::{Lsn, Options, PageId, Placement, Store, Table, Volume, WriteError};
 use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, ChildStdout, Command, Stdio};
-use std::time::{Duration, Instant, SystemTime};
+use std::process::{ChildStdout, Command, Stdio};
+use std::time::{Duration, SystemTime};
 
 const MOST: Duration = Duration::from_secs(60);
 const COMMITS: usize = 1000;
@@ -38,18 +41,15 @@ fn rounds() -> u64 {
 }
 
 fn commit(volume: &Volume, n: u64) -> Result<Lsn, WriteError> {
-    let mut mtr = volume.begin();
-    mtr.patch(PageId::ROOT, 0, &n.to_le_bytes());
-    mtr.commit().and_then(|commit| commit.wait().map(|()| commit.lsn()))
+    patch(volume, PageId::ROOT, &n.to_le_bytes())
 }
 
-fn report(what: &str, unit: &str, mut values: Vec<f64>) {
-    values.sort_by(f64::total_cmp);
-    let [low, median, high] = [1, 5, 9].map(|tenth| values[values.len() * tenth / 10]);
+fn report(what: &str, unit: &str, values: Vec<f64>) {
+    let [low, median, high] = [0.1, 0.5, 0.9].map(|part| quantile(values.iter().copied(), part));
     println!("{}", json!({ "what": what, "unit": unit, "p10": low, "p50": median, "p90": high }));
 }
 
-struct Process(Child, BufReader<ChildStdout>);
+struct Process(TiedChild, BufReader<ChildStdout>);
 
 impl Process {
     fn start(role: &str, at: &Placement) -> Process {
@@ -62,20 +62,13 @@ impl Process {
             .spawn()
             .unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
-        let mut process = Process(child, out);
+        let mut process = Process(TiedChild(child), out);
         process.time();
         process
     }
 
     fn time(&mut self) -> f64 {
         (&mut self.1).lines().next().unwrap().unwrap().parse().unwrap()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
     }
 }
 
@@ -153,8 +146,7 @@ fn following(at: &Placement) {
     let commit_time = |count| {
         let volume = open();
         let _members: Vec<_> = (0..count).map(|_| Process::start("follower", at)).collect();
-        let time = |n| (Instant::now(), commit(&volume, n).unwrap()).0.elapsed();
-        (0..2000).map(time).collect::<Vec<_>>().select_nth_unstable(1000).1.as_secs_f64()
+        median((0..2000).map(|n| microseconds(|| commit(&volume, n).unwrap())))
     };
     report(
         "a commit with 15 members",
@@ -179,7 +171,7 @@ fn fail_over(at: &Placement, role: &str, signal: rustix::process::Signal, frozen
     // By then the writer has writes that hang.
     frozen.inspect(|_| std::thread::sleep(Duration::from_millis(20)));
     let begun = micros();
-    rustix::process::kill_process(rustix::process::Pid::from_child(&writer.0), signal).unwrap();
+    rustix::process::kill_process(rustix::process::Pid::from_child(&writer.0.0), signal).unwrap();
     let took = heir.time() - begun;
     freeze("-u");
     took / 1e3
@@ -201,7 +193,7 @@ fn after_a_pause(dir: &PathBuf) {
     let dirs: Vec<_> = (0..rounds()).map(|_| tempfile::tempdir_in(dir).unwrap()).collect();
     let volumes: Vec<_> = dirs.iter().map(|dir| Volume::create(dir.path(), &Options::default()).unwrap()).collect();
     let _members: Vec<_> = dirs.iter().map(|dir| Process::start("follower", &dir.path().into())).collect();
-    let time = |volume| (Instant::now(), commit(volume, 0).unwrap()).0.elapsed().as_secs_f64() * 1e6;
+    let time = |volume| microseconds(|| commit(volume, 0).unwrap());
     report("a commit", "µs", volumes.iter().flat_map(|volume| [volume; 200]).map(time).collect());
     std::thread::sleep(pause());
     report("the first after a pause", "µs", volumes.iter().map(time).collect());

@@ -6,30 +6,23 @@
 //! ```
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
-mod flags;
+mod common;
 
+use common::statistics::median;
+use common::{PAGE, add_pages, flags, microseconds, patch};
 use quorate::{Keys, Options, PageId, Secret, Volume};
 use serde_json::json;
 use std::hint::black_box;
-use std::time::Instant;
 
-const PAGE: usize = 16 << 10;
 const PAGES: u64 = 4096;
 
 fn commit(volume: &Volume, page: u64) {
-    let mut mtr = volume.begin();
-    mtr.patch(PageId(page), 0, &[7; 100]);
-    mtr.commit().unwrap().wait().unwrap();
+    patch(volume, PageId(page), &[7; 100]).unwrap();
 }
 
 fn fill(volume: &Volume) {
     for _ in 0..PAGES / 64 {
-        let mut mtr = volume.begin();
-        for _ in 0..64 {
-            let page = mtr.alloc().unwrap();
-            mtr.put(page, vec![page.0 as u8 | 1; PAGE]);
-        }
-        mtr.commit().unwrap().wait().unwrap();
+        add_pages(volume, 64, |page| vec![page.0 as u8 | 1; PAGE]);
     }
 }
 
@@ -38,9 +31,7 @@ fn in_turns(both: &[Volume; 2], times: &mut [Vec<f64>; 2], (count, turn): (u64, 
     for first in (0..count).step_by(turn as usize) {
         for side in [0, 1].map(|side| (side + first / turn) as usize % 2) {
             for n in first..first + turn {
-                let begun = Instant::now();
-                work(&both[side], n);
-                times[side].push(begun.elapsed().as_secs_f64() * 1e6);
+                times[side].push(microseconds(|| work(&both[side], n)));
             }
         }
     }
@@ -70,10 +61,6 @@ fn main() {
             std::thread::scope(|scope| (1..=16).for_each(|page| drop(scope.spawn(move || client(page)))));
         });
     }
-    let median = |mut times: Vec<f64>| {
-        times.sort_by(f64::total_cmp);
-        times[times.len() / 2]
-    };
     let names = ["cold read", "1,000 cached reads", "lone commit", "100 commits from each of 16 threads"];
     for (name, sides) in names.into_iter().zip(times) {
         let [plain, encrypted] = sides.map(median);

@@ -4,12 +4,14 @@
 use crate::journal;
 use crate::peer::{BUFFERS, Kind, PAGE, SMALL, SMALL_BYTES, SMALL_KEYS, Setup};
 use crate::peers;
-use crate::pool::{Pool, Random};
+use crate::pool::Pool;
+use crate::random::Random;
+use crate::shared::tied_child::TiedChild;
 use crate::work::{KILL_BYTES, PUT};
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// A file that does not exist. The traced process tries to open it before and after its commits, which marks them in
@@ -84,21 +86,11 @@ pub fn arguments(kind: &Kind, setup: &Setup) -> Vec<String> {
     all
 }
 
-/// A child process that is killed when the value is dropped, so that it does not outlive the bench.
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Starts a child process with further `flags`, waits until it has written everything, and kills it with SIGKILL.
 pub fn write_and_kill(kind: &Kind, setup: &Setup, flags: &[&str]) -> Result<()> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(arguments(kind, setup)).args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
-    let mut child = Killed(command.spawn()?);
+    let mut child = TiedChild(command.spawn()?);
     let mut said = String::new();
     BufReader::new(child.0.stdout.take().context("the child process has no stdout pipe")?).read_line(&mut said)?;
     ensure!(said.trim() == "enough", "the child process ended before it had written everything; its error is above");

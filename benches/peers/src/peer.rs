@@ -1,7 +1,8 @@
 //! The interface between the bench and an engine: the operations that every engine offers, and the settings it is
 //! opened with.
 
-use crate::pool::{Pool, Random};
+use crate::pool::Pool;
+use crate::random::Random;
 use anyhow::{Result, bail};
 use std::path::PathBuf;
 

@@ -1,6 +1,7 @@
 //! Collects the results of all rounds, and writes them as JSON and as a Markdown table.
 
 use crate::peer::Kind;
+use crate::shared::statistics;
 use crate::work::{METRICS, Metric};
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
@@ -88,14 +89,7 @@ fn title(metric: &Metric) -> String {
 }
 
 fn median(rounds: &[f64]) -> Option<f64> {
-    let mut sorted = rounds.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    let half = sorted.len() / 2;
-    match sorted.len() {
-        0 => None,
-        n if n % 2 == 1 => Some(sorted[half]),
-        _ => Some((sorted[half - 1] + sorted[half]) / 2.0),
-    }
+    (!rounds.is_empty()).then(|| statistics::median(rounds.iter().copied()))
 }
 
 /// Formats `value` with two decimals below 10, one below 100 and none above, and with commas between thousands.

@@ -2,7 +2,8 @@
 
 use crate::group::Group;
 use crate::peer::{Kind, Peer, SMALL, SMALL_BYTES, SMALL_KEYS, Setup, key};
-use crate::pool::{Pool, Random};
+use crate::pool::Pool;
+use crate::random::Random;
 use crate::work::{CHANGES, IN_FLIGHT, Plan, Took, insert_all, pipelined, scan, threads};
 use anyhow::{Context, Result};
 use std::time::Duration;

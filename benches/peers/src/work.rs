@@ -2,7 +2,9 @@
 
 use crate::group::Group;
 use crate::peer::{BUFFERS, Kind, PAGE, Peer, Reads, SMALL, SMALL_BYTES, SMALL_KEYS, Setup, Ticket, key};
-use crate::pool::{Pool, Random};
+use crate::pool::Pool;
+use crate::random::Random;
+use crate::shared::statistics::quantile;
 use crate::{child, journal, place, sustained};
 use anyhow::{Context, Result, ensure};
 use std::collections::VecDeque;
@@ -145,10 +147,8 @@ pub struct Took {
 
 impl Took {
     /// Returns the quantile `part` of the operations' durations in microseconds: 0.5 is the median.
-    pub fn us(&mut self, part: f64) -> f64 {
-        self.ns.sort_unstable();
-        let at = (self.ns.len() as f64 * part) as usize;
-        self.ns.get(at.min(self.ns.len().saturating_sub(1))).map_or(f64::NAN, |ns| *ns as f64 / 1e3)
+    pub fn us(&self, part: f64) -> f64 {
+        quantile(self.ns.iter().map(|ns| *ns as f64 / 1e3), part)
     }
 
     pub fn count(&self) -> usize {

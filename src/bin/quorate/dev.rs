@@ -9,4 +9,7 @@ pub mod random;
 pub mod scratch;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod statistics;
+mod svg;
+mod tied_child;
 pub mod torture;

@@ -3,9 +3,17 @@
 //! `benches/measure.py --only slots` prepares the disks and runs this program. Each result is a line of JSON.
 #![allow(missing_docs, reason = "a program")]
 
+#[allow(dead_code, reason = "the comparison of engines uses the rest")]
+#[path = "../random.rs"]
+mod random;
+#[allow(dead_code, reason = "the other benchmarks use the rest")]
+#[path = "../../../../src/bin/quorate/dev/statistics.rs"]
+mod statistics;
+
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use quorate::{Options, PageId, Placement, Slot, Volume};
+use random::Random;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -44,9 +52,8 @@ const PAGES: usize = 4096;
 const PAGE: usize = 16 << 10;
 
 /// Returns the p50 and p99 of `all` in microseconds.
-fn quantiles(mut all: Vec<Duration>) -> [f64; 2] {
-    all.sort_unstable();
-    [0.5, 0.99].map(|q| all.get((all.len() as f64 * q) as usize).map_or(f64::NAN, |d| d.as_secs_f64() * 1e6))
+fn quantiles(all: &[Duration]) -> [f64; 2] {
+    [0.5, 0.99].map(|part| statistics::quantile(all.iter().map(|took| took.as_secs_f64() * 1e6), part))
 }
 
 /// Freezes the file system mounted at `at`, or thaws it.
@@ -55,17 +62,6 @@ fn frozen(at: &Path, freeze: bool) -> Result<()> {
     let status = std::process::Command::new("fsfreeze").arg(how).arg(at).status()?;
     ensure!(status.success(), "fsfreeze {how} {} failed", at.display());
     Ok(())
-}
-
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0
-    }
 }
 
 /// Commits from `threads` threads for `time`, and returns the p50 and p99 of the commits. Calls `heal`, which ends the
@@ -80,7 +76,7 @@ fn commits(
 ) -> Result<[f64; 2]> {
     let until = Instant::now() + time;
     let one = |i: u64| {
-        let (mut random, mut took) = (Random(i * 7919 + 1), Vec::new());
+        let (mut random, mut took) = (Random::new(i * 7919 + 1), Vec::new());
         while Instant::now() < until {
             let begun = Instant::now();
             let mut mtr = volume.begin();
@@ -110,7 +106,7 @@ fn commits(
         heal()?;
         failed.map_or(Ok(all), Err)
     })?;
-    Ok(quantiles(all))
+    Ok(quantiles(&all))
 }
 
 /// Measures commits while one slot hangs and one is slow. Then waits until both have rejoined and the volume is
@@ -135,14 +131,14 @@ fn ill(cli: &Cli, volume: &Volume, pages: &[PageId], threads: u64, time: Duratio
 fn reads(at: &Placement, pages: &[PageId], time: Duration, seed: u64) -> Result<[f64; 2]> {
     let reader = Volume::open_read_only(at.clone(), &Options::default().cache_bytes(0))?;
     let view = reader.view();
-    let (mut random, mut took, until) = (Random(seed * 31 + 7), Vec::new(), Instant::now() + time);
+    let (mut random, mut took, until) = (Random::new(seed * 31 + 7), Vec::new(), Instant::now() + time);
     while Instant::now() < until {
         let page = pages[(random.next() % pages.len() as u64) as usize];
         let begun = Instant::now();
         std::hint::black_box(view.read(page)?);
         took.push(begun.elapsed());
     }
-    Ok(quantiles(took))
+    Ok(quantiles(&took))
 }
 
 /// Limits the slow device to `a_second` operations a second; `what` is `read` or `write`. 0 removes the limit.
@@ -166,7 +162,7 @@ fn main() -> Result<()> {
     }
     let at = Placement::new(dirs.clone());
     let volume = Volume::create(at.clone(), &options)?;
-    let (mut pages, mut random) = (Vec::new(), Random(3));
+    let (mut pages, mut random) = (Vec::new(), Random::new(3));
     while pages.len() < PAGES {
         let mut mtr = volume.begin();
         for _ in 0..32 {

@@ -4,11 +4,12 @@ use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::dev::bench::pages::{self, PatchTarget};
 use crate::dev::random::Xorshift;
+use crate::dev::tied_child::TiedChild;
 use crate::input::volume_path::VolumePath;
 use crate::store;
 use quorate::{ReadTxn, Volume};
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Commits before the child reports that it may be killed.
@@ -69,7 +70,7 @@ fn commit_until_killed(ctx: &Context, volume: &Volume) -> Result<(), CliError> {
 pub fn fill(ctx: &Context, path: &VolumePath, mib: u64) -> Result<(), CliError> {
     let mut command = command(ctx, path)?;
     command.arg("--fill").arg(mib.to_string()).stdout(Stdio::null());
-    let mut child = KilledOnDrop(command.spawn().map_err(cannot_run)?);
+    let mut child = TiedChild(command.spawn().map_err(cannot_run)?);
     let status = child.0.wait().map_err(cannot_run)?;
     if status.success() {
         return Ok(());
@@ -79,7 +80,7 @@ pub fn fill(ctx: &Context, path: &VolumePath, mib: u64) -> Result<(), CliError> 
 
 /// Lets another process commit to the volume, and kills it after many commits.
 pub fn kill_while_committing(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
-    let mut child = KilledOnDrop(command(ctx, path)?.stdout(Stdio::piped()).spawn().map_err(cannot_run)?);
+    let mut child = TiedChild(command(ctx, path)?.stdout(Stdio::piped()).spawn().map_err(cannot_run)?);
     let mut line = String::new();
     if let Some(stdout) = child.0.stdout.take() {
         BufReader::new(stdout).read_line(&mut line).map_err(cannot_run)?;
@@ -104,14 +105,4 @@ fn command(ctx: &Context, path: &VolumePath) -> Result<Command, CliError> {
         command.arg("--key").arg(key);
     }
     Ok(command)
-}
-
-/// A child that is killed when this is dropped.
-struct KilledOnDrop(Child);
-
-impl Drop for KilledOnDrop {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }

@@ -2,8 +2,9 @@
 
 use crate::cli_error::{CliError, at_path};
 use crate::context::Context;
-use crate::dev::bench::svg::{self, Curve, Plot};
-use crate::dev::bench::timings::{Timings, median};
+use crate::dev::bench::plot::{self, Curve, Plot};
+use crate::dev::bench::timings::Timings;
+use crate::dev::statistics::median;
 use crate::output::render;
 use quorate::Health;
 use serde_json::{Value, json};
@@ -242,7 +243,7 @@ pub fn write_svg(path: &Path, samples: &[ChurnSample], live: u64) -> Result<(), 
     ];
     let times: Vec<f64> = samples.iter().map(|s| s.seconds).collect();
     let title = format!("quorate bench churn, {} live", render::bytes(live));
-    std::fs::write(path, svg::render(&title, &times, &plots)).map_err(at_path(path))
+    std::fs::write(path, plot::render(&title, &times, &plots)).map_err(at_path(path))
 }
 
 #[cfg(test)]

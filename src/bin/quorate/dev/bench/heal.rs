@@ -18,10 +18,11 @@
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, close};
 use crate::dev::bench::pages::PatchTarget;
-use crate::dev::bench::timings::{Timings, median, run_threads};
+use crate::dev::bench::timings::{Timings, run_threads};
 use crate::dev::bench::{child, volume::commit_patches};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::{ScratchVolume, remove_tree};
+use crate::dev::statistics::median;
 use crate::help::examples;
 use crate::input::shared::PARENT;
 use crate::input::volume_path::VolumePath;

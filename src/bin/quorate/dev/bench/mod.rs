@@ -6,12 +6,10 @@ mod churn;
 mod churn_samples;
 mod commit_steps;
 mod floor;
-mod floor_reads;
-mod group_commit;
 mod heal;
 mod pages;
+mod plot;
 mod scale;
-mod svg;
 mod timings;
 mod volume;
 

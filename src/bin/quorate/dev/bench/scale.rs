@@ -7,9 +7,10 @@
 use crate::cli_error::CliError;
 use crate::context::{Context, close};
 use crate::dev::bench::pages::{self, PATCH};
-use crate::dev::bench::timings::{Timings, median, process_cpu_time, run_threads};
+use crate::dev::bench::timings::{Timings, process_cpu_time, run_threads};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::ScratchVolume;
+use crate::dev::statistics::median;
 use crate::help::examples;
 use crate::input::shared::PARENT;
 use crate::input::volume_path::VolumePath;

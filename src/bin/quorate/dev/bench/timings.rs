@@ -71,14 +71,6 @@ pub fn process_cpu_time() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// The median; not a number if there are no values.
-pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
-    let mut values: Vec<f64> = values.into_iter().collect();
-    values.sort_by(f64::total_cmp);
-    let value = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
-    (value(values.len() / 2) + value(values.len().saturating_sub(1) / 2)) / 2.0
-}
-
 /// Runs `work` in `threads` threads, and adds the operations of all to `timings`.
 pub fn run_threads(
     threads: u64,
@@ -104,15 +96,4 @@ pub fn run_threads(
 /// Waits for a thread of the benchmark. A panic becomes an error.
 pub fn join<T>(thread: std::thread::ScopedJoinHandle<'_, Result<T, CliError>>) -> Result<T, CliError> {
     thread.join().map_err(|_| CliError::new("a thread of the benchmark panicked: please report this"))?
-}
-
-#[cfg(test)]
-mod tests {
-    use super::median;
-
-    #[test]
-    fn the_median_of_an_even_number_is_between_the_two_in_the_middle() {
-        assert_eq!([median([3.0, 1.0, 2.0]), median([4.0, 1.0, 2.0, 3.0])], [2.0, 2.5]);
-        assert!(median([]).is_nan());
-    }
 }

@@ -6,12 +6,12 @@
 
 use crate::cli_error::CliError;
 use crate::context::Context;
+use crate::dev::bench::child;
 use crate::dev::bench::commit_steps::CommitSteps;
 use crate::dev::bench::floor::Floor;
-use crate::dev::bench::floor_reads::FloorReads;
+use crate::dev::bench::floor::reads::FloorReads;
 use crate::dev::bench::pages::{self, PATCH, PatchTarget};
 use crate::dev::bench::timings::{Timings, process_cpu_time, run_threads};
-use crate::dev::bench::{child, group_commit};
 use crate::dev::random::Xorshift;
 use crate::input::volume_path::VolumePath;
 use crate::store::{self, BENCH_FILE};
@@ -221,7 +221,7 @@ impl<'a> VolumeBench<'a> {
         let volume = |target: &PatchTarget<'_>, until, timings: &mut Timings| {
             commit_patches(target, &mut random, until, timings)
         };
-        self.measure_writes(time, volume, |floor, until, timings| one_by_one(floor, PATCH as u64, until, timings))
+        self.measure_writes(time, volume, |floor, until, timings| floor.pipelined(1, PATCH as u64, until, timings))
     }
 
     /// Sixteen threads, each of which commits one patch after the other. Floor: as many threads with a group commit.
@@ -233,9 +233,7 @@ impl<'a> VolumeBench<'a> {
                 commit_patches(target, &mut Xorshift::new(seed ^ thread), until, timings)
             })
         };
-        self.measure_writes(time, volume, |floor, until, timings| {
-            group_commit::concurrent(floor, COMMIT_THREADS, until, timings)
-        })
+        self.measure_writes(time, volume, |floor, until, timings| floor.concurrent(COMMIT_THREADS, until, timings))
     }
 
     /// One thread with 64 commits in flight. Floor: 64 payloads in flight, written in groups.
@@ -256,7 +254,7 @@ impl<'a> VolumeBench<'a> {
             }
         };
         self.measure_writes(time, volume, |floor, until, timings| {
-            group_commit::pipelined(floor, IN_FLIGHT, until, timings)
+            floor.pipelined(IN_FLIGHT, PATCH as u64, until, timings)
         })
     }
 
@@ -284,7 +282,7 @@ impl<'a> VolumeBench<'a> {
             Ok(())
         };
         let bytes = (count * page_size) as u64;
-        self.measure_writes(time, volume, |floor, until, timings| one_by_one(floor, bytes, until, timings))
+        self.measure_writes(time, volume, |floor, until, timings| floor.pipelined(1, bytes, until, timings))
     }
 
     /// Writes all pages anew, with contents that pack.
@@ -393,20 +391,6 @@ pub fn commit_patches(
     while Instant::now() < until {
         let start = Instant::now();
         target.patch(random)?.wait()?;
-        timings.record(start);
-    }
-    Ok(())
-}
-
-/// Writes one group of `bytes` after the other to the floor's files.
-fn one_by_one(floor: &mut Floor, bytes: u64, until: Instant, timings: &mut Timings) -> Result<(), CliError> {
-    while Instant::now() < until && !floor.is_full() {
-        let start = Instant::now();
-        let end = floor.append(bytes);
-        while floor.durable() < end {
-            floor.write()?;
-            floor.wait()?;
-        }
         timings.record(start);
     }
     Ok(())

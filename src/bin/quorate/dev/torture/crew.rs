@@ -6,6 +6,7 @@ use super::plan::{BackupPlace, RoundFeatures};
 use super::{Breach, Halt};
 use crate::cli_error::{CliError, at_path};
 use crate::commands::keys;
+use crate::dev::tied_child::TiedChild;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use crate::signals;
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -85,16 +86,6 @@ pub enum Downtime {
     /// A backup or a standby has given up. It is started again only when a condition asks for that.
     GaveUp,
     Operation,
-}
-
-/// A child that is killed when this is dropped.
-pub struct TiedChild(pub Child);
-
-impl Drop for TiedChild {
-    fn drop(&mut self) {
-        // Both fail only if it has ended and was waited for.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
 }
 
 pub struct CrewProcess {

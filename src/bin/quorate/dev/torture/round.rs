@@ -2,7 +2,7 @@
 
 use super::clients::{ClientThreads, Switchboard};
 use super::cluster::TortureCluster;
-use super::crew::{Crew, Downtime, Duty, NodeLaunch, TiedChild};
+use super::crew::{Crew, Downtime, Duty, NodeLaunch};
 use super::faults::OngoingFault;
 use super::grounds::Grounds;
 use super::headway::Headway;
@@ -14,6 +14,7 @@ use super::{Breach, Halt, node};
 use crate::cli_error::{CliError, at_path};
 use crate::context::Context;
 use crate::dev::random::Xorshift;
+use crate::dev::tied_child::TiedChild;
 use quorate::Store;
 use quorate::backup::Bucket;
 use rustix::process::Signal;

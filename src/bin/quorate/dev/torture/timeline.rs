@@ -1,5 +1,6 @@
 //! Collects what has happened in a torture test, and draws it over time as an SVG.
 
+use crate::dev::svg;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -90,34 +91,28 @@ impl TimeLine {
 
     pub fn to_svg(&self, title: &str, end: Duration) -> String {
         let x = |time: Duration| LEFT + (WIDTH - LEFT - RIGHT) * time.div_duration_f64(end.max(self.step));
-        let mut parts = vec![text(10.0, 22.0, "font-size=\"15\" font-weight=\"bold\"", title)];
+        let mut parts = vec![svg::text((10.0, 22.0), "font-size=\"15\" font-weight=\"bold\"", title)];
         let mut y = self.draw_latencies(&mut parts, 56.0, &x);
         let mut last_kind = None;
         for ((kind, name), times) in &self.lanes {
             let (heading, colour) = kind.heading_and_colour();
             if last_kind.replace(*kind) != Some(*kind) {
-                parts.push(text(10.0, y + 22.0, "font-weight=\"bold\"", heading));
+                parts.push(svg::text((10.0, y + 22.0), "font-weight=\"bold\"", heading));
                 y += 28.0;
             }
-            parts.push(text(LEFT - 8.0, y + 11.0, "text-anchor=\"end\"", name));
-            parts.push(rule(LEFT, y + 7.0, WIDTH - RIGHT, y + 7.0));
+            parts.push(svg::label((LEFT - 8.0, y + 11.0), "end", name));
+            parts.push(svg::grid_line((LEFT, y + 7.0), (WIDTH - RIGHT, y + 7.0)));
             for time in times {
                 let width = (x(time.end) - x(time.start) - 1.0).max(1.5);
-                let place = format!("x=\"{:.1}\" y=\"{:.1}\" width=\"{width:.1}\"", x(time.start), y + 1.0);
-                parts.push(format!("<rect {place} height=\"12\" fill=\"{colour}\"/>"));
+                parts.push(svg::bar((x(time.start), y + 1.0), width, colour));
             }
             y += LANE_HEIGHT;
         }
         for time in (0..=10).map(|tenth| end * tenth / 10) {
-            parts.insert(0, rule(x(time), 56.0, x(time), y + 6.0));
-            parts.push(text(x(time), y + 20.0, "text-anchor=\"middle\"", &format!("{} s", time.as_secs())));
+            parts.insert(0, svg::grid_line((x(time), 56.0), (x(time), y + 6.0)));
+            parts.push(svg::label((x(time), y + 20.0), "middle", &format!("{} s", time.as_secs())));
         }
-        let size = format!("width=\"{WIDTH}\" height=\"{0}\" viewBox=\"0 0 {WIDTH} {0}\"", y + 32.0);
-        format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" {size} font-family=\"sans-serif\" font-size=\"12\">\n\
-             <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n{}\n</svg>\n",
-            parts.join("\n")
-        )
+        svg::picture(WIDTH, y + 32.0, &parts)
     }
 
     /// Draws the plot from `top` on, and returns where it ends.
@@ -126,30 +121,21 @@ impl TimeLine {
         let highest = f64::from(DECADES.end);
         let y = |seconds: f64| top + DECADE * (highest - seconds.log10().clamp(lowest, highest));
         let heading = "Commits: the median (green) and the longest (purple). A gap has no commit";
-        parts.push(text(10.0, top - 12.0, "font-weight=\"bold\"", heading));
+        parts.push(svg::text((10.0, top - 12.0), "font-weight=\"bold\"", heading));
         for seconds in (DECADES.start..=DECADES.end).map(|power| 10_f64.powi(power)) {
-            parts.push(rule(LEFT, y(seconds), WIDTH - RIGHT, y(seconds)));
+            parts.push(svg::grid_line((LEFT, y(seconds)), (WIDTH - RIGHT, y(seconds))));
             let label = format!("{:?}", Duration::from_secs_f64(seconds));
-            parts.push(text(LEFT - 8.0, y(seconds) + 4.0, "text-anchor=\"end\"", &label));
+            parts.push(svg::label((LEFT - 8.0, y(seconds) + 4.0), "end", &label));
         }
         for (step, micros) in &self.latencies {
             let mut micros = micros.clone();
             micros.sort_unstable();
             for (micros, colour) in [(micros[micros.len() - 1], "#7a3e9d"), (micros[micros.len() / 2], "#2e8b57")] {
-                let place = format!("cx=\"{:.1}\" cy=\"{:.1}\"", x(self.step * *step), y(f64::from(micros) / 1e6));
-                parts.push(format!("<circle {place} r=\"1.5\" fill=\"{colour}\"/>"));
+                parts.push(svg::dot((x(self.step * *step), y(f64::from(micros) / 1e6)), colour));
             }
         }
         y(0.0)
     }
-}
-
-fn rule(x1: f64, y1: f64, x2: f64, y2: f64) -> String {
-    format!("<path d=\"M{x1:.1} {y1:.1}L{x2:.1} {y2:.1}\" stroke=\"#e6e6e6\"/>")
-}
-
-fn text(x: f64, y: f64, attributes: &str, text: &str) -> String {
-    format!("<text x=\"{x:.1}\" y=\"{y:.1}\" {attributes}>{}</text>", text.replace('&', "&amp;").replace('<', "&lt;"))
 }
 
 #[cfg(test)]

@@ -202,7 +202,7 @@ impl TortureRound<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dev::torture::crew::TiedChild;
+    use crate::dev::tied_child::TiedChild;
     use serde_json::json;
 
     #[test]

@@ -2,8 +2,8 @@
 
 use super::TortureCluster;
 use crate::dev::random::Xorshift;
+use crate::dev::tied_child::TiedChild;
 use crate::dev::torture::clients::Switchboard;
-use crate::dev::torture::crew::TiedChild;
 use crate::dev::torture::lists::ListEnd;
 use crate::dev::torture::wire::{CallKind, NodeAnswer, NodeCall};
 use crate::input::engine::Engine;

@@ -1,6 +1,6 @@
 //! Draws lines over time as an SVG: plots one below the other, with axes, grid lines and a legend.
 
-use std::fmt::Write;
+use crate::dev::svg;
 
 const WIDTH: f64 = 900.0;
 /// The height of one plot, with its title and its axis.
@@ -26,20 +26,14 @@ pub struct Plot {
 
 /// Renders plots that share the same times, in seconds.
 pub fn render(title: &str, times: &[f64], plots: &[Plot]) -> String {
-    let height = HEIGHT * plots.len() as f64 + 30.0;
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
-         viewBox=\"0 0 {WIDTH} {height}\" font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n"
-    );
-    text(&mut svg, MARGINS[0], 20.0, "start", title);
+    let mut elements = vec![svg::label((MARGINS[0], 20.0), "start", title)];
     for (i, plot) in plots.iter().enumerate() {
-        draw_plot(&mut svg, 30.0 + HEIGHT * i as f64, times, plot);
+        draw_plot(&mut elements, 30.0 + HEIGHT * i as f64, times, plot);
     }
-    svg + "</svg>\n"
+    svg::picture(WIDTH, HEIGHT * plots.len() as f64 + 30.0, &elements)
 }
 
-fn draw_plot(svg: &mut String, top: f64, times: &[f64], plot: &Plot) {
+fn draw_plot(elements: &mut Vec<String>, top: f64, times: &[f64], plot: &Plot) {
     let [left, right, above, below] = MARGINS;
     let (width, height) = (WIDTH - left - right, HEIGHT - above - below);
     let highest = |values: &[f64]| values.iter().copied().filter(|v| v.is_finite()).fold(0.0, f64::max);
@@ -50,27 +44,23 @@ fn draw_plot(svg: &mut String, top: f64, times: &[f64], plot: &Plot) {
     let end = if end > 0.0 { end } else { 1.0 };
     let x = |time: f64| left + width * time / end;
     let y = |value: f64| top + above + height * (1.0 - value / highest);
-    text(svg, left, top + above - 10.0, "start", plot.title);
+    elements.push(svg::label((left, top + above - 10.0), "start", plot.title));
     for value in grid(value_step, highest) {
-        grid_line(svg, (x(0.0), y(value)), (x(end), y(value)));
-        text(svg, left - 6.0, y(value) + 4.0, "end", &label(value, value_step));
+        elements.push(svg::grid_line((x(0.0), y(value)), (x(end), y(value))));
+        elements.push(svg::label((left - 6.0, y(value) + 4.0), "end", &label(value, value_step)));
     }
     for time in grid(time_step, end) {
-        grid_line(svg, (x(time), y(0.0)), (x(time), y(highest)));
-        text(svg, x(time), y(0.0) + 16.0, "middle", &format!("{} s", label(time, time_step)));
+        elements.push(svg::grid_line((x(time), y(0.0)), (x(time), y(highest))));
+        elements.push(svg::label((x(time), y(0.0) + 16.0), "middle", &format!("{} s", label(time, time_step))));
     }
     for (i, line) in plot.lines.iter().enumerate() {
-        let (colour, dashes) = (COLOURS[i % COLOURS.len()], if line.dashed { " stroke-dasharray=\"6 4\"" } else { "" });
-        let mut points = String::new();
-        for (time, value) in times.iter().zip(&line.values).filter(|(_, v)| v.is_finite()) {
-            // Writing to a string cannot fail.
-            let _ = write!(points, "{:.1},{:.1} ", x(*time), y(*value));
-        }
-        let style = format!("fill=\"none\" stroke=\"{colour}\" stroke-width=\"1.5\"{dashes}");
-        let _ = writeln!(svg, "<polyline {style} points=\"{}\"/>", points.trim_end());
-        let (from, at) = (WIDTH - right + 14.0, top + above + 8.0 + 18.0 * i as f64);
-        let _ = writeln!(svg, "<polyline {style} points=\"{from},{at} {},{at}\"/>", from + 24.0);
-        text(svg, from + 30.0, at + 4.0, "start", line.name);
+        let colour = COLOURS[i % COLOURS.len()];
+        let finite = times.iter().zip(&line.values).filter(|(_, value)| value.is_finite());
+        elements.push(svg::polyline(finite.map(|(time, value)| (x(*time), y(*value))), colour, line.dashed));
+        let from = WIDTH - right + 14.0;
+        let at = top + above + 8.0 + 18.0 * i as f64;
+        elements.push(svg::polyline([(from, at), (from + 24.0, at)], colour, line.dashed));
+        elements.push(svg::label((from + 30.0, at + 4.0), "start", line.name));
     }
 }
 
@@ -90,15 +80,6 @@ fn grid(step: f64, highest: f64) -> impl Iterator<Item = f64> {
 fn label(value: f64, step: f64) -> String {
     let digits = (-step.log10().floor()).clamp(0.0, 9.0) as usize;
     format!("{value:.digits$}")
-}
-
-fn grid_line(svg: &mut String, (a, b): (f64, f64), (c, d): (f64, f64)) {
-    let _ = writeln!(svg, "<path d=\"M{a:.1} {b:.1}L{c:.1} {d:.1}\" stroke=\"#dddddd\"/>");
-}
-
-fn text(svg: &mut String, x: f64, y: f64, anchor: &str, text: &str) {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;");
-    let _ = writeln!(svg, "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{text}</text>");
 }
 
 #[cfg(test)]
