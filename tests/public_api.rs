@@ -1,35 +1,20 @@
-//! The public API that programs may use already. Each type, field, variant, function and trait is named here with its
-//! types, so these tests stop compiling if one is missing or has changed. They have the first release's API, and
-//! `tests/released` has that of later ones. Never take anything out.
+//! The behaviour of the first release's API, which programs may rely on. Never take anything out. `tests/released` checks the
+//! names, types and traits of all public items.
 
 use crate::common;
 use quorate::{
-    Away, AzHealth, Backtrack, Clock, CloseError, Commit, Difference, DifferenceKind, Event, Gap, Health, HistoryError,
-    HistoryHealth, Holder, LogKind, LogRecord, Lsn, Moment, Mtr, OpenError, Options, Page, PageId, PastCheckpoint,
-    Placement, Point, ReadError, Reader, RepairHealth, ReplaceError, Slot, SlotFault, SlotFaults, SlotHealth, Snapshot,
-    Space, SuperFault, Unknown, Verification, View, Volume, WriteError,
+    Away, Clock, CloseError, Commit, DifferenceKind, Event, Gap, HistoryError, LogKind, Lsn, OpenError, Options,
+    PageId, Placement, Point, ReadError, ReplaceError, Slot, SlotFault, SlotFaults, SuperFault, Unknown, View, Volume,
+    WriteError,
 };
 use std::error::Error;
-use std::fmt::{Debug, Display};
-use std::future::Future;
-use std::hash::Hash;
-use std::ops::{ControlFlow, Deref};
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, SystemTime};
 use uuid::Uuid;
-
-/// Checks the types of a value's fields.
-macro_rules! fields {
-    ($value:expr, $($field:ident: $type:ty),+ $(,)?) => { $( let _: &$type = &$value.$field; )+ };
-}
-
-/// Calls a function that demands traits, once for each type.
-macro_rules! implement {
-    ($check:ident: $($type:ty),+) => { $( $check::<$type>(); )+ };
-}
 
 const PAGE: u32 = 4096;
 const WAIT: Duration = Duration::from_secs(60);
@@ -40,7 +25,7 @@ fn options() -> Options {
 
 /// Commits one patch of the root page.
 fn patch(volume: &Volume, text: &[u8]) -> Commit {
-    let mut mtr: Mtr = volume.begin();
+    let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, text);
     mtr.commit().unwrap()
 }
@@ -54,7 +39,7 @@ fn every_option_can_be_set() {
     let dir = common::dir();
     let events: Arc<Mutex<Vec<Event>>> = Arc::default();
     let heard = events.clone();
-    let options: Options = Options::default()
+    let options = Options::default()
         .page_size(8192_u32)
         .pg_size(128_u64 << 20)
         .max_bytes(256_u64 << 20)
@@ -72,7 +57,7 @@ fn every_option_can_be_set() {
         .repair_share(50_u32)
         .scrub_period(Duration::from_secs(86_400))
         .on_event(move |event: &Event| heard.lock().unwrap().push(*event));
-    let volume: Volume = Volume::create(dir.path(), &options).unwrap();
+    let volume = Volume::create(dir.path(), &options).unwrap();
     let health = volume.health();
     assert_eq!((health.page_size, health.pg_size, health.log_bytes_max), (8192, 128 << 20, 256 << 20));
     assert_eq!((health.history.window, health.history.window_bytes), (Some(Duration::from_secs(3600)), 64 << 20));
@@ -86,53 +71,51 @@ fn every_option_can_be_set() {
 #[test]
 fn a_volume_is_written_and_read() {
     let dir = common::dir();
-    let volume: Volume = Volume::create(dir.path(), &options()).unwrap();
-    let mut mtr: Mtr = volume.begin();
-    let page: PageId = mtr.alloc().unwrap();
-    let freed: PageId = mtr.alloc().unwrap();
+    let volume = Volume::create(dir.path(), &options()).unwrap();
+    let mut mtr = volume.begin();
+    let page = mtr.alloc().unwrap();
+    let freed = mtr.alloc().unwrap();
     mtr.put(page, vec![1_u8; PAGE as usize])
         .patch(page, 8_u32, b"patched")
         .put(freed, bytes::Bytes::from(vec![2; 4096]));
-    let read: Page = mtr.read(page).unwrap();
+    let read = mtr.read(page).unwrap();
     assert_eq!(read[8..15], *b"patched");
-    let commit: Commit = mtr.commit().unwrap();
+    let commit = mtr.commit().unwrap();
     assert!(commit.wait_for(WAIT).unwrap());
     commit.wait().unwrap();
-    let (lsn, unknown): (Lsn, Unknown) = (commit.lsn(), commit.unknown());
-    fields!(unknown, epoch: u64, lsn: Lsn);
+    let (lsn, unknown) = (commit.lsn(), commit.unknown());
     assert_eq!(unknown, Unknown { lsn, epoch: volume.health().epoch });
     assert!(volume.outcome(unknown).unwrap());
 
-    let read: Page = volume.read(page).unwrap();
+    let read = volume.read(page).unwrap();
     let (bytes, slice): (bytes::Bytes, &[u8]) = (read.bytes(), &read);
     assert_eq!((read.id(), &bytes[..], slice.len()), (page, slice, PAGE as usize));
-    let _: Lsn = read.lsn();
     let mut mtr = volume.begin();
     mtr.expect(&read).patch(page, 0, b"newer").free(freed);
     // A commit is also a future.
     let mut commit = mtr.commit().unwrap();
     commit.wait().unwrap();
-    let polled: Poll<Result<(), WriteError>> = Pin::new(&mut commit).poll(&mut Context::from_waker(Waker::noop()));
+    let polled = Pin::new(&mut commit).poll(&mut Context::from_waker(Waker::noop()));
     assert!(matches!(polled, Poll::Ready(Ok(()))));
     let mut mtr = volume.begin();
     mtr.expect(&read).patch(page, 0, b"older");
     assert!(matches!(mtr.commit(), Err(WriteError::Conflict(at)) if at == page));
 
-    let view: View = volume.view();
-    let pages: Vec<PageId> = view.pages().unwrap();
+    let view = volume.view();
+    let pages = view.pages().unwrap();
     assert_eq!(pages, [PageId::ROOT, page]);
     assert!(view.lsn() >= commit.lsn());
     patch(&volume, b"new").wait().unwrap();
-    let changed: Vec<PageId> = view.diff(&volume.view()).unwrap();
+    let changed = view.diff(&volume.view()).unwrap();
     assert_eq!(changed, [PageId::ROOT]);
     assert_eq!((root(&view), root(&volume.view())), ([0; 3], *b"new"));
-    let sync: Commit = volume.sync();
+    let sync = volume.sync();
     sync.wait().unwrap();
 
     // Another writer takes over.
-    let second: Volume = Volume::take_over(dir.path(), &options()).unwrap();
+    let second = Volume::take_over(dir.path(), &options()).unwrap();
     assert_eq!(root(&second.view()), *b"new");
-    let closed: Result<(), CloseError> = volume.close();
+    let closed = volume.close();
     assert!(closed.is_err());
     second.close().unwrap();
     Volume::open(dir.path(), &options()).unwrap().close().unwrap();
@@ -144,53 +127,47 @@ fn past_states_are_kept_read_and_restored() {
     let [at, other] = ["volume", "clone"].map(|name| dir.path().join(name));
     [&at, &other].iter().for_each(|at| std::fs::create_dir(at).unwrap());
     let volume = Volume::create(&at, &options()).unwrap();
-    let set: Result<(), HistoryError> = volume.set_window(Duration::from_secs(3600), 1_u64 << 30);
-    set.unwrap();
+    volume.set_window(Duration::from_secs(3600), 1_u64 << 30).unwrap();
     let one = patch(&volume, b"one");
     one.wait().unwrap();
     let before = SystemTime::now();
-    let taken: Snapshot = volume.snapshot("first").unwrap();
-    fields!(taken, held: u64, lsn: Lsn, name: String, time: SystemTime);
+    let taken = volume.snapshot("first").unwrap();
     assert_eq!(taken.name, "first");
     patch(&volume, b"two").wait().unwrap();
     let view = volume.view();
     patch(&volume, b"six").wait().unwrap();
-    let snapshots: Vec<Snapshot> = volume.snapshots();
+    let snapshots = volume.snapshots();
     assert_eq!((snapshots.len(), snapshots[0].lsn), (1, taken.lsn));
 
     // A point is a snapshot's name, an LSN, a time or a view.
-    let at_name: View = volume.view_at("first").unwrap();
+    let at_name = volume.view_at("first").unwrap();
     assert_eq!(root(&at_name), *b"one");
     assert_eq!(root(&volume.view_at(one.lsn()).unwrap()), *b"one");
     assert_eq!(root(&volume.view_at(&view).unwrap()), *b"two");
     for point in [Point::Snapshot("first".to_string()), Point::Lsn(one.lsn()), Point::Time(before)] {
-        let found: Moment = volume.find(point).unwrap();
-        fields!(found, clock: Clock, lsn: Lsn, time: SystemTime);
+        let found = volume.find(point).unwrap();
         assert!(found.lsn <= taken.lsn && found.clock == Clock::Steady, "{found:?}");
     }
     assert_eq!(volume.find(Point::View(view.clone())).unwrap().lsn, volume.find(&view).unwrap().lsn);
     assert!(volume.find(before).unwrap().lsn <= taken.lsn);
 
-    let done: Backtrack = volume.backtrack("first").unwrap();
-    fields!(done, clock: Clock, lsn: Lsn, time: SystemTime, undo: Lsn);
+    let done = volume.backtrack("first").unwrap();
     assert_eq!(root(&volume.view()), *b"one");
     volume.backtrack(done.undo).unwrap();
     assert_eq!(root(&volume.view()), *b"six");
-    let clone: Volume = at_name.clone_to(&*other, &options()).unwrap();
+    let clone = at_name.clone_to(&*other, &options()).unwrap();
     assert_eq!(root(&clone.view()), *b"one");
     clone.close().unwrap();
-    let past: Vec<PastCheckpoint> = volume.history();
-    fields!(past[0], from: Lsn, lsn: Lsn, rewound: Option<Lsn>, time: SystemTime);
+    let past = volume.history();
     assert!(past.iter().any(|checkpoint| checkpoint.rewound.is_some()), "{past:?}");
 
     volume.sync().wait().unwrap();
-    let reader: Reader = Volume::open_read_only(&at, &options()).unwrap();
-    let (found, view): (Moment, View) = (reader.find("first").unwrap(), reader.view_at("first").unwrap());
+    let reader = Volume::open_read_only(&at, &options()).unwrap();
+    let (found, view) = (reader.find("first").unwrap(), reader.view_at("first").unwrap());
     assert_eq!((found.lsn, root(&view)), (taken.lsn, *b"one"));
-    let (snapshots, past): (Vec<Snapshot>, Vec<PastCheckpoint>) = (reader.snapshots(), reader.history());
+    let (snapshots, past) = (reader.snapshots(), reader.history());
     assert_eq!((snapshots.len(), past.is_empty()), (1, false));
-    let deleted: Result<(), HistoryError> = volume.forget("first");
-    deleted.unwrap();
+    volume.forget("first").unwrap();
     assert!(volume.snapshots().is_empty());
     volume.close().unwrap();
 }
@@ -203,201 +180,75 @@ fn a_reader_sees_the_log_and_its_damage() {
     let commit = patch(&volume, b"one");
     commit.wait().unwrap();
     volume.close().unwrap();
-    let reader: Reader = Volume::open_read_only(dir.path(), &options()).unwrap();
-    let (settled, visible): (Lsn, Lsn) = (reader.settled(), reader.visible());
+    let reader = Volume::open_read_only(dir.path(), &options()).unwrap();
+    let (settled, visible) = (reader.settled(), reader.visible());
     assert!(commit.lsn() <= settled && settled <= visible);
-    let known: Option<bool> = reader.outcome(commit.unknown());
+    let known = reader.outcome(commit.unknown());
     assert_eq!(known, Some(true));
     assert_eq!((root(&reader.view()), root(&reader.view_visible())), (*b"one", *b"one"));
-    let epochs: Vec<(u64, Lsn)> = reader.epochs();
+    let epochs = reader.epochs();
     assert_eq!(epochs.last().unwrap().0, reader.health().epoch);
 
     let mut records = Vec::new();
-    reader.log(Lsn::NONE, |record: Result<LogRecord, ReadError>| {
+    reader.log(Lsn::NONE, |record| {
         records.push(record.unwrap());
         ControlFlow::Continue(())
     });
-    fields!(
-        records[0],
-        base: Lsn,
-        cpl: Option<(u64, Lsn)>,
-        depth: u8,
-        epoch: u64,
-        kind: LogKind,
-        len: u64,
-        lsn: Lsn,
-        offset: u32,
-        page: Option<PageId>,
-        payload: usize,
-        prev: Lsn,
-    );
     let patched = records.iter().find(|record| record.kind == LogKind::Delta).unwrap();
     assert_eq!((patched.page, patched.payload, patched.offset), (Some(PageId::ROOT), 3, 0));
     assert!(patched.lsn < commit.lsn(), "{patched:?}");
     assert!(records.iter().any(|record| record.kind == LogKind::Manifest));
 
-    let found: Verification = reader.verify();
-    fields!(
-        found,
-        bytes: u64,
-        differences: Vec<Difference>,
-        gone: u64,
-        groups: u64,
-        more: u64,
-        pages: u64,
-        records: u64,
-        settled: Lsn,
-        unreadable: Vec<(PageId, ReadError)>,
-    );
+    let found = reader.verify();
     assert!(found.is_clean() && found.pages == 1 && found.records > 0, "{found:?}");
     let segment = reader.health().slots[2].path.join("seg-00000000");
     let segment = std::fs::OpenOptions::new().write(true).open(segment).unwrap();
     segment.write_all_at(b"damage", patched.lsn.0 + 20).unwrap();
     let found = reader.verify();
-    let difference: &Difference = &found.differences[0];
-    fields!(
-        difference,
-        end: Lsn,
-        file: String,
-        kind: DifferenceKind,
-        lsn: Lsn,
-        page: Option<PageId>,
-        slot: Slot,
-        unfinished: bool,
-        what: String,
-    );
+    let difference = &found.differences[0];
     assert!(!found.is_clean() && difference.slot == Slot(2) && difference.kind == DifferenceKind::Damaged, "{found:?}");
 }
 
 #[test]
-fn health_has_every_field() {
+fn health_reports_the_slots_and_the_holder_and_slots_can_be_replaced() {
     let dir = common::dir();
-    let azs: [PathBuf; 3] = common::make_azs(dir.path());
+    let azs = common::make_azs(dir.path());
     let volume = Volume::create(azs, &options()).unwrap();
     patch(&volume, b"one").wait().unwrap();
     volume.pause_repair(true);
     assert!(volume.health().repair.paused);
     volume.pause_repair(false);
     assert!(volume.wait_repaired(WAIT) && volume.compact(WAIT));
-    let health: Health = volume.health();
-    fields!(
-        health,
-        azs: Vec<AzHealth>,
-        bad_copies: u64,
-        block_size: u32,
-        checkpointing: bool,
-        device_bytes: u64,
-        durability: &'static str,
-        ended: Option<String>,
-        epoch: u64,
-        history: HistoryHealth,
-        holder: Option<Holder>,
-        io: &'static str,
-        log_bytes: u64,
-        log_bytes_max: u64,
-        manifest: Lsn,
-        memory_bytes: u64,
-        memory_bytes_max: u64,
-        page_size: u32,
-        pg_size: u64,
-        recovery_bytes: u64,
-        redo: Lsn,
-        repair: RepairHealth,
-        shared_devices: Vec<(usize, usize)>,
-        slots: Vec<SlotHealth>,
-        space: Space,
-        space_waits: u64,
-        tail: Lsn,
-        vcl: Lsn,
-        vdl: Lsn,
-        views: usize,
-        volume: Uuid,
-    );
+    let health = volume.health();
     assert_eq!((health.whole(), health.slots.len(), health.azs.len()), (6, 6, 3));
     assert!(health.ended.is_none() && health.vdl <= health.vcl && health.vcl <= health.tail, "{health:?}");
-    fields!(health.azs[0], direct_io: bool, file_system: &'static str, path: PathBuf, present: bool, volatile: bool);
-    fields!(
-        health.history,
-        cut_short: bool,
-        held_by_forks: u64,
-        held_by_snapshots: u64,
-        held_by_window: u64,
-        named_forks: usize,
-        oldest: Lsn,
-        snapshots: Vec<Snapshot>,
-        window: Option<Duration>,
-        window_bytes: u64,
-    );
-    fields!(
-        health.repair,
-        busy: bool,
-        bytes_done: u64,
-        bytes_left: u64,
-        bytes_per_second: u64,
-        differences: u64,
-        events_untold: u64,
-        left: Option<Duration>,
-        mended_bytes: u64,
-        mends: u64,
-        paused: bool,
-        scrub_at: Lsn,
-        scrubs: u64,
-        superblocks_mended: u64,
-        unchecked: Gap,
-        unmendable: usize,
-    );
-    fields!(
-        health.slots[0],
-        away: Option<Away>,
-        bytes_read: u64,
-        bytes_written: u64,
-        fault: Option<String>,
-        full: bool,
-        gaps: Vec<Gap>,
-        path: PathBuf,
-        punches_refused: u64,
-        scl: Option<Lsn>,
-        slot: Slot,
-        write_calls: u64,
-    );
-    fields!(
-        health.space,
-        allocated: u64,
-        dead: u64,
-        given_back: u64,
-        live: u64,
-        moved: u64,
-        pinned: u64,
-        reserve: u64,
-    );
     // The process that has the volume open is named by a reader.
     let reader = Volume::open_read_only(common::placement(dir.path()), &options()).unwrap();
-    let holder: Holder = reader.health().holder.unwrap();
-    fields!(holder, epoch: u64, pid: u32);
+    let holder = reader.health().holder.unwrap();
     assert_eq!((holder.pid, holder.epoch), (std::process::id(), health.epoch));
 
-    let path: PathBuf = volume.slot_path(Slot(3));
+    let path = volume.slot_path(Slot(3));
     assert_eq!(path, health.slots[3].path);
-    let old: Result<Option<PathBuf>, ReplaceError> = volume.replace(Slot(3), dir.path().join("new"));
+    let old = volume.replace(Slot(3), dir.path().join("new"));
     assert!(old.unwrap().is_some_and(|old| old.is_dir()));
     assert!(volume.wait_repaired(WAIT));
     // On a busy disk the clean mark may come too late, and then the next open recovers.
-    let closed: Result<(), CloseError> = volume.close();
+    let closed = volume.close();
     assert!(matches!(closed, Ok(()) | Err(CloseError::NotClean(_))), "{closed:?}");
     let reader = Volume::open_read_only(common::placement(dir.path()), &options()).unwrap();
-    let old: Result<Option<PathBuf>, ReplaceError> = reader.replace(Slot(4), dir.path().join("newer"));
+    let old = reader.replace(Slot(4), dir.path().join("newer"));
     assert!(old.unwrap().is_some_and(|old| old.is_dir()));
 }
 
 #[test]
 fn a_placement_is_made_of_any_path() {
-    let one: Placement = Placement::from("one");
+    let one = Placement::from("one");
     assert!(one.is_single());
     let path = PathBuf::from("one");
     let same = [Placement::from(path.as_path()), (&path).into(), path.clone().into(), "one".to_string().into()];
     assert!(same.iter().all(|other| *other == one));
     let three = Placement::from(["a", "b", "c"]);
-    let paths: &[PathBuf] = three.paths();
+    let paths = three.paths();
     assert_eq!(paths, ["a", "b", "c"].map(PathBuf::from));
     assert_eq!(Placement::new(vec!["a", "b", "c"]), three);
     assert!(!three.is_single());
@@ -569,81 +420,43 @@ fn events_and_kinds_are_printed() {
     assert_ne!(Clock::default(), Clock::WentBack { at: lsn, by: Duration::from_secs(1) });
 }
 
-/// The traits that programs rely on.
-#[test]
-fn types_keep_their_traits() {
-    fn shared<T: Debug + Send + Sync + Unpin + 'static>() {}
-    fn cloned<T: Clone + Debug + Send + Sync + Unpin + 'static>() {}
-    fn compared<T: Clone + Eq + Debug + Send + Sync + Unpin + 'static>() {}
-    fn copied<T: Copy + Debug + Send + Sync + Unpin + 'static>() {}
-    fn number<T: Copy + Ord + Hash + Display + Debug + Send + Sync + 'static>() {}
-    fn printed<T: Display>() {}
-    fn hashed<T: Hash>() {}
-    fn default<T: Default>() {}
-    fn error<T: Error + Send + Sync + 'static>() {}
-    implement!(number: Lsn, PageId, Slot);
-    implement!(shared: Reader, Mtr, Commit, Verification, SlotFaults);
-    implement!(cloned: Volume, View, Options, Point, Health, AzHealth, SlotHealth);
-    implement!(compared: Page, Placement, Snapshot, Difference, HistoryHealth);
-    implement!(compared: Backtrack, Moment, PastCheckpoint, LogRecord, Unknown, Gap, Holder, Space, Event, Away, Clock);
-    implement!(compared: LogKind, DifferenceKind, SuperFault);
-    implement!(copied: Backtrack, Moment, PastCheckpoint, LogRecord, Unknown, Gap, Holder, Space, Event, Away, Clock);
-    implement!(copied: LogKind, DifferenceKind, SuperFault, RepairHealth);
-    implement!(hashed: Unknown, Gap, Away);
-    implement!(printed: Event, SlotFaults, LogKind, DifferenceKind);
-    implement!(default: Lsn, PageId, Options, Verification, Gap, Space, Clock, HistoryHealth, RepairHealth);
-    implement!(error: OpenError, ReadError, WriteError, CloseError, HistoryError, ReplaceError, SlotFault, SuperFault);
-    fn bytes<T: Deref<Target = [u8]>>() {}
-    implement!(bytes: Page);
-}
-
 #[cfg(feature = "sim")]
 mod simulator {
-    use super::{Debug, Duration, Error, Hash};
     use quorate::explore::{self, Bounds, explore};
-    use quorate::sim::{Failure, Fault, Life, Mode, Others, Report, Stage};
-    use quorate::{OpenError, Options, PageId, Reader, Volume};
+    use quorate::sim::{Fault, Life, Mode, Stage};
+    use quorate::{Options, PageId};
+    use std::time::Duration;
 
     #[test]
     fn a_seed_is_run() {
-        let life: Life = Life::new(7_u64).steps(200_u64).mode(Mode::Atlas).trace(true).begin_at(1_u64 << 40);
-        let report: Report = life.run().unwrap();
-        fields!(
-            report,
-            counts: Vec<(&'static str, u64)>,
-            faults: Vec<(Fault, u64)>,
-            hash: u64,
-            seed: u64,
-            steps: u64,
-            trace: Vec<String>,
-        );
+        assert_eq!(Mode::default(), Mode::Atlas);
+        let life = Life::new(7_u64).steps(200_u64).mode(Mode::Atlas).trace(true).begin_at(1_u64 << 40);
+        let report = life.run().unwrap();
         assert!(report.seed == 7 && report.steps >= 200 && !report.trace.is_empty());
         assert_eq!(report.hash, life.run().unwrap().hash);
         let others = life.without(vec![0, 1]).mode(Mode::Beyond);
-        let (length, left_out): (u64, &[u64]) = (others.length(), others.left_out());
+        let (length, left_out) = (others.length(), others.left_out());
         assert_eq!((length, left_out), (200, &[0, 1][..]));
-        let shorter: Option<(Life, Box<Failure>)> = others.shrink(1_usize);
+        let shorter = others.shrink(1_usize);
         assert!(shorter.is_none(), "nothing breaks, so there is nothing to shrink");
     }
 
     #[test]
     fn a_program_runs_on_a_simulated_volume() {
-        let stage: Stage = Stage::new(7_u64).steps(50_u64).trace(false).without(Vec::new());
+        let stage = Stage::new(7_u64).steps(50_u64).trace(false).without(Vec::new());
         let stage = stage.options(Options::default().page_size(4096));
         let mut opened = 0;
-        let played: Result<Report, Box<Failure>> = stage.play(|volume: Volume| {
+        let played = stage.play(|volume| {
             opened += 1;
             volume.read(PageId::ROOT)?;
             volume.sync().wait()?;
             Ok(())
         });
         assert!(played.unwrap().steps > 0 && opened > 0);
-        let played = stage.play_beside(|_: Volume, others: &Others| {
-            let reader: Result<Reader, OpenError> = others.open_read_only();
-            reader?.view().read(PageId::ROOT)?;
-            let second: Result<Volume, OpenError> = others.take_over();
-            second?;
-            let both: [Result<Volume, OpenError>; 2] = others.race();
+        let played = stage.play_beside(|_, others| {
+            others.open_read_only()?.view().read(PageId::ROOT)?;
+            others.take_over()?;
+            let both = others.race();
             assert!(both.iter().filter(|opened| opened.is_ok()).count() <= 2);
             Ok(())
         });
@@ -653,28 +466,13 @@ mod simulator {
     /// A program whose check fails gets the seed and the reason.
     #[test]
     fn a_failure_is_reported() {
-        let failure: Box<Failure> = Stage::new(3).steps(100).play(|_| Err("a check failed".into())).unwrap_err();
-        fields!(failure, faults: u64, seed: u64, step: u64, trace: Vec<String>, what: String);
+        let failure = Stage::new(3).steps(100).play(|_| Err("a check failed".into())).unwrap_err();
         assert!(failure.seed == 3 && failure.what.contains("a check failed"), "{failure}");
-        let _: &dyn Error = &*failure;
     }
 
     #[test]
     fn faults_have_names() {
         assert_eq!(Fault::ALL.len(), Fault::COUNT);
-        let named = [
-            (Fault::BitRot, Fault::Blank, Fault::ClockAhead, Fault::ClockBack),
-            (Fault::DiesOpening, Fault::DroppedWrite, Fault::Failing, Fault::FlushError),
-            (Fault::Foreign, Fault::HungSlot, Fault::HungWrite, Fault::Kill),
-            (Fault::LateWrite, Fault::LostWrite, Fault::Misdirected, Fault::MissingWrite),
-            (Fault::NoSpace, Fault::PowerCut, Fault::Race, Fault::ReadError),
-            (Fault::Reordered, Fault::RuinedSector, Fault::SlowSlot, Fault::Stale),
-            (Fault::Swapped, Fault::TakeOver, Fault::TornPrefix, Fault::TornSectors),
-            (Fault::Truncated, Fault::UnreadableSector, Fault::Vanished, Fault::WriteError),
-        ];
-        let mut named: Vec<Fault> = named.into_iter().flat_map(|(a, b, c, d)| [a, b, c, d]).collect();
-        named.sort();
-        assert!(named.iter().all(|fault| Fault::ALL.contains(fault)) && named.len() == 32);
         let names: std::collections::BTreeSet<&'static str> = Fault::ALL.map(Fault::name).into();
         assert_eq!(names.len(), Fault::COUNT, "two faults have one name");
     }
@@ -685,33 +483,7 @@ mod simulator {
         let tell = |report: &explore::Report| reports.push(report.clone());
         explore(Bounds::Small, Some("clean ends"), Some(Duration::from_millis(300)), tell);
         let [report] = &reports[..] else { panic!("{reports:?}") };
-        fields!(
-            report,
-            bounds: String,
-            broken: Option<(Vec<String>, String)>,
-            depth: usize,
-            end: &'static str,
-            exhausted: bool,
-            moves: u64,
-            scenario: &'static str,
-            states: usize,
-            took: Duration,
-            whole: usize,
-        );
         assert!(report.scenario == "clean ends" && report.states > 1 && report.broken.is_none(), "{report:?}");
         assert_ne!(Bounds::Small, Bounds::Full);
-    }
-
-    #[test]
-    fn types_keep_their_traits() {
-        fn cloned<T: Clone + Debug + Send + Sync + Unpin + 'static>() {}
-        fn compared<T: Copy + Eq + Debug + Send + Sync + Unpin + 'static>() {}
-        fn ordered<T: Ord + Hash>() {}
-        fn shared<T: Debug + Send + Sync + Unpin + 'static>() {}
-        implement!(cloned: Life, Stage, Report, Failure, explore::Report);
-        implement!(compared: Fault, Mode, Bounds);
-        implement!(ordered: Fault);
-        implement!(shared: Others);
-        assert_eq!(Mode::default(), Mode::Atlas);
     }
 }
