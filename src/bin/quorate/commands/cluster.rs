@@ -1,25 +1,12 @@
 //! The command `cluster`, which asks a running `serve`. A build without the feature `serve` has only its help.
 
 #[cfg(feature = "serve")]
-mod moving;
+mod requests;
 
-use crate::cli_error::CliError;
-use crate::context::Context;
 use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use std::path::PathBuf;
-#[cfg(feature = "serve")]
-use {
-    super::settings::Settings,
-    crate::cluster::config::ServerChoice,
-    crate::cluster::control,
-    crate::context::warn,
-    crate::output::render,
-    quorate::{Lsn, Point},
-    serde_json::{Value, json},
-    std::time::Duration,
-};
 
 /// Show, restart, upgrade or import a database of `serve`
 #[derive(clap::Subcommand)]
@@ -76,103 +63,15 @@ pub struct ImportDatabaseArguments {
     bindir: Option<PathBuf>,
 }
 
+#[cfg(feature = "serve")]
+pub use requests::{peers, rewind, run};
+
 #[cfg(not(feature = "serve"))]
-pub fn run(_: &Context, _: ClusterCommand) -> Result<(), CliError> {
+pub fn run(_: &crate::context::Context, _: ClusterCommand) -> Result<(), crate::cli_error::CliError> {
     Err(crate::help::not_built_in("serve"))
 }
 
-#[cfg(feature = "serve")]
-pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
-    let (volume, request) = match command {
-        ClusterCommand::Import(arguments) => return moving::import(ctx, &arguments),
-        ClusterCommand::Upgrade { volume, bindir } => return moving::upgrade(ctx, &volume, bindir.as_deref()),
-        ClusterCommand::Status { volume } => (volume, json!({ "request": "status" })),
-        ClusterCommand::Restart { volume, options } => {
-            // They will be stored, so what cannot be is refused before the server stops.
-            let choice = ServerChoice { bindir: None, options: options.iter().map(Into::into).collect() };
-            Settings::default().set_server_choice(&choice)?;
-            let removes_options = options.is_empty() && std::env::args_os().any(|word| word == "--");
-            (volume, json!({ "request": "restart", "options": options, "removes_options": removes_options }))
-        }
-    };
-    let status = ask(ctx, &volume, request)?;
-    let lines = lines(&status);
-    ctx.print_lines(status, lines)
-}
-
-#[cfg(feature = "serve")]
-fn ask(ctx: &Context, volume: &VolumePath, request: Value) -> Result<Value, CliError> {
-    let served = control::find(|| ctx.open_reader(volume))?.ok_or_else(|| {
-        let name = volume.to_argument();
-        CliError::new(format!("{}: no `quorate serve` writes the volume; start one, or see its log", name.display()))
-    })?;
-    Ok(served.ask(request)?)
-}
-
-/// Has the `serve` that writes the volume stop its servers, go back, and start them again. Returns the LSN that undoes it,
-/// or none if no `serve` writes the volume. `lsn` is that of `point`.
-#[cfg(feature = "serve")]
-pub fn rewind(ctx: &Context, path: &VolumePath, point: &Point, lsn: Lsn) -> Result<Option<u64>, CliError> {
-    let Some(served) = control::find(|| ctx.open_reader(path))? else { return Ok(None) };
-    let answer = served.ask(match point {
-        Point::Snapshot(name) => json!({ "request": "rewind", "snapshot": name }),
-        _ => json!({ "request": "rewind", "lsn": lsn.0 }),
-    })?;
-    if let Some(why) = answer["trouble"].as_str() {
-        warn(format!("the volume has gone back, but its server does not run: {why}"));
-    }
-    let undo =
-        answer["undo"].as_u64().ok_or_else(|| CliError::new("`quorate serve` has not told how to undo the rewind"));
-    undo.map(Some)
-}
-
-/// The peers of the server, if a `serve` runs it now.
-#[cfg(feature = "serve")]
-pub fn peers(ctx: &Context, path: &VolumePath) -> Vec<String> {
-    // The rewind itself reports a `serve` that cannot be reached.
-    let Ok(Some(served)) = control::find(|| ctx.open_reader(path)) else { return Vec::new() };
-    let answer = served
-        .ask(json!({ "request": "peers" }))
-        .inspect_err(|e| warn(format!("the server's standbys are not known: {e}")));
-    answer.ok().and_then(|peers| serde_json::from_value(peers).ok()).unwrap_or_default()
-}
-
 #[cfg(not(feature = "serve"))]
-pub fn peers(_: &Context, _: &VolumePath) -> Vec<String> {
+pub fn peers(_: &crate::context::Context, _: &VolumePath) -> Vec<String> {
     Vec::new()
-}
-
-/// The answer may come from another release, so nothing in it is taken for granted.
-#[cfg(feature = "serve")]
-fn lines(status: &Value) -> Vec<String> {
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
-    let count = |value: &Value, noun| render::count(value.as_u64().unwrap_or(0), noun);
-    let process = |pid: &Value| pid.as_u64().map(|pid| format!(", process {pid}")).unwrap_or_default();
-    let endpoint = |e: &Value| format!("{}, {}", text(&e["address"]), count(&e["connections"], "connection"));
-    let list = |name: &str| status[name].as_array().cloned().unwrap_or_default();
-
-    let mut rows = vec![("serve".into(), format!("process {}", status["pid"]))];
-    rows.extend(list("standbys").iter().map(|pid| ("standby".into(), format!("process {pid}"))));
-    let verb = if status["server"] == "failed" { "has" } else { "is" };
-    let server =
-        format!("{} {verb} {}{}", text(&status["engine"]), text(&status["server"]), process(&status["server_pid"]));
-    rows.push(("server".into(), format!("{server}; {}", count(&status["crashes"], "failure"))));
-    rows.extend(status["data"].as_str().map(|data| ("files".into(), data.into())));
-    rows.push(("writer".into(), endpoint(&status["writer"])));
-    if status["reader"].is_object() {
-        rows.push(("reader".into(), format!("{}; readers {}", endpoint(&status["reader"]), text(&status["readers"]))));
-    }
-    for replica in list("replicas") {
-        let lag = replica["lag_seconds"].as_f64().and_then(|lag| Duration::try_from_secs_f64(lag).ok());
-        let lag = lag.map(|lag| format!(", lag {}", render::elapsed(lag))).unwrap_or_default();
-        let own = render::bytes(replica["own_bytes"].as_u64().unwrap_or(0));
-        let connections = count(&replica["connections"], "connection");
-        let state =
-            format!("{}{}{lag}, {connections}, has written {own}", text(&replica["state"]), process(&replica["pid"]));
-        rows.push((format!("replica {}", replica["number"]), state));
-    }
-    let troubles =
-        ["trouble", "replica_trouble", "fail_over_trouble"].into_iter().filter_map(|name| status[name].as_str());
-    rows.extend(troubles.map(|why| ("trouble".into(), why.into())));
-    rows.iter().map(|(label, text): &(String, String)| format!("{label:11} {text}")).collect()
 }

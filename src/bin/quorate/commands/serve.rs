@@ -3,15 +3,7 @@
 
 mod endpoint_arguments;
 #[cfg(feature = "serve")]
-mod owner;
-#[cfg(feature = "serve")]
-mod plan;
-#[cfg(feature = "serve")]
-mod services;
-#[cfg(feature = "serve")]
 mod start;
-#[cfg(feature = "serve")]
-mod status;
 
 use crate::commands::server::AccessArguments;
 use crate::help::examples;

@@ -1,8 +1,12 @@
 //! The beginning and the end of `serve`. All that can be wrong with the command line is found before the process joins the
 //! volume, so a standby that has started can take over.
 
-use super::owner::{KnownSettings, ServeOwner};
-use super::{ServeArguments, plan, services};
+mod owner;
+mod plan;
+mod services;
+mod status;
+
+use super::ServeArguments;
 use crate::cli_error::CliError;
 use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, ServerChoice};
 use crate::cluster::control::MARK;
@@ -22,6 +26,7 @@ use crate::input::misnamed;
 use crate::memory;
 use crate::signals::stop_signals;
 use crossbeam_channel::Sender;
+use owner::{KnownSettings, ServeOwner};
 use quorate::{MemberInfo, Volume};
 use signal_hook::consts::{SIGCHLD, SIGHUP};
 use std::net::TcpListener;

@@ -1,13 +1,13 @@
 //! What `serve` is to do: its flags over the volume's settings, and the defaults of both.
 
-use super::ServeArguments;
-use super::endpoint_arguments::EndpointArguments;
 use crate::cli_error::CliError;
 use crate::cluster::config::ServerChoice;
 use crate::cluster::decisions::ClusterPolicy;
 use crate::cluster::endpoint::EndpointOptions;
 use crate::cluster::report::ReaderRange;
 use crate::cluster::server::options;
+use crate::commands::serve::ServeArguments;
+use crate::commands::serve::endpoint_arguments::EndpointArguments;
 use crate::commands::settings::{Setting, Settings};
 use crate::context::note;
 use crate::input::engine::Engine;

@@ -1,6 +1,6 @@
 //! The commands `cluster import` and `cluster upgrade`.
 
-use super::{ImportDatabaseArguments, ask};
+use super::ask;
 use crate::cli_error::CliError;
 use crate::cluster::config::ServerChoice;
 use crate::cluster::error::ClusterError;
@@ -8,6 +8,7 @@ use crate::cluster::import::{DatabaseImport, ImportSource};
 use crate::cluster::server::account::Account;
 use crate::cluster::server::options::merged;
 use crate::cluster::server::site::Site;
+use crate::commands::cluster::ImportDatabaseArguments;
 use crate::commands::settings::{self, Setting};
 use crate::commands::ties;
 use crate::context::{self, Context, warn};
