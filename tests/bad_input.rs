@@ -685,7 +685,7 @@ mod as_root {
             Err(e) => assert_eq!(e.kind(), std::io::ErrorKind::StorageFull),
         }
         // Now there is space for the directories and superblocks, but not for the log.
-        small.make_room();
+        small.free_space();
         let _ = fs::remove_dir_all(&at);
         fs::create_dir(&at).unwrap();
         let e = Volume::create(&at, &options()).unwrap_err();

@@ -301,18 +301,18 @@ mod as_root {
 
     #[test]
     #[ignore = "needs root"]
-    fn a_creation_on_a_full_disk_succeeds_once_there_is_room() {
+    fn a_creation_on_a_full_disk_succeeds_once_there_is_space() {
         let top = dir();
         let disk = top.path().to_str().unwrap();
         for (round, kib) in (0..).zip([4, 16, 32, 48, 64, 96, 128, 192, 256, 1024, 2048]) {
             let options = options_of_round(round).allow_volatile(true).stall_max(Duration::from_secs(1));
             assert!(run("mount", &["-t", "tmpfs", "-o", &format!("size={kib}k"), "tmpfs", disk]));
             let first = Store::open_or_create(top.path().join("store"), &options).map(drop);
-            let has_room = run("mount", &["-o", "remount,size=64m", disk]);
+            let has_space = run("mount", &["-o", "remount,size=64m", disk]);
             let second = Store::open_or_create(top.path().join("store"), &options.stall_max(PATIENCE));
             let written = second.and_then(|store| Ok(store.insert(USERS, 7, "Ada")?.wait()?));
             assert!(run("umount", &["--lazy", disk]));
-            assert!(first.is_err() && has_room && written.is_ok(), "{kib} KiB: {first:?}, then {written:?}");
+            assert!(first.is_err() && has_space && written.is_ok(), "{kib} KiB: {first:?}, then {written:?}");
         }
     }
 

@@ -222,7 +222,7 @@ fn another_process_reads_what_is_durable() {
 
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
-fn removing_makes_room_on_a_full_volume() {
+fn removing_frees_space_on_a_full_volume() {
     let dir = common::dir();
     let options =
         Options::default().pack(false).max_bytes(128 << 20).checkpoint_bytes(16 << 20).stall_max(common::PATIENCE);

@@ -5,7 +5,7 @@ use crate::common::{self, Mount, PATIENCE};
 use quorate::{Cold, ColdError, PageId, Placement, Volume, WriteError};
 use std::path::Path;
 
-/// Three disks with room for about 85 MiB a slot.
+/// Three disks with space for about 85 MiB a slot.
 fn disks(at: &Path, name: &str) -> ([Mount; 3], Placement) {
     let disks = [0, 1, 2].map(|n| Mount::new(at, &format!("{name}-{n}"), 200));
     let azs = disks.each_ref().map(|disk| disk.path.join("az"));

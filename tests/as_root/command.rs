@@ -63,7 +63,7 @@ fn the_production_template_takes_fragments_and_the_disks_hold_what_create_says()
         let at = disks.each_ref().map(|disk| disk.path.join("db"));
         let volume = quorate::Volume::open(at, &Default::default()).unwrap();
         let held = (0..1000).take_while(|_| crate::cold::add_pages(&volume).is_ok()).count() as u64 / 2;
-        // Nothing is overwritten here, so the room for dead log is filled, too.
+        // Nothing is overwritten here, so the space for dead log is filled, too.
         assert!((said * 135 / 100..said * 5 / 2).contains(&held), "{form}: {held} MiB, and {said} MiB were said");
         volume.close().unwrap();
     }

@@ -79,7 +79,7 @@ fn a_full_az_does_not_stall_commits() {
             assert_eq!(full, !s.gaps.is_empty(), "{s:?}");
         }
         // With free space its slots rejoin by themselves.
-        disks.mounts[1].make_room();
+        disks.mounts[1].free_space();
         let slots = || volume.health().slots;
         until_or(|| slots().iter().all(|s| s.away.is_none()), || format!("{:#?}", slots()));
         put(&volume, PageId::ROOT, 5000).unwrap().wait().unwrap();
@@ -107,7 +107,7 @@ fn full_disks_are_reported_before_a_commit_is_accepted() {
         let disks = Disks::new([32; 3]);
         let options = options().io_uring(io_uring).stall_max(Duration::from_secs(60));
         let free = |m: &Mount| rustix::fs::statvfs(&m.path).map(|s| s.f_bavail * s.f_bsize).unwrap();
-        let room = disks.mounts.iter().map(free).min().unwrap() / 2;
+        let space = disks.mounts.iter().map(free).min().unwrap() / 2;
         let volume = Volume::create(disks.at(), &options).unwrap();
         let mut tickets = Vec::new();
         let begun = Instant::now();
@@ -129,9 +129,9 @@ fn full_disks_are_reported_before_a_commit_is_accepted() {
         assert!(matches!(e, WriteError::OutOfSpace { .. }), "{e:?}");
         // Two slots share a disk. If only one of them gets space for the next step, it keeps that space.
         let log = volume.health().tail.0;
-        println!("{n} pages of {PAGE}, {} KiB of log, in {:?}; {} KiB a slot", log >> 10, begun.elapsed(), room >> 10);
+        println!("{n} pages of {PAGE}, {} KiB of log, in {:?}; {} KiB a slot", log >> 10, begun.elapsed(), space >> 10);
         // The 4 MiB are kept for the page table, for frees and for reclaiming.
-        assert!(log + (4 << 20) > room, "{log} bytes of log where {room} could be");
+        assert!(log + (4 << 20) > space, "{log} bytes of log where {space} could be");
         // Accepted commits are acknowledged, reads work, and further commits are refused at once.
         tickets.iter().for_each(|(_, t)| t.wait().unwrap());
         tickets.iter().zip(0..).for_each(|((page, _), n)| assert_eq!(number(&volume, *page), n));
@@ -509,7 +509,7 @@ fn a_full_volume_with_gaps_takes_more_after_pages_are_freed() {
     frees_and_takes_more([240, 200, 240]);
 }
 
-/// A close waits two seconds for room for its checkpoint. A busy machine may need a second one, and nothing is lost
+/// A close waits two seconds for space for its checkpoint. A busy machine may need a second one, and nothing is lost
 /// meanwhile.
 fn close_and_open(mut volume: Volume, at: &Placement, options: &Options) -> Volume {
     for _ in 0..10 {
@@ -524,7 +524,7 @@ fn close_and_open(mut volume: Volume, at: &Placement, options: &Options) -> Volu
             Err(e) => panic!("{e:?}"),
         }
     }
-    panic!("ten closes found no room for a checkpoint");
+    panic!("ten closes found no space for a checkpoint");
 }
 
 fn frees_and_takes_more(mib: [u64; 3]) {
@@ -609,7 +609,7 @@ fn a_failed_log_write_does_not_count_as_a_copy() {
         }
         let lacks = |s: &quorate::SlotHealth| s.away.is_some() || !s.gaps.is_empty();
         until_or(|| volume.health().slots[2..4].iter().all(lacks), || format!("{:#?}", volume.health().slots));
-        disk.make_room();
+        disk.free_space();
         assert!(volume.wait_repaired(common::PATIENCE), "{:#?}", volume.health());
         volume.close().unwrap();
         let found = Volume::open_read_only(Placement::new(&azs), &options()).unwrap().verify();

@@ -46,7 +46,7 @@ impl FullVolume {
     /// Removes files, and checks that others can take their place and that all are whole.
     fn is_no_dead_end(&self, removed: &[&str]) {
         removed.iter().for_each(|name| drop(ok(&["rm", &self.volume, name])));
-        assert!(self.import("new"), "removed files make no room");
+        assert!(self.import("new"), "removed files free no space");
         let out = self.dir.path().join("out");
         for line in ok(&["ls", &self.volume]).lines() {
             ok(&["export", &self.volume, line.split_whitespace().last().unwrap(), text(&out)]);
@@ -112,7 +112,7 @@ fn snapshots_that_fill_the_disks_can_be_deleted() {
         volume.import("more");
     }
     (0..taken).for_each(|i| drop(ok(&["forget", &volume.volume, &format!("s{i}")])));
-    assert!(volume.import("new"), "deleted snapshots make no room");
+    assert!(volume.import("new"), "deleted snapshots free no space");
 }
 
 /// Each file is removed again, but the window keeps it.
@@ -127,5 +127,5 @@ fn a_window_that_fills_the_disks_can_be_made_shorter() {
         volume.import("more");
     }
     ok(&["window", &volume.volume, "off"]);
-    assert!(volume.import("new"), "a shorter window makes no room");
+    assert!(volume.import("new"), "a shorter window frees no space");
 }

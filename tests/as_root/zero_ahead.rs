@@ -110,7 +110,7 @@ fn pages_that_fit(zero: bool) -> (usize, usize) {
 
 #[test]
 #[ignore = "needs root: mounts file systems"]
-fn zeroing_takes_no_room_from_commits_and_makes_no_disk_full_earlier() {
+fn zeroing_takes_no_space_from_commits_and_makes_no_disk_full_earlier() {
     let (with, without) = (pages_that_fit(true), pages_that_fit(false));
     println!("{with:?} with zeroing, {without:?} without");
     // The two slots of a disk race for its last steps of 256 KiB, each for 13 pages.

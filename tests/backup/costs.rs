@@ -35,19 +35,19 @@ impl Site {
         self.store.with_objects(|all| all.values().filter(|bytes| bytes.starts_with(b"QUORPIEC")).count() as u64)
     }
 
-    /// Checks that `work` costs one create for each piece, empty reads that are its looks, reads of a byte that check the
-    /// piece before, and nothing else. Returns the number of pieces, of looks, and the bytes.
+    /// Checks that `work` costs one create for each piece, empty reads that are its fence checks, reads of a byte that check the
+    /// piece before, and nothing else. Returns the number of pieces, of fence checks, and the bytes.
     fn uploads(&self, work: impl FnOnce()) -> (u64, u64, u64) {
         let begun = Instant::now();
         let (before, calls) = (self.pieces(), self.count(work));
         let pieces = self.pieces() - before;
         // A pause of a second adds a check. One of ten seconds adds a witness, with two checks.
         let witnesses = calls.creates - pieces;
-        let looks = calls.reads - calls.bytes_out;
+        let checks = calls.reads - calls.bytes_out;
         let pauses = begun.elapsed().as_secs() + 1;
         assert!(calls.lists + calls.removes == 0 && witnesses <= 2, "{calls:?}");
-        assert!(calls.bytes_out <= looks + pauses + 2 * witnesses, "{calls:?}");
-        (pieces, looks, calls.bytes_in)
+        assert!(calls.bytes_out <= checks + pauses + 2 * witnesses, "{calls:?}");
+        (pieces, checks, calls.bytes_in)
     }
 }
 
@@ -57,15 +57,15 @@ fn a_day_of_one_commit_a_second() {
     for (rpo, commits, uploads, bytes_max) in [(1, 1, 300, 500), (60, 59, 4, 250)] {
         let site = Site::new(70);
         let volume = site.create_unhurried(site.options().checkpoint_bytes(64 << 20));
-        let (pieces, looks, bytes) = site.uploads(|| {
+        let (pieces, checks, bytes) = site.uploads(|| {
             for _ in 0..uploads {
                 (1..commits).for_each(|n| write(&volume, n));
                 write_shipped(&volume, commits);
             }
         });
         let a_day = |count: u64| count * DAY / (uploads * commits);
-        println!("rpo {rpo} s: {} writes, as many looks, and {} bytes a day", a_day(pieces), a_day(bytes));
-        assert_eq!((pieces, looks), (uploads, uploads));
+        println!("rpo {rpo} s: {} writes, as many fence checks, and {} bytes a day", a_day(pieces), a_day(bytes));
+        assert_eq!((pieces, checks), (uploads, uploads));
         assert!(a_day(bytes) < DAY * bytes_max);
     }
 }
@@ -75,18 +75,18 @@ fn a_day_of_48_megabytes_a_second() {
     let site = Site::new(71);
     let volume = site.create_unhurried(site.options().checkpoint_bytes(16 << 20));
     let (mut log, begun) = (0, std::time::Instant::now());
-    let (pieces, looks, bytes) = site.uploads(|| {
+    let (pieces, checks, bytes) = site.uploads(|| {
         let begin = volume.view().lsn();
         fill(&volume, 28, 0);
         log = write_shipped(&volume, 1) - begin;
     });
     // Only the last piece is not full. A full one ends with the group that passes 8 MiB.
     assert_eq!(pieces, log.div_ceil(8 << 20));
-    // One look a second, and the one that the last commit has asked for.
-    assert!((1..=begun.elapsed().as_secs() + 1).contains(&looks), "{looks} looks in {:?}", begun.elapsed());
+    // One fence check a second, and the one that the last commit has asked for.
+    assert!((1..=begun.elapsed().as_secs() + 1).contains(&checks), "{checks} fence checks in {:?}", begun.elapsed());
     assert!(bytes > 28 << 20 && bytes < log + log / 100, "{bytes} for {log}");
     let (writes, share) = ((48_000_000 * DAY).div_ceil(8 << 20), bytes as f64 / log as f64);
-    println!("48 MB/s: {writes} writes and at most {DAY} looks a day, {share:.3} bytes for each byte of log");
+    println!("48 MB/s: {writes} writes and at most {DAY} fence checks a day, {share:.3} bytes for each byte of log");
 }
 
 #[test]

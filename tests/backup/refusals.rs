@@ -50,24 +50,24 @@ fn full_above(most: usize, request: Request, store: &SimulatedStore) -> io::Resu
 }
 
 #[test]
-fn a_bucket_without_room_for_a_byte_is_pruned() {
+fn a_bucket_without_space_for_a_byte_is_pruned() {
     let aged = Aged::new();
     let most = aged.site.bytes_stored() - (1 << 20);
     aged.prune(move |_, request, store| full_above(most, request, store)).0.unwrap();
     aged.check("full");
 
-    // The room goes to somebody else, so no line tells of the deleting. The young states are there all the same.
+    // The space goes to somebody else, so no line tells of the deleting. The young states are there all the same.
     let error = remote(aged.prune(|_, request, store| full_above(0, request, store)).0);
     assert!(error.to_string().contains("find room") && aged.site.bytes_stored() < most, "{error}");
     assert_eq!(aged.site.number_at(std::time::SystemTime::now()).unwrap(), 9);
     aged.site.ship("a", &aged.site.backup().keep(HOUR)).unwrap();
-    aged.check("with room again");
+    aged.check("with space again");
 }
 
 #[test]
 fn a_store_that_ignores_offsets_or_ranges_is_refused_before_anything_is_shipped() {
-    type Lie = fn(Request) -> Request;
-    let lies: [(Lie, &str); 4] = [
+    type Fault = fn(Request) -> Request;
+    let faults: [(Fault, &str); 4] = [
         (|r| if let Request::List(prefix, _, most) = r { Request::List(prefix, "".into(), most) } else { r }, "list"),
         (|r| if let Request::List(p, a, most) = r { Request::List(p, a.replace('f', "g"), most) } else { r }, "list"),
         (|r| if let Request::Read(name, range) = r { Request::Read(name, 0..range.end) } else { r }, "range"),
@@ -78,8 +78,8 @@ fn a_store_that_ignores_offsets_or_ranges_is_refused_before_anything_is_shipped(
     ];
     let site = Site::new(90);
     Volume::create(site.dir("a"), &site.options()).unwrap().close().unwrap();
-    for (lie, word) in lies {
-        let bucket = tap(&site.store, move |request, store| lie(request).send(store));
+    for (fault, word) in faults {
+        let bucket = tap(&site.store, move |request, store| fault(request).send(store));
         let error = remote(site.ship("a", &Backup::to(bucket).plain(true)));
         assert!(matches!(error, RemoteError::Unfit { why, .. } if why.contains(word)), "{error}");
         assert!(site.store.with_objects(|all| all.keys().all(|name| name.starts_with("claim/"))));

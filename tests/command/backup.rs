@@ -1,4 +1,4 @@
-//! The verbs on a bucket, with a directory as the bucket. tests/stores has real servers.
+//! The commands on a bucket, with a directory as the bucket. tests/stores has real servers.
 
 use super::interface::check_keys;
 use super::{command, fails, json, ok, ran, run, text};
@@ -22,10 +22,10 @@ fn at(dir: &tempfile::TempDir, name: &str) -> String {
     text(&dir.path().join(name)).into()
 }
 
-/// Runs a verb with `--json`, checks its keys, and returns its last line.
-fn facts(verb: &str, args: &[&str]) -> serde_json::Value {
+/// Runs a command with `--json`, checks its keys, and returns its last line.
+fn facts(subcommand: &str, args: &[&str]) -> serde_json::Value {
     let out = ok(&[args, &["--json"]].concat());
-    check_keys(verb, &out);
+    check_keys(subcommand, &out);
     json(out.lines().last().unwrap())
 }
 
@@ -179,9 +179,9 @@ fn a_url_never_shows_a_password() {
     {
         let ran = run(&["backup", "run", &a, url, "--once", "--plain"]);
         assert!(ran.code == 2 && !(ran.out + &ran.err).contains("hunter2"), "{url}: {}", ran.err);
-        for verb in ["info", "create", "branches"].into_iter().filter(|_| url.contains(':')) {
-            let ran = run(&[verb, url]);
-            assert!(ran.code != 0 && !(ran.out + &ran.err).contains("hunter2"), "{verb} {url}: {}", ran.err);
+        for subcommand in ["info", "create", "branches"].into_iter().filter(|_| url.contains(':')) {
+            let ran = run(&[subcommand, url]);
+            assert!(ran.code != 0 && !(ran.out + &ran.err).contains("hunter2"), "{subcommand} {url}: {}", ran.err);
         }
     }
 }
@@ -260,11 +260,11 @@ fn a_bucket_tells_its_snapshots_history_and_keys_as_its_volume_does() {
     ok(&["key", "set", &a, &key]);
     ok(&["snapshot", &a, "tuesday", "--key", &key]);
     ok(&["backup", "run", &a, &url, "--once", "--key", &key]);
-    for verb in ["snapshots", "history"] {
-        let told = ok(&[verb, &url, "--key", &key, "--json"]);
+    for subcommand in ["snapshots", "history"] {
+        let told = ok(&[subcommand, &url, "--key", &key, "--json"]);
         assert!(told.contains("monday") && told.contains("tuesday"), "{told}");
-        assert_eq!(told, ok(&[verb, &a, "--key", &key, "--json"]));
-        fails(&[verb, &url], 1, &["key"]);
+        assert_eq!(told, ok(&[subcommand, &a, "--key", &key, "--json"]));
+        fails(&[subcommand, &url], 1, &["key"]);
     }
     assert_eq!(json(&ok(&["key", "list", &url, "--json"]))["keys"], json(&ok(&["key", "list", &a, "--json"]))["keys"]);
     assert_eq!(ok(&["key", "export", &url]), ok(&["key", "export", &a]));

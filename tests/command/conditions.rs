@@ -270,16 +270,16 @@ fn a_failed_drill_or_check_counts_until_one_passes() {
     // Another bucket says nothing of this volume's backup.
     assert_eq!(run(&["backup", "drill", a, &format!("file://{}", at("other"))]).code, 1);
     assert_eq!(names(a), [""; 0]);
-    for (verb, name) in [("drill", "drill_failed"), ("verify", "verify_failed")] {
+    for (subcommand, name) in [("drill", "drill_failed"), ("verify", "verify_failed")] {
         fs::rename(at("bucket"), at("away")).unwrap();
-        assert_eq!(run(&["backup", verb, a]).code, 1);
+        assert_eq!(run(&["backup", subcommand, a]).code, 1);
         fs::rename(at("away"), at("bucket")).unwrap();
         ok(&["backup", "run", a, url, "--once"]);
         ok(&["backup", "verify", a, "--quick"]);
         assert_eq!(names(a), [name]);
         let volume = quorate::Volume::open(std::path::Path::new(a), &quorate::Options::default()).unwrap();
         assert!(volume.health().conditions.iter().any(|condition| condition.name == name));
-        ok(&["backup", verb, a]);
+        ok(&["backup", subcommand, a]);
         becomes_well(a);
     }
 }

@@ -180,7 +180,7 @@ fn a_killed_import_leaves_a_file_whole_or_not_at_all() {
         }
         assert!(is == old || is == new, "the file is neither the old nor the new one");
         cut += usize::from(is == old);
-        // The next verb that writes frees the pages of the killed import.
+        // The next command that writes frees the pages of the killed import.
         ok(&["import", v, text(&a), "--name", "file"]);
         assert!(export(&at, "file") == old);
         assert_eq!(pages(&at), few, "round {round}");

@@ -172,8 +172,8 @@ fn a_clone_that_was_killed_never_passes_for_whole() {
         assert!(is_there || ran.err.contains("no volume"), "{}", ran.err);
         if is_there {
             refused += 1;
-            for verb in ["info", "verify", "repair", "ls"] {
-                fails(&[verb, c], 1, &["was not finished", "the same clone again"]);
+            for subcommand in ["info", "verify", "repair", "ls"] {
+                fails(&[subcommand, c], 1, &["was not finished", "the same clone again"]);
             }
             // `create` is for new volumes, and leaves it alone.
             fails(&["create", c], 1, &["not empty"]);

@@ -1,7 +1,7 @@
-//! Scripts that call the command must go on to work: every verb, argument, flag and JSON key of earlier releases is
+//! Scripts that call the command must go on to work: every command, argument, flag and JSON key of earlier releases is
 //! still there.
 //!
-//! When a release adds verbs or flags, add them to `ACCEPTED`. Its JSON keys are added to
+//! When a release adds commands or flags, add them to `ACCEPTED`. Its JSON keys are added to
 //! `tests/vectors/command_keys.txt` with `QUORATE_KEYS_TO=$PWD/tests/vectors/command_keys.txt cargo test --features
 //! cli,sim --test integration command::`, and then `sort -u`.
 
@@ -136,7 +136,7 @@ const ACCEPTED_SIM: &str = "
 
 /// `--help` after a command line is answered only if all before it is valid.
 #[test]
-fn verbs_and_flags_are_accepted() {
+fn commands_and_flags_are_accepted() {
     let lines = ACCEPTED.lines().chain(ACCEPTED_SIM.lines().filter(|_| cfg!(feature = "sim")));
     let accepts = |line: &str| {
         let args: Vec<&str> = line.split_whitespace().chain(["--help"]).collect();
@@ -178,19 +178,20 @@ fn keys(at: &str, value: &Value, all: &mut BTreeMap<String, &'static str>) {
 /// Progress of a long step. Whether such a line is printed depends on the machine.
 fn is_progress(line: &Value) -> bool {
     line.as_object().is_some_and(|line| {
-        line.len() == 1 && ["repair", "compact", "restore", "cold"].iter().any(|verb| line.contains_key(*verb))
+        line.len() == 1
+            && ["repair", "compact", "restore", "cold"].iter().any(|subcommand| line.contains_key(*subcommand))
     })
 }
 
-/// Checks that the JSON lines in `out` have all keys that earlier releases printed for this verb, with values of the
+/// Checks that the JSON lines in `out` have all keys that earlier releases printed for this command, with values of the
 /// same type.
-pub(super) fn check_keys(verb: &str, out: &str) {
+pub(super) fn check_keys(subcommand: &str, out: &str) {
     let mut now = BTreeMap::new();
     out.lines().map(json).filter(|line| !is_progress(line)).for_each(|line| keys("", &line, &mut now));
     // Only with feature `spans`, which is no part of the API.
     now.retain(|key, _| !key.contains(".spans_us."));
     if let Some(to) = std::env::var_os("QUORATE_KEYS_TO") {
-        let lines: String = now.iter().skip(1).map(|(key, kind)| format!("{verb} {key} {kind}\n")).collect();
+        let lines: String = now.iter().skip(1).map(|(key, kind)| format!("{subcommand} {key} {kind}\n")).collect();
         let mut file = fs::OpenOptions::new().append(true).create(true).open(to).unwrap();
         return file.write_all(lines.as_bytes()).unwrap();
     }
@@ -198,14 +199,14 @@ pub(super) fn check_keys(verb: &str, out: &str) {
     for line in include_str!("../vectors/command_keys.txt").lines() {
         let (rest, kind) = line.rsplit_once(' ').unwrap();
         let (known, key) = rest.rsplit_once(' ').unwrap();
-        if known != verb {
+        if known != subcommand {
             continue;
         }
-        let Some(is) = now.get(key) else { panic!("`{verb} --json` no longer prints {key}: {out}") };
-        assert!(*is == kind || *is == "null" || kind == "null", "{verb}: {key} is {is}, and was {kind}");
+        let Some(is) = now.get(key) else { panic!("`{subcommand} --json` no longer prints {key}: {out}") };
+        assert!(*is == kind || *is == "null" || kind == "null", "{subcommand}: {key} is {is}, and was {kind}");
         count += 1;
     }
-    assert!(count > 0, "no keys of `{verb}` are known");
+    assert!(count > 0, "no keys of `{subcommand}` are known");
 }
 
 #[test]
@@ -218,7 +219,7 @@ fn json_output_keeps_its_keys() {
     fs::write(path("file"), vec![7; 100_000]).unwrap();
     let azs = common::make_azs(&dir.path().join("volume"));
     let v = &azs.iter().map(|az| text(az)).collect::<Vec<_>>().join(",");
-    // Runs a verb, checks the keys of its output, and returns the last line of it.
+    // Runs a command, checks the keys of its output, and returns the last line of it.
     let check = |name: &str, code: i32, args: &[&str]| {
         let ran = ran(super::command(args).arg("--json").output().unwrap());
         assert_eq!(ran.code, code, "{args:?}: {} {}", ran.out, ran.err);

@@ -30,8 +30,8 @@ fn keys_are_set_beside_a_writer_and_operators_need_none() {
     let listed = json(&ok(&["key", "list", v, "--json"]));
     assert!(listed["keys"] == serde_json::json!([new_id]) && listed["old_bytes"] == 0, "{listed}");
     ok(&["replace", v, "3", disk, "--wait"]);
-    for verb in ["scrub", "repair", "verify", "info", "log"] {
-        ok(&[verb, v]);
+    for subcommand in ["scrub", "repair", "verify", "info", "log"] {
+        ok(&[subcommand, v]);
     }
     ok(&["clone", v, clone, "--key", new]);
     fails(&["get", clone, "table", "k", "--key", old], 1, &[&new_id]);
@@ -95,7 +95,7 @@ fn a_new_key_rewrites_nothing_and_reseal_tells_its_progress() {
     let before = store.volume().health().tail;
     ok(&["key", "set", v, key]);
     assert!(store.volume().health().tail - before < 1 << 20);
-    // The view keeps the plain log, so the verb cannot end before it has printed a line of progress.
+    // The view keeps the plain log, so the command cannot end before it has printed a line of progress.
     let view = store.volume().view();
     let mut reseal = Child::with_lines(&mut command(&["reseal", v, "--key", key, "--json"]));
     let first = json(&reseal.line(PATIENCE).unwrap());

@@ -1,4 +1,4 @@
-//! The verbs for writers and members.
+//! The commands for writers and members.
 
 use super::{command, fails, json, ok, run, start, text};
 use crate::common::{self, until};

@@ -1,4 +1,4 @@
-//! Verbs that read, on a volume of which only two slots are left.
+//! Commands that read, on a volume of which only two slots are left.
 
 use super::{fails, ok, run, text};
 use crate::common;

@@ -1,4 +1,4 @@
-//! Verbs on a volume that a program has open for writing: they ask that program through its door.
+//! Commands on a volume that a program has open for writing: they ask that program through its door.
 
 use super::{fails, json, ok, text};
 use crate::common;

@@ -1,4 +1,4 @@
-//! The verbs on tables.
+//! The commands on tables.
 
 mod json_values;
 
@@ -12,7 +12,7 @@ use std::process::Stdio;
 const USERS: Table<u64, &str> = Table::new("users");
 const GROUPS: Table<(&str, u64), &[u8]> = Table::new("groups");
 
-/// Runs a verb with this standard input.
+/// Runs a command with this standard input.
 fn with_input(args: &[&str], input: &[u8]) -> Ran {
     let mut child = Child::spawn(command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()));
     child.process.stdin.take().unwrap().write_all(input).unwrap();

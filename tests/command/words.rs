@@ -17,15 +17,15 @@ fn a_single_directory_is_made_and_may_have_any_name() {
     let odd = [b"Doe, Jane".to_vec(), b"caf\xe9".to_vec(), b"a b".to_vec()];
     for name in odd {
         let at = dir.path().join(OsString::from_vec(name));
-        for verb in ["create", "ls"] {
+        for subcommand in ["create", "ls"] {
             // A comma in a name that does not exist yet has to be escaped.
-            let argument = if verb == "create" && at.to_string_lossy().contains(',') {
+            let argument = if subcommand == "create" && at.to_string_lossy().contains(',') {
                 OsString::from(text(&at).replace(',', "\\,"))
             } else {
                 at.clone().into()
             };
-            let ran = command(&[verb]).arg(&argument).output().unwrap();
-            assert!(ran.status.success(), "{verb} {at:?}: {}", String::from_utf8_lossy(&ran.stderr));
+            let ran = command(&[subcommand]).arg(&argument).output().unwrap();
+            assert!(ran.status.success(), "{subcommand} {at:?}: {}", String::from_utf8_lossy(&ran.stderr));
         }
     }
     // The clone's directory is made as well.

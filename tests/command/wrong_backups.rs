@@ -29,15 +29,15 @@ fn conditions(volume: &str) -> String {
 }
 
 fn checks_fail(volume: &str, words: &[&str]) {
-    for (verb, name) in [("status", "verify_failed"), ("verify", "verify_failed"), ("drill", "drill_failed")] {
-        fails(&["backup", verb, volume], 1, words);
-        assert!(conditions(volume).contains(name), "{verb}");
+    for (subcommand, name) in [("status", "verify_failed"), ("verify", "verify_failed"), ("drill", "drill_failed")] {
+        fails(&["backup", subcommand, volume], 1, words);
+        assert!(conditions(volume).contains(name), "{subcommand}");
     }
 }
 
 fn checks_pass(named: &[&str]) {
-    for verb in ["status", "verify", "drill"] {
-        ok(&[&["backup", verb], named].concat());
+    for subcommand in ["status", "verify", "drill"] {
+        ok(&[&["backup", subcommand], named].concat());
     }
 }
 

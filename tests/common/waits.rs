@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 /// How long a test waits for what must happen. A busy machine takes long, and only a test that fails waits to the end.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The bounds of the pause between two looks at a condition. It grows with the wait.
+/// The bounds of the pause between two checks of a condition. It grows with the wait.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 

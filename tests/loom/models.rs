@@ -32,7 +32,7 @@ fn log_buffer() -> Arc<LogBuffer> {
 }
 
 fn reserve(log: &LogBuffer, payload: usize) -> Reservation {
-    log.lock().reserve(&[record::encoded_len(payload, true)]).expect("room")
+    log.lock().reserve(&[record::encoded_len(payload, true)]).expect("the ring has space")
 }
 
 /// The payload of the record at `lsn`. It depends on the address, so that a reader can check it.

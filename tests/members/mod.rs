@@ -134,7 +134,7 @@ fn a_hand_over_leaves_no_commit_unknown_and_can_be_reversed() {
 }
 
 #[test]
-fn the_sixteenth_member_follows_the_files_until_there_is_room() {
+fn the_sixteenth_member_follows_the_files_until_a_connection_is_free() {
     let dir = common::dir();
     let volume = Volume::create(dir.path(), &Options::default()).unwrap();
     let mut members: Vec<_> = (0..15).map(|_| linked(dir.path(), &Options::default())).collect();
@@ -220,9 +220,9 @@ fn a_drill_leaves_four_slots_and_ends_by_itself() {
 fn a_writer_of_the_first_release_is_followed_and_replaced() {
     let (dir, program) = (common::dir(), std::env::var("QUORATE_FIRST_RELEASE").unwrap());
     let (at, log, names) = (dir.path().join("volume"), dir.path().join("log"), (0..3000).map(|n| format!("f{n}")));
-    let old = |verb| {
+    let old = |subcommand| {
         let mut command = std::process::Command::new(&program);
-        command.arg(verb).arg(&at).current_dir(dir.path()).stdout(std::fs::File::create(&log).unwrap());
+        command.arg(subcommand).arg(&at).current_dir(dir.path()).stdout(std::fs::File::create(&log).unwrap());
         command
     };
     names.clone().for_each(|name| std::fs::write(dir.path().join(&name), name).unwrap());

@@ -21,7 +21,7 @@ fn fill(store: &Store, blob: usize, removes: bool) -> Lsn {
     durable(written.unwrap().1)
 }
 
-/// The merge is stuck, the notes can be read, and commits are refused without using up the room for removals.
+/// The merge is stuck, the notes can be read, and commits are refused without using up the space for removals.
 fn is_full(store: &Store) {
     until(|| stuck(store).is_some());
     let note = "x".repeat(700);
@@ -47,7 +47,7 @@ fn recovers(store: &Store, mut left: Notes) {
 
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
-fn a_removal_in_the_journal_makes_room_in_a_volume_at_its_limit() {
+fn a_removal_in_the_journal_frees_space_in_a_volume_at_its_limit() {
     let volume = Volume::temporary_with(&options().max_bytes(128 << 20).stall_max(PATIENCE)).unwrap();
     fill(&Store::over(volume.clone()).unwrap(), 50 << 20, true);
     let mut random = common::Random::new(7);
@@ -68,7 +68,7 @@ fn a_removal_in_the_journal_makes_room_in_a_volume_at_its_limit() {
 
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
-fn a_long_value_takes_the_room_of_one_whose_removal_is_in_the_journal() {
+fn a_long_value_takes_the_space_of_one_whose_removal_is_in_the_journal() {
     let store = Store::temporary_with(&options().max_bytes(192 << 20).stall_max(PATIENCE)).unwrap();
     let blob = vec![1; 100 << 20];
     store.insert(BLOBS, 1, &blob[..]).unwrap().wait().unwrap();
@@ -119,7 +119,7 @@ mod as_root {
 
     #[test]
     #[ignore = "needs root: mounts file systems"]
-    fn a_removal_in_the_journal_makes_room() {
+    fn a_removal_in_the_journal_frees_space() {
         on_full_disk(true, |disk| {
             let store = open(&disk.path);
             recovers(&store, buffered());
@@ -139,12 +139,12 @@ mod as_root {
 
     #[test]
     #[ignore = "needs root: mounts file systems"]
-    fn the_merge_ends_when_room_returns() {
+    fn the_merge_ends_when_space_returns() {
         if is_long() {
             on_full_disk(false, |disk| {
                 let store = open(&disk.path);
                 is_full(&store);
-                disk.make_room();
+                disk.free_space();
                 recovers(&store, buffered());
                 store.close().unwrap();
             });
@@ -153,7 +153,7 @@ mod as_root {
 
     #[test]
     #[ignore = "needs root: mounts file systems"]
-    fn a_store_that_fills_its_own_disk_keeps_room_for_its_merge() {
+    fn a_store_that_fills_its_own_disk_keeps_space_for_its_merge() {
         if is_long() {
             let dir = common::dir();
             let disk = Mount::new(dir.path(), "disk", 160);

@@ -177,7 +177,7 @@ mod as_root {
 
     #[test]
     #[ignore = "needs root: mounts file systems"]
-    fn a_fork_that_fills_the_disk_is_refused_and_leaves_room_to_its_parent() {
+    fn a_fork_that_fills_the_disk_is_refused_and_leaves_space_to_its_parent() {
         let dir = common::dir();
         let disk = Mount::new(dir.path(), "disk", 128);
         let parent = Store::create(common::make_azs(&disk.path), &options()).unwrap();
@@ -195,7 +195,7 @@ mod as_root {
         disk.fill();
         assert_eq!(parent.volume().create_fork("named", None).unwrap_err().kind(), ErrorKind::Full);
         assert!(parent.volume().forks().is_empty());
-        disk.make_room();
+        disk.free_space();
         parent.volume().create_fork("named", None).unwrap();
     }
 }

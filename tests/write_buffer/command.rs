@@ -33,17 +33,17 @@ fn the_command_reads_and_merges_the_journal_of_a_killed_writer() {
 
     let file = dir.path().join("notes.jsonl");
     std::fs::write(&file, format!("{}\n{{\"key\":1000,\"value\":\"new\"}}\n", dump.lines().next().unwrap())).unwrap();
-    let verbs: [&[&str]; 3] = [&["put", "notes", "1000", "new"], &["load", "notes", text(&file)], &["compact"]];
-    for verb in verbs {
-        let copy = dir.path().join(verb[0]);
+    let subcommands: [&[&str]; 3] = [&["put", "notes", "1000", "new"], &["load", "notes", text(&file)], &["compact"]];
+    for subcommand in subcommands {
+        let copy = dir.path().join(subcommand[0]);
         common::copy(&killed, &copy);
         let mut notes = notes_of(&ReadTxn::of(newest(&copy)).unwrap());
-        ok(&[&[verb[0], text(&copy)], &verb[1..]].concat());
-        if verb[0] != "compact" {
+        ok(&[&[subcommand[0], text(&copy)], &subcommand[1..]].concat());
+        if subcommand[0] != "compact" {
             notes.insert(LAST, "new".into());
         }
-        assert_eq!(ok(&["scan", text(&copy), "notes"]), listing(&notes), "{verb:?}");
-        assert!(!has_journal(newest(&copy)), "{verb:?}");
+        assert_eq!(ok(&["scan", text(&copy), "notes"]), listing(&notes), "{subcommand:?}");
+        assert!(!has_journal(newest(&copy)), "{subcommand:?}");
         ReadTxn::of(newest(&copy)).unwrap().verify().unwrap();
     }
 }

@@ -73,18 +73,18 @@ struct Cli {
 #[derive(Parser, Debug)]
 struct ChildCli {
     #[command(subcommand)]
-    verb: Verb,
+    command: ChildCommand,
 }
 
 #[derive(Subcommand, Debug)]
-enum Verb {
+enum ChildCommand {
     Child(child::Args),
 }
 
 fn main() -> Result<()> {
     // The hidden subcommand has its own parser, because it takes none of the bench's options.
     if std::env::args().nth(1).as_deref() == Some("child") {
-        let Verb::Child(args) = ChildCli::parse().verb;
+        let ChildCommand::Child(args) = ChildCli::parse().command;
         return child::run(args);
     }
     let cli = Cli::parse();

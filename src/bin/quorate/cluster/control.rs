@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// A process that has just become the writer has its socket within this time.
 const OPENING_MAX: Duration = Duration::from_secs(2);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The end of the address with which a `serve` joins the volume.
 pub const MARK: &str = " (quorate serve)";
 
@@ -127,7 +127,7 @@ pub fn find<E: From<ClusterError>>(open: impl Fn() -> Result<Reader, E>) -> Resu
         match local_socket::connect(&name(&reader.health().volume.to_string(), holder.epoch), PATIENCE) {
             Ok(stream) => return Ok(Some(Served::greeted(stream, holder.pid)?)),
             Err(e) if e.kind() != ErrorKind::ConnectionRefused => return Err(failed(holder.pid, &e).into()),
-            Err(_) if begun.elapsed() < OPENING_MAX => std::thread::sleep(LOOK_AGAIN),
+            Err(_) if begun.elapsed() < OPENING_MAX => std::thread::sleep(RETRY_PAUSE),
             Err(_) => {
                 return Err(ClusterError::new(format!(
                     "`quorate serve` ({holder}) takes no requests: it is starting or stopping, or runs in another network \

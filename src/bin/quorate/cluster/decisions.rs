@@ -88,7 +88,7 @@ pub struct ReplicaLoad {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterEvent {
     /// Time has passed, or the load has changed.
-    Look,
+    Poll,
     /// This process writes the volume, in a new epoch.
     Promoted,
     /// It does not write the volume.
@@ -326,7 +326,7 @@ impl Decisions {
 
     fn take_in(&mut self, now: Duration, event: ClusterEvent, actions: &mut Vec<ClusterAction>) {
         match event {
-            ClusterEvent::Look => (),
+            ClusterEvent::Poll => (),
             ClusterEvent::Promoted | ClusterEvent::Demoted => {
                 self.is_writer = event == ClusterEvent::Promoted;
                 self.is_new &= self.is_writer;

@@ -33,7 +33,7 @@ use std::time::Instant;
 
 pub enum DriverMessage {
     /// The time or the load may call for a step.
-    Look,
+    Poll,
     Stop,
     /// Kills a server that is stopping.
     Kill,
@@ -155,7 +155,7 @@ impl ClusterDriver {
             let deadline = deadline.into_iter().chain(self.candidate_trouble.as_ref().map(|(_, end)| *end)).min();
             // The channel stays open, because the driver has a sender.
             let next = deadline.map_or_else(|| inbox.recv().ok(), |deadline| inbox.recv_deadline(deadline).ok());
-            message = next.unwrap_or(DriverMessage::Look);
+            message = next.unwrap_or(DriverMessage::Poll);
         }
     }
 
@@ -180,7 +180,7 @@ impl ClusterDriver {
 
     fn hear(&mut self, message: DriverMessage) -> Result<ClusterEvent, ClusterError> {
         match message {
-            DriverMessage::Look | DriverMessage::Endpoint(EndpointEvent::Waiting | EndpointEvent::Changed) => (),
+            DriverMessage::Poll | DriverMessage::Endpoint(EndpointEvent::Waiting | EndpointEvent::Changed) => (),
             DriverMessage::Endpoint(EndpointEvent::Warning(text)) => warn(text),
             DriverMessage::Stop => return Ok(self.stop()),
             DriverMessage::Reload => self.runner.order(RunnerOrder::Reload),
@@ -211,7 +211,7 @@ impl ClusterDriver {
             DriverMessage::Replica(number, event) => return Ok(self.hear_replica(number, event)),
             DriverMessage::Change(change, reply) => return Ok(self.begin_change(change, reply)),
         }
-        Ok(ClusterEvent::Look)
+        Ok(ClusterEvent::Poll)
     }
 
     fn stop(&mut self) -> ClusterEvent {
@@ -249,7 +249,7 @@ impl ClusterDriver {
             RoleNews::Trouble(why) => {
                 systemd::notify(&format!("STATUS={}", why.replace('\n', " ")));
                 warn(why);
-                ClusterEvent::Look
+                ClusterEvent::Poll
             }
             RoleNews::Hopeless(why) => {
                 self.error = Some(ClusterError::new(why));
@@ -271,7 +271,7 @@ impl ClusterDriver {
                     term.endpoints = Some(endpoints);
                 }
                 self.route();
-                ClusterEvent::Look
+                ClusterEvent::Poll
             }
             RunnerEvent::Ready(server) => {
                 self.status.server_pid = Some(server.pid);
@@ -280,7 +280,7 @@ impl ClusterDriver {
                 if let Err(e) = self.guard_accounts(&server) {
                     warn(e);
                     self.runner.order(RunnerOrder::Kill);
-                    return Ok(ClusterEvent::Look);
+                    return Ok(ClusterEvent::Poll);
                 }
                 if let Some(term) = &mut self.term {
                     let RunningServer { store, launch, data, .. } = &*server;
@@ -363,7 +363,7 @@ impl ClusterDriver {
         let pending = PendingChange { stage: ChangeStage::Asked(change), reply };
         if self.change.is_some() || !self.decisions.stays_writer() {
             pending.finish(Some("`quorate serve` is restarting, rewinding or stopping already: try again afterwards"));
-            return ClusterEvent::Look;
+            return ClusterEvent::Poll;
         }
         self.change = Some(pending);
         event

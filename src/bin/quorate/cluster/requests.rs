@@ -37,7 +37,7 @@ pub struct KeptAwake<'a>(&'a ClusterAccess);
 impl Drop for KeptAwake<'_> {
     fn drop(&mut self) {
         self.0.shared.requests.fetch_sub(1, Ordering::SeqCst);
-        self.0.tell(DriverMessage::Look);
+        self.0.tell(DriverMessage::Poll);
     }
 }
 
@@ -134,7 +134,7 @@ impl ClusterAccess {
     pub fn awake(&self) -> Result<(Arc<RunningServer>, KeptAwake<'_>), ClusterError> {
         self.shared.requests.fetch_add(1, Ordering::SeqCst);
         let kept = KeptAwake(self);
-        self.tell(DriverMessage::Look);
+        self.tell(DriverMessage::Poll);
         let mut server = self.shared.server.lock();
         self.shared.server_changed.wait_while_for(&mut server, |server| server.is_none(), WAKE_MAX);
         let server =

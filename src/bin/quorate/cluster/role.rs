@@ -11,10 +11,10 @@ use std::task::{Context, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-/// The time between two looks of a standby at its own health. A promotion ends the wait at once.
-const STANDBY_LOOK: Duration = Duration::from_secs(1);
+/// The time between two checks of a standby of its own health. A promotion ends the wait at once.
+const STANDBY_POLL: Duration = Duration::from_secs(1);
 /// The same before the first news.
-const FIRST_LOOK: Duration = Duration::from_millis(50);
+const FIRST_POLL: Duration = Duration::from_millis(50);
 
 pub enum RoleNews {
     /// This process writes the volume in that epoch.
@@ -48,7 +48,7 @@ pub fn watch(member: Member, driver: Sender<DriverMessage>) -> Result<RoleWatch,
         let mut has_written = false;
         let mut last_trouble = None;
         while !is_over.load(Ordering::SeqCst) {
-            let not_here = match member.wait_writer(if stands_by || has_written { STANDBY_LOOK } else { FIRST_LOOK }) {
+            let not_here = match member.wait_writer(if stands_by || has_written { STANDBY_POLL } else { FIRST_POLL }) {
                 Ok(volume) => {
                     let epoch = volume.sync().id().epoch;
                     tell(RoleNews::Writer(volume, epoch));
@@ -98,6 +98,6 @@ fn wait_for_end(member: &Member, epoch: u64) {
         if member.writer().is_err() || member.health().epoch != epoch {
             return;
         }
-        if waits { thread::park() } else { thread::park_timeout(STANDBY_LOOK) }
+        if waits { thread::park() } else { thread::park_timeout(STANDBY_POLL) }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The first descriptor that systemd passes.
 const FIRST_DESCRIPTOR: RawFd = 3;
-/// The longest wait for room in systemd's queue.
+/// The longest wait for space in systemd's queue.
 const SEND_MAX: Duration = Duration::from_secs(1);
 
 /// The sockets of the writer endpoint and of the reader endpoint, as far as systemd has passed them. Call it once, before

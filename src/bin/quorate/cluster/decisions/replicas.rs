@@ -8,8 +8,8 @@ use quorate::backoff::Backoff;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The time between two looks at the lag and the own writes, while there are replicas.
-const LOOK: Duration = Duration::from_secs(1);
+/// The time between two checks of the lag and the own writes, while there are replicas.
+const POLL: Duration = Duration::from_secs(1);
 /// A replica that has lagged for this time is renewed. It may have lost its place in the writer's log.
 const LAGGING_MAX: Duration = Duration::from_secs(60);
 /// The pause after a failure. It doubles with each further one.
@@ -167,9 +167,9 @@ impl ReplicaPlanner {
             self.all.insert(self.last_number, replica);
             actions.push(ClusterAction::StartReplica(self.last_number));
         }
-        let look = (self.count(|r| r.state != ReplicaState::Stopping) > 0).then_some(now + LOOK);
+        let poll = (self.count(|r| r.state != ReplicaState::Stopping) > 0).then_some(now + POLL);
         let start = Some(self.next_start).filter(|at| may_start && *at > now);
-        self.deadline = look.into_iter().chain(start).min();
+        self.deadline = poll.into_iter().chain(start).min();
     }
 
     /// Whether none serves, and one is starting or will be started for the next reader.

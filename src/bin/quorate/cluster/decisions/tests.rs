@@ -108,15 +108,15 @@ fn a_stop_works_in_every_phase() {
     ]);
     Table::running(policy(1, 1, None)).rows(&[
         (1000, Stop, &[route(false, true, &[])]),
-        (1200, Look, &[closed(), StopServer, StopReplica(1)]),
-        (61_200, Look, &[KillServer]),
+        (1200, Poll, &[closed(), StopServer, StopReplica(1)]),
+        (61_200, Poll, &[KillServer]),
         (61_300, ServerEnded, &[]),
         (61_400, ended(1), &[Release]),
         (61_500, Released, &[Exit]),
     ]);
     Table::running(plain).rows(&[
         (0, E::Rewind, &[hold()]),
-        (200, Look, &[StopServer]),
+        (200, Poll, &[StopServer]),
         (300, ServerEnded, &[ClusterAction::Rewind]),
         (400, Stop, &[closed()]),
         (500, Rewound, &[Release]),
@@ -129,21 +129,21 @@ fn a_crashed_server_starts_at_once_and_then_with_pauses_and_a_standby_gets_its_t
     table.waits_until(None).rows(&[
         (9000, ServerEnded, &[hold(), FAILED, StartServer]),
         (9000, ServerEnded, &[FAILED]),
-        (9099, Look, &[]),
-        (9100, Look, &[StartServer]),
+        (9099, Poll, &[]),
+        (9100, Poll, &[StartServer]),
         (9100, ServerEnded, &[FAILED]),
-        (9300, Look, &[StartServer]),
+        (9300, Poll, &[StartServer]),
         (9300, ServerEnded, &[FAILED]),
-        (9700, Look, &[StartServer]),
+        (9700, Poll, &[StartServer]),
         (9700, ServerEnded, &[FAILED, HandOver]),
     ]);
     let mut now = 10_500;
     for pause in [1600, 3200, 6400, 10_000] {
-        table.waits_until(Some(now)).rows(&[(now, Look, &[StartServer]), (now, ServerEnded, &[FAILED])]);
+        table.waits_until(Some(now)).rows(&[(now, Poll, &[StartServer]), (now, ServerEnded, &[FAILED])]);
         now += pause;
     }
     table.rows(&[
-        (now, Look, &[StartServer]),
+        (now, Poll, &[StartServer]),
         (now, ServerEnded, &[FAILED, HandOver]),
         (now, Restart, &[StartServer]),
         (now, ServerReady, &[open(&[])]),
@@ -184,21 +184,21 @@ fn a_fenced_process_kills_its_servers_and_stands_by_again() {
 #[test]
 fn the_servers_sleep_without_connections_and_wake_for_one() {
     let mut table = Table::running(policy(1, 1, Some(500)));
-    table.connections(1, 0).rows(&[(400, Look, &[]), (5000, Look, &[])]);
-    table.connections(0, 0).rows(&[(6000, Look, &[])]).waits_until(Some(6500));
+    table.connections(1, 0).rows(&[(400, Poll, &[]), (5000, Poll, &[])]);
+    table.connections(0, 0).rows(&[(6000, Poll, &[])]).waits_until(Some(6500));
     table.load.admitted += 1;
-    table.rows(&[(6400, Look, &[]), (6500, Look, &[]), (6900, Look, &[hold()])]);
+    table.rows(&[(6400, Poll, &[]), (6500, Poll, &[]), (6900, Poll, &[hold()])]);
     // This one has slipped in before the routes changed.
-    table.connections(1, 0).rows(&[(6901, Look, &[open(&[1])])]);
+    table.connections(1, 0).rows(&[(6901, Poll, &[open(&[1])])]);
     table.connections(0, 0).rows(&[
-        (7000, Look, &[]),
-        (7500, Look, &[hold()]),
-        (7700, Look, &[StopServer, StopReplica(1)]),
+        (7000, Poll, &[]),
+        (7500, Poll, &[hold()]),
+        (7700, Poll, &[StopServer, StopReplica(1)]),
         (7800, ended(1), &[]),
         (7900, ServerEnded, &[FreeMemory]),
     ]);
     table.waits_until(None).connections(0, 1);
-    table.rows(&[(99_000, Look, &[StartServer]), (99_100, ServerReady, &[open(&[]), StartReplica(2)])]);
+    table.rows(&[(99_000, Poll, &[StartServer]), (99_100, ServerReady, &[open(&[]), StartReplica(2)])]);
 }
 
 #[test]
@@ -206,12 +206,12 @@ fn a_restart_renews_the_replicas_and_a_rewind_ends_them() {
     let mut table = Table::running(policy(1, 1, None));
     table.replica(1, 1, 0, 0).replica(2, 1, 0, 0).rows(&[
         (0, Restart, &[route(true, false, &[1])]),
-        (200, Look, &[StopServer]),
+        (200, Poll, &[StopServer]),
         (300, ServerEnded, &[StartServer]),
         (400, ServerReady, &[open(&[1]), StartReplica(2)]),
         (500, ReplicaReady(2), &[open(&[2])]),
         (600, E::Rewind, &[hold()]),
-        (800, Look, &[StopServer, StopReplica(1), StopReplica(2)]),
+        (800, Poll, &[StopServer, StopReplica(1), StopReplica(2)]),
         (801, ServerEnded, &[]),
         (802, ended(1), &[]),
         (803, ended(2), &[ClusterAction::Rewind]),
@@ -224,19 +224,19 @@ fn a_restart_renews_the_replicas_and_a_rewind_ends_them() {
 fn replicas_follow_the_connections_up_at_once_and_down_after_the_cool_down() {
     let mut table = Table::running(policy(1, 3, None));
     table.replica(1, 9, 0, 0).replica(2, 1, 0, 0).replica(3, 5, 0, 0);
-    table.connections(50, 10).rows(&[(1, Look, &[])]);
+    table.connections(50, 10).rows(&[(1, Poll, &[])]);
     table.connections(0, 99).rows(&[
-        (2, Look, &[StartReplica(2)]),
+        (2, Poll, &[StartReplica(2)]),
         (3, ReplicaReady(2), &[open(&[1, 2]), StartReplica(3)]),
         (4, ReplicaReady(3), &[open(&[1, 2, 3])]),
     ]);
-    table.connections(0, 0).rows(&[(1000, Look, &[])]);
-    table.connections(0, 15).rows(&[(2000, Look, &[])]);
-    table.connections(0, 0).rows(&[(30_999, Look, &[]), (31_000, Look, &[open(&[1, 3])]), (32_000, Look, &[])]);
+    table.connections(0, 0).rows(&[(1000, Poll, &[])]);
+    table.connections(0, 15).rows(&[(2000, Poll, &[])]);
+    table.connections(0, 0).rows(&[(30_999, Poll, &[]), (31_000, Poll, &[open(&[1, 3])]), (32_000, Poll, &[])]);
     table.replica(2, 0, 0, 0).rows(&[
-        (33_000, Look, &[StopReplica(2)]),
+        (33_000, Poll, &[StopReplica(2)]),
         (33_001, ended(2), &[]),
-        (62_000, Look, &[open(&[1])]),
+        (62_000, Poll, &[open(&[1])]),
         (62_001, Policy(policy(0, 0, None)), &[open(&[])]),
     ]);
 }
@@ -244,31 +244,31 @@ fn replicas_follow_the_connections_up_at_once_and_down_after_the_cool_down() {
 #[test]
 fn a_replica_that_lags_is_left_out_and_at_last_renewed() {
     let mut table = Table::running(policy(1, 1, None));
-    table.replica(1, 0, 1001, 0).rows(&[(1000, Look, &[open(&[])])]);
-    table.replica(1, 0, 501, 0).rows(&[(2000, Look, &[])]);
-    table.replica(1, 0, 500, 0).rows(&[(3000, Look, &[open(&[1])])]);
-    table.replica(1, 0, 5000, 0).replica(2, 0, 0, 0).rows(&[(4000, Look, &[open(&[])]), (63_999, Look, &[])]);
+    table.replica(1, 0, 1001, 0).rows(&[(1000, Poll, &[open(&[])])]);
+    table.replica(1, 0, 501, 0).rows(&[(2000, Poll, &[])]);
+    table.replica(1, 0, 500, 0).rows(&[(3000, Poll, &[open(&[1])])]);
+    table.replica(1, 0, 5000, 0).replica(2, 0, 0, 0).rows(&[(4000, Poll, &[open(&[])]), (63_999, Poll, &[])]);
     assert_eq!(table.decisions.overdue_replica(), None);
-    assert_eq!(table.rows(&[(64_000, Look, &[StartReplica(2)])]).decisions.overdue_replica(), Some(1));
-    table.rows(&[(65_000, ReplicaReady(2), &[open(&[2])]), (66_000, Look, &[StopReplica(1)])]);
+    assert_eq!(table.rows(&[(64_000, Poll, &[StartReplica(2)])]).decisions.overdue_replica(), Some(1));
+    table.rows(&[(65_000, ReplicaReady(2), &[open(&[2])]), (66_000, Poll, &[StopReplica(1)])]);
     assert_eq!(table.decisions.overdue_replica(), None);
 }
 
 #[test]
 fn a_replica_is_renewed_at_half_of_its_bound_and_its_sessions_go_on_until_the_bound() {
     let mut table = Table::running(policy(1, 1, None));
-    table.replica(1, 1, 0, 49).replica(2, 0, 0, 0).rows(&[(1, Look, &[])]);
-    table.replica(1, 1, 0, 50).rows(&[(2, Look, &[StartReplica(2)]), (3, ReplicaReady(2), &[open(&[2])])]);
-    table.replica(1, 1, 0, 99).rows(&[(999_000, Look, &[])]);
-    table.replica(1, 1, 0, 100).rows(&[(999_001, Look, &[StopReplica(1)])]);
+    table.replica(1, 1, 0, 49).replica(2, 0, 0, 0).rows(&[(1, Poll, &[])]);
+    table.replica(1, 1, 0, 50).rows(&[(2, Poll, &[StartReplica(2)]), (3, ReplicaReady(2), &[open(&[2])])]);
+    table.replica(1, 1, 0, 99).rows(&[(999_000, Poll, &[])]);
+    table.replica(1, 1, 0, 100).rows(&[(999_001, Poll, &[StopReplica(1)])]);
 }
 
 #[test]
 fn a_replica_that_fails_is_replaced_after_a_pause() {
     let mut table = Table::running(policy(1, 1, None));
     table.rows(&[(0, ended(1), &[open(&[])])]).waits_until(Some(1000));
-    table.rows(&[(1000, Look, &[StartReplica(2)]), (1000, ended(2), &[])]).waits_until(Some(3000));
-    table.rows(&[(3000, Look, &[StartReplica(3)]), (3000, ReplicaEnded { number: 3, is_refusal: true }, &[])]);
+    table.rows(&[(1000, Poll, &[StartReplica(2)]), (1000, ended(2), &[])]).waits_until(Some(3000));
+    table.rows(&[(3000, Poll, &[StartReplica(3)]), (3000, ReplicaEnded { number: 3, is_refusal: true }, &[])]);
     assert!(table.waits_until(Some(63_000)).decisions.lacks_replicas());
     table.rows(&[(4000, Policy(policy(0, 0, None)), &[])]);
     assert!(!table.waits_until(None).decisions.lacks_replicas());
@@ -277,31 +277,31 @@ fn a_replica_that_fails_is_replaced_after_a_pause() {
 #[test]
 fn a_replica_that_drains_and_is_cut_off_does_not_keep_its_sessions() {
     let mut table = Table::running(policy(1, 1, None));
-    table.replica(1, 1, 60_000, 0).rows(&[(1, Policy(policy(0, 0, None)), &[open(&[])]), (2, Look, &[])]);
-    table.replica(1, 1, 60_001, 0).rows(&[(3, Look, &[StopReplica(1)])]);
+    table.replica(1, 1, 60_000, 0).rows(&[(1, Policy(policy(0, 0, None)), &[open(&[])]), (2, Poll, &[])]);
+    table.replica(1, 1, 60_001, 0).rows(&[(3, Poll, &[StopReplica(1)])]);
 }
 
 #[test]
 fn a_slow_start_is_reported_once_and_goes_on() {
     let mut table = Table::new(policy(0, 0, None));
     table.rows(&[(0, Promoted, &[hold(), Take, StartServer])]).waits_until(Some(60_000));
-    table.rows(&[(60_000, Look, &[ReportSlowStart])]).waits_until(None).rows(&[(99_000, ServerReady, &[open(&[])])]);
+    table.rows(&[(60_000, Poll, &[ReportSlowStart])]).waits_until(None).rows(&[(99_000, ServerReady, &[open(&[])])]);
 }
 
 #[test]
 fn a_silent_server_is_reported_until_it_answers_or_has_ended() {
     let mut table = Table::running(policy(0, 0, None));
     table.load.silent_since = Some(ms(1000));
-    table.rows(&[(1000, Look, &[])]).waits_until(Some(11_000));
-    table.rows(&[(11_000, Look, &[ReportSilence(true)]), (12_000, Look, &[])]).waits_until(None);
+    table.rows(&[(1000, Poll, &[])]).waits_until(Some(11_000));
+    table.rows(&[(11_000, Poll, &[ReportSilence(true)]), (12_000, Poll, &[])]).waits_until(None);
     table.load.silent_since = None;
-    table.rows(&[(13_000, Look, &[ReportSilence(false)])]);
+    table.rows(&[(13_000, Poll, &[ReportSilence(false)])]);
     table.load.silent_since = Some(ms(20_000));
-    table.rows(&[(30_000, Look, &[ReportSilence(true)]), (31_000, Restart, &[hold()])]);
+    table.rows(&[(30_000, Poll, &[ReportSilence(true)]), (31_000, Restart, &[hold()])]);
     table.load.silent_since = None;
     table.rows(&[
-        (31_200, Look, &[StopServer]),
-        (91_200, Look, &[KillServer]),
+        (31_200, Poll, &[StopServer]),
+        (91_200, Poll, &[KillServer]),
         (91_300, ServerEnded, &[ReportSilence(false), StartServer]),
     ]);
 }
@@ -319,8 +319,8 @@ fn without_restarts_a_crash_ends_the_loop_and_a_slow_stop_goes_on() {
     running()
         .rows(&[
             (0, Stop, &[route(false, true, &[])]),
-            (200, Look, &[closed(), StopServer]),
-            (10_200, Look, &[ReportSlowStop]),
+            (200, Poll, &[closed(), StopServer]),
+            (10_200, Poll, &[ReportSlowStop]),
         ])
         .waits_until(None);
 }
@@ -329,11 +329,11 @@ fn without_restarts_a_crash_ends_the_loop_and_a_slow_stop_goes_on() {
 fn a_server_sleeps_only_once_it_is_known_to_receive_nothing() {
     let mut table = Table::running(policy(0, 0, Some(1000)));
     table.load.may_receive = true;
-    table.rows(&[(1000, Look, &[AskIfReceiving]), (5000, Look, &[])]).waits_until(None);
+    table.rows(&[(1000, Poll, &[AskIfReceiving]), (5000, Poll, &[])]).waits_until(None);
     table.load.admitted += 1;
-    table.rows(&[(6000, Look, &[]), (7000, Look, &[AskIfReceiving])]);
+    table.rows(&[(6000, Poll, &[]), (7000, Poll, &[AskIfReceiving])]);
     table.load.may_receive = false;
-    table.rows(&[(7001, Look, &[hold()]), (7201, Look, &[StopServer])]);
+    table.rows(&[(7001, Poll, &[hold()]), (7201, Poll, &[StopServer])]);
 }
 
 #[test]
@@ -343,14 +343,14 @@ fn replicas_give_their_space_to_a_writer_that_lacks_it() {
     table.rows(&[(1, ServerEnded, &[hold(), FAILED, StartServer, StopReplica(1)]), (2, ended(1), &[])]);
     table.load.lacks_space = false;
     table.rows(&[(3, ServerReady, &[open(&[])])]).waits_until(Some(30_003));
-    table.rows(&[(30_003, Look, &[StartReplica(2)])]);
+    table.rows(&[(30_003, Poll, &[StartReplica(2)])]);
 }
 
 #[test]
 fn no_replica_outlasts_an_upgrade() {
     Table::running(policy(1, 1, None)).rows(&[
         (0, super::ClusterEvent::Upgrade, &[hold()]),
-        (200, Look, &[StopServer, StopReplica(1)]),
+        (200, Poll, &[StopServer, StopReplica(1)]),
         (201, ServerEnded, &[]),
         (202, ended(1), &[StartServer]),
     ]);
@@ -363,12 +363,12 @@ fn readers_wait_for_a_replica_that_starts_and_leave_the_writer_after_the_cool_do
     let mut table = Table::running(policy(1, 1, None));
     table.replica(2, 0, 0, 0).load.readers_on_writer = 1;
     assert!(!table.rows(&[(0, ended(1), &[open(&[])])]).decisions.awaits_replica());
-    assert!(table.rows(&[(1000, Look, &[StartReplica(2)])]).decisions.awaits_replica());
+    assert!(table.rows(&[(1000, Poll, &[StartReplica(2)])]).decisions.awaits_replica());
     assert!(!table.rows(&[(2000, ReplicaReady(2), &[open(&[2])])]).decisions.awaits_replica());
     table.rows(&[
-        (31_999, Look, &[]),
-        (32_000, Look, &[MoveReaders]),
-        (33_000, Look, &[]),
-        (37_000, Look, &[MoveReaders]),
+        (31_999, Poll, &[]),
+        (32_000, Poll, &[MoveReaders]),
+        (33_000, Poll, &[]),
+        (37_000, Poll, &[MoveReaders]),
     ]);
 }

@@ -86,7 +86,7 @@ impl ClusterDriver {
                 return Ok(DriverMessage::ReceivesNothing(admitted));
             }
             note("the server stays awake, because it is a subscriber or a replica of another one");
-            Ok(DriverMessage::Look)
+            Ok(DriverMessage::Poll)
         });
     }
 
@@ -111,7 +111,7 @@ impl ClusterDriver {
                 let count = crate::output::render::count(ended.lines().count(), "idle session");
                 note(format!("ended {count} of the reader endpoint on the writer, because a replica serves again"));
             }
-            Ok(DriverMessage::Look)
+            Ok(DriverMessage::Poll)
         });
     }
 }

@@ -20,12 +20,12 @@ const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 /// Serves the listeners until the sender of `stopped` is dropped.
 pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TcpListener)>, stopped: oneshot::Receiver<()>) {
-    let seats = Arc::new(Semaphore::new((proxy.config.max_connections + SPARE_CONNECTIONS) as usize));
+    let permits = Arc::new(Semaphore::new((proxy.config.max_connections + SPARE_CONNECTIONS) as usize));
     // Each connection has a receiver until it has a session or is over.
     let logins = watch::Sender::new(());
     let mut acceptors = JoinSet::new();
     for (endpoint, listener) in listeners {
-        acceptors.spawn(listen(proxy.clone(), endpoint, listener, seats.clone(), logins.clone()));
+        acceptors.spawn(listen(proxy.clone(), endpoint, listener, permits.clone(), logins.clone()));
     }
     // Nothing is ever sent.
     let _ = stopped.await;
@@ -38,21 +38,21 @@ pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TcpListener)>,
     let _ = tokio::time::timeout(CLOSE_TIME, logins.closed()).await;
 }
 
-/// While all seats are taken, new connections wait in the kernel.
+/// While all permits are taken, new connections wait in the kernel.
 async fn listen(
     proxy: Arc<Proxy>,
     endpoint: EndpointKind,
     listener: TcpListener,
-    seats: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     logins: watch::Sender<()>,
 ) {
-    while let Ok(seat) = seats.clone().acquire_owned().await {
+    while let Ok(permit) = permits.clone().acquire_owned().await {
         match accept(&proxy, endpoint, &listener).await {
             Ok((client, visit)) => {
                 let login = logins.subscribe();
                 tokio::spawn(async move {
                     serve(visit, client, login).await;
-                    drop(seat);
+                    drop(permit);
                 });
             }
             Err(e) if e.kind() == ErrorKind::ConnectionAborted => (),

@@ -61,7 +61,7 @@ impl EndpointConfig {
         }
         Ok(EndpointConfig {
             engine,
-            max_connections: make_room(arguments.max_connections)?,
+            max_connections: raise_file_limit(arguments.max_connections)?,
             login_timeout: arguments.login_timeout.unwrap_or(DEFAULT_LOGIN_TIMEOUT),
             hold_timeout: arguments.hold_timeout.unwrap_or(DEFAULT_HOLD_TIMEOUT),
             given,
@@ -128,7 +128,7 @@ impl EndpointConfig {
 }
 
 /// Raises the limit of open files, and returns the limit of connections.
-fn make_room(asked: Option<u32>) -> Result<u32, ClusterError> {
+fn raise_file_limit(asked: Option<u32>) -> Result<u32, ClusterError> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let connections = connection_limit(asked, maximum.unwrap_or(u64::MAX)).map_err(ClusterError::new)?;
     if asked.is_none() && connections < DEFAULT_MAX_CONNECTIONS {

@@ -177,9 +177,9 @@ impl Routes {
 
     /// Whether one more connection may have a session. If so, [`Routes::choose`] must follow.
     pub fn admit(&mut self, limit: usize) -> bool {
-        let has_room = self.visitors.values().filter(|visitor| visitor.stage != VisitStage::Arrived).count() < limit;
-        self.admitted += u64::from(has_room);
-        has_room
+        let is_admitted = self.visitors.values().filter(|visitor| visitor.stage != VisitStage::Arrived).count() < limit;
+        self.admitted += u64::from(is_admitted);
+        is_admitted
     }
 
     /// The connection gets no session.

@@ -23,7 +23,7 @@ const START_MAX: Duration = Duration::from_secs(300);
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// The time between two checks that the server takes new connections.
 const LOGIN_PERIOD: Duration = Duration::from_secs(10);
-/// The pause between two looks at a server that starts.
+/// The pause between two checks of a server that starts.
 const START_PAUSE: Duration = Duration::from_millis(40);
 /// The first pause between two questions whether a sample has arrived. Each further one is half as long again.
 const FIRST_PAUSE: Duration = Duration::from_micros(500);

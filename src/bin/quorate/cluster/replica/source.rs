@@ -21,7 +21,7 @@ use std::time::Duration;
 /// The cache of a fork's own pages, and the parts of the memory limit of which all forks get one. It shares the writer's
 /// cache for the others.
 const CACHE: (u64, u64) = (16 << 20, 32);
-/// The time between two looks whether to give up the wait for the shared session.
+/// The time between two checks whether to give up the wait for the shared session.
 const TURN: Duration = Duration::from_millis(50);
 
 pub struct ReplicaSource {

@@ -14,7 +14,7 @@ use std::time::Instant;
 const LAST: (&str, &str) = ("SELECT 1 AS quorate_end;\n", "quorate_end\n1\n");
 /// The most bytes of an answer.
 const ANSWER_MAX: usize = 16 << 20;
-/// The time between two looks whether to give up.
+/// The time between two checks whether to give up.
 const TURN: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 
 /// When to give up a wait.

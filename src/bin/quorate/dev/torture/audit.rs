@@ -33,15 +33,15 @@ fn read_lists(line: &NodeLine) -> TortureAttempt<Lists> {
 impl TortureRound<'_> {
     /// The nodes that may be the writer, the likely one first.
     pub fn writers(&self) -> Vec<Arc<NodeLine>> {
-        let mut duties: Vec<_> = self.crew.duties.iter().copied().filter(|duty| duty.may_write()).collect();
-        duties.sort_by_key(|duty| *duty != self.crew.writer());
-        duties.into_iter().filter_map(|duty| self.crew.line(duty)).collect()
+        let mut duties: Vec<_> = self.processes.duties.iter().copied().filter(|duty| duty.may_write()).collect();
+        duties.sort_by_key(|duty| *duty != self.processes.writer());
+        duties.into_iter().filter_map(|duty| self.processes.line(duty)).collect()
     }
 
     /// Keeps the clients from the lists, and waits for their last answers and the end of the mount. They go on writing ballast.
     pub fn pause_clients(&mut self) -> Result<(), Halt> {
         self.board.ledger.lock().is_paused = true;
-        let is_busy = |round: &Self| round.crew.is_busy() || round.board.ledger.lock().is_mounted;
+        let is_busy = |round: &Self| round.processes.is_busy() || round.board.ledger.lock().is_mounted;
         let is_quiet = |round: &Self| if is_busy(round) { Err("a call has no answer".into()) } else { Ok(()) };
         self.persist("the wait for the clients' answers", |round| Ok(is_quiet(round)))
     }
@@ -92,9 +92,9 @@ impl TortureRound<'_> {
             if let Some(cluster) = round.cluster() {
                 return round.lists_of_served_copy(&cluster, volume);
             }
-            let mut command = round.crew.launch.command();
+            let mut command = round.processes.launch.command();
             command.args(["torture-node", "--open"]).arg(volume);
-            let mut auditor = round.crew.launch.start(AUDITOR, command, Some(&round.board))?;
+            let mut auditor = round.processes.launch.start(AUDITOR, command, Some(&round.board))?;
             let Some(line) = auditor.line.take() else { return Ok(Err("the node has no pipes".into())) };
             let lists = read_lists(&line)?;
             line.close();

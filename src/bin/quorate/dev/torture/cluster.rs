@@ -9,7 +9,7 @@ mod sessions;
 mod steps;
 mod ties;
 
-use super::grounds::Grounds;
+use super::directories::TestDirectories;
 use super::plan::{BackupPlace, name_of};
 use super::round::TortureRound;
 use super::{Halt, RPO};
@@ -90,11 +90,11 @@ fn free_ports() -> Result<u16, CliError> {
 }
 
 impl TortureCluster {
-    pub fn new(engine: Engine, grounds: &Grounds) -> Result<Arc<TortureCluster>, CliError> {
+    pub fn new(engine: Engine, directories: &TestDirectories) -> Result<Arc<TortureCluster>, CliError> {
         // Every user of the machine can reach the endpoints, and can see the seed.
         let halves = [getrandom::u64().map_err(CliError::new)?, getrandom::u64().map_err(CliError::new)?];
         let password = halves.map(|half| format!("{half:016x}")).concat();
-        let password_file = grounds.file("password");
+        let password_file = directories.file("password");
         let file = File::options().write(true).create_new(true).mode(0o600).open(&password_file);
         file.and_then(|mut file| file.write_all(password.as_bytes())).map_err(at_path(&password_file))?;
         let port = free_ports()?;
@@ -138,7 +138,7 @@ impl TortureCluster {
 
 impl TortureRound<'_> {
     pub fn cluster(&self) -> Option<Arc<TortureCluster>> {
-        self.crew.launch.cluster.clone()
+        self.processes.launch.cluster.clone()
     }
 
     /// Gives the volume its settings, makes the tables, and starts the clients.
@@ -150,7 +150,7 @@ impl TortureRound<'_> {
         settings.extend(["reader-connections=1", "cool-down=1s", "cache=64MiB"].map(String::from));
         settings.extend(features.sleeps.then(|| "sleep-after=1s".into()));
         if features.shipping != BackupPlace::Off {
-            settings.push(format!("backup={}", self.crew.launch.url));
+            settings.push(format!("backup={}", self.processes.launch.url));
             settings.push(format!("backup-rpo={}", render::duration(RPO)));
         }
         self.change_settings(settings)?;
@@ -160,15 +160,15 @@ impl TortureRound<'_> {
             let more = if cluster.engine == Engine::Postgres { ties::OBJECTS } else { "" };
             round.query(cluster, cluster.writer_port, &[sessions::TABLES, more].concat())
         })?;
-        let log = self.crew.launch.log("clients")?;
+        let log = self.processes.launch.log("clients")?;
         let started = sessions::start(cluster, &self.board, log, self.random.next());
         Ok(started.map_err(|e| CliError::new(format!("cannot start a thread: {e}")))?)
     }
 
     /// A `serve` that fails before any fault lacks something on this machine, such as an account.
     fn check_first_start(&self) -> Result<(), CliError> {
-        for duty in &self.crew.duties {
-            let log = self.grounds.file(&format!("{}.log", duty.name()));
+        for duty in &self.processes.duties {
+            let log = self.directories.file(&format!("{}.log", duty.name()));
             // It is missing until the process has started.
             let log = std::fs::read_to_string(log).unwrap_or_default();
             if let Some(why) = log.lines().find_map(|line| line.strip_prefix("error: ")) {

@@ -1,9 +1,9 @@
 //! Begins and ends the faults of a round.
 
-use super::crew::{Downtime, Duty};
-use super::grounds::{self, AwayDirectory};
+use super::directories::{self, AwayDirectory};
 use super::lists::ListSet;
 use super::plan::{InjectedFault, name_of};
+use super::processes::{Downtime, Duty};
 use super::round::TortureRound;
 use super::timeline::LaneKind;
 use super::wire::{CallKind, NodeCall};
@@ -23,7 +23,7 @@ enum Undoing {
     Continue(Duty),
     PutBack(AwayDirectory),
     PutBucketBack(AwayDirectory),
-    MakeRoom(Vec<PathBuf>),
+    FreeSpace(Vec<PathBuf>),
     SetClock,
 }
 
@@ -37,11 +37,11 @@ impl TortureRound<'_> {
     pub fn begin_fault(&mut self, fault: InjectedFault) -> Result<(), Halt> {
         self.note_serving_writer()?;
         let az = self.random.index(3);
-        let disk = self.grounds.disk(self.site, az);
-        self.tell(format_args!("begin {} (disk {az}, writer {})", name_of(&fault), self.crew.writer().name()))?;
+        let disk = self.directories.disk(self.site, az);
+        self.tell(format_args!("begin {} (disk {az}, writer {})", name_of(&fault), self.processes.writer().name()))?;
         let undoing = match fault {
             InjectedFault::KillWriter => {
-                let undoing = self.kill(self.crew.writer());
+                let undoing = self.kill(self.processes.writer());
                 self.kill_sql_writer()?;
                 undoing
             }
@@ -55,32 +55,34 @@ impl TortureRound<'_> {
             }
             InjectedFault::KillBackup => self.kill(Duty::Backup),
             InjectedFault::KillStandby => self.kill(Duty::Standby),
-            InjectedFault::StopWriter => self.stop(self.crew.writer())?,
+            InjectedFault::StopWriter => self.stop(self.processes.writer())?,
             InjectedFault::StopMember => {
                 let member = self.any_member();
                 self.stop(member)?
             }
             InjectedFault::StopBackup => self.stop(Duty::Backup)?,
             InjectedFault::StopStandby => self.stop(Duty::Standby)?,
-            InjectedFault::DiskAway => Undoing::PutBack(AwayDirectory::take(self.grounds.az(self.site, az), &disk)?),
+            InjectedFault::DiskAway => {
+                Undoing::PutBack(AwayDirectory::take(self.directories.az(self.site, az), &disk)?)
+            }
             InjectedFault::DiskWiped => {
-                AwayDirectory::take(self.grounds.az(self.site, az), &disk)?.replace()?;
+                AwayDirectory::take(self.directories.az(self.site, az), &disk)?.replace()?;
                 Undoing::Nothing
             }
             InjectedFault::DiskDamaged => {
-                let slot = &self.grounds.volume(self.site).slots()[2 * az + self.random.index(2)];
-                grounds::damage(slot, &mut self.random)?;
+                let slot = &self.directories.volume(self.site).slots()[2 * az + self.random.index(2)];
+                directories::damage(slot, &mut self.random)?;
                 self.needs_scrub = true;
                 Undoing::Nothing
             }
             InjectedFault::DiskFull => fill(vec![disk])?,
-            InjectedFault::AllDisksFull => fill((0..3).map(|az| self.grounds.disk(self.site, az)).collect())?,
-            InjectedFault::BucketFull => fill(vec![self.grounds.bucket_disk()])?,
+            InjectedFault::AllDisksFull => fill((0..3).map(|az| self.directories.disk(self.site, az)).collect())?,
+            InjectedFault::BucketFull => fill(vec![self.directories.bucket_disk()])?,
             InjectedFault::BucketAway => {
-                Undoing::PutBucketBack(AwayDirectory::take(self.grounds.bucket(), &self.grounds.bucket_disk())?)
+                Undoing::PutBucketBack(AwayDirectory::take(self.directories.bucket(), &self.directories.bucket_disk())?)
             }
             InjectedFault::ForeignFiles => {
-                grounds::litter(&self.grounds.bucket(), 2).map_err(at_path(&self.grounds.bucket()))?;
+                directories::litter(&self.directories.bucket(), 2).map_err(at_path(&self.directories.bucket()))?;
                 Undoing::Nothing
             }
             InjectedFault::ClockJump => {
@@ -101,7 +103,7 @@ impl TortureRound<'_> {
             self.time_line.add(LaneKind::Fault, name_of(&fault), begun..now);
             match undoing {
                 Undoing::Nothing => (),
-                Undoing::Start(duty) => drop(self.crew.release(duty, Downtime::InjectedFault)),
+                Undoing::Start(duty) => drop(self.processes.release(duty, Downtime::InjectedFault)),
                 Undoing::Continue(duty) => self.go_on(duty)?,
                 Undoing::PutBack(directory) => directory.put_back()?,
                 Undoing::PutBucketBack(bucket) if bucket.place.join("log").exists() => {
@@ -111,7 +113,7 @@ impl TortureRound<'_> {
                     remove_tree(&bucket.place)?;
                     bucket.put_back()?;
                 }
-                Undoing::MakeRoom(disks) => disks.iter().try_for_each(|disk| grounds::make_room(disk))?,
+                Undoing::FreeSpace(disks) => disks.iter().try_for_each(|disk| directories::free_space(disk))?,
                 Undoing::SetClock => self.shift_clock(0),
             }
         }
@@ -126,47 +128,47 @@ impl TortureRound<'_> {
     fn any_member(&mut self) -> Duty {
         let is_member = |duty: &Duty| {
             matches!(duty, Duty::Heir(_) | Duty::Serve(_) | Duty::Reader | Duty::SqlWriter(_))
-                && *duty != self.crew.writer()
+                && *duty != self.processes.writer()
         };
-        let members: Vec<Duty> = self.crew.duties.iter().copied().filter(is_member).collect();
+        let members: Vec<Duty> = self.processes.duties.iter().copied().filter(is_member).collect();
         // The plan chooses these faults only where there is a member.
         members[self.random.index(members.len())]
     }
 
     fn kill(&mut self, duty: Duty) -> Undoing {
-        self.crew.take_down(duty, Downtime::InjectedFault);
+        self.processes.take_down(duty, Downtime::InjectedFault);
         Undoing::Start(duty)
     }
 
     fn stop(&mut self, duty: Duty) -> Result<Undoing, Halt> {
-        self.crew.signal(duty, Signal::STOP)?;
+        self.processes.signal(duty, Signal::STOP)?;
         Ok(Undoing::Continue(duty))
     }
 
     /// Continues a stopped process. A node first gets the calls that it is most tempted to answer from its old state.
     fn go_on(&mut self, duty: Duty) -> Result<(), Halt> {
         let is_paused = self.board.ledger.lock().is_paused;
-        if let Some(line) = self.crew.line(duty).filter(|line| !is_paused && !line.is_sql_writer()) {
+        if let Some(line) = self.processes.line(duty).filter(|line| !is_paused && !line.is_sql_writer()) {
             for kind in [CallKind::Commit, CallKind::FreshRead] {
                 line.send(NodeCall { kind, reads: ListSet::STORE, appends: ListSet::default() });
             }
         }
         // A promotion may have given the process another duty.
-        Ok(self.crew.duties.iter().try_for_each(|duty| self.crew.signal(*duty, Signal::CONT))?)
+        Ok(self.processes.duties.iter().try_for_each(|duty| self.processes.signal(*duty, Signal::CONT))?)
     }
 
     /// Sets the wall clock of the nodes, the backup and the commands. The machine's clock stays as it is.
     fn shift_clock(&mut self, seconds: i64) {
-        self.crew.launch.clock_shift = seconds;
-        for line in self.crew.running.values().filter_map(|process| process.line.as_ref()) {
+        self.processes.launch.clock_shift = seconds;
+        for line in self.processes.running.values().filter_map(|process| process.line.as_ref()) {
             line.probe(CallKind::Clock(seconds));
         }
-        self.crew.kill(Duty::Backup);
-        self.crew.kill(Duty::Standby);
+        self.processes.kill(Duty::Backup);
+        self.processes.kill(Duty::Standby);
     }
 }
 
 fn fill(disks: Vec<PathBuf>) -> Result<Undoing, Halt> {
-    disks.iter().try_for_each(|disk| grounds::fill(disk))?;
-    Ok(Undoing::MakeRoom(disks))
+    disks.iter().try_for_each(|disk| directories::fill(disk))?;
+    Ok(Undoing::FreeSpace(disks))
 }

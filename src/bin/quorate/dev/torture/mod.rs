@@ -1,16 +1,15 @@
 //! The command `torture`: real processes on real disks, a seeded schedule of faults and operations, and three laws.
 //!
-//! `plan` draws a round from a seed. `round` plays it: `crew` keeps the processes running, `faults` harms them and
-//! their `grounds`, and `operations` runs the operator's commands. `clients` call the `node`s and keep the `ledger`. `audit`
+//! `plan` draws a round from a seed. `round` plays it: `processes` keeps its processes running, `faults` harms them and
+//! their `directories`, and `operations` runs the operator's commands. `clients` call the `node`s and keep the `ledger`. `audit`
 //! and `history` check the first law, and `settle` the other two. With `--cluster` the processes and the clients are those
 //! of `cluster`.
 
 mod audit;
 mod clients;
 mod cluster;
-mod crew;
+mod directories;
 mod faults;
-mod grounds;
 mod headway;
 mod history;
 mod ledger;
@@ -20,6 +19,7 @@ mod mount_list;
 pub mod node;
 mod operations;
 mod plan;
+mod processes;
 mod round;
 mod settle;
 mod sql_writers;
@@ -38,7 +38,7 @@ use crate::output::render;
 use crate::signals;
 use clap::ValueEnum;
 use clients::Switchboard;
-use grounds::Grounds;
+use directories::TestDirectories;
 use ledger::{CallCounts, CallLedger};
 use parking_lot::Mutex;
 use plan::{InjectedFault, Operation, Repertoire, RoundFeatures, RoundPlan, name_of};
@@ -205,7 +205,7 @@ fn repertoire(arguments: &TortureArguments) -> Result<(Repertoire, Vec<String>),
     let can_mount = match cluster {
         // In a user namespace `fusermount3` cannot mount.
         Some(_) if !rustix::process::geteuid().is_root() => Err("root".into()),
-        _ => grounds::own_mounts().map_err(|e| format!("root or user namespaces ({e})")),
+        _ => directories::own_mounts().map_err(|e| format!("root or user namespaces ({e})")),
     };
     untried.extend(can_mount.as_ref().err().map(|lack| format!("full disks, which need {lack}")));
     let fuse = if cluster.is_some() { Ok(()) } else { mount_client::check_fuse(can_mount.is_ok()) };
@@ -244,7 +244,7 @@ impl TortureRun<'_> {
         let names = features.names();
         ctx.print(json!({ "round": seed, "features": names }), format_args!("round {seed}: {}", names.join(", ")))?;
         let roots = [0, 1, 2].map(|az| self.homes[az % self.homes.len()].join(format!("round-{seed}")));
-        let grounds = Grounds::make(roots, features.small_disks)?;
+        let directories = TestDirectories::make(roots, features.small_disks)?;
         let ledger = Mutex::new(CallLedger::new(begun));
         let board = Arc::new(Switchboard { ledger, nodes: Mutex::default(), writer: Mutex::default() });
         let round_begun = begun.elapsed();
@@ -257,7 +257,7 @@ impl TortureRun<'_> {
             let what = episode.describe();
             ctx.print(json!({ "second": second, "episode": what }), format_args!("{second:6} s  {what}")).map(|()| true)
         };
-        let round = TortureRound::new(ctx, seed, features, &grounds, &board, &mut self.time_line);
+        let round = TortureRound::new(ctx, seed, features, &directories, &board, &mut self.time_line);
         let played = round.and_then(|round| round.play(&episodes, goes_on));
         // The lines refer to the board.
         board.nodes.lock().clear();
@@ -265,7 +265,7 @@ impl TortureRun<'_> {
         self.counts.add(ledger.counts);
         self.time_line.add_latencies(&ledger.latencies);
         self.time_line.add(LaneKind::Round, "a new volume".into(), round_begun..begun.elapsed());
-        played.and_then(|()| Ok(grounds.remove()?))
+        played.and_then(|()| Ok(directories.remove()?))
     }
 
     fn report(

@@ -1,9 +1,9 @@
 //! The operations of an operator. Each runs the real commands, and holds what they claim against the ledger.
 
-use super::crew::{Downtime, Duty};
-use super::grounds::AwayDirectory;
+use super::directories::AwayDirectory;
 use super::lists::{ENDS, ListEnd};
 use super::plan::{BackupPlace, InjectedFault, Operation, name_of};
+use super::processes::{Downtime, Duty};
 use super::round::{CommandOutput, TortureRound};
 use super::timeline::LaneKind;
 use super::{Breach, Halt};
@@ -126,7 +126,7 @@ impl TortureRound<'_> {
             self.keys.clear();
         }
         if self.keys.is_empty() {
-            self.crew.running.values_mut().for_each(|process| process.may_be_stuck = true);
+            self.processes.running.values_mut().for_each(|process| process.may_be_stuck = true);
         }
         let key = self.new_key()?;
         self.keys.push(key);
@@ -144,7 +144,7 @@ impl TortureRound<'_> {
     /// Makes a new volume by `clone` or `restore`. It must have all that was acknowledged before `complete_to`, unless the
     /// command warns.
     fn copy(&mut self, command: &str, source: OsString, complete_to: Duration) -> Result<(), Halt> {
-        let place = self.grounds.file("copy");
+        let place = self.directories.file("copy");
         let target = VolumePath(quorate::Placement::new([&place])).to_argument();
         let mut arguments = vec![command.into(), source, target.clone()];
         arguments.extend((command == "restore").then(|| "--wait".into()));
@@ -173,7 +173,7 @@ impl TortureRound<'_> {
             }
             Ok(created)
         })?;
-        let fork = self.grounds.volume(self.site).0.fork(NAME).map_err(CliError::from)?;
+        let fork = self.directories.volume(self.site).0.fork(NAME).map_err(CliError::from)?;
         let fork = VolumePath(fork).to_argument();
         let lists = self.lists_of_copy(&fork)?;
         self.board.ledger.lock().enter_copy("fork", begun, &lists);
@@ -206,7 +206,7 @@ impl TortureRound<'_> {
 
     /// Runs the backup as a timer would. A run that fails or is killed must not spoil what was shipped before.
     fn back_up_once(&mut self, anew: bool) -> Result<(), Halt> {
-        self.crew.take_down(Duty::Backup, Downtime::Operation);
+        self.processes.take_down(Duty::Backup, Downtime::Operation);
         if anew && self.is_ongoing(InjectedFault::BucketAway) {
             // That flag asks for a new backup in the empty place.
             self.end_faults()?;
@@ -252,9 +252,9 @@ impl TortureRound<'_> {
         self.take_down_writers();
         let az = self.random.index(3);
         let other = (az + 1) % 3;
-        let slot = self.grounds.volume(self.site).slots()[2 * other + self.random.index(2)].clone();
-        let disk_away = AwayDirectory::take(self.grounds.az(self.site, az), &self.grounds.disk(self.site, az))?;
-        let slot_away = AwayDirectory::take(slot, &self.grounds.disk(self.site, other))?;
+        let slot = self.directories.volume(self.site).slots()[2 * other + self.random.index(2)].clone();
+        let disk_away = AwayDirectory::take(self.directories.az(self.site, az), &self.directories.disk(self.site, az))?;
+        let slot_away = AwayDirectory::take(slot, &self.directories.disk(self.site, other))?;
         let mut scan = vec!["scan".into(), self.volume(), ENDS.name().into()];
         let mut output = self.insist(&scan)?;
         if output.has_warned() && output.stderr.contains("--visible") {
@@ -274,7 +274,7 @@ impl TortureRound<'_> {
 
     /// A planned switch while the clients go on. It loses nothing, so the ledger goes on, too.
     fn switch(&mut self) -> Result<(), Halt> {
-        self.crew.take_down(Duty::Backup, Downtime::Operation);
+        self.processes.take_down(Duty::Backup, Downtime::Operation);
         let output = self.insist(&["switch".into(), self.volume()])?;
         let end = output.lines.last().map(|facts| facts["switched"].to_string()).unwrap_or_default();
         self.take_down_writers();
@@ -300,7 +300,7 @@ impl TortureRound<'_> {
     }
 
     fn promote(&mut self, options: &[OsString]) -> Result<(), Halt> {
-        self.crew.hold(Duty::Standby, Downtime::Operation);
+        self.processes.hold(Duty::Standby, Downtime::Operation);
         let arguments = [&["promote".into(), self.standby()], options].concat();
         self.persist("`quorate promote`", |round| {
             let Err(why) = round.command(&arguments)?.succeeded() else { return Ok(Ok(())) };
@@ -310,7 +310,7 @@ impl TortureRound<'_> {
                 info.is_ok_and(|info| info.lines.iter().all(|facts| facts["upstream"]["follows"] != true));
             Ok(if is_promoted { Ok(()) } else { Err(why) })
         })?;
-        self.crew.kill(Duty::Standby);
+        self.processes.kill(Duty::Standby);
         Ok(())
     }
 
@@ -319,13 +319,14 @@ impl TortureRound<'_> {
         self.end_faults()?;
         if std::mem::take(&mut self.needs_scrub) {
             // A volume that was given up cannot be scrubbed, so the new standby begins on empty disks.
-            self.crew.kill(Duty::Reader);
+            self.processes.kill(Duty::Reader);
             for az in 0..3 {
-                AwayDirectory::take(self.grounds.az(self.site, az), &self.grounds.disk(self.site, az))?.replace()?;
+                AwayDirectory::take(self.directories.az(self.site, az), &self.directories.disk(self.site, az))?
+                    .replace()?;
             }
         }
         self.site = 1 - self.site;
-        self.crew.swap_volumes();
+        self.processes.swap_volumes();
         self.bring_up();
         Ok(())
     }

@@ -2,13 +2,13 @@
 
 use super::clients::{ClientThreads, Switchboard};
 use super::cluster::TortureCluster;
-use super::crew::{Crew, Downtime, Duty, NodeLaunch};
+use super::directories::TestDirectories;
 use super::faults::OngoingFault;
-use super::grounds::Grounds;
 use super::headway::Headway;
 use super::mount_client::{MOUNT_POINT, MountThread};
 use super::operations::PastMark;
 use super::plan::{BackupPlace, Episode, Jolt, RoundFeatures};
+use super::processes::{Downtime, Duty, NodeLaunch, Processes};
 use super::timeline::TimeLine;
 use super::{Breach, Halt, node};
 use crate::cli_error::{CliError, at_path};
@@ -57,10 +57,10 @@ impl CommandOutput {
 
 pub struct TortureRound<'t> {
     pub random: Xorshift,
-    pub grounds: &'t Grounds,
+    pub directories: &'t TestDirectories,
     /// The site of the volume that is written.
     pub site: usize,
-    pub crew: Crew,
+    pub processes: Processes,
     pub board: Arc<Switchboard>,
     pub time_line: &'t mut TimeLine,
     pub ongoing: Vec<OngoingFault>,
@@ -84,20 +84,20 @@ impl<'t> TortureRound<'t> {
         ctx: &Context,
         seed: u64,
         features: RoundFeatures,
-        grounds: &'t Grounds,
+        directories: &'t TestDirectories,
         board: &Arc<Switchboard>,
         time_line: &'t mut TimeLine,
     ) -> Result<TortureRound<'t>, Halt> {
         let mut random = Xorshift::new(!seed);
         let launch = NodeLaunch {
             features,
-            volumes: [grounds.volume(0), grounds.volume(1)],
-            url: Bucket::directory(grounds.bucket()).map_err(CliError::new)?.name().into(),
+            volumes: [directories.volume(0), directories.volume(1)],
+            url: Bucket::directory(directories.bucket()).map_err(CliError::new)?.name().into(),
             keys: Vec::new(),
             clock_shift: 0,
             io_threads: random.index(4) == 0,
-            logs: grounds.file(""),
-            cluster: features.cluster.map(|engine| TortureCluster::new(engine, grounds)).transpose()?,
+            logs: directories.file(""),
+            cluster: features.cluster.map(|engine| TortureCluster::new(engine, directories)).transpose()?,
         };
         let mut options = ctx.options.clone().allow_volatile(ctx.allow_volatile || features.small_disks);
         options = options.page_size([4096, 16384][random.index(2)]).pg_size(64 << 20);
@@ -106,10 +106,10 @@ impl<'t> TortureRound<'t> {
         }
         let mut round = TortureRound {
             random,
-            grounds,
+            directories,
             site: 0,
             log: launch.log("round")?,
-            crew: Crew::new(launch, board.clone()),
+            processes: Processes::new(launch, board.clone()),
             board: board.clone(),
             time_line,
             ongoing: Vec::new(),
@@ -124,7 +124,7 @@ impl<'t> TortureRound<'t> {
             round.keys = vec![round.new_key()?];
         }
         let options = options.pack(features.packed).cold(features.cold);
-        let store = Store::create(grounds.volume(0).0, &options.keys(crate::commands::keys::named(&round.keys)?));
+        let store = Store::create(directories.volume(0).0, &options.keys(crate::commands::keys::named(&round.keys)?));
         let store = store.map_err(CliError::from)?;
         node::create_lists(&store)?;
         store.close().map_err(CliError::from)?;
@@ -149,7 +149,7 @@ impl<'t> TortureRound<'t> {
         }
         let clients = ClientThreads::start(&self.board, self.random.next(), self.features().sql);
         let clients = clients.map_err(|e| CliError::new(format!("cannot start a thread: {e}")))?;
-        let at = self.grounds.file(MOUNT_POINT);
+        let at = self.directories.file(MOUNT_POINT);
         let mount = self.features().mount.then(|| MountThread::start(&self.board, at.clone(), self.random.next()));
         let mount = mount.transpose().map_err(at_path(&at))?;
         self.play_episodes(episodes, goes_on)?;
@@ -195,11 +195,11 @@ impl<'t> TortureRound<'t> {
 
     /// Asks each process to end, and checks what is on the disks then.
     fn finish(&mut self) -> Result<(), Halt> {
-        for duty in self.crew.duties.clone() {
-            self.crew.hold(duty, Downtime::Operation);
-            match self.crew.line(duty) {
+        for duty in self.processes.duties.clone() {
+            self.processes.hold(duty, Downtime::Operation);
+            match self.processes.line(duty) {
                 Some(line) => line.close(),
-                None => self.crew.signal(duty, Signal::TERM)?,
+                None => self.processes.signal(duty, Signal::TERM)?,
             }
             self.wait_for_end(duty)?;
         }
@@ -208,8 +208,8 @@ impl<'t> TortureRound<'t> {
         if self.features().shipping != BackupPlace::Off {
             self.insist(&["backup".into(), "verify".into(), self.url()])?;
         }
-        for duty in self.crew.duties.iter().map(|duty| duty.name()).chain([super::audit::AUDITOR]) {
-            let log = std::fs::read_to_string(self.grounds.file(&format!("{duty}.log"))).unwrap_or_default();
+        for duty in self.processes.duties.iter().map(|duty| duty.name()).chain([super::audit::AUDITOR]) {
+            let log = std::fs::read_to_string(self.directories.file(&format!("{duty}.log"))).unwrap_or_default();
             if log.contains("panicked at") {
                 return Err(Breach::Heals.of(format!("a thread of {duty} has panicked")));
             }
@@ -218,24 +218,24 @@ impl<'t> TortureRound<'t> {
     }
 
     pub fn wait_for_end(&mut self, duty: Duty) -> Result<(), Halt> {
-        let has_ended = |round: &mut Self| round.crew.running.get(&duty).map_or(Ok(()), |_| Err("it runs".into()));
+        let has_ended = |round: &mut Self| round.processes.running.get(&duty).map_or(Ok(()), |_| Err("it runs".into()));
         self.persist(&format!("the end of {}", duty.name()), |round| Ok(has_ended(round)))
     }
 
     pub fn features(&self) -> RoundFeatures {
-        self.crew.launch.features
+        self.processes.launch.features
     }
 
     pub fn volume(&self) -> OsString {
-        self.crew.launch.volumes[0].to_argument()
+        self.processes.launch.volumes[0].to_argument()
     }
 
     pub fn standby(&self) -> OsString {
-        self.crew.launch.volumes[1].to_argument()
+        self.processes.launch.volumes[1].to_argument()
     }
 
     pub fn url(&self) -> OsString {
-        self.crew.launch.url.clone().into()
+        self.processes.launch.url.clone().into()
     }
 
     pub fn now(&self) -> Duration {
@@ -245,14 +245,14 @@ impl<'t> TortureRound<'t> {
     /// Writes a line into the round's log.
     pub fn tell(&mut self, text: impl std::fmt::Display) -> Result<(), CliError> {
         let now = self.now().as_secs_f64();
-        writeln!(self.log, "{now:9.3} {text}").map_err(at_path(&self.grounds.file("round.log")))
+        writeln!(self.log, "{now:9.3} {text}").map_err(at_path(&self.directories.file("round.log")))
     }
 
     /// Lets time pass, and looks after the processes meanwhile.
     pub fn pass(&mut self, time: Duration) -> Result<(), Halt> {
         let begun = Instant::now();
         while begun.elapsed() < time {
-            self.crew.tend()?;
+            self.processes.tend()?;
             std::thread::sleep(TICK);
         }
         self.check_refusals()?;
@@ -296,16 +296,16 @@ impl<'t> TortureRound<'t> {
     /// Runs a command once, with the volume's keys. A pending jolt strikes it.
     pub fn command(&mut self, arguments: &[OsString]) -> Result<CommandOutput, Halt> {
         let jolt = self.jolt.take();
-        self.run(self.crew.launch.command(), arguments, jolt)
+        self.run(self.processes.launch.command(), arguments, jolt)
     }
 
     /// Runs a command that needs no key, and that is no part of an operation.
     pub fn ask(&mut self, arguments: &[OsString]) -> Result<CommandOutput, Halt> {
-        self.run(self.crew.launch.without_keys(), arguments, None)
+        self.run(self.processes.launch.without_keys(), arguments, None)
     }
 
     fn run(&mut self, mut command: Command, arguments: &[OsString], jolt: Option<Jolt>) -> Result<CommandOutput, Halt> {
-        let [stdout, stderr] = ["stdout", "stderr"].map(|name| self.grounds.file(name));
+        let [stdout, stderr] = ["stdout", "stderr"].map(|name| self.directories.file(name));
         command.arg("--json").args(arguments);
         command.stdout(File::create(&stdout).map_err(at_path(&stdout))?);
         command.stderr(File::create(&stderr).map_err(at_path(&stderr))?);
@@ -315,7 +315,7 @@ impl<'t> TortureRound<'t> {
             self.work(0..150)?;
             match jolt {
                 Jolt::Command => child.0.kill().map_err(CliError::new)?,
-                Jolt::Writer => self.crew.kill(self.crew.writer()),
+                Jolt::Writer => self.processes.kill(self.processes.writer()),
             }
         }
         let begun = Instant::now();
@@ -353,25 +353,25 @@ impl<'t> TortureRound<'t> {
 
     /// Draws a key. All processes that start from now on have it.
     pub fn new_key(&mut self) -> Result<PathBuf, CliError> {
-        let file = self.grounds.file(&format!("{}.key", self.crew.launch.keys.len()));
+        let file = self.directories.file(&format!("{}.key", self.processes.launch.keys.len()));
         std::fs::write(&file, self.random.bytes(32)).map_err(at_path(&file))?;
-        self.crew.launch.keys.push(file.clone());
+        self.processes.launch.keys.push(file.clone());
         Ok(file)
     }
 
     /// Kills the processes that write or ship the volume, and keeps them down.
     pub fn take_down_writers(&mut self) {
         let is_meant = |duty: &Duty| duty.may_write() || matches!(duty, Duty::Backup | Duty::SqlWriter(_));
-        let mut duties: Vec<Duty> = self.crew.duties.iter().copied().filter(is_meant).collect();
+        let mut duties: Vec<Duty> = self.processes.duties.iter().copied().filter(is_meant).collect();
         // The writer goes last, or an heir would take over.
-        duties.sort_by_key(|duty| *duty == self.crew.writer());
-        duties.into_iter().for_each(|duty| self.crew.take_down(duty, Downtime::Operation));
+        duties.sort_by_key(|duty| *duty == self.processes.writer());
+        duties.into_iter().for_each(|duty| self.processes.take_down(duty, Downtime::Operation));
     }
 
     /// Lets all processes start again that an operation has kept down. The standby waits for the backup.
     pub fn bring_up(&mut self) {
-        for duty in self.crew.duties.clone().into_iter().filter(|duty| *duty != Duty::Standby) {
-            self.crew.release(duty, Downtime::Operation);
+        for duty in self.processes.duties.clone().into_iter().filter(|duty| *duty != Duty::Standby) {
+            self.processes.release(duty, Downtime::Operation);
         }
     }
 }

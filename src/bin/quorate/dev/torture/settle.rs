@@ -1,9 +1,9 @@
 //! The second and third law: `info --check` tells the truth, and everything becomes well after the faults.
 
-use super::crew::{Downtime, Duty};
 use super::lists::ListEnd;
 use super::operations::PastMark;
 use super::plan::{BackupPlace, InjectedFault, name_of};
+use super::processes::{Downtime, Duty};
 use super::round::{RECOVERY_MAX, TortureRound};
 use super::wire::{CallKind, NodeAnswer, NodeCall};
 use super::{Breach, Halt};
@@ -88,7 +88,7 @@ impl TortureRound<'_> {
         let begun = Instant::now();
         let mut progress = Recuperation::default();
         loop {
-            self.crew.tend()?;
+            self.processes.tend()?;
             let lack = self.lack(&mut progress)?;
             let mut answers = vec![self.check(false)?];
             if self.features().standby && progress.is_shipped {
@@ -142,9 +142,9 @@ impl TortureRound<'_> {
                 return Ok(Some((Breach::Heals, format!("no commit is shipped: {why}"))));
             }
             progress.is_shipped = true;
-            self.crew.release(Duty::Standby, Downtime::Operation);
+            self.processes.release(Duty::Standby, Downtime::Operation);
         }
-        let nodes = self.crew.duties.iter().copied().filter(|duty| !matches!(duty, Duty::Backup | Duty::Standby));
+        let nodes = self.processes.duties.iter().copied().filter(|duty| !matches!(duty, Duty::Backup | Duty::Standby));
         Ok(nodes.collect::<Vec<_>>().into_iter().find_map(|duty| self.lack_of_node(duty, end)))
     }
 
@@ -163,7 +163,9 @@ impl TortureRound<'_> {
     /// A node must show the commit that ended the first list at `end`. A node that cannot must say so.
     fn lack_of_node(&mut self, duty: Duty, end: ListEnd) -> Option<(Breach, String)> {
         let name = duty.name();
-        let Some(line) = self.crew.line(duty) else { return Some((Breach::Heals, format!("{name} does not start"))) };
+        let Some(line) = self.processes.line(duty) else {
+            return Some((Breach::Heals, format!("{name} does not start")));
+        };
         if line.is_sql_writer() {
             return self.lack_of_sql_writer(duty, &line).map(|lack| (Breach::Heals, lack));
         }
@@ -173,8 +175,8 @@ impl TortureRound<'_> {
             failure => {
                 // After a promotion the new standby discards log, which its reader may have shown.
                 let may_diverge = duty == Duty::StandbyReader && self.mark.is_none();
-                if may_diverge || self.crew.running.get(&duty).is_some_and(|process| process.may_be_stuck) {
-                    self.crew.kill(duty);
+                if may_diverge || self.processes.running.get(&duty).is_some_and(|process| process.may_be_stuck) {
+                    self.processes.kill(duty);
                 }
                 Some((Breach::Heals, format!("{name} cannot read: {}", failure.failure())))
             }
@@ -184,8 +186,8 @@ impl TortureRound<'_> {
     /// Does what a condition tells a person to do. Work that a running writer does by itself gets its time first.
     fn obey(&mut self, name: &str, action: &str, waited: Duration) -> Result<(), Halt> {
         let has_asked = |command: &str| action.contains(&format!("quorate {command}"));
-        let mut is_obeyed = has_asked("backup run") && self.crew.release(Duty::Backup, Downtime::GaveUp);
-        is_obeyed |= has_asked("follow") && self.crew.release(Duty::Standby, Downtime::GaveUp);
+        let mut is_obeyed = has_asked("backup run") && self.processes.release(Duty::Backup, Downtime::GaveUp);
+        is_obeyed |= has_asked("follow") && self.processes.release(Duty::Standby, Downtime::GaveUp);
         for command in ["repair", "backup drill"].into_iter().filter(|command| has_asked(command)) {
             if waited > RECOVERY_MAX / 3 {
                 let arguments: Vec<OsString> = command.split(' ').map(Into::into).chain([self.volume()]).collect();

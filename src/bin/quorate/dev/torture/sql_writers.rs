@@ -3,8 +3,8 @@
 
 use super::Halt;
 use super::clients::NodeLine;
-use super::crew::Duty;
 use super::lists::ListSet;
+use super::processes::Duty;
 use super::round::TortureRound;
 use super::wire::{CallKind, NodeAnswer, NodeCall};
 
@@ -23,7 +23,7 @@ impl TortureRound<'_> {
             self.work(0..400)?;
             let duty = Duty::SqlWriter(self.random.index(NAMES.len()));
             self.tell(format_args!("kill {}", duty.name()))?;
-            self.crew.kill(duty);
+            self.processes.kill(duty);
         }
         Ok(())
     }
@@ -35,8 +35,8 @@ impl TortureRound<'_> {
         if matches!(answer, NodeAnswer::Done { .. }) {
             return None;
         }
-        if self.crew.running.get(&duty).is_some_and(|process| process.may_be_stuck) {
-            self.crew.kill(duty);
+        if self.processes.running.get(&duty).is_some_and(|process| process.may_be_stuck) {
+            self.processes.kill(duty);
         }
         Some(format!("{} cannot commit: {}", duty.name(), answer.failure()))
     }

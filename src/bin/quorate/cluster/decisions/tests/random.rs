@@ -133,7 +133,7 @@ impl ModelWorld {
             _ => {
                 let pause = ms(self.below(3000));
                 self.now = self.decisions.deadline().map_or(self.now + pause, |at| at.min(self.now + pause));
-                ClusterEvent::Look
+                ClusterEvent::Poll
             }
         };
         self.step(event);
@@ -182,13 +182,13 @@ impl ModelWorld {
                 let connections = self.below(3) as usize;
                 let load = ReplicaLoad { connections, lag: Some(ms(self.below(1500))), own_bytes: self.below(105) };
                 self.load.replicas.insert(number, load);
-                ClusterEvent::Look
+                ClusterEvent::Poll
             }
             _ => {
                 self.load.on_reader_endpoint = (self.below(2) * self.below(60)) as usize;
                 self.load.connections = self.load.on_reader_endpoint + self.below(3) as usize / 2;
                 self.load.admitted += self.below(2);
-                ClusterEvent::Look
+                ClusterEvent::Poll
             }
         };
         self.step(event);

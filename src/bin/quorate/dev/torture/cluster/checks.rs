@@ -88,9 +88,9 @@ impl TortureRound<'_> {
 
     /// Runs a `serve` on a volume that no other process writes, reads the list, and stops it.
     pub fn lists_of_served_copy(&mut self, cluster: &Arc<TortureCluster>, volume: &OsStr) -> TortureAttempt<Lists> {
-        let mut command = self.crew.launch.command();
+        let mut command = self.processes.launch.command();
         cluster.serve(&mut command, volume, Some(cluster.copy_port));
-        let mut serve = self.crew.launch.start(AUDITOR, command, None)?.child;
+        let mut serve = self.processes.launch.start(AUDITOR, command, None)?.child;
         let lists = self.persist("a read of a copy", |round| match serve.0.try_wait().map_err(CliError::new)? {
             Some(status) => Ok(Ok(Err(format!("its `serve` has ended ({status}): see {AUDITOR}.log")))),
             None => Ok(round.lists_at(cluster, cluster.copy_port)?.map(Ok)),
@@ -130,14 +130,14 @@ impl TortureRound<'_> {
             self.board.ledger.lock().shipped = progress.begun;
         }
         let status = self.facts("cluster status")?.unwrap_or_else(Value::from);
-        let serves: Vec<u32> = self.crew.running.values().map(|process| process.child.0.id()).collect();
+        let serves: Vec<u32> = self.processes.running.values().map(|process| process.child.0.id()).collect();
         if !is_complete(&status, &serves) {
             return Ok(Some(format!("the cluster is not complete: {status}")));
         }
         let now = self.now();
         self.check_refusals()?;
         cluster.traffic.lock().settle(now);
-        self.crew
+        self.processes
             .running
             .values_mut()
             .for_each(|process| process.has_endpoints |= serves.contains(&process.child.0.id()));
@@ -153,7 +153,7 @@ impl TortureRound<'_> {
     /// No connection may be refused while a `serve` lives that has had the endpoints all the time.
     pub fn check_refusals(&self) -> Result<(), Halt> {
         let refusal = self.cluster().and_then(|cluster| cluster.traffic.lock().refusal.take());
-        match (refusal, self.crew.running.iter().find(|(_, process)| process.has_endpoints)) {
+        match (refusal, self.processes.running.iter().find(|(_, process)| process.has_endpoints)) {
             (Some(why), Some((duty, _))) => {
                 Err(Breach::Heals.of(format!("a connection was refused while {} has lived: {why}", duty.name())))
             }
@@ -177,7 +177,7 @@ impl TortureRound<'_> {
         while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
         let path = Path::new("/proc/self/mountinfo");
         let table = fs::read(path).map_err(at_path(path))?;
-        match &mounts_of(&String::from_utf8_lossy(&table), &self.crew.pids)[..] {
+        match &mounts_of(&String::from_utf8_lossy(&table), &self.processes.pids)[..] {
             [] => Ok(()),
             left => Err(Breach::Heals.of(format!("these mounts are left: {}", left.join(", ")))),
         }
@@ -186,12 +186,12 @@ impl TortureRound<'_> {
     /// Asks the processes of a round that has failed to end. Those that do not are killed with the round.
     pub fn abandon_cluster(&mut self, cluster: &TortureCluster) {
         cluster.end_clients();
-        for duty in self.crew.duties.clone() {
+        for duty in self.processes.duties.clone() {
             // The round's own failure is the one to report.
-            let _ = [Signal::TERM, Signal::CONT].map(|signal| self.crew.signal(duty, signal));
+            let _ = [Signal::TERM, Signal::CONT].map(|signal| self.processes.signal(duty, signal));
         }
         let begun = Instant::now();
-        for process in self.crew.running.values_mut() {
+        for process in self.processes.running.values_mut() {
             while begun.elapsed() < TIDYING_MAX && matches!(process.child.0.try_wait(), Ok(None)) {
                 std::thread::sleep(TIDYING_MAX / 200);
             }

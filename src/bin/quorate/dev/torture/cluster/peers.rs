@@ -57,7 +57,7 @@ impl OutsidePeers {
             let mut server = peers.shell(&format!(r#"exec postgres -D {name} -k "$PWD/{name}" {OPTIONS}"#));
             peers
                 .servers
-                .push(TiedChild(server.stderr(round.crew.launch.log("peers")?).spawn().map_err(CliError::new)?));
+                .push(TiedChild(server.stderr(round.processes.launch.log("peers")?).spawn().map_err(CliError::new)?));
         }
         peers.run(SUBSCRIBE).map(|_| peers)
     }

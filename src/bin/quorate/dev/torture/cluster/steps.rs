@@ -5,7 +5,7 @@ use super::checks::{children_of, serving};
 use super::sessions::{LedgerSession, SqlRows};
 use crate::cli_error::CliError;
 use crate::dev::torture::Halt;
-use crate::dev::torture::crew::{Downtime, Duty};
+use crate::dev::torture::processes::{Downtime, Duty};
 use crate::dev::torture::round::{TortureAttempt, TortureRound};
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
@@ -42,7 +42,8 @@ impl TortureRound<'_> {
 
     fn find_serving_writer(&mut self) -> TortureAttempt<Duty> {
         let pid = self.facts("who")?.unwrap_or_default()["pid"].take();
-        let writer = self.crew.running.iter().find(|(_, process)| pid == process.child.0.id()).map(|(duty, _)| *duty);
+        let writer =
+            self.processes.running.iter().find(|(_, process)| pid == process.child.0.id()).map(|(duty, _)| *duty);
         writer.inspect(|duty| *self.board.writer.lock() = duty.name());
         Ok(writer.ok_or_else(|| "no `serve` writes the volume".into()))
     }
@@ -84,9 +85,9 @@ impl TortureRound<'_> {
     /// Stops the writer cleanly, and starts it again, as for a new release.
     pub fn upgrade(&mut self) -> Result<(), Halt> {
         let writer = self.persist("the wait for a writer", Self::find_serving_writer)?;
-        self.crew.hold(writer, Downtime::Operation);
-        self.crew.running.entry(writer).and_modify(|process| process.has_endpoints = false);
-        self.crew.signal(writer, Signal::TERM)?;
+        self.processes.hold(writer, Downtime::Operation);
+        self.processes.running.entry(writer).and_modify(|process| process.has_endpoints = false);
+        self.processes.signal(writer, Signal::TERM)?;
         self.strike_with_status()?;
         self.wait_for_end(writer)?;
         self.bring_up();

@@ -65,7 +65,7 @@ impl TortureRound<'_> {
 
     /// The same on a copy, unless its `serve` has warned that this machine cannot isolate it.
     pub(super) fn run_job_of_copy(&mut self, cluster: &Arc<TortureCluster>, log: &str) -> Result<(), Halt> {
-        if std::fs::read_to_string(self.grounds.file(&format!("{log}.log")))
+        if std::fs::read_to_string(self.directories.file(&format!("{log}.log")))
             .is_ok_and(|log| log.contains("no namespaces"))
         {
             return Ok(());

@@ -88,7 +88,7 @@ pub enum Downtime {
     Operation,
 }
 
-pub struct CrewProcess {
+pub struct RunningProcess {
     pub child: TiedChild,
     pub line: Option<Arc<NodeLine>>,
     /// It has lost its key since it began, so its reads may fail until it is started again.
@@ -176,7 +176,7 @@ impl NodeLaunch {
         name: &'static str,
         mut command: Command,
         board: Option<&Arc<Switchboard>>,
-    ) -> Result<CrewProcess, CliError> {
+    ) -> Result<RunningProcess, CliError> {
         match board {
             Some(_) => command.stdin(Stdio::piped()).stdout(Stdio::piped()),
             None => command.stdout(self.log(name)?),
@@ -184,14 +184,19 @@ impl NodeLaunch {
         let no_start = |e| CliError::new(format!("cannot start the process {name}: {e}"));
         let mut child = TiedChild(command.stderr(self.log(name)?).spawn().map_err(no_start)?);
         let line = board.map(|board| NodeLine::new(name, board, child.0.stdin.take(), child.0.stdout.take()));
-        Ok(CrewProcess { child, line: line.transpose().map_err(no_start)?, may_be_stuck: false, has_endpoints: false })
+        Ok(RunningProcess {
+            child,
+            line: line.transpose().map_err(no_start)?,
+            may_be_stuck: false,
+            has_endpoints: false,
+        })
     }
 }
 
-pub struct Crew {
+pub struct Processes {
     pub launch: NodeLaunch,
     pub duties: Vec<Duty>,
-    pub running: BTreeMap<Duty, CrewProcess>,
+    pub running: BTreeMap<Duty, RunningProcess>,
     /// The ids of all processes that it has started.
     pub pids: Vec<u32>,
     board: Arc<Switchboard>,
@@ -201,12 +206,12 @@ pub struct Crew {
     ended: Vec<Arc<NodeLine>>,
 }
 
-impl Crew {
-    pub fn new(launch: NodeLaunch, board: Arc<Switchboard>) -> Crew {
+impl Processes {
+    pub fn new(launch: NodeLaunch, board: Arc<Switchboard>) -> Processes {
         let duties = Duty::all_of(&launch.features);
         // A standby waits for the backup, and a `serve` for its settings.
         let down = [Duty::Standby, Duty::Serve(0), Duty::Serve(1)].map(|duty| (duty, Downtime::Operation)).into();
-        Crew {
+        Processes {
             launch,
             duties,
             running: BTreeMap::new(),

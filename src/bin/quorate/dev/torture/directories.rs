@@ -37,23 +37,23 @@ pub fn own_mounts() -> io::Result<()> {
 }
 
 /// The places of two volumes, of which one is written and one may be its standby, and of a bucket.
-pub struct Grounds {
+pub struct TestDirectories {
     /// The round's directory on each of the three disks. The first one also has logs, keys and copies.
     roots: [PathBuf; 3],
     mounts: Vec<PathBuf>,
 }
 
-impl Grounds {
-    pub fn make(roots: [PathBuf; 3], small_disks: bool) -> Result<Grounds, CliError> {
-        let mut grounds = Grounds { roots, mounts: Vec::new() };
-        let disks: Vec<PathBuf> = (0..6).map(|n| grounds.disk(n / 3, n % 3)).collect();
-        for disk in disks.iter().chain([&grounds.bucket_disk()]) {
+impl TestDirectories {
+    pub fn make(roots: [PathBuf; 3], small_disks: bool) -> Result<TestDirectories, CliError> {
+        let mut directories = TestDirectories { roots, mounts: Vec::new() };
+        let disks: Vec<PathBuf> = (0..6).map(|n| directories.disk(n / 3, n % 3)).collect();
+        for disk in disks.iter().chain([&directories.bucket_disk()]) {
             fs::create_dir_all(disk).map_err(at_path(disk))?;
             if small_disks {
                 let size = size_option(SMALL_DISK_BYTES);
                 let mounted = rustix::mount::mount("tmpfs", disk, "tmpfs", MountFlags::empty(), size.as_c_str());
                 mounted.map_err(io::Error::from).map_err(at_path(disk))?;
-                grounds.mounts.push(disk.clone());
+                directories.mounts.push(disk.clone());
             }
             // An empty file system would count as a new disk, and a directory that is away would be made again on it.
             File::create(disk.join("label")).map_err(at_path(disk))?;
@@ -61,7 +61,7 @@ impl Grounds {
         for az in disks.iter().map(|disk| disk.join("volume")) {
             fs::create_dir(&az).map_err(at_path(&az))?;
         }
-        Ok(grounds)
+        Ok(directories)
     }
 
     pub fn disk(&self, site: usize, az: usize) -> PathBuf {
@@ -131,7 +131,7 @@ pub fn fill(disk: &Path) -> Result<(), CliError> {
     fill().map_err(at_path(disk))
 }
 
-pub fn make_room(disk: &Path) -> Result<(), CliError> {
+pub fn free_space(disk: &Path) -> Result<(), CliError> {
     let resized = resize(disk, SMALL_DISK_BYTES).map_err(io::Error::from);
     resized.and_then(|()| fs::remove_file(disk.join(FILLER))).map_err(at_path(disk))
 }

@@ -3,7 +3,7 @@
 //! | failure | test |
 //! |---|---|
 //! | lists make up the bill | `shipping::a_lone_commit_costs`, and all of `costs` |
-//! | a gap shows only at a restore | `lies::the_loss_of_any_object`, `lies::a_drill_finds_a_loss` |
+//! | a gap shows only at a restore | `faulty_store::the_loss_of_any_object`, `faulty_store::a_drill_finds_a_loss` |
 //! | retention deletes what a state needs | `shipping::old_states_are_deleted`, and all of `pruning` |
 //! | two instances ship one volume | `owners::of_two_processes` |
 //! | a writer sleeps through a clean-up, and then acknowledges what is lost | `a_writer_that_sleeps`, below |
@@ -13,7 +13,7 @@
 //! | the limit for unshipped log is not kept | `shipping::log_is_kept_for_a_backup` |
 //! | unshipped log fills the disk | `a_volume_at_its_limit` and `as_root::full_disks`, below |
 //! | a rule of the bucket expires old objects | `a_rule_that_expires`, below |
-//! | the store ignores conditions | `lies::a_store_that_ignores_conditions` |
+//! | the store ignores conditions | `faulty_store::a_store_that_ignores_conditions` |
 //! | the store throttles, or says "exists" of an upload that is under way | `owners::all_that_was_told` |
 //! | the store refuses a create with status 304 | `test_status_304` in `tests/stores/test_s3.py` |
 
@@ -61,7 +61,7 @@ fn a_writer_that_sleeps_through_a_prune_does_not_count_a_piece_whose_name_is_fre
 }
 
 #[test]
-fn a_piece_whose_look_found_a_claim_counts_only_with_the_next_line() {
+fn a_piece_whose_fence_check_found_a_claim_counts_only_with_the_next_line() {
     let (site, stage) = (Site::new(69), Arc::new(Mutex::new(0)));
     let now = stage.clone();
     let bucket = tap(&site.store, move |request, store| {
@@ -115,7 +115,7 @@ fn a_rule_that_expires_old_objects_is_found_whatever_its_age() {
     }
 }
 
-/// No backup runs, and the volume has no room for all that `hold` allows. Commits go on, and the gap is told.
+/// No backup runs, and the volume has no space for all that `hold` allows. Commits go on, and the gap is told.
 fn unshipped_log_gives_way(site: &Site, at: Placement, options: &Options) {
     const PAGES: u64 = 16;
     const LARGE: usize = 64 << 10;
