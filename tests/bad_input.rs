@@ -685,7 +685,7 @@ mod as_root {
             Err(e) => assert_eq!(e.kind(), std::io::ErrorKind::StorageFull),
         }
         // Now there is space for the directories and superblocks, but not for the log.
-        small.free_space();
+        small.remove_filler();
         let _ = fs::remove_dir_all(&at);
         fs::create_dir(&at).unwrap();
         let e = Volume::create(&at, &options()).unwrap_err();

@@ -4,10 +4,6 @@ use crate::common::{self, PATIENCE, block_on, until};
 use quorate::{Commit, Options, PageId, Store, StoreError, Table, Volume, WriteError};
 use std::error::Error;
 use std::path::Path;
-use std::pin::pin;
-use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
-use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 const ROLES: Table<&str, &str> = Table::new("roles");

@@ -169,7 +169,7 @@ fn a_disk_in_trouble(kind: &str, mib: u64) {
     disk.fill();
     commits(2500);
     assert!(!live(), "{kind}: all slots are live on a full disk");
-    disk.free_space();
+    disk.remove_filler();
     until_or(live, || format!("no rejoin once there is space: {}", health()));
     assert!(volume.wait_repaired(common::PATIENCE), "{:#?}", volume.health());
     commits(10);

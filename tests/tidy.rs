@@ -3,6 +3,7 @@
 mod layers;
 mod messages;
 mod rules;
+mod scaffolding;
 mod store;
 
 use std::path::{Path, PathBuf};

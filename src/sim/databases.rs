@@ -95,7 +95,7 @@ fn a_crash_leaves_a_prefix_of_the_calls_on_a_mount() {
 
     let mut losses = 0;
     for seed in seeds() {
-        let (mut states, mut random) = (vec![Files::new()], seed);
+        let (mut states, mut random) = (vec![Files::new()], crate::random::Random::new(seed));
         let played = Stage::new(seed).play(|volume| {
             let store = Store::over(volume)?;
             let (read, mut found) = (store.read()?, Files::new());
@@ -114,8 +114,7 @@ fn a_crash_leaves_a_prefix_of_the_calls_on_a_mount() {
                 files.open_queue();
             }
             for _ in 0..60 {
-                random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                call(&files, &mut states, (random >> 33) as usize)?;
+                call(&files, &mut states, (random.next() >> 33) as usize)?;
             }
             Ok(())
         });

@@ -79,7 +79,7 @@ fn a_full_az_does_not_stall_commits() {
             assert_eq!(full, !s.gaps.is_empty(), "{s:?}");
         }
         // With free space its slots rejoin by themselves.
-        disks.mounts[1].free_space();
+        disks.mounts[1].remove_filler();
         let slots = || volume.health().slots;
         until_or(|| slots().iter().all(|s| s.away.is_none()), || format!("{:#?}", slots()));
         put(&volume, PageId::ROOT, 5000).unwrap().wait().unwrap();
@@ -609,7 +609,7 @@ fn a_failed_log_write_does_not_count_as_a_copy() {
         }
         let lacks = |s: &quorate::SlotHealth| s.away.is_some() || !s.gaps.is_empty();
         until_or(|| volume.health().slots[2..4].iter().all(lacks), || format!("{:#?}", volume.health().slots));
-        disk.free_space();
+        disk.remove_filler();
         assert!(volume.wait_repaired(common::PATIENCE), "{:#?}", volume.health());
         volume.close().unwrap();
         let found = Volume::open_read_only(Placement::new(&azs), &options()).unwrap().verify();

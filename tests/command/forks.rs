@@ -181,7 +181,6 @@ fn the_advice_of_a_refused_follow_saves_the_fork_and_lets_the_volume_follow() {
 #[cfg(feature = "mount")]
 mod as_root {
     use super::*;
-    use std::io::{BufRead, BufReader};
     use std::os::unix::fs::FileExt;
 
     #[test]

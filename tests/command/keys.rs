@@ -4,7 +4,6 @@ use super::{command, fails, json, ok, ran, text};
 use crate::common::{self, Child, PATIENCE, let_time_pass, until};
 use quorate::{Keys, Options, PageId, Store, Volume};
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::Stdio;

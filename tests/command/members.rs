@@ -1,10 +1,9 @@
 //! The commands for writers and members.
 
-use super::{command, fails, json, ok, run, start, text};
+use super::{fails, json, ok, run, start, text};
 use crate::common::{self, until};
 use quorate::{Options, Store, Table};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, Stdio};
+use std::io::{Read, Write};
 
 #[test]
 fn a_command_runs_wherever_the_writer_is() {

@@ -59,7 +59,6 @@ mod as_root {
     #[test]
     #[ignore = "needs root: makes cgroups, and mounts"]
     fn a_mount_serves_a_file_that_is_larger_than_the_limit() {
-        use std::io::{BufRead, BufReader};
         let (dir, groups) = (common::dir(), Groups::new("mount", 96));
         let [volume, file, at] = ["volume", "file", "at"].map(|name| dir.path().join(name));
         fs::create_dir(&at).unwrap();

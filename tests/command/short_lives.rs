@@ -2,7 +2,6 @@
 
 use super::{command, ok, text};
 use crate::common::{self, Child, Random};
-use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -365,7 +365,7 @@ impl Mount {
     }
 
     /// Removes the file of `fill`.
-    pub fn free_space(&self) {
+    pub fn remove_filler(&self) {
         fs::remove_file(self.path.join("filler")).unwrap();
         assert!(run("sync", &["-f", self.path.to_str().unwrap()]));
     }

@@ -144,7 +144,7 @@ mod as_root {
             on_full_disk(false, |disk| {
                 let store = open(&disk.path);
                 is_full(&store);
-                disk.free_space();
+                disk.remove_filler();
                 recovers(&store, buffered());
                 store.close().unwrap();
             });

@@ -195,7 +195,7 @@ mod as_root {
         disk.fill();
         assert_eq!(parent.volume().create_fork("named", None).unwrap_err().kind(), ErrorKind::Full);
         assert!(parent.volume().forks().is_empty());
-        disk.free_space();
+        disk.remove_filler();
         parent.volume().create_fork("named", None).unwrap();
     }
 }

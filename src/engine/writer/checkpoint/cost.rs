@@ -11,6 +11,7 @@ use crate::engine::checkpoint::pending::{self, EntryChange, PendingChanges};
 use crate::engine::format::record;
 use crate::engine::log::buffer::LogBuffer;
 use crate::engine::page::overlay::{Layer, PageVersion};
+use crate::random::Random;
 use std::collections::BTreeSet;
 
 const BLOCK: u64 = 4096;
@@ -51,7 +52,7 @@ struct TableModel {
     log: LogBuffer,
     layer: Layer,
     pending: PendingChanges,
-    random: u64,
+    random: Random,
     /// The length of a full node.
     node_len: usize,
     cost: Cost,
@@ -68,7 +69,7 @@ impl TableModel {
             log,
             layer: Layer::new(),
             pending: PendingChanges::default(),
-            random: 1,
+            random: Random::new(1),
             node_len,
             cost: Cost::default(),
         }
@@ -92,10 +93,7 @@ impl TableModel {
     }
 
     fn update(&mut self) {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        let page = PageId(self.random % self.workload.pages);
+        let page = PageId(self.random.below(self.workload.pages));
         self.cost.updates += 1;
         let (lsn, grown) = self.append(&[UPDATE], self.cost.updates.is_multiple_of(TOGETHER));
         self.cost.log += grown;

@@ -62,7 +62,7 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
         let _candidate = candidate::watch(config.clone(), member.clone(), owner.volume.clone())?;
         let _watch = settings::watch(ctx, path, move |now| owner.follow(now))?;
         let _role = role::watch(member.clone(), messages.clone())?;
-        ClusterDriver::new(config, policy, messages)?.run(DriverMessage::Look, &inbox)?;
+        ClusterDriver::new(config, policy, messages)?.run(DriverMessage::Poll, &inbox)?;
         Ok(())
     };
     let result = serve();

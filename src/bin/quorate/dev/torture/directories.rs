@@ -131,7 +131,7 @@ pub fn fill(disk: &Path) -> Result<(), CliError> {
     fill().map_err(at_path(disk))
 }
 
-pub fn free_space(disk: &Path) -> Result<(), CliError> {
+pub fn remove_filler(disk: &Path) -> Result<(), CliError> {
     let resized = resize(disk, SMALL_DISK_BYTES).map_err(io::Error::from);
     resized.and_then(|()| fs::remove_file(disk.join(FILLER))).map_err(at_path(disk))
 }

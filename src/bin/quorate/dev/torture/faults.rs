@@ -23,7 +23,7 @@ enum Undoing {
     Continue(Duty),
     PutBack(AwayDirectory),
     PutBucketBack(AwayDirectory),
-    FreeSpace(Vec<PathBuf>),
+    RemoveFillers(Vec<PathBuf>),
     SetClock,
 }
 
@@ -113,7 +113,7 @@ impl TortureRound<'_> {
                     remove_tree(&bucket.place)?;
                     bucket.put_back()?;
                 }
-                Undoing::FreeSpace(disks) => disks.iter().try_for_each(|disk| directories::free_space(disk))?,
+                Undoing::RemoveFillers(disks) => disks.iter().try_for_each(|disk| directories::remove_filler(disk))?,
                 Undoing::SetClock => self.shift_clock(0),
             }
         }
@@ -170,5 +170,5 @@ impl TortureRound<'_> {
 
 fn fill(disks: Vec<PathBuf>) -> Result<Undoing, Halt> {
     disks.iter().try_for_each(|disk| directories::fill(disk))?;
-    Ok(Undoing::FreeSpace(disks))
+    Ok(Undoing::RemoveFillers(disks))
 }

@@ -48,7 +48,7 @@ pub fn zero(fd: &OwnedFd, start: u64) -> io::Result<()> {
 }
 
 /// A way to write [`FloorFiles`] durably.
-pub trait Backend: Send {
+pub trait Backend: Send + Sync {
     /// Queues a write to the file with this index. It begins with the next `wait` at the latest.
     fn queue(&mut self, file: usize, offset: u64, len: usize) -> io::Result<()>;
 
