@@ -4,7 +4,7 @@
 #![cfg(not(quorate_loom))]
 // Dead code is found by the build with all features.
 #![cfg_attr(
-    not(all(feature = "io-uring", feature = "sim", feature = "sqlite", feature = "mount", feature = "backup")),
+    not(all(feature = "sim", feature = "sqlite", feature = "mount", feature = "backup")),
     allow(dead_code, reason = "some code is needed only by a feature that is off")
 )]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, reason = "a failing test shows the line"))]
@@ -51,6 +51,9 @@ mod health;
 mod error;
 
 mod base;
+
+// Linux, or plain POSIX.
+mod os;
 
 #[cfg(any(doc, doctest))]
 pub mod manual;

@@ -2,6 +2,7 @@
 
 mod layers;
 mod messages;
+mod os;
 mod rules;
 mod scaffolding;
 mod store;

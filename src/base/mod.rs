@@ -1,4 +1,4 @@
-//! Units, plain values and small tools that all modules share. They import nothing else of this crate.
+//! Units, plain values and small tools that all modules share. They import only `os`.
 
 pub mod backoff;
 pub mod bugs;

@@ -1,10 +1,11 @@
 //! Memory for keys.
 
-use memmap2::{Advice, MmapMut};
+use crate::os;
+use memmap2::MmapMut;
 use std::alloc::{Layout, handle_alloc_error};
 use std::hint::black_box;
 
-/// A key in memory of its own. Core dumps leave that memory out, and it is wiped when the key is dropped.
+/// A key in memory of its own. It is wiped when the key is dropped, and under Linux core dumps leave it out.
 pub struct Secret(MmapMut);
 
 impl Secret {
@@ -21,8 +22,7 @@ impl Secret {
 
     pub(crate) fn zeroed(len: usize) -> Secret {
         let memory = MmapMut::map_anon(len).unwrap_or_else(|_| handle_alloc_error(Layout::new::<[u8; 4096]>()));
-        // Only kernels that write no core dumps, such as gVisor, refuse the advice.
-        let _ = memory.advise(Advice::DontDump);
+        os::memory::exclude_from_core_dumps(&memory);
         Secret(memory)
     }
 

@@ -133,7 +133,7 @@ pub enum ColdError {
     #[error("a temporary volume keeps six copies: create a volume in directories")]
     Temporary,
     /// A file system cannot free a part of a file. Nothing was changed.
-    #[error("the file system of {} has no holes, so fragments would save nothing: use ext4, xfs or btrfs", .0.display())]
+    #[error("the file system of {} has no holes, so fragments would save nothing: use ext4, xfs or btrfs{}", .0.display(), if crate::os::file::FINDS_HOLES { "" } else { " under Linux, because holes are not looked for on this system" })]
     NoHoles(PathBuf),
     /// A member could not read the volume any more. Nothing was changed.
     #[error("process {pid} has joined the volume with release 0.2.0, which cannot read fragments: upgrade or stop it")]

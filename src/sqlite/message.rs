@@ -1,9 +1,8 @@
 //! The messages between a connection and the process that writes the volume for it. Each is one packet of a socket: a byte
 //! for its kind, five numbers of eight bytes, little-endian, and up to [`BYTES_MAX`] bytes.
 
+use crate::os;
 use crate::store::raw::transaction::FileVersion;
-use rustix::io::retry_on_intr;
-use rustix::net::{RecvFlags, SendFlags};
 use std::io;
 use std::os::fd::OwnedFd;
 
@@ -74,15 +73,14 @@ impl SentMessage {
 
     /// It never waits.
     pub fn send(&self, socket: &OwnedFd) -> io::Result<()> {
-        let packet = self.encode();
-        Ok(retry_on_intr(|| rustix::net::send(socket, &packet, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)).map(drop)?)
+        os::socket::send(socket, &[io::IoSlice::new(&self.encode())], None)
     }
 
-    pub fn receive(socket: &OwnedFd, flags: RecvFlags) -> io::Result<SentMessage> {
+    pub fn receive(socket: &OwnedFd, waits: bool) -> io::Result<SentMessage> {
         let mut packet = [0; HEADER + BYTES_MAX + 1];
-        let mut receive = || retry_on_intr(|| rustix::net::recv(socket, &mut packet[..], flags).map(|(len, _)| len));
+        let mut receive = || os::socket::receive_into(socket, &mut packet, waits);
         // A peer that has closed with unread messages causes one reset. Its own last messages come behind that.
-        let len = receive().or_else(|e| if e == rustix::io::Errno::CONNRESET { receive() } else { Err(e) })?;
+        let len = receive().or_else(|e| if e.kind() == io::ErrorKind::ConnectionReset { receive() } else { Err(e) })?;
         SentMessage::decode(&packet[..len]).ok_or(io::ErrorKind::InvalidData.into())
     }
 }

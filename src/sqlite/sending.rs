@@ -3,18 +3,19 @@
 //! Its changes stay here until the writer has committed them, so it outlives that writer. It has the turn all the while.
 //! So if a writer dies in the commit, the next one's state tells the outcome: the database is as it was, or has the changes.
 
-use crate::engine::disk::connection::{Kind, peer, send};
+use crate::engine::disk::connection::{Kind, send};
 use crate::engine::disk::control_socket;
 use crate::engine::disk::control_socket::TRANSACTION;
-use crate::engine::slot::lock_holder::is_stopped;
 use crate::error::NotHere;
+use crate::os::process::is_stopped;
+use crate::os::socket::{SHUTDOWN_KEEPS_PACKETS, peer};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::{BYTES_MAX, SentMessage};
 use crate::store::api::file::ReadFile;
 use crate::store::raw::transaction::FileVersion;
 use crate::volume::member::Member;
 use rustix::event::{PollFd, PollFlags, Timespec};
-use rustix::net::{RecvFlags, Shutdown};
+use rustix::net::Shutdown;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::fd::OwnedFd;
@@ -155,7 +156,10 @@ pub(super) struct WriterLine {
 impl WriterLine {
     /// Asks for a lock, and returns the writer's answer. None if there is no writer that takes transactions, and answers.
     pub fn lock(member: &Member, lock: &SentMessage) -> Result<Option<(WriterLine, u8)>, SqliteError> {
-        let Some((epoch, name, azs)) = member.other_writer() else { return Ok(None) };
+        // Without that, `receive` could miss that a commit has begun. The processes take turns with the volume then.
+        let Some((epoch, name, azs)) = member.other_writer().filter(|_| SHUTDOWN_KEEPS_PACKETS) else {
+            return Ok(None);
+        };
         let socket = azs.iter().find_map(|az| control_socket::connect(az, epoch, Duration::from_millis(20)).ok());
         let asks = |socket: &OwnedFd| send(socket, Kind::Request, &format!("{TRANSACTION}{name}"), None).is_ok();
         let Some(socket) = socket.filter(asks) else { return Ok(None) };
@@ -174,8 +178,7 @@ impl WriterLine {
             .is_ok_and(|ready| ready > 0)
         {
             let is_there = matches!(self.member.writer(), Err(NotHere::Elsewhere { epoch, .. }) if epoch == self.epoch);
-            if !is_there || begun.elapsed() >= most || peer(&self.socket).is_ok_and(|peer| is_stopped(peer.pid as u32))
-            {
+            if !is_there || begun.elapsed() >= most || peer(&self.socket).is_ok_and(|peer| is_stopped(peer.pid)) {
                 return false;
             }
         }
@@ -196,7 +199,7 @@ impl WriterLine {
             // From here on the writer cannot send, and so begins no commit. All that it has sent can still be read.
             rustix::net::shutdown(&self.socket, Shutdown::Read).ok()?;
         }
-        SentMessage::receive(&self.socket, RecvFlags::DONTWAIT).ok()
+        SentMessage::receive(&self.socket, false).ok()
     }
 
     /// After an error nothing was committed.

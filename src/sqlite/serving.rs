@@ -4,9 +4,9 @@
 
 use crate::base::lsn::Lsn;
 use crate::base::printable::printable;
-use crate::engine::disk::connection::peer;
 use crate::engine::disk::control_socket::ON_TRANSACTION;
 use crate::engine::disk::limits::start_thread;
+use crate::os::socket::peer;
 use crate::sqlite::database::{Database, ParkedLock};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;
@@ -16,8 +16,8 @@ use crate::store::Store;
 use crate::store::raw::transaction::FileVersion;
 use crate::store::raw::weak::WeakStore;
 use libsqlite3_sys as ffi;
+use rustix::net::Shutdown;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
-use rustix::net::{RecvFlags, Shutdown};
 use rustix::process::{Pid, test_kill_process};
 use std::os::fd::OwnedFd;
 use std::sync::atomic::Ordering;
@@ -150,13 +150,13 @@ impl ServedTransaction<'_> {
 fn serve_one(store: &WeakStore, socket: &OwnedFd) -> Result<(), SqliteError> {
     set_socket_timeout(socket, Timeout::Recv, Some(POLL_INTERVAL)).map_err(std::io::Error::from)?;
     // A child of a killed process may keep its socket open.
-    let process = peer(socket).ok().and_then(|peer| Pid::from_raw(peer.pid));
+    let process = peer(socket).ok().and_then(|peer| Pid::from_raw(peer.pid as i32));
     let is_gone = || process.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH));
     let next = |most: Duration| {
         let begun = Instant::now();
         let goes_on = || begun.elapsed() < most && takes_writes(store) && !is_gone();
         loop {
-            match SentMessage::receive(socket, RecvFlags::empty()) {
+            match SentMessage::receive(socket, true) {
                 Err(e) if e.kind() == std::io::ErrorKind::WouldBlock && goes_on() => (),
                 message => return message.ok(),
             }

@@ -1,30 +1,30 @@
 //! Lets a thread sleep until a descriptor can be read, or another thread wakes it.
 
-use rustix::event::{EventfdFlags, PollFd, PollFlags};
+use crate::os::wake::Wake;
+use rustix::event::{PollFd, PollFlags};
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-pub struct Alarm(OwnedFd);
+pub struct Alarm(Wake);
 
 impl Alarm {
     pub fn new() -> io::Result<Alarm> {
-        Ok(Alarm(rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
+        Wake::new().map(Alarm)
     }
 
     /// Ends the present sleep, or else the next one.
     pub fn ring(&self) {
-        // It fails only if it has rung already.
-        let _ = rustix::io::write(&self.0, &1u64.to_le_bytes());
+        self.0.set();
     }
 
     /// It may return early.
     pub fn sleep<'a>(&'a self, others: impl IntoIterator<Item = BorrowedFd<'a>>, most: Option<Duration>) {
-        let all = others.into_iter().chain([self.0.as_fd()]);
+        let all = others.into_iter().chain([self.0.descriptor()]);
         let mut all: Vec<_> = all.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
         if rustix::event::poll(&mut all, most.and_then(|most| most.try_into().ok()).as_ref()).is_err() {
             std::thread::sleep(Duration::from_millis(1));
         }
-        let _ = rustix::io::read(&self.0, &mut [0; 8]);
+        self.0.clear();
     }
 }

@@ -1,5 +1,6 @@
 //! Page-aligned memory for direct I/O: a buffer that each thread keeps, and memory in huge pages.
 
+use crate::os;
 use std::io;
 
 /// Most bytes that one write call moves, and one read call of [`SlotDir::read`](crate::engine::disk::SlotDir::read).
@@ -26,7 +27,6 @@ pub fn with_buffer<R>(len: usize, f: impl FnOnce(&mut [u8]) -> io::Result<R>) ->
 /// disk 254, while a frame in pages of 4 KiB has 256.
 pub fn in_huge_pages(len: usize) -> io::Result<memmap2::MmapMut> {
     let map = memmap2::MmapMut::map_anon(len.next_multiple_of(HUGE_PAGE))?;
-    // If the kernel has no huge pages, small ones do as well.
-    let _ = map.advise(memmap2::Advice::HugePage);
+    os::memory::prefer_huge_pages(&map);
     Ok(map)
 }

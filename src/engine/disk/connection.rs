@@ -1,16 +1,12 @@
 //! Messages on a connection to the control socket.
 //!
 //! A message is one packet: a header of 64 bytes, and up to 64 KiB of text. The header holds its kind and the layout (1),
-//! four bytes each, little-endian, and then zeros. A thread that reads by io_uring is interrupted when such a read ends,
-//! so calls are tried again.
+//! four bytes each, little-endian, and then zeros.
 
 use crate::engine::format::member_message::MemberMessage;
-use rustix::io::retry_on_intr;
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
-use std::io::{self, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use crate::os;
+use std::io::{self, IoSlice};
+use std::os::fd::{BorrowedFd, OwnedFd};
 
 /// The most bytes of text in a message.
 pub const TEXT_MAX: usize = 64 << 10;
@@ -34,30 +30,16 @@ pub fn send(socket: &OwnedFd, kind: Kind, text: &str, file: Option<BorrowedFd<'_
     let mut header = [0; HEADER];
     header[..4].copy_from_slice(&(kind as u32).to_le_bytes());
     header[4..8].copy_from_slice(&LAYOUT.to_le_bytes());
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut files = SendAncillaryBuffer::new(&mut space);
-    if file.is_some() {
-        files.push(SendAncillaryMessage::ScmRights(file.as_slice()));
-    }
-    let parts = [IoSlice::new(&header), IoSlice::new(text.as_bytes())];
-    retry_on_intr(|| rustix::net::sendmsg(socket, &parts, &mut files, SendFlags::NOSIGNAL | SendFlags::DONTWAIT))?;
-    Ok(())
+    os::socket::send(socket, &[IoSlice::new(&header), IoSlice::new(text.as_bytes())], file)
 }
 
 pub fn receive(socket: &OwnedFd, waits: bool) -> io::Result<(Kind, String, Option<OwnedFd>)> {
     let wrong = |what| io::Error::new(io::ErrorKind::InvalidData, what);
-    let peek = RecvFlags::PEEK | RecvFlags::TRUNC | if waits { RecvFlags::empty() } else { RecvFlags::DONTWAIT };
-    let (_, len) = retry_on_intr(|| rustix::net::recv(socket, &mut [0u8; 0], peek))?;
-    if !(HEADER..=HEADER + TEXT_MAX).contains(&len) {
-        return Err(wrong(if len == 0 { "the connection was closed" } else { "the message has a wrong length" }));
-    }
-    let (mut message, mut space) = (vec![0; len], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
-    let (mut files, flags) = (RecvAncillaryBuffer::new(&mut space), RecvFlags::CMSG_CLOEXEC | RecvFlags::DONTWAIT);
-    retry_on_intr(|| rustix::net::recvmsg(socket, &mut [IoSliceMut::new(&mut message)], &mut files, flags))?;
-    let file = files.drain().find_map(|part| match part {
-        RecvAncillaryMessage::ScmRights(mut files) => files.next(),
-        _ => None,
-    });
+    let (message, file) = match os::socket::receive(socket, HEADER + TEXT_MAX, waits)? {
+        Some((message, _)) if message.is_empty() => return Err(wrong("the connection was closed")),
+        Some(packet) if packet.0.len() >= HEADER => packet,
+        _ => return Err(wrong("the message has a wrong length")),
+    };
     let number = |at: usize| u32::from_le_bytes([message[at], message[at + 1], message[at + 2], message[at + 3]]);
     let kind = [Kind::Request, Kind::Answer, Kind::Refusal, Kind::Member].into_iter().find(|k| *k as u32 == number(0));
     let kind = kind.filter(|_| number(4) == LAYOUT).ok_or_else(|| wrong("the message is of another release"))?;
@@ -79,14 +61,4 @@ pub fn next_message(socket: &OwnedFd) -> io::Result<Option<MemberMessage>> {
         Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(None),
         other => MemberMessage::decode(&other?.1).map(Some).ok_or(io::ErrorKind::InvalidData.into()),
     }
-}
-
-/// The process at the other end. Its number is 0 in another namespace, which the type of `rustix` cannot hold.
-pub fn peer(socket: &OwnedFd) -> io::Result<libc::ucred> {
-    let (mut peer, mut len) = (libc::ucred { pid: 0, uid: !0, gid: !0 }, size_of::<libc::ucred>() as libc::socklen_t);
-    let (fd, out) = (socket.as_raw_fd(), (&raw mut peer).cast());
-    // SAFETY: the kernel writes at most `len` bytes of a `ucred`.
-    #[allow(unsafe_code)]
-    let failed = unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, out, &raw mut len) } != 0;
-    if failed { Err(io::Error::last_os_error()) } else { Ok(peer) }
 }

@@ -2,19 +2,20 @@
 //!
 //! A connection carries one request and one answer, the messages of a member for as long as it stays, or a transaction.
 
-use crate::engine::disk::connection::{Kind, peer, receive, send};
+use crate::engine::disk::connection::{Kind, receive, send};
 use crate::engine::disk::limits::start_thread;
 use crate::health::panics;
 use crate::health::status::STATUS;
+use crate::os;
+use crate::os::socket::peer;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags};
 use rustix::fs::{AtFlags, Mode, OFlags};
-use rustix::io::{Errno, retry_on_intr};
+use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use rustix::process::{Gid, Uid};
 use std::io::{self, Read, Write};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -46,11 +47,6 @@ pub struct Listener {
     owner: u32,
 }
 
-/// A socket's address holds 107 bytes, and paths are longer, so the directory is named by its descriptor.
-fn address(directory: &OwnedFd, name: &str) -> io::Result<SocketAddrUnix> {
-    Ok(SocketAddrUnix::new(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()))?)
-}
-
 fn open_directory(az: &Path) -> io::Result<OwnedFd> {
     Ok(rustix::fs::open(az, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
 }
@@ -69,11 +65,9 @@ pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<Listener> {
             rustix::fs::unlinkat(&directory, &other, AtFlags::empty())?;
         }
     }
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None)?;
-    rustix::net::bind(&socket, &address(&directory, &name)?)?;
+    let socket = os::socket::bind(&directory, az, &name)?;
     // Connecting takes permission to write. Users who may read the slots' files get it, so that they can join.
-    rustix::fs::chmodat(&directory, &name, Mode::from(file_mode | (file_mode & 0o044) >> 1), AtFlags::empty())?;
+    rustix::fs::chmodat(&directory, &name, os::mode(file_mode | (file_mode & 0o044) >> 1), AtFlags::empty())?;
     if rustix::process::geteuid().is_root() {
         // The AZ's owner may ask as well.
         let owner = rustix::fs::fstat(&directory)?;
@@ -173,7 +167,7 @@ fn serve(
         }
         let called: Vec<bool> = all[1..].iter().map(|fd| !fd.revents().is_empty()).collect();
         for (socket, _) in sockets.iter().zip(called).filter(|(_, called)| *called) {
-            match rustix::net::accept_with(&socket.socket, SocketFlags::CLOEXEC) {
+            match os::socket::accept(&socket.socket) {
                 // A process that hangs up early gets no answer.
                 Ok(connection) => drop(serve_one(connection, socket.owner)),
                 Err(Errno::AGAIN | Errno::INTR | Errno::CONNABORTED) => (),
@@ -246,13 +240,7 @@ fn reply(answer: &Answerer, connection: &OwnedFd, request: &str) -> io::Result<(
 
 /// Connects to the control socket of epoch `epoch` in an AZ. This, and each wait for a message, takes at most `most`.
 pub fn connect(az: &Path, epoch: u64, most: Duration) -> io::Result<OwnedFd> {
-    let directory = open_directory(az)?;
-    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-    set_socket_timeout(&socket, Timeout::Send, Some(most))?;
-    set_socket_timeout(&socket, Timeout::Recv, Some(most))?;
-    let address = address(&directory, &name_of(epoch))?;
-    retry_on_intr(|| rustix::net::connect(&socket, &address))?;
-    Ok(socket)
+    os::socket::connect(&open_directory(az)?, az, &name_of(epoch), most)
 }
 
 /// Asks the process that has the control socket of epoch `epoch` in an AZ, and waits up to `most` for its answer. The inner error
@@ -268,7 +256,6 @@ pub fn ask(az: &Path, epoch: u64, request: &str, most: Duration) -> io::Result<R
 mod tests {
     use super::*;
     use crate::engine::disk::connection::{HEADER, TEXT_MAX};
-    use rustix::net::SendFlags;
     use std::os::unix::fs::FileTypeExt;
 
     const MOST: Duration = Duration::from_secs(60);
@@ -320,18 +307,11 @@ mod tests {
     fn silence_and_wrong_messages_disturb_nobody() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let _open = server(temp.path(), 1);
-        let connect = || {
-            let socket =
-                rustix::net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
-                    .unwrap();
-            let directory = open_directory(temp.path()).unwrap();
-            rustix::net::connect(&socket, &address(&directory, &name_of(1)).unwrap()).unwrap();
-            socket
-        };
+        let connect = || connect(temp.path(), 1, MOST).unwrap();
         let silent = connect();
         for message in [&b"x"[..], &[0xFF; HEADER], &[0; HEADER]] {
             let socket = connect();
-            rustix::net::send(&socket, message, SendFlags::NOSIGNAL).unwrap();
+            os::socket::send(&socket, &[io::IoSlice::new(message)], None).unwrap();
         }
         assert_eq!(ask(temp.path(), 1, "hello", MOST).unwrap(), Ok("HELLO".into()));
         drop(silent);

@@ -1,4 +1,4 @@
-//! A slot's directory on a real file system: O_DIRECT, `RWF_DSYNC`, fallocate.
+//! A slot's directory on a real file system, with direct I/O where the system has it.
 //!
 //! Page reads go through `timed_reads`, and the log writes of an open volume through `slot::real`.
 
@@ -11,15 +11,15 @@ use crate::base::lsn::{Slot, format};
 use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer};
 use crate::engine::disk::file::directory::Above;
 use crate::engine::disk::file::open_files::OpenFiles;
-use crate::engine::disk::file_system;
 use crate::engine::disk::mount::mount_of;
 use crate::engine::disk::timed_reads::{FileRead, READ_MAX, TimedReads};
 use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotDirs, SlotSite, owner};
 use crate::engine::format::file_name::FileName;
+use crate::os::{self, WriteMode};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, Mode, OFlags, RawDir, SeekFrom};
-use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
+use rustix::fs::OFlags;
+use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::num::NonZeroU64;
@@ -41,7 +41,7 @@ pub struct FileDir {
     cached: AtomicBool,
     /// The directory, held open so that work that began in it ends in it, even if another one takes its place.
     held: Mutex<Option<Arc<OwnedFd>>>,
-    /// Where the slot's directory is made if it is missing, held open since [`SlotDir::site`] told what lies there.
+    /// Where the slot's directory is made if it is missing, held open since [`SlotDir::site`] reported what lies there.
     above: Mutex<Option<Above>>,
     files: Mutex<OpenFiles>,
     pub meter: IoMeter,
@@ -130,7 +130,7 @@ impl FileDir {
     fn drop_cached(&self, fd: &OwnedFd, offset: u64, len: usize) -> io::Result<()> {
         if self.cached.load(Ordering::Relaxed) {
             let len = NonZeroU64::new(len as u64);
-            rustix::fs::fadvise(fd, offset, len, rustix::fs::Advice::DontNeed)?;
+            os::file::drop_cache(fd, offset, len)?;
         }
         Ok(())
     }
@@ -155,19 +155,19 @@ impl FileDir {
         bytes.as_ptr().addr().is_multiple_of(self.block) && bytes.len().is_multiple_of(self.block)
     }
 
-    fn write_chunks(&self, fd: &OwnedFd, offset: u64, bytes: &[u8], flags: ReadWriteFlags) -> io::Result<()> {
+    fn write_chunks(&self, fd: &OwnedFd, offset: u64, bytes: &[u8], mode: WriteMode) -> io::Result<()> {
         for (i, chunk) in bytes.chunks(CHUNK).enumerate() {
             let at = offset + (i * CHUNK) as u64;
             let len = chunk.len().next_multiple_of(self.block);
             self.meter.count_writes(1, len as u64);
             if self.is_aligned(chunk) {
-                write_whole(fd, chunk, at, flags)?;
+                write_whole(fd, chunk, at, mode)?;
                 continue;
             }
             with_buffer(len, |aligned| {
                 aligned[..chunk.len()].copy_from_slice(chunk);
                 aligned[chunk.len()..].fill(0);
-                write_whole(fd, aligned, at, flags)
+                write_whole(fd, aligned, at, mode)
             })?;
         }
         Ok(())
@@ -187,11 +187,7 @@ impl SlotDir for FileDir {
             return Err(io::Error::new(io::ErrorKind::NotFound, "another directory is in the slot's place"));
         }
         let mut names = Vec::new();
-        let mut buffer = Vec::with_capacity(8192);
-        let mut entries = RawDir::new(dir, buffer.spare_capacity_mut());
-        while let Some(entry) = entries.next() {
-            names.extend(entry?.file_name().to_str().ok().and_then(FileName::parse));
-        }
+        os::file::list(dir, |name| names.extend(name.to_str().ok().and_then(FileName::parse)))?;
         names.sort_unstable();
         Ok(names)
     }
@@ -214,12 +210,12 @@ impl SlotDir for FileDir {
         let dir = self.directory_or_new()?;
         self.meter.count_writes(2, 0);
         let make =
-            || Ok(rustix::fs::openat(&dir, name.to_string(), flags, Mode::from(self.mode.load(Ordering::Relaxed)))?);
+            || Ok(rustix::fs::openat(&dir, name.to_string(), flags, os::mode(self.mode.load(Ordering::Relaxed)))?);
         let file = self.with_descriptor(self.patience(), make)?;
         owner::inherit(&file, &dir)?;
         // ext2, and ext4 without a journal, write the file's inode only when the file itself is synced.
-        rustix::fs::fsync(&file)?;
-        Ok(rustix::fs::fsync(&dir)?)
+        os::file::sync_all(&file)?;
+        Ok(os::file::sync_all(&dir)?)
     }
 
     fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
@@ -326,18 +322,14 @@ impl SlotDir for FileDir {
         let open = self.files.lock().get(name);
         let new = || self.with_descriptor(self.patience(), || self.open_file(name, false)).map(Arc::new);
         let fd = open.map_or_else(new, Ok)?;
-        // A place behind the file's end has neither data nor a hole.
-        let seek = |to, otherwise| match rustix::fs::seek(&fd, to) {
-            Err(Errno::NXIO) => Ok(otherwise),
-            found => found,
-        };
         let (mut holes, mut at) = (Vec::new(), range.start);
         while holes.len() < most {
-            let from = seek(SeekFrom::Hole(at), at)?;
+            // The place after the file's end counts as a hole.
+            let from = os::file::next_hole(&fd, at)?.unwrap_or(at);
             if from >= range.end {
                 break;
             }
-            at = seek(SeekFrom::Data(from), range.end)?.min(range.end);
+            at = os::file::next_data(&fd, from)?.unwrap_or(range.end).min(range.end);
             holes.push(from..at);
         }
         Ok(holes)
@@ -349,10 +341,10 @@ impl SlotDir for FileDir {
         let len = rustix::fs::fstat(&fd)?.st_size as u64;
         let at = len.next_multiple_of(4 * format::FRAME);
         rustix::fs::ftruncate(&fd, at + format::FRAME)?;
-        let punched = fallocate(&fd, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, at, format::FRAME);
-        let is_told = is_hole(&fd, at, format::FRAME as usize);
+        let punched = os::file::punch(&fd, at, format::FRAME);
+        let is_found = is_hole(&fd, at, format::FRAME as usize);
         rustix::fs::ftruncate(&fd, len)?;
-        Ok(is_told && !matches!(punched, Err(Errno::OPNOTSUPP | Errno::NOSYS)))
+        Ok(is_found && punched != Ok(false))
     }
 
     fn forget_fragments(&self) {
@@ -360,7 +352,7 @@ impl SlotDir for FileDir {
     }
 
     fn write_unflushed(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.write_chunks(&*self.open(name, true)?, offset, bytes, ReadWriteFlags::empty())
+        self.write_chunks(&*self.open(name, true)?, offset, bytes, WriteMode::Unflushed)
     }
 
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
@@ -375,18 +367,18 @@ impl SlotDir for FileDir {
                 let mut slices: Vec<io::IoSlice<'_>> = run.iter().map(|(_, bytes)| io::IoSlice::new(bytes)).collect();
                 let len: usize = run.iter().map(|(_, bytes)| bytes.len()).sum();
                 self.meter.count_writes(1, len as u64);
-                write_slices(&fd, &mut slices, run[0].0, ReadWriteFlags::empty())?;
+                write_slices(&fd, &mut slices, run[0].0, WriteMode::Unflushed)?;
                 continue;
             };
-            self.write_chunks(&fd, *offset, bytes, ReadWriteFlags::empty())?;
+            self.write_chunks(&fd, *offset, bytes, WriteMode::Unflushed)?;
         }
         self.meter.count_writes(1, 0);
-        Ok(rustix::fs::fdatasync(&fd)?)
+        Ok(os::file::sync_data(&fd)?)
     }
 
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let fd = self.open(name, true)?;
-        self.write_chunks(&fd, offset, bytes, ReadWriteFlags::DSYNC)
+        self.write_chunks(&fd, offset, bytes, WriteMode::Durable)
     }
 
     fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
@@ -403,32 +395,26 @@ impl SlotDir for FileDir {
         if is_too_long {
             // A range that is allocated already needs no space, so that repair works on a full disk, too. Moving the
             // descriptor's own position does no harm, because no call uses it.
-            let hole = rustix::fs::seek(&fd, SeekFrom::Hole(offset)).unwrap_or(offset);
+            let hole = os::file::next_hole(&fd, offset).ok().flatten().unwrap_or(offset);
             return if hole >= offset + len { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) };
         }
         self.meter.count_writes(1, 0);
-        match fallocate(&fd, FallocateFlags::empty(), offset, len) {
-            // The file system has no such call. Writes allocate their space then, and may find the disk full.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
-            other => Ok(other?),
-        }
+        Ok(os::file::allocate(&fd, offset, len)?)
     }
 
     fn zero(&self, name: FileName, offset: u64, len: usize) -> io::Result<()> {
         let fd = self.open(name, false)?;
-        // Other file systems never write in place, or need no metadata for a block's first write: zeroing would only
-        // double the work.
-        if !matches!(file_system::file_system(&fd)?, "ext4" | "xfs") {
+        if !os::file_system::gains_from_zeroing(&fd)? {
             return Err(io::ErrorKind::Unsupported.into());
         }
         self.find_flush_device(name, &fd)?;
         // A mapping that is never written takes one page of memory, whatever its length.
-        self.write_chunks(&fd, offset, &memmap2::MmapMut::map_anon(len)?, ReadWriteFlags::DSYNC)
+        self.write_chunks(&fd, offset, &memmap2::MmapMut::map_anon(len)?, WriteMode::Durable)
     }
 
     fn flush(&self, name: FileName) -> io::Result<()> {
         self.meter.count_writes(1, 0);
-        Ok(rustix::fs::fdatasync(self.open(name, false)?)?)
+        Ok(os::file::sync_data(self.open(name, false)?)?)
     }
 
     fn drain(&self, name: FileName) -> io::Result<()> {
@@ -442,21 +428,17 @@ impl SlotDir for FileDir {
     }
 
     fn punch(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         let fd = self.open(name, false)?;
         self.meter.count_writes(1, 0);
         // A disk that hangs keeps its turn forever, so the others go on without one.
         let turn = self.punching.try_lock_for(PUNCH_TURN);
         let begun = Instant::now();
-        let punched = fallocate(&fd, flags, offset, len);
+        let punched = os::file::punch(&fd, offset, len);
         drop(turn);
-        match punched {
+        if !punched? {
             // The space stays taken until the whole file is removed.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                self.meter.punches_refused.fetch_add(1, Ordering::Relaxed);
-                return Ok(());
-            }
-            other => other?,
+            self.meter.punches_refused.fetch_add(1, Ordering::Relaxed);
+            return Ok(());
         }
         // Pauses for as long as the punch took, so that log writes can take the file's lock.
         let took = begun.elapsed();
@@ -509,17 +491,9 @@ pub fn read_together(
     done
 }
 
-/// Allocates or punches a range. A signal to the thread may interrupt that: then it begins again.
-fn fallocate(fd: impl AsFd, flags: FallocateFlags, offset: u64, len: u64) -> rustix::io::Result<()> {
-    retry_on_intr(|| rustix::fs::fallocate(&fd, flags, offset, len))
-}
-
 /// Whether a range was never written, so that it reads as zeros. False on a file system that cannot tell.
 fn is_hole(fd: &OwnedFd, offset: u64, len: usize) -> bool {
-    match rustix::fs::seek(fd, SeekFrom::Data(offset)) {
-        Ok(data) => data >= offset + len as u64,
-        Err(e) => e == Errno::NXIO,
-    }
+    os::file::next_data(fd, offset).is_ok_and(|data| data.is_none_or(|data| data >= offset + len as u64))
 }
 
 /// Makes a directory's entries durable.
@@ -527,23 +501,18 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Writes all of `bytes`, durably (`RWF_DSYNC`).
+/// Writes all of `bytes`, durably.
 pub fn write_durably(fd: impl AsFd, bytes: &[u8], offset: u64) -> io::Result<()> {
-    write_whole(fd, bytes, offset, ReadWriteFlags::DSYNC)
+    write_whole(fd, bytes, offset, WriteMode::Durable)
 }
 
-fn write_whole(fd: impl AsFd, bytes: &[u8], offset: u64, flags: ReadWriteFlags) -> io::Result<()> {
-    write_slices(fd, &mut [io::IoSlice::new(bytes)], offset, flags)
+fn write_whole(fd: impl AsFd, bytes: &[u8], offset: u64, mode: WriteMode) -> io::Result<()> {
+    write_slices(fd, &mut [io::IoSlice::new(bytes)], offset, mode)
 }
 
-fn write_slices(
-    fd: impl AsFd,
-    mut slices: &mut [io::IoSlice<'_>],
-    mut offset: u64,
-    flags: ReadWriteFlags,
-) -> io::Result<()> {
+fn write_slices(fd: impl AsFd, mut slices: &mut [io::IoSlice<'_>], mut offset: u64, mode: WriteMode) -> io::Result<()> {
     while slices.iter().any(|s| !s.is_empty()) {
-        match rustix::io::pwritev2(&fd, slices, offset, flags) {
+        match os::file::write(&fd, slices, offset, mode) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(n) => {
                 io::IoSlice::advance_slices(&mut slices, n);

@@ -1,199 +1,23 @@
-//! The facts that a volume needs about the file systems below it: which ones other machines write to, how direct I/O
-//! works, and which disks they lie on.
+//! Judges the file systems below a volume: whether other machines write to them, and whether they keep their files.
 
-use rustix::fs::{AtFlags, Mode, OFlags, StatxFlags};
-use rustix::io::Errno;
-use rustix::ioctl::{Getter, Opcode, ioctl, opcode};
-use std::collections::BTreeSet;
-use std::fs;
-use std::io;
-use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
-
-/// The facts about a kind of file system.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Sort {
-    /// Only this machine writes to it, so inotify reports every change.
-    Local,
-    /// As `Local`, and nothing survives a restart.
-    Volatile,
-    /// Other machines may write to it.
-    Remote,
-    /// As `Remote`, or it may lie over such a one. Volumes that are there are opened without an option.
-    Unsure,
-}
-use Sort::{Local, Remote, Unsure, Volatile};
-
-/// Magic numbers that `statfs` reports, with the names.
-const FILE_SYSTEMS: [(u64, &str, Sort); 32] = [
-    (0xEF53, "ext4", Local),
-    (0x5846_5342, "xfs", Local),
-    (0x9123_683E, "btrfs", Local),
-    (0x2FC1_2FC1, "zfs", Local),
-    (0xF2F5_2010, "f2fs", Local),
-    (0xCA45_1A4E, "bcachefs", Local),
-    (0x3153_464A, "jfs", Local),
-    (0x3434, "nilfs2", Local),
-    (0x0102_1994, "tmpfs", Volatile),
-    (0x8584_58F6, "ramfs", Volatile),
-    (0x6969, "nfs", Remote),
-    (0x6573_5546, "fuse", Remote),
-    (0x0102_1997, "9p", Remote),
-    (0xFF53_4D42, "cifs", Remote),
-    (0xFE53_4D42, "smb2", Remote),
-    (0x00C3_6400, "ceph", Remote),
-    (0x0116_1970, "gfs2", Remote),
-    (0x7461_636F, "ocfs2", Remote),
-    (0x0BD0_0BD0, "lustre", Remote),
-    (0x4750_4653, "gpfs", Remote),
-    (0x5346_414F, "afs", Remote),
-    (0x794C_7630, "overlayfs", Unsure),
-    (0x6B41_4653, "kafs", Unsure),
-    (0x1983_0326, "beegfs", Unsure),
-    (0xAAD7_AAEA, "panfs", Unsure),
-    (0xBEEF_DEAD, "stornext", Unsure),
-    (0xA501_FCF5, "vxfs", Unsure),
-    (0x2003_0528, "orangefs", Unsure),
-    (0x7375_7245, "coda", Unsure),
-    (0x517B, "smb", Unsure),
-    (0x786F_4256, "vboxsf", Unsure),
-    (0xBACB_ACBC, "vmhgfs", Unsure),
-];
-
-/// The name of the file system that an open file or directory lies on; "other" for one that is not in the table.
-pub(crate) fn file_system(at: impl AsFd) -> rustix::io::Result<&'static str> {
-    let magic = rustix::fs::fstatfs(at)?.f_type as u64 & 0xFFFF_FFFF;
-    Ok(FILE_SYSTEMS.iter().find(|(m, ..)| *m == magic).map_or("other", |(_, name, _)| *name))
-}
-
-fn sort(kind: &str) -> Sort {
-    FILE_SYSTEMS.iter().find(|(_, name, _)| *name == kind).map_or(Unsure, |(.., sort)| *sort)
-}
+use crate::os::Locality::{Local, Remote, Volatile};
+use crate::os::file_system::locality;
+use std::path::Path;
 
 /// Whether other machines may write to the file system, without an event on this one: all but those that are known to be
 /// local.
 pub(crate) fn is_remote(kind: &str) -> bool {
-    !matches!(sort(kind), Local | Volatile)
+    !matches!(locality(kind), Local | Volatile)
 }
 
 /// Whether a volume may lie there only if the user allows it.
 pub(crate) fn needs_permission(kind: &str) -> bool {
-    sort(kind) == Remote
+    locality(kind) == Remote
 }
 
 /// Whether the contents of the file system do not survive a restart.
 pub(crate) fn is_volatile(kind: &str) -> bool {
-    sort(kind) == Volatile
-}
-
-/// How direct I/O works on a file.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum DirectIo {
-    /// Offsets and lengths must be multiples of this.
-    Aligned(u32),
-    /// The file system takes the flag and uses the page cache all the same, as ext4 does with `data=journal`.
-    Cached,
-    /// The kernel does not tell.
-    Unknown,
-}
-
-pub(crate) fn direct_io(file: impl AsFd) -> DirectIo {
-    match rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN) {
-        Ok(stat) if !StatxFlags::from_bits_retain(stat.stx_mask).contains(StatxFlags::DIOALIGN) => DirectIo::Unknown,
-        Ok(stat) if stat.stx_dio_offset_align == 0 => DirectIo::Cached,
-        Ok(stat) => DirectIo::Aligned(stat.stx_dio_offset_align),
-        Err(_) => DirectIo::Unknown,
-    }
-}
-
-/// How direct I/O works on new files of a directory. Asks a temporary file without a name, of which nothing is left.
-pub(crate) fn direct_io_in(directory: &Path) -> io::Result<DirectIo> {
-    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    match rustix::fs::open(directory, flags, Mode::from(0o600)) {
-        Err(Errno::OPNOTSUPP | Errno::ISDIR | Errno::NOENT) => Ok(DirectIo::Unknown),
-        file => Ok(direct_io(file?)),
-    }
-}
-
-/// A number that identifies the file system below an open directory, also after a restart: its UUID, folded to 56 bits.
-/// 0 if it has none, or the kernel does not tell.
-pub(crate) fn identity(at: impl AsFd) -> u64 {
-    uuid(at).map_or(0, |uuid| (uuid ^ uuid >> 64) as u64 & ((1 << 56) - 1))
-}
-
-/// The UUID of the file system that an open file or directory lies on.
-fn uuid(at: impl AsFd) -> Option<u128> {
-    /// The kernel's `struct fsuuid2`: a length, and that number of bytes.
-    type Answer = [u8; 17];
-    /// `FS_IOC_GETFSUUID`.
-    const GET: Opcode = opcode::read::<Answer>(0x15, 0);
-    // SAFETY: the kernel answers this request with a `struct fsuuid2`, which has 17 bytes.
-    #[allow(unsafe_code)]
-    let answer = unsafe { ioctl(&at, Getter::<GET, Answer>::new()) }.ok().filter(|answer| answer[0] == 16);
-    let bytes = answer.and_then(|answer| answer[1..].try_into().ok()).or_else(|| btrfs_uuid(&at));
-    bytes.map(u128::from_le_bytes)
-}
-
-/// The UUID of a btrfs, from kernels that do not have the call for all file systems.
-fn btrfs_uuid(at: impl AsFd) -> Option<[u8; 16]> {
-    /// The kernel's `struct btrfs_ioctl_fs_info_args`, which has the UUID behind two numbers of 8 bytes.
-    type Answer = [u8; 1024];
-    /// `BTRFS_IOC_FS_INFO`.
-    const GET: Opcode = opcode::read::<Answer>(0x94, 31);
-    if file_system(&at).ok()? != "btrfs" {
-        return None;
-    }
-    // SAFETY: btrfs answers this request with a `struct btrfs_ioctl_fs_info_args`, which has 1024 bytes.
-    #[allow(unsafe_code)]
-    let answer = unsafe { ioctl(&at, Getter::<GET, Answer>::new()) }.ok()?;
-    answer[16..32].try_into().ok()
-}
-
-/// The disks below an open directory, by their directories in sysfs. Partitions, and volumes that are made of several
-/// devices, are traced to whole disks. Without sysfs a file system counts as a disk of its own.
-pub(crate) fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
-    let stat = rustix::fs::statx(&at, "", AtFlags::EMPTY_PATH, StatxFlags::BASIC_STATS)?;
-    let device = format!("/sys/dev/block/{}:{}", stat.stx_dev_major, stat.stx_dev_minor);
-    let mut devices = vec![PathBuf::from(&device)];
-    // Each subvolume of a btrfs has a device number of its own, without a device.
-    if file_system(&at)? == "btrfs"
-        && let Some(uuid) = uuid(&at)
-    {
-        let id = uuid::Uuid::from_bytes(uuid.to_le_bytes());
-        devices = entries(Path::new(&format!("/sys/fs/btrfs/{id}/devices")));
-        devices.push(format!("btrfs {id}").into());
-    }
-    let mut disks = BTreeSet::new();
-    while let Some(device) = devices.pop() {
-        let Ok(path) = fs::canonicalize(&device) else {
-            disks.insert(device);
-            continue;
-        };
-        let below = entries(&path.join("slaves"));
-        match path.parent() {
-            Some(disk) if path.join("partition").exists() => devices.push(disk.to_path_buf()),
-            _ if below.is_empty() => drop(disks.insert(path)),
-            _ => devices.extend(below),
-        }
-    }
-    Ok(disks)
-}
-
-/// Whether direct overwrites of a file should leave their flush to `fdatasync` of another file of its file system.
-///
-/// That is certain on ext4. On xfs any `cp` can share a file's blocks with a copy, and then an overwrite changes metadata
-/// that only the file's own flush makes durable. It pays only on disks that need a flush for each durable write: they have a
-/// volatile cache, and cannot write past it (FUA).
-pub(crate) fn can_share_flushes(file: impl AsFd) -> bool {
-    let says = |disk: &Path, name, text| fs::read_to_string(disk.join(name)).is_ok_and(|own| own.trim() == text);
-    let needs_flush = |disk: &PathBuf| says(disk, "queue/write_cache", "write back") && says(disk, "queue/fua", "0");
-    file_system(&file) == Ok("ext4")
-        && matches!(direct_io(&file), DirectIo::Aligned(_))
-        && disks(&file).is_ok_and(|disks| disks.iter().all(needs_flush))
-}
-
-fn entries(directory: &Path) -> Vec<PathBuf> {
-    fs::read_dir(directory).map(|all| all.flatten().map(|entry| entry.path()).collect()).unwrap_or_default()
+    locality(kind) == Volatile
 }
 
 /// Whether the file system of a directory has less than a mebibyte free. One that cannot be written at all is not full.

@@ -15,13 +15,9 @@ pub(crate) mod memory_files;
 pub(crate) mod mount;
 pub(crate) mod mount_table;
 pub(crate) mod opener;
-#[cfg(feature = "io-uring")]
 pub(crate) mod own_ring;
 pub(crate) mod owner;
-#[cfg(feature = "io-uring")]
 pub(crate) mod read_rings;
-pub(crate) mod record_lock;
-pub(crate) mod shared_memory;
 pub(crate) mod short_timeout;
 pub(crate) mod timed_reads;
 pub(crate) mod unnamed_files;

@@ -2,38 +2,33 @@
 
 use crate::engine::disk::file_system;
 use crate::engine::quorum::mounts::SlotMount;
-use rustix::fs::{AtFlags, Dir, StatxAttributes, StatxFlags};
+use crate::os;
+use rustix::fs::Dir;
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-/// Directories above a slot that are looked at, at most.
+/// Directories above a slot that are examined, at most.
 const DEPTH_MAX: u8 = 100;
 
-/// The mount of a directory that lies `depth` names above a slot's, or is the slot's own (0). None if it cannot be told.
+/// The mount of a directory that lies `depth` names above a slot's, or is the slot's own (0). None if it is unknown.
 ///
 /// Goes up from the open directory itself, because a path may lead to another one at any time.
 pub(crate) fn mount_of(dir: impl AsFd, depth: u8) -> io::Result<Option<SlotMount>> {
     let dir = dir.as_fd();
-    let look = |path: &str| rustix::fs::statx(dir, path, AtFlags::NO_AUTOMOUNT, StatxFlags::BASIC_STATS);
-    let device = |stat: &rustix::fs::Statx| (stat.stx_dev_major, stat.stx_dev_minor);
     let mut path = String::from(".");
-    let mut here = look(&path)?;
+    let mut here = os::file_system::place(dir, &path)?;
     for depth in depth..DEPTH_MAX {
         path += "/..";
-        let above = match look(&path) {
+        let above = match os::file_system::place(dir, &path) {
             // It may be forbidden to search a directory further up.
             Err(Errno::ACCESS) => return Ok(None),
             above => above?,
         };
-        let is_top = (device(&above), above.stx_ino) == (device(&here), here.stx_ino);
-        let is_mount = match here.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT) {
-            true => here.stx_attributes.contains(StatxAttributes::MOUNT_ROOT),
-            // An old kernel does not report it.
-            false => device(&above) != device(&here),
-        };
+        let is_top = (above.device, above.inode) == (here.device, here.inode);
+        let is_mount = here.is_mount_root.unwrap_or(above.device != here.device);
         if is_top || is_mount {
-            return Ok(Some(SlotMount { own: !is_top, depth, file_system: file_system::identity(dir) }));
+            return Ok(Some(SlotMount { own: !is_top, depth, file_system: os::file_system::identity(dir) }));
         }
         here = above;
     }
@@ -47,7 +42,7 @@ pub(crate) fn is_mount_point(dir: impl AsFd) -> bool {
 
 /// Whether an open directory is the root of an empty file system that was mounted there, and that keeps its files.
 pub(crate) fn is_new_disk(dir: &OwnedFd) -> bool {
-    let keeps = || file_system::file_system(dir).is_ok_and(|kind| !file_system::is_volatile(kind));
+    let keeps = || os::file_system::name(dir).is_ok_and(|kind| !file_system::is_volatile(kind));
     // A new ext4 has `lost+found`.
     let is_expected = |name: &[u8]| matches!(name, b"." | b".." | b"lost+found");
     let is_empty = |entries: Dir| {

@@ -1,6 +1,7 @@
 //! The mount points that `/etc/fstab` and systemd's units name, and whether their disks are mounted.
 
 use crate::engine::disk::mount::is_mount_point;
+use crate::os;
 use rustix::fs::{Mode, OFlags};
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -8,8 +9,6 @@ use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-/// The units that the administrator has written or enabled. Those that a distribution only offers do not count.
-const UNITS: [&str; 3] = ["etc/systemd/system", "run/systemd/system", "run/systemd/generator"];
 /// No more of a file is read.
 const FILE_MAX: u64 = 1 << 20;
 
@@ -25,7 +24,7 @@ pub(crate) struct MountPoint {
 pub(crate) fn named(root: &Path) -> Vec<MountPoint> {
     let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let is = |path: &Path, kinds: [&str; 2]| path.extension().is_some_and(|kind| kinds.iter().any(|k| kind == *k));
-    let units = UNITS.iter().flat_map(|directory| entries(&root.join(directory)));
+    let units = os::file_system::MOUNT_UNITS.iter().flat_map(|directory| entries(&root.join(directory)));
     let units =
         units.flat_map(|path| if is(&path, ["wants", "requires"]) { entries(&path).collect() } else { vec![path] });
     let fstab = root.join("etc/fstab");
@@ -82,7 +81,8 @@ pub(crate) fn resolved(path: &Path) -> PathBuf {
 /// The mount point whose disk should hold `path`, if that disk is not mounted.
 pub(crate) fn unmounted<'a>(path: &Path, named: &'a [MountPoint]) -> Option<&'a MountPoint> {
     // This mounts a disk that is mounted on demand.
-    let open = |path: &Path| rustix::fs::open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
+    let open =
+        |path: &Path| rustix::fs::open(path, os::file::TO_INSPECT | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
     let is_mounted = |path: &Path| open(path).is_ok_and(is_mount_point);
     nearest(&resolved(path), named, is_mounted).or_else(|| nearest(path, named, is_mounted))
 }
@@ -119,7 +119,9 @@ mod tests {
         }
         let mut found: Vec<PathBuf> = named(root.path()).into_iter().map(|point| point.path).collect();
         found.sort();
-        assert_eq!(found, ["/", "/b\\9", "/c d", "/disk a", "/e"].map(PathBuf::from));
+        let mut expected = vec!["/", "/b\\9", "/c d", "/disk a", "/e"];
+        expected.retain(|path| !cfg!(quorate_posix) || !["/c d", "/e"].contains(path));
+        assert_eq!(found, expected.into_iter().map(PathBuf::from).collect::<Vec<_>>());
     }
 
     #[test]

@@ -3,12 +3,11 @@
 //! A forked child has a copy of the volume's memory, but none of its threads, and locks that another thread held stay
 //! locked in it. So each call on a volume asks first whether this is the process that opened it. Asking the kernel for
 //! the process's number would take longer than reading a cached page. Instead the number lies in a page of memory that
-//! the kernel fills with zeros in a forked child (`MADV_WIPEONFORK`).
-#![allow(unsafe_code)]
+//! the kernel fills with zeros in a forked child.
 
 use crate::base::bugs::seeded_bug;
+use crate::os;
 use memmap2::MmapMut;
-use rustix::mm::{Advice, madvise};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zerocopy::FromBytes;
@@ -44,8 +43,6 @@ impl Opener {
 fn new_page() -> Option<&'static AtomicU64> {
     // The page is never unmapped, because every volume of this process uses it.
     let page = Box::leak(Box::new(MmapMut::map_anon(size_of::<AtomicU64>()).ok()?));
-    // SAFETY: the range is the whole mapping, which is private and anonymous, and of which the kernel takes whole pages. In
-    // this process its contents stay.
-    unsafe { madvise(page.as_mut_ptr().cast(), page.len(), Advice::LinuxWipeOnFork) }.ok()?;
+    os::memory::wipe_in_forked_children(page).then_some(())?;
     AtomicU64::mut_from_bytes(page).ok().map(|word| &*word)
 }

@@ -1,26 +1,22 @@
 //! An io_uring that only the process that made it frees.
 
 use crate::engine::disk::opener::Opener;
-use io_uring::IoUring;
+use crate::os::ring::Ring;
 use std::io;
 use std::ops::{Deref, DerefMut};
 
-/// A ring whose memory a forked child does not get (`dontfork`). In the child other memory may lie at its addresses by
+/// A ring whose memory a forked child does not get. In the child other memory may lie at its addresses by
 /// now, so dropping it there must unmap nothing.
 pub(crate) struct OwnRing {
     /// None once it is dropped in a forked child.
-    ring: Option<IoUring>,
+    ring: Option<Ring>,
     maker: Opener,
 }
 
 impl OwnRing {
     /// An error if the kernel has no io_uring, denies it, or cannot wait for a limited time.
     pub fn new(entries: u32) -> io::Result<OwnRing> {
-        let ring = IoUring::builder().dontfork().build(entries)?;
-        match ring.params().is_feature_ext_arg() {
-            true => Ok(OwnRing { ring: Some(ring), maker: Opener::new() }),
-            false => Err(io::ErrorKind::Unsupported.into()),
-        }
+        Ok(OwnRing { ring: Some(Ring::new(entries)?), maker: Opener::new() })
     }
 
     /// Whether this process made the ring, so that its memory is there.
@@ -30,8 +26,8 @@ impl OwnRing {
 }
 
 impl Deref for OwnRing {
-    type Target = IoUring;
-    fn deref(&self) -> &IoUring {
+    type Target = Ring;
+    fn deref(&self) -> &Ring {
         match &self.ring {
             Some(ring) => ring,
             None => unreachable!("only the drop takes it"),
@@ -40,7 +36,7 @@ impl Deref for OwnRing {
 }
 
 impl DerefMut for OwnRing {
-    fn deref_mut(&mut self) -> &mut IoUring {
+    fn deref_mut(&mut self) -> &mut Ring {
         match &mut self.ring {
             Some(ring) => ring,
             None => unreachable!("only the drop takes it"),

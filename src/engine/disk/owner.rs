@@ -4,7 +4,8 @@
 //! which could not open its volume otherwise. All changes go through descriptors, so that a link that the service puts
 //! in a path makes root change nothing else.
 
-use rustix::fs::{AtFlags, Gid, Mode, OFlags, Stat, Uid};
+use crate::os;
+use rustix::fs::{Gid, Mode, OFlags, Stat, Uid};
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::AsFd;
@@ -17,7 +18,7 @@ pub(crate) fn inherit(new: impl AsFd, directory: impl AsFd) -> io::Result<()> {
     }
     let (is, should) = (rustix::fs::fstat(&new)?, rustix::fs::fstat(directory)?);
     if (is.st_uid, is.st_gid) != (should.st_uid, should.st_gid) && give(&new, &should)? {
-        rustix::fs::fsync(&new)?;
+        os::file::sync_all(&new)?;
     }
     Ok(())
 }
@@ -28,7 +29,7 @@ pub(crate) fn inherit_dir(new: impl AsFd, like: impl AsFd) -> io::Result<()> {
         let should = rustix::fs::fstat(like)?;
         if give(&new, &should)? {
             rustix::fs::fchmod(&new, Mode::from_raw_mode(should.st_mode))?;
-            rustix::fs::fsync(&new)?;
+            os::file::sync_all(&new)?;
         }
     }
     Ok(())
@@ -50,16 +51,15 @@ pub(crate) fn take_over_dir(path: &Path, like: &Path) -> io::Result<()> {
 /// Makes a symbolic link that belongs to the owner of the directory `like`.
 pub(crate) fn make_link(target: &Path, path: &Path, like: &Path) -> io::Result<()> {
     std::os::unix::fs::symlink(target, path)?;
-    if is_root() {
-        let link = rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
-        if rustix::fs::FileType::from_raw_mode(rustix::fs::fstat(&link)?.st_mode).is_symlink() {
-            give(&link, &rustix::fs::stat(like)?)?;
-        }
+    if is_root()
+        && let Some(link) = os::file::open_link(path)?
+    {
+        give(&link, &rustix::fs::stat(like)?)?;
     }
     Ok(())
 }
 
-fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
@@ -67,7 +67,7 @@ fn is_root() -> bool {
 /// The new file stays root's then, as on a volume without another owner.
 fn give(new: impl AsFd, should: &Stat) -> io::Result<bool> {
     let (owner, group) = (Uid::from_raw(should.st_uid), Gid::from_raw(should.st_gid));
-    match rustix::fs::chownat(new, "", Some(owner), Some(group), AtFlags::EMPTY_PATH) {
+    match os::file::set_owner(new, owner, group) {
         Err(Errno::PERM | Errno::INVAL | Errno::OPNOTSUPP) => Ok(false),
         other => Ok(other.map(|()| true)?),
     }

@@ -14,8 +14,8 @@ use crate::engine::disk::own_ring::OwnRing;
 use crate::engine::disk::timed_reads::FileRead;
 use crate::engine::format::chain_steps::ChainSteps;
 use crate::health::Limit;
-use io_uring::opcode;
-use io_uring::types::{Fd, SubmitArgs, Timespec};
+use crate::os::RingCall;
+use crate::os::ring::is_refused;
 use memmap2::MmapMut;
 use parking_lot::Mutex;
 use std::io;
@@ -36,8 +36,8 @@ pub struct ReadRings {
     stuck: Mutex<Vec<ReadRing>>,
     /// Their number, to be read without the lock.
     stuck_count: AtomicUsize,
-    /// `RWF_NOWAIT`; nothing in a test where an empty pipe stands for a disk that hangs.
-    flags: i32,
+    /// True only in a test where an empty pipe stands for a disk that hangs.
+    may_wait: bool,
 }
 
 /// A ring with the buffer that its reads go to.
@@ -79,7 +79,7 @@ impl IdleRings {
 
 impl ReadRings {
     pub fn new(idle: Arc<IdleRings>, limits: Arc<ProcessLimits>) -> ReadRings {
-        ReadRings { idle, limits, stuck: Mutex::default(), stuck_count: AtomicUsize::new(0), flags: RWF_NOWAIT }
+        ReadRings { idle, limits, stuck: Mutex::default(), stuck_count: AtomicUsize::new(0), may_wait: false }
     }
 
     /// See [`TimedReads::read`](crate::engine::disk::timed_reads::TimedReads::read). `most` is the time limit. Returns the
@@ -111,7 +111,7 @@ impl ReadRings {
             },
         };
         let mut results = [0; READS_MAX];
-        match ring.read(reads, most, self.flags, &mut results) {
+        match ring.read(reads, most, self.may_wait, &mut results) {
             ReadsEnd::Ended => (),
             // The ring is freed, because its queue may hold entries that were never submitted.
             ReadsEnd::Refused(e) => {
@@ -136,7 +136,7 @@ impl ReadRings {
                 Ok(got) if got == read.len => f(read.part, Ok(&ring.buffer[at..at + got])),
                 // The file ends here, or the rest would have to be waited for.
                 Ok(_) => left.push(read.clone()),
-                Err(_) if [-EAGAIN, -EOPNOTSUPP].contains(&result) => left.push(read.clone()),
+                Err(_) if [-libc::EAGAIN, -libc::EOPNOTSUPP].contains(&result) => left.push(read.clone()),
                 Err(_) => match io::Error::from_raw_os_error(-result) {
                     e if is_refused(&e) => {
                         self.limits.met(Limit::IoUring);
@@ -177,36 +177,33 @@ impl ReadRing {
     fn new(len: usize) -> io::Result<ReadRing> {
         let ring = OwnRing::new(READS_MAX as u32)?;
         let mut buffer = MmapMut::map_anon(len)?;
-        let whole = [io::IoSliceMut::new(&mut buffer)];
         // Registering may be refused (`RLIMIT_MEMLOCK`). Reads then use the buffer as ordinary memory.
         //
-        // SAFETY: an `IoSliceMut` has the layout of an iovec. The buffer stays mapped for as long as the ring exists,
+        // SAFETY: the buffer stays mapped for as long as the ring exists,
         // because `ReadRing` drops the ring first. The kernel writes to the buffer only during a read: then
         // `ReadRing::read` has it borrowed, or the ring is among the stuck ones, whose buffers are not used.
-        let registered = unsafe {
-            let iovecs = std::slice::from_raw_parts(whole.as_ptr().cast(), whole.len());
-            ring.submitter().register_buffers(iovecs)
-        }
-        .is_ok();
+        let registered = unsafe { ring.register_buffer(&mut buffer) }.is_ok();
         Ok(ReadRing { ring, buffer, registered, files: Vec::new(), under_way: 0 })
     }
 
     /// Reads into the buffer, back to back, and puts the number of bytes of each read, or its negative error, into
     /// `results`. If reads are stuck the caller must keep the ring, with the descriptors, until [`ReadRing::has_ended`].
-    fn read(&mut self, reads: &[FileRead], most: Duration, flags: i32, results: &mut [i32; READS_MAX]) -> ReadsEnd {
+    fn read(&mut self, reads: &[FileRead], most: Duration, may_wait: bool, results: &mut [i32; READS_MAX]) -> ReadsEnd {
         let mut at = 0;
         for (i, read) in reads.iter().enumerate() {
-            let (file, to) = (Fd(read.fd.as_raw_fd()), self.buffer[at..at + read.len].as_mut_ptr());
-            at += read.len;
-            let entry = if self.registered {
-                opcode::ReadFixed::new(file, to, read.len as u32, 0).offset(read.offset).rw_flags(flags).build()
-            } else {
-                opcode::Read::new(file, to, read.len as u32).offset(read.offset).rw_flags(flags).build()
+            let call = RingCall::Read {
+                fd: read.fd.as_raw_fd(),
+                offset: read.offset,
+                to: self.buffer[at..at + read.len].as_mut_ptr(),
+                len: read.len as u32,
+                is_registered: self.registered,
+                may_wait,
             };
+            at += read.len;
             // SAFETY: each read has its own part of the buffer, which stays mapped until the read's completion is seen:
             // `ReadRings` keeps a ring whose reads did not end, together with the descriptors, and leaks it if one is
             // still stuck in the end.
-            if unsafe { self.ring.submission().push(&entry.user_data(i as u64)) }.is_err() {
+            if !unsafe { self.ring.push(i as u64, call) } {
                 return ReadsEnd::Refused(io::ErrorKind::ResourceBusy.into());
             }
         }
@@ -214,27 +211,25 @@ impl ReadRing {
         let mut missing = reads.len();
         // The first call does not wait. A read from RAM has ended when it returns, and only slower disks need the
         // second call, which waits.
-        let mut failed = self.ring.submit().err();
+        let mut failed = self.ring.submit().err().filter(|e| e.kind() != io::ErrorKind::Interrupted);
         loop {
-            for c in self.ring.completion() {
-                results[c.user_data() as usize] = c.result();
+            for (i, result) in self.ring.completions() {
+                results[i as usize] = result;
                 missing -= 1;
             }
             if missing == 0 {
                 return ReadsEnd::Ended;
             }
             let left = most.saturating_sub(begun.elapsed());
-            let failed_for_good = failed.filter(|e| !matches!(e.raw_os_error(), Some(EINTR) | Some(ETIME)));
-            if failed_for_good.is_some() || left.is_zero() {
+            if failed.is_some() || left.is_zero() {
                 // Entries that are still in the queue were never submitted, so the kernel does not use their memory.
-                self.under_way = missing - self.ring.submission().len();
+                self.under_way = missing - self.ring.unsubmitted();
                 return match self.under_way {
-                    0 => ReadsEnd::Refused(failed_for_good.unwrap_or_else(|| io::ErrorKind::TimedOut.into())),
+                    0 => ReadsEnd::Refused(failed.unwrap_or_else(|| io::ErrorKind::TimedOut.into())),
                     _ => ReadsEnd::Stuck,
                 };
             }
-            let time = Timespec::from(left);
-            failed = self.ring.submitter().submit_with_args(missing, &SubmitArgs::new().timespec(&time)).err();
+            failed = self.ring.submit_and_wait(missing, Some(left)).err();
         }
     }
 
@@ -243,7 +238,7 @@ impl ReadRing {
         if !self.ring.is_here() {
             return false;
         }
-        self.under_way -= self.ring.completion().count();
+        self.under_way -= self.ring.completions().count();
         self.under_way == 0
     }
 }
@@ -257,12 +252,6 @@ enum ReadsEnd {
     Stuck,
 }
 
-/// The kernel refuses io_uring to this thread, for example by a seccomp filter.
-pub fn is_refused(e: &io::Error) -> bool {
-    use rustix::io::Errno;
-    matches!(Errno::from_io_error(e), Some(Errno::PERM | Errno::ACCESS | Errno::NOSYS | Errno::BADFD))
-}
-
 /// The limit because of which there is no new ring.
 fn limit_of(e: &io::Error) -> Limit {
     match e.kind() {
@@ -271,13 +260,6 @@ fn limit_of(e: &io::Error) -> Limit {
         _ => Limit::IoUring,
     }
 }
-
-const RWF_NOWAIT: i32 = 8;
-const EOPNOTSUPP: i32 = rustix::io::Errno::OPNOTSUPP.raw_os_error();
-pub const ETIME: i32 = rustix::io::Errno::TIME.raw_os_error();
-pub const ECANCELED: i32 = rustix::io::Errno::CANCELED.raw_os_error();
-pub const EINTR: i32 = rustix::io::Errno::INTR.raw_os_error();
-pub const EAGAIN: i32 = rustix::io::Errno::AGAIN.raw_os_error();
 
 #[cfg(test)]
 mod tests {
@@ -296,7 +278,7 @@ mod tests {
         let idle = Arc::new(IdleRings::new(&ProcessLimits::default()).expect("this test needs io_uring"));
         let rings = || {
             let mut rings = ReadRings::new(idle.clone(), Arc::default());
-            rings.flags = 0;
+            rings.may_wait = true;
             rings
         };
         let (hung, healthy) = (rings(), rings());
@@ -356,7 +338,7 @@ mod tests {
             ring.registered = registered;
             ring.buffer[..17].fill(0);
             let (reads, mut results) = ([read(&file, 0, 0, 9), read(&file, 1, 1, 8)], [0; READS_MAX]);
-            let end = ring.read(&reads, Duration::from_secs(60), RWF_NOWAIT, &mut results);
+            let end = ring.read(&reads, Duration::from_secs(60), false, &mut results);
             assert!(matches!(end, ReadsEnd::Ended));
             assert_eq!((&ring.buffer[..17], &results[..3]), (&b"[package]package]"[..], &[9, 8, 0][..]));
         }

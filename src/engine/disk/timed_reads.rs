@@ -4,7 +4,6 @@
 //! or that gets no ring, is done by two threads for each slot, and the reader waits for them.
 
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
-#[cfg(feature = "io-uring")]
 use crate::engine::disk::read_rings::{IdleRings, ReadRings};
 use crate::health::Limit;
 use crossbeam_channel::{Receiver, Sender, bounded};
@@ -19,10 +18,8 @@ pub const READ_MAX: Duration = Duration::from_secs(1);
 
 /// The page reads of one slot.
 pub struct TimedReads {
-    #[cfg(feature = "io-uring")]
     rings: Option<ReadRings>,
     /// For reads together with other slots. One that is stuck there says nothing about this slot.
-    #[cfg(feature = "io-uring")]
     shared_rings: Option<ReadRings>,
     /// The queue of the reading threads, which the first read that needs them starts.
     threads: Mutex<Option<Sender<ReadRequest>>>,
@@ -44,7 +41,6 @@ type ReadRequest = (FileRead, Sender<(usize, io::Result<Vec<u8>>)>);
 
 /// Resources for page reads that the slots of a volume share.
 pub struct ReadPool {
-    #[cfg(feature = "io-uring")]
     rings: Option<Arc<IdleRings>>,
     pub limits: Arc<ProcessLimits>,
 }
@@ -52,23 +48,15 @@ pub struct ReadPool {
 impl ReadPool {
     /// Uses io_uring if `io_uring` asks for it and the kernel has it.
     pub fn new(io_uring: bool) -> ReadPool {
-        #[cfg(not(feature = "io-uring"))]
-        let _ = io_uring;
         let limits = Arc::<ProcessLimits>::default();
-        ReadPool {
-            #[cfg(feature = "io-uring")]
-            rings: io_uring.then(|| IdleRings::new(&limits)).flatten().map(Arc::new),
-            limits,
-        }
+        ReadPool { rings: io_uring.then(|| IdleRings::new(&limits)).flatten().map(Arc::new), limits }
     }
 }
 
 impl TimedReads {
     pub fn new(pool: &ReadPool) -> TimedReads {
         TimedReads {
-            #[cfg(feature = "io-uring")]
             rings: pool.rings.clone().map(|idle| ReadRings::new(idle, pool.limits.clone())),
-            #[cfg(feature = "io-uring")]
             shared_rings: pool.rings.clone().map(|idle| ReadRings::new(idle, pool.limits.clone())),
             threads: Mutex::new(None),
             limits: pool.limits.clone(),
@@ -78,10 +66,7 @@ impl TimedReads {
     /// Does all reads, side by side, and passes the number of each part and its bytes to `f`. Those that take longer
     /// than [`READ_MAX`] get an error of kind `TimedOut`.
     pub fn read(&self, reads: &[FileRead], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
-        #[cfg(feature = "io-uring")]
         let left = self.rings.as_ref().map(|rings| rings.read(reads, READ_MAX, f));
-        #[cfg(not(feature = "io-uring"))]
-        let left: Option<Vec<FileRead>> = None;
         match left {
             Some(left) if left.is_empty() => (),
             Some(left) => self.read_by_threads(&left, f),
@@ -90,9 +75,7 @@ impl TimedReads {
     }
 
     /// Does those of the reads that need no thread: this slot's threads must not wait for another slot's disk.
-    #[cfg_attr(not(feature = "io-uring"), allow(unused_variables))]
     pub fn read_of_several_slots(&self, reads: &[FileRead], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
-        #[cfg(feature = "io-uring")]
         if let Some(rings) = &self.shared_rings {
             rings.read(reads, READ_MAX, f);
         }

@@ -4,9 +4,8 @@
 use crate::engine::disk::memory_files::MemoryFiles;
 use crate::engine::disk::{SlotDir, TemporaryDir};
 use crate::engine::format::file_name::FileName;
+use crate::os;
 use parking_lot::RwLock;
-use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate};
-use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -30,13 +29,8 @@ fn is_segment(name: FileName) -> bool {
 }
 
 fn unnamed_file(directory: &Path) -> io::Result<File> {
-    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::EXCL | OFlags::CLOEXEC;
-    match rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR) {
-        Err(Errno::OPNOTSUPP) => {
-            Err(io::Error::other("a scratch fork needs a file system with O_TMPFILE; make a named fork"))
-        }
-        opened => Ok(opened?.into()),
-    }
+    let unsupported = || io::Error::other("a scratch fork needs a file system with O_TMPFILE; make a named fork");
+    os::file::unnamed_in(directory)?.ok_or_else(unsupported)
 }
 
 impl UnnamedFiles {
@@ -80,14 +74,6 @@ impl TemporaryDir for UnnamedFiles {
     }
 }
 
-/// A file system without `fallocate` allocates when it writes, and frees a file as a whole.
-fn unless_unsupported(result: rustix::io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
-        other => Ok(other?),
-    }
-}
-
 impl SlotDir for UnnamedFiles {
     fn list(&self) -> io::Result<Vec<FileName>> {
         let others = self.others.list()?;
@@ -127,7 +113,7 @@ impl SlotDir for UnnamedFiles {
         if disk.f_bavail.saturating_mul(disk.f_frsize) < LEFT_FREE.saturating_add(len.saturating_mul(8)) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        unless_unsupported(fallocate(&file, FallocateFlags::empty(), offset, len))
+        Ok(os::file::allocate(&file, offset, len)?)
     }
 
     fn zero(&self, _: FileName, _: u64, _: usize) -> io::Result<()> {
@@ -146,8 +132,8 @@ impl SlotDir for UnnamedFiles {
         if !is_segment(name) {
             return self.others.punch(name, offset, len);
         }
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        unless_unsupported(fallocate(&self.segment(name)?, flags, offset, len))
+        // A file system without holes frees a file as a whole.
+        Ok(os::file::punch(&self.segment(name)?, offset, len).map(drop)?)
     }
 
     fn remove(&self, name: FileName) -> io::Result<()> {

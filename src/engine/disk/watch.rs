@@ -1,9 +1,8 @@
-//! Watches the slots' directories by inotify: for claims of a successor, and for directories and segments that
-//! disappear.
+//! Watches the slots' directories: for claims of a successor, and for directories and segments that disappear.
 //!
-//! This makes a fence check one read of a descriptor, because the kernel reports a claim before the call that created
-//! it returns. A claim is on four slots, so watching any three of the six is enough. With fewer the answer is `Unsure`,
-//! and the slots' workers read the claims.
+//! Under Linux this makes a fence check one read of a descriptor, because the kernel reports a claim before the call that created
+//! it returns. A claim is on four slots, so watching any three of the six is enough. With fewer, and on systems that report
+//! changes late, the answer is `Unsure`, and the slots' workers read the claims.
 //!
 //! The kernel may have no inotify instance to give, or drop events when too many wait. Then another thread begins to
 //! watch anew. The new watch knows nothing of older claims, so it is trusted once the workers have read them after it
@@ -16,14 +15,13 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::health::Limit;
+use crate::os::watch::{IS_IMMEDIATE, Watcher};
+use crate::os::{self, Change, Interest};
 use parking_lot::Mutex;
-use rustix::event::{PollFd, PollFlags};
-use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::fs::{Mode, OFlags};
-use rustix::io::Errno;
+use std::fs::File;
 use std::io;
-use std::mem::MaybeUninit;
-use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +31,7 @@ use std::time::{Duration, Instant};
 pub struct DirectoryWatch {
     plan: Arc<WatchPlan>,
     /// None until there is one.
-    events: Option<Arc<OwnedFd>>,
+    events: Option<Arc<Watcher>>,
     /// A new instance that another thread has made.
     next: Arc<Mutex<Option<Instance>>>,
     is_beginning: Arc<AtomicBool>,
@@ -65,9 +63,9 @@ struct WatchPlan {
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
-/// An inotify instance with its watches.
+/// A watcher with its watches.
 struct Instance {
-    events: Arc<OwnedFd>,
+    events: Arc<Watcher>,
     slots: [SlotWatch; SLOTS],
     listener: Option<io::PipeWriter>,
 }
@@ -84,7 +82,7 @@ struct Seen {
     removed: Vec<(Slot, FileName)>,
 }
 
-/// The inotify watches of one slot; none where there is no directory to watch.
+/// The watches of one slot; none where there is no directory to watch.
 #[derive(Clone, Copy, Default)]
 struct SlotWatch {
     directory: Option<i32>,
@@ -100,12 +98,6 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 /// Removed segments that are remembered one by one. Beyond that a slot with a removed segment counts as lost.
 const REMOVED_MAX: usize = 4096;
-
-/// Events that report the end of a watched directory.
-const DIRECTORY_GONE: ReadFlags =
-    ReadFlags::DELETE_SELF.union(ReadFlags::MOVE_SELF).union(ReadFlags::IGNORED).union(ReadFlags::UNMOUNT);
-/// Events that report that a name has disappeared from a watched directory.
-const NAME_GONE: ReadFlags = ReadFlags::DELETE.union(ReadFlags::MOVED_FROM);
 
 impl DirectoryWatch {
     /// Begins to watch. An opener must read the claims once more after this, so that it misses none.
@@ -159,7 +151,7 @@ impl DirectoryWatch {
             self.begin_anew();
         }
         let watched = self.seen.slots.iter().filter(|slot| slot.directory.is_some()).count();
-        if self.doubt == Doubt::No && watched >= READ_QUORUM {
+        if IS_IMMEDIATE && self.doubt == Doubt::No && watched >= READ_QUORUM {
             return FenceCheck::Clear;
         }
         self.doubt = Doubt::Asked;
@@ -220,19 +212,7 @@ impl DirectoryWatch {
     /// Reads what has happened. Fence checks report a claim that is found here.
     pub fn read_events(&mut self) {
         let Some(events) = &self.events else { return };
-        let mut buffer = [MaybeUninit::uninit(); 4096];
-        let mut reader = inotify::Reader::new(events, &mut buffer);
-        loop {
-            match reader.next() {
-                Ok(event) => self.claimed = self.claimed.max(self.seen.take_event(&event)),
-                Err(Errno::AGAIN) => return,
-                Err(Errno::INTR) => (),
-                Err(_) => {
-                    self.seen.overflowed = true;
-                    return;
-                }
-            }
-        }
+        events.read(|change| self.claimed = self.claimed.max(self.seen.note(change)));
     }
 
     /// Slots that were lost since the last call: their directory has disappeared, or a file of log that `needs` accepts.
@@ -243,50 +223,62 @@ impl DirectoryWatch {
 }
 
 impl Seen {
-    /// Notes what an event reports. Returns the epoch of a claim or decision above our own.
-    fn take_event(&mut self, event: &inotify::Event<'_>) -> Option<u64> {
-        let flags = event.events();
-        if flags.contains(ReadFlags::QUEUE_OVERFLOW) {
-            self.overflowed = true;
-        }
-        let watch = Some(event.wd());
-        let slot = Slot::ALL.into_iter().find(|s| self.slots[s.index()].directory == watch);
-        let file = event.file_name().and_then(|n| n.to_str().ok());
-        let name = file.and_then(FileName::parse);
-        // An AZ has disappeared, or a slot's name in it.
-        for other in Slot::ALL {
-            let watches = &mut self.slots[other.index()];
-            if watches.az != watch {
-                continue;
+    /// Notes a change. Returns the epoch of a claim or decision above our own.
+    fn note(&mut self, change: Change<'_>) -> Option<u64> {
+        let name = match change {
+            Change::Overflow => {
+                self.overflowed = true;
+                return None;
             }
-            let is_named = || file.and_then(|f| f.strip_prefix("slot-")) == Some(other.to_string().as_str());
-            if flags.intersects(DIRECTORY_GONE) {
-                watches.az = None;
+            Change::Gone(watch) => {
+                self.note_gone(Some(watch));
+                return None;
             }
-            if flags.intersects(DIRECTORY_GONE) || flags.intersects(NAME_GONE) && is_named() {
-                (watches.directory, watches.identity) = (None, None);
-                self.lost.insert(other);
+            Change::Removed(watch, name) => {
+                self.note_removed(Some(watch), name);
+                name
             }
-        }
-        if let Some(slot) = slot.filter(|_| flags.intersects(DIRECTORY_GONE)) {
-            let watches = &mut self.slots[slot.index()];
-            (watches.directory, watches.identity) = (None, None);
-            self.lost.insert(slot);
-        }
-        if let Some(slot) = slot.filter(|_| flags.intersects(NAME_GONE)) {
-            match name {
-                Some(name) if name.pg().is_some() && self.removed.len() < REMOVED_MAX => {
-                    self.removed.push((slot, name))
-                }
-                Some(FileName::Segment(_) | FileName::Cold(_)) => self.lost.insert(slot),
-                Some(FileName::Epoch(n)) if n == self.epoch => self.lost.insert(slot),
-                _ => (),
-            }
-        }
-        match name {
+            Change::Added(_, name) => name,
+        };
+        match FileName::parse(name) {
             Some(FileName::Claim(n) | FileName::Epoch(n)) if n > self.epoch => Some(n),
             _ => None,
         }
+    }
+
+    /// The directory of an AZ or of a slot has disappeared.
+    fn note_gone(&mut self, watch: Option<i32>) {
+        for slot in Slot::ALL {
+            let watches = &mut self.slots[slot.index()];
+            if watches.az.take_if(|az| Some(*az) == watch).is_some() || watches.directory == watch {
+                self.lose_directory(slot);
+            }
+        }
+    }
+
+    /// A slot's name has disappeared from its AZ, or a file from a slot.
+    fn note_removed(&mut self, watch: Option<i32>, name: &str) {
+        for slot in Slot::ALL {
+            let watches = self.slots[slot.index()];
+            if watches.az == watch && name.strip_prefix("slot-") == Some(slot.to_string().as_str()) {
+                self.lose_directory(slot);
+            } else if watches.directory == watch {
+                match FileName::parse(name) {
+                    Some(name) if name.pg().is_some() && self.removed.len() < REMOVED_MAX => {
+                        self.removed.push((slot, name))
+                    }
+                    Some(FileName::Segment(_) | FileName::Cold(_)) => self.lost.insert(slot),
+                    Some(FileName::Epoch(n)) if n == self.epoch => self.lost.insert(slot),
+                    _ => (),
+                }
+            }
+        }
+    }
+
+    fn lose_directory(&mut self, slot: Slot) {
+        let watches = &mut self.slots[slot.index()];
+        (watches.directory, watches.identity) = (None, None);
+        self.lost.insert(slot);
     }
 }
 
@@ -294,7 +286,7 @@ impl Instance {
     /// An error if the kernel has no inotify, no instance, or no watch to give.
     fn new(plan: &Arc<WatchPlan>) -> io::Result<Instance> {
         let made = (|| {
-            let events = Arc::new(inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?);
+            let events = Arc::new(Watcher::new()?);
             let mut slots = [SlotWatch::default(); SLOTS];
             for (slot, directory) in slots.iter_mut().zip(&plan.directories) {
                 *slot = watch_slot(&events, directory)?;
@@ -310,22 +302,15 @@ impl Instance {
 }
 
 /// Watches a slot's directory, if it is there. An error if the kernel has no watch to give.
-fn watch_slot(events: &OwnedFd, directory: &Path) -> io::Result<SlotWatch> {
-    let add = |path: &Path, flags| match inotify::add_watch(events, path, flags) {
-        Err(e @ (Errno::NOSPC | Errno::NOMEM)) => Err(io::Error::from(e)),
-        other => Ok(other.ok()),
-    };
-    let gone = WatchFlags::DELETE_SELF | WatchFlags::MOVE_SELF | WatchFlags::ONLYDIR;
-    let gone = gone | WatchFlags::DELETE | WatchFlags::MOVED_FROM;
+fn watch_slot(events: &Watcher, directory: &Path) -> io::Result<SlotWatch> {
     // The AZ comes first, so that a directory that is replaced between the two calls is reported.
-    let az = directory.parent().map(|az| add(az, gone)).transpose()?.flatten();
-    let watch = add(directory, gone | WatchFlags::CREATE | WatchFlags::MOVED_TO)?;
-    let opened = rustix::fs::open(directory, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
-    let identity =
-        opened.as_ref().ok().and_then(|dir| rustix::fs::fstat(dir).ok()).map(|stat| (stat.st_dev, stat.st_ino));
+    let az = directory.parent().map(|az| events.add(az, Interest::Removals)).transpose()?.flatten();
+    let watch = events.add(directory, Interest::Names)?;
+    let opened = rustix::fs::open(directory, os::file::TO_INSPECT | OFlags::CLOEXEC, Mode::empty()).map(File::from);
+    let identity = opened.iter().flat_map(File::metadata).map(|dir| (dir.dev(), dir.ino())).next();
     // A claim that another machine makes on a remote file system is not reported here, so such a slot does not count as
     // watched.
-    let is_local = opened.and_then(file_system::file_system).is_ok_and(|kind| !file_system::is_remote(kind));
+    let is_local = opened.and_then(os::file_system::name).is_ok_and(|kind| !file_system::is_remote(kind));
     Ok(SlotWatch { directory: watch.filter(|_| is_local), az, identity })
 }
 
@@ -333,18 +318,12 @@ fn watch_slot(events: &OwnedFd, directory: &Path) -> io::Result<SlotWatch> {
 const REST: Duration = Duration::from_millis(100);
 
 /// Calls `wake` from a thread of its own whenever there are events. The thread ends when the returned pipe is dropped.
-fn spawn_watcher(events: &Arc<OwnedFd>, plan: Arc<WatchPlan>) -> io::Result<io::PipeWriter> {
+fn spawn_watcher(events: &Arc<Watcher>, plan: Arc<WatchPlan>) -> io::Result<io::PipeWriter> {
     let events = events.clone();
     let (stopped, stop) = io::pipe()?;
     let listening = move || {
-        loop {
-            let mut both = [PollFd::new(&stopped, PollFlags::IN), PollFd::new(&*events, PollFlags::IN)];
-            match rustix::event::poll(&mut both, None) {
-                Err(Errno::INTR) => continue,
-                Err(_) => return,
-                Ok(_) if !both[0].revents().is_empty() => return,
-                Ok(_) => (plan.wake)(),
-            }
+        while events.wait(&stopped) {
+            (plan.wake)();
             std::thread::sleep(REST);
         }
     };
@@ -356,13 +335,14 @@ fn spawn_watcher(events: &Arc<OwnedFd>, plan: Arc<WatchPlan>) -> io::Result<io::
 mod tests {
     use super::*;
     use crate::health::event::Event;
-    use std::fs::{self, File};
+    use std::fs;
 
     fn begin(epoch: u64, directory: impl Fn(Slot) -> PathBuf) -> DirectoryWatch {
         DirectoryWatch::begin(epoch, directory, Arc::default(), || ())
     }
 
     #[test]
+    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
     fn after_lost_events_a_new_watch_is_trusted_once_the_claims_were_read() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
@@ -397,6 +377,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
     fn a_look_for_claims_that_meets_a_loss_wakes_the_volume() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
@@ -412,6 +393,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
     fn the_next_fence_check_finds_a_new_claim() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
@@ -428,6 +410,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
     fn a_replaced_directory_is_reported_even_if_the_slot_is_a_link() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("az-{}", s.az())).join(format!("slot-{s}"));
@@ -455,6 +438,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
     fn a_fence_check_with_fewer_than_three_watched_slots_is_unsure() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
@@ -466,5 +450,20 @@ mod tests {
         }
         fs::rename(dir(Slot(3)), temp.path().join("elsewhere")).unwrap();
         assert_eq!(watch.fence_check(), FenceCheck::Unsure);
+    }
+
+    #[test]
+    fn a_watch_that_reports_late_is_never_trusted_and_meets_no_limit() {
+        let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
+        Slot::ALL.iter().for_each(|&s| fs::create_dir(dir(s)).unwrap());
+        let mut watch = begin(5, dir);
+        for _ in 0..2 {
+            assert_eq!(watch.fence_check(), if IS_IMMEDIATE { FenceCheck::Clear } else { FenceCheck::Unsure });
+            watch.claims_read();
+        }
+        assert_eq!(watch.plan.limits.now(), []);
+        File::create(dir(Slot(1)).join("claim-6")).unwrap();
+        crate::waits::until(|| watch.has_seen_claim());
     }
 }

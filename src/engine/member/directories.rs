@@ -7,14 +7,14 @@ use crate::engine::slot::locks::highest_in;
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::slot::superblock_io::highest_claim;
 use crate::error::OpenError;
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
-use std::os::fd::OwnedFd;
+use crate::os::Interest;
+use crate::os::watch::Watcher;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(super) struct Directories {
-    /// None where inotify is refused.
-    pub events: Option<Arc<OwnedFd>>,
+    /// None where the kernel does not report changes.
+    pub events: Option<Arc<Watcher>>,
     /// A check holds one of these while it is in an AZ, so that threads do not pile up on a disk that hangs.
     turns: Arc<[parking_lot::Mutex<()>; 3]>,
 }
@@ -32,13 +32,15 @@ pub(super) struct FoundWriter {
 
 impl Directories {
     pub fn new() -> Directories {
-        let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok().map(Arc::new);
+        let events = Watcher::new().ok().filter(|watcher| watcher.descriptor().is_some()).map(Arc::new);
         Directories { events, turns: Arc::default() }
     }
 
     /// Whether a name has come or gone since the last call, or a lock file was closed.
     pub fn have_changed(&self) -> bool {
-        self.events.as_ref().is_some_and(|events| rustix::io::read(events, &mut [0; 16 << 10]).is_ok())
+        let mut has_changed = false;
+        self.events.iter().for_each(|events| events.read(|_| has_changed = true));
+        has_changed
     }
 
     /// The highest claim, and the writer. The directories are watched from before they are read.
@@ -49,12 +51,11 @@ impl Directories {
         let free = [0, 1, 2].map(|az| (is_ours(az) && !turns[az].is_locked()).then_some(&m.azs.paths[az]));
         let in_az = move |az: &Path| {
             let i = paths.iter().position(|path| path == az)?;
-            let (_turn, names) = (turns[i].lock(), WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVED_TO);
-            for (path, flags) in
-                [(az, names | WatchFlags::CLOSE_WRITE), (&slots[2 * i], names), (&slots[2 * i + 1], names)]
-            {
+            let _turn = turns[i].lock();
+            let of_slots = slots[2 * i..2 * i + 2].iter().map(|slot| (slot.as_path(), Interest::Entries));
+            for (path, interest) in [(az, Interest::EntriesAndWrites)].into_iter().chain(of_slots) {
                 // A directory that is missing is watched from a later check on.
-                let _ = events.as_ref().map(|events| inotify::add_watch(events, path, flags));
+                let _ = events.as_ref().map(|events| events.add(path, interest));
             }
             highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()))
         };

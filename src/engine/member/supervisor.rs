@@ -100,7 +100,8 @@ fn supervise(m: &Arc<Membership>) {
         drop(supervisor);
         conditions.update(m.conditions()).into_iter().for_each(|event| m.options.deliver(event));
         let link = if let Role::Linked(link) = m.role() { Some(link) } else { None };
-        let watched = events.iter().map(AsFd::as_fd).chain(link.iter().map(|link| link.socket.as_fd()));
+        let watched =
+            events.iter().filter_map(|events| events.descriptor()).chain(link.iter().map(|link| link.socket.as_fd()));
         m.alarm.sleep(watched, Some(next.saturating_sub(m.now())));
     }
 }

@@ -3,9 +3,9 @@
 use super::*;
 use crate::engine::disk::connection::{receive, send_message};
 use crate::engine::disk::control_socket;
-use crate::engine::disk::shared_memory::{SharedMemory, wake_all};
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
+use crate::os::shared_memory::{SharedMemory, wake_all};
 use crate::{Cold, ColdError, PageId, Volume, WriteError};
 
 const MOST: Duration = Duration::from_secs(120);

@@ -4,14 +4,15 @@
 //! gone, or while the process is stopped.
 
 use crate::engine::disk::file::sync_dir;
+use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
-use crate::engine::disk::{owner, record_lock};
 use crate::engine::format::file_name::CONDITION;
 use crate::engine::slot::backup_files::in_two_azs;
-use crate::engine::slot::lock_holder::{has_open, is_stopped};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::error::OpenError;
 use crate::health::condition::{Condition, ConditionKind, TEXT_CHARS_MAX};
+use crate::os;
+use crate::os::process::{has_open, is_stopped};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -57,7 +58,7 @@ pub(crate) fn read_of<const N: usize>(azs: &Azs, kinds: [ConditionKind; N]) -> V
 fn read_one(az: &Path, kind: ConditionKind) -> Option<(Condition, bool)> {
     let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
     let file = File::options().read(true).custom_flags(flags).open(path(az, kind)).ok()?;
-    let sharer = record_lock::sharer(&file).unwrap_or_default();
+    let sharer = os::lock::sharer(&file).unwrap_or_default();
     // A process removes its file before it unlocks it.
     let metadata = fs::symlink_metadata(path(az, kind)).ok()?;
     let written = metadata.modified().ok()?;
@@ -139,14 +140,14 @@ impl Armed {
     /// The process ends: in order, or with the `failure` that becomes the cause. Nothing changes while another process has
     /// the files locked.
     pub fn end(self, azs: &Azs, failure: Option<String>) -> Result<(), OpenError> {
-        let is_alone = self.files.iter().all(|file| record_lock::is_free(file).unwrap_or(true));
+        let is_alone = self.files.iter().all(|file| os::lock::is_only_sharer(file).unwrap_or(true));
         if is_alone { set(azs, self.kind, failure) } else { Ok(()) }
     }
 }
 
 fn arm(az: &Path, kind: ConditionKind, mode: u32, cause: &str) -> io::Result<File> {
     let file = open(az, kind, mode)?;
-    record_lock::share(&file)?;
+    os::lock::share(&file)?;
     write(&file, az, cause)?;
     Ok(file)
 }

@@ -4,12 +4,12 @@
 //! says that nothing older was in flight then. Without that word a free lock proves nothing: a chain of short lives would
 //! hide an older write.
 
-use crate::engine::disk::file_system::{file_system, is_remote};
-use crate::engine::disk::record_lock;
+use crate::engine::disk::file_system::is_remote;
 use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::lock_holder::LockText;
 use crate::engine::slot::locks::{self, Locks, lock_files};
 use crate::engine::slot::placement::{Azs, each_az};
+use crate::os;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -62,10 +62,10 @@ pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, whole: bool) -> boo
 fn in_az(az: &Path, previous: u64, own: u64) -> LockEvidence {
     let told = |(epoch, path)| {
         let Ok(mut file) = File::open(path) else { return LockEvidence::Unknown };
-        match record_lock::is_free(&file) {
+        match os::lock::is_free(&file) {
             Ok(false) => LockEvidence::InFlight,
             // On a remote file system the lock may be another machine's business.
-            Ok(true) if epoch == previous && file_system(&file).is_ok_and(|kind| !is_remote(kind)) => {
+            Ok(true) if epoch == previous && os::file_system::name(&file).is_ok_and(|kind| !is_remote(kind)) => {
                 let mut text = String::new();
                 let is_quiet = file.read_to_string(&mut text).is_ok()
                     && text.ends_with('\n')
@@ -115,7 +115,7 @@ mod tests {
     fn locks_tell_whether_earlier_writes_have_ended() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let azs = Azs::create(&Placement::from(temp.path()), false, false, false).unwrap();
-        let is_local = file_system(File::open(temp.path()).unwrap()).is_ok_and(|kind| !is_remote(kind));
+        let is_local = os::file_system::name(File::open(temp.path()).unwrap()).is_ok_and(|kind| !is_remote(kind));
         let ended = if is_local { LockEvidence::Ended } else { LockEvidence::Unknown };
         let take = |epoch| Mutex::new(Locks::take(&azs, epoch, true, "").unwrap().0);
         assert_eq!(lock_evidence(&azs, 1, 2), LockEvidence::Unknown);

@@ -1,15 +1,16 @@
 //! The directories of named forks, and the locks that tell which forks are in use.
 //!
-//! A named fork's AZs lie at `<az>/forks/NAME`. A process that uses a fork locks one byte of each of the parent's AZ
-//! directories. Such a lock needs no file, and ends with its process.
+//! A named fork's AZs lie at `<az>/forks/NAME`. A process that uses a fork locks its number in each of the parent's AZ
+//! directories. Such a lock ends with its process.
 
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::file::sync_dir;
+use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
-use crate::engine::disk::{owner, record_lock};
 use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
 use crate::error::OpenError;
+use crate::os::lock::NumberLock;
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -22,39 +23,36 @@ const AZS_NEEDED: usize = 2;
 /// How long the creation or removal of a fork waits for another one.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
-/// The byte that stands for a fork. These bits of its identity are random.
-fn byte_of(id: Uuid) -> i64 {
+/// The number that stands for a fork. These bits of its identity are random.
+fn number_of(id: Uuid) -> i64 {
     (id.as_u64_pair().1 & ((1 << 62) - 1)) as i64
 }
 
 /// Locks on a volume's AZ directories.
 pub(crate) struct DirectoryLocks {
     directories: Vec<File>,
+    uses: Vec<NumberLock>,
     process: u32,
 }
 
 impl DirectoryLocks {
     fn none() -> DirectoryLocks {
-        DirectoryLocks { directories: Vec::new(), process: std::process::id() }
+        DirectoryLocks { directories: Vec::new(), uses: Vec::new(), process: std::process::id() }
     }
 
     /// Tells that a fork is in use.
     pub fn of_fork(parent: [Option<&PathBuf>; 3], id: Uuid) -> Result<DirectoryLocks, OpenError> {
-        let lock = move |az: &Path| {
-            let directory = File::open(az).map_err(io_at(az))?;
-            record_lock::share_byte(&directory, byte_of(id)).map_err(io_at(az))?;
-            Ok(directory)
-        };
+        let lock = move |az: &Path| NumberLock::take(az, number_of(id)).map_err(io_at(az));
         let mut locks = DirectoryLocks::none();
         let mut failure = None;
         for answer in each_az(parent, lock).0.into_iter().flatten() {
             match answer {
-                Ok(directory) => locks.directories.push(directory),
+                Ok(lock) => locks.uses.push(lock),
                 Err(e) => failure = Some(e),
             }
         }
         // A rescue reads a single AZ. No writer runs then.
-        if locks.directories.is_empty() {
+        if locks.uses.is_empty() {
             let first = parent.into_iter().flatten().next().cloned().unwrap_or_default();
             return Err(failure.unwrap_or(OpenError::Missing(first)));
         }
@@ -99,8 +97,11 @@ impl DirectoryLocks {
 impl Drop for DirectoryLocks {
     /// Unlocks explicitly, because a child that is being started may have a copy of the descriptors.
     fn drop(&mut self) {
-        for directory in self.directories.iter().filter(|_| self.process == std::process::id()) {
-            record_lock::unlock(directory);
+        if self.process != std::process::id() {
+            return;
+        }
+        self.uses.drain(..).for_each(NumberLock::release);
+        for directory in &self.directories {
             // Closing it unlocks it, too.
             let _ = directory.unlock();
         }
@@ -113,10 +114,7 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
         return ids;
     }
     let asked = ids.clone();
-    let look = move |az: &Path| -> io::Result<Vec<bool>> {
-        let directory = File::open(az)?;
-        asked.iter().map(|id| record_lock::is_byte_free(&directory, byte_of(*id))).collect()
-    };
+    let look = move |az: &Path| NumberLock::are_free(az, asked.iter().copied().map(number_of));
     let answers = with_short_timeout(|| each_az(parent.paths.each_ref().map(Some), look)).0;
     let answers: Vec<Vec<bool>> = answers.into_iter().flatten().flatten().collect();
     let is_free = |i: usize| answers.len() >= AZS_NEEDED && answers.iter().all(|free| free[i]);

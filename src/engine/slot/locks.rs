@@ -6,12 +6,13 @@
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owner;
 use crate::engine::disk::work_end::WorkEnd;
-use crate::engine::disk::{owner, record_lock};
 use crate::engine::slot::lock_holder::{self, LockText};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::error::OpenError;
 use crate::health::Holder;
+use crate::os;
 use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use std::fs::{self, File, Metadata, TryLockError};
@@ -143,7 +144,7 @@ impl Locks {
                 // volume waits for space only if there is none.
                 let is_free = |path: &Path| {
                     let file = File::open(path);
-                    file.is_ok_and(|f| f.try_lock_shared().is_ok() && record_lock::is_free(&f).unwrap_or(true))
+                    file.is_ok_and(|f| f.try_lock_shared().is_ok() && os::lock::is_free(&f).unwrap_or(true))
                 };
                 if number < epoch && Some(number) != but && is_free(&path) {
                     let _ = fs::remove_file(path);
@@ -171,7 +172,7 @@ impl Locks {
         }
         held.iter().for_each(|held| drop(held.file.unlock()));
         if stay && self.text.quiet {
-            held.iter().filter_map(|held| held.writes.as_ref()).for_each(record_lock::unlock);
+            held.iter().filter_map(|held| held.writes.as_ref()).for_each(os::lock::unlock);
             return;
         }
         // In the background, because a disk that hangs must not hold up a close.
@@ -307,7 +308,7 @@ fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenEr
     match locked {
         Ok(()) => {
             let _ = file.set_len(0).and_then(|()| file.write_all(text.as_bytes()));
-            let writes = File::options().read(true).write(true).open(&path).ok().filter(record_lock::lock);
+            let writes = File::options().read(true).write(true).open(&path).ok().filter(os::lock::lock);
             Ok(Some(HeldLock { path, file, writes }))
         }
         Err(TryLockError::WouldBlock) => Err(OpenError::Outbid { epoch }),

@@ -42,13 +42,10 @@ pub(crate) mod rejoin;
 pub(crate) mod replace;
 pub(crate) mod reserve;
 pub(crate) mod set_aside;
-#[cfg(feature = "io-uring")]
 pub(crate) mod shared_flush;
 pub(crate) mod slot_files;
-#[cfg(feature = "io-uring")]
 pub(crate) mod submit_queue;
 pub(crate) mod superblock_io;
-#[cfg(feature = "io-uring")]
 pub(crate) mod uring;
 pub(crate) mod workers;
 pub(crate) mod writer_disk;

@@ -13,6 +13,7 @@ use crate::engine::slot::lock_holder::LockText;
 use crate::engine::slot::locks::lock_files;
 use crate::engine::slot::placement::{az_paths, each_az, io_at, slot_path};
 use crate::error::OpenError;
+use crate::os;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
@@ -124,7 +125,13 @@ fn open_directory(path: &Path, flags: i32) -> io::Result<File> {
 
 /// A directory that root makes belongs to the owner of the one above, who could not open the volume otherwise.
 fn give_to_owner_of(above: &Path, directory: &Path) -> io::Result<()> {
-    owner::inherit(open_directory(directory, libc::O_NOFOLLOW)?, open_directory(above, libc::O_PATH)?)
+    if !owner::is_root() {
+        return Ok(());
+    }
+    owner::inherit(
+        open_directory(directory, libc::O_NOFOLLOW)?,
+        open_directory(above, os::file::TO_INSPECT.bits() as i32)?,
+    )
 }
 
 /// Makes a directory's own name durable.
@@ -135,7 +142,7 @@ pub(crate) fn sync_name(directory: &Path) -> io::Result<()> {
     }
     match sync_dir(&directory.join("..")) {
         // The directory above may not be listed.
-        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(rustix::fs::syncfs(opened)?),
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => os::file::sync_name(opened),
         synced => synced,
     }
 }

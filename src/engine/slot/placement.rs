@@ -4,7 +4,7 @@
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet, format};
 use crate::config::placement::Placement;
-use crate::engine::disk::file_system::{self, DirectIo, file_system};
+use crate::engine::disk::file_system;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner;
 use crate::engine::format::file_name::FileName;
@@ -15,6 +15,7 @@ use crate::engine::slot::boxed_answer::BoxedAnswer;
 use crate::engine::slot::left_over;
 use crate::error::OpenError;
 use crate::health::{AzHealth, ColdHealth};
+use crate::os::{self, DirectIo};
 use rustix::fs::{Mode, OFlags};
 use std::collections::BTreeSet;
 use std::fs;
@@ -257,7 +258,7 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     let sys = |e: rustix::io::Errno| OpenError::Io { path: path.to_path_buf(), source: e.into() };
     let dir =
         rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()).map_err(sys)?;
-    let kind = file_system(&dir).map_err(sys)?;
+    let kind = os::file_system::name(&dir).map_err(sys)?;
     let refuse = |kind, why| Err(OpenError::FileSystem { path: path.to_path_buf(), kind, why });
     let volatile = file_system::is_volatile(kind);
     if volatile && !allow_volatile {
@@ -275,7 +276,7 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     // Where nothing can be made, as on read-only media, nothing is written either.
     let direct_io = direct_io_below(path).unwrap_or(DirectIo::Unknown);
     let block = if let DirectIo::Aligned(block) = direct_io { block } else { format::BLOCK_MIN as u32 };
-    let (disks, cached) = (file_system::disks(&dir).map_err(sys)?, direct_io == DirectIo::Cached);
+    let (disks, cached) = (os::file_system::disks(&dir).map_err(sys)?, direct_io == DirectIo::Cached);
     Ok(Probe { disks, file_system: kind, direct: (!volatile).then_some(block), cached, volatile })
 }
 
@@ -283,9 +284,9 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
 fn direct_io_below(path: &Path) -> io::Result<DirectIo> {
     let files = Slot::ALL.iter().filter_map(|s| fs::read_dir(path.join(format!("slot-{s}"))).ok()).flatten();
     let file = files.flatten().map(|entry| entry.path()).find(|path| path.is_file());
-    match file.map(|file| rustix::fs::open(file, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())) {
-        Some(Ok(file)) => Ok(file_system::direct_io(file)),
-        _ => file_system::direct_io_in(path),
+    match file.map(|file| rustix::fs::open(file, os::file::TO_INSPECT | OFlags::CLOEXEC, Mode::empty())) {
+        Some(Ok(file)) => Ok(os::file_system::direct_io(file)),
+        _ => os::file_system::direct_io_in(path),
     }
 }
 

@@ -28,7 +28,6 @@ pub enum LogWrites {
     /// A thread for each slot, which calls `pwrite` with `RWF_DSYNC`. A channel of crossbeam would yield before it
     /// sleeps, which takes the processor from the threads that the commit still needs.
     Threads([SyncSender<LogWrite>; SLOTS]),
-    #[cfg(feature = "io-uring")]
     Uring(Box<crate::engine::slot::uring::UringWriter>),
 }
 
@@ -51,13 +50,11 @@ impl WriterDisk for RealDisk {
                     unreachable!("a slot has one write at a time, and its thread lives as long as this disk");
                 }
             }
-            #[cfg(feature = "io-uring")]
             LogWrites::Uring(uring) => uring.write(write),
         }
     }
 
     fn submit(&mut self) {
-        #[cfg(feature = "io-uring")]
         if let LogWrites::Uring(uring) = &mut self.writes {
             uring.submit();
         }
@@ -73,7 +70,6 @@ impl WriterDisk for RealDisk {
         self.is_closed = true;
         match &self.writes {
             LogWrites::Threads(_) => None,
-            #[cfg(feature = "io-uring")]
             LogWrites::Uring(uring) => Some(uring.close()),
         }
     }
@@ -83,12 +79,9 @@ impl WriterDisk for RealDisk {
     }
 
     fn completions_needed(&mut self, completions: usize, vcl: Lsn) {
-        #[cfg(feature = "io-uring")]
         if let LogWrites::Uring(uring) = &mut self.writes {
             uring.completions_needed(completions, vcl);
         }
-        #[cfg(not(feature = "io-uring"))]
-        let _ = (completions, vcl);
     }
 
     fn fence_check(&mut self, _quorum: Lsn) -> Option<FenceCheck> {

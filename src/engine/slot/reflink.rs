@@ -9,8 +9,7 @@ use crate::engine::format::superblock::{Geometry, ScrubMark, Superblock};
 use crate::engine::quorum::epochs::reach;
 use crate::engine::quorum::vote::Join;
 use crate::health::Gap;
-use rustix::fs::ioctl_ficlone;
-use rustix::io::Errno;
+use crate::os;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
@@ -62,12 +61,8 @@ pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> i
         };
         let target = File::options().write(true).create_new(true).mode(0o600).open(to.join(&name))?;
         owner::inherit(&target, &directory)?;
-        match ioctl_ficlone(&target, &source) {
-            // File systems without reflinks refuse in many ways.
-            Err(Errno::OPNOTSUPP | Errno::XDEV | Errno::INVAL | Errno::NOTTY | Errno::NOSYS | Errno::BADF) => {
-                return Ok(false);
-            }
-            other => other?,
+        if !os::file::reflink(&target, &source)? {
+            return Ok(false);
         }
         // The origin has gone on writing above the end.
         if target.metadata()?.len() > end - begin {

@@ -17,8 +17,7 @@ use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::placement::{Azs, probe};
 use crate::engine::slot::{backup_files, condition_files, fork_places};
 use crate::error::{OpenError, ReplaceError};
-use rustix::fs::{CWD, RenameFlags};
-use rustix::io::Errno;
+use crate::os;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Read};
@@ -199,12 +198,11 @@ fn move_directory(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Renames a file, but never over an existing one.
 fn move_to(from: &Path, to: &Path) -> io::Result<()> {
-    match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
-        // The file system has no such call. Checking first is enough, because only replacements make these names.
-        Err(Errno::INVAL | Errno::NOSYS) if to.symlink_metadata().is_err() => fs::rename(from, to),
-        Err(Errno::INVAL | Errno::NOSYS) => Err(io::ErrorKind::AlreadyExists.into()),
-        other => Ok(other?),
+    if os::file::rename_to_new(from, to)? {
+        return Ok(());
     }
+    // The file system has no such call. Checking first is enough, because only replacements make these names.
+    if to.symlink_metadata().is_err() { fs::rename(from, to) } else { Err(io::ErrorKind::AlreadyExists.into()) }
 }
 
 /// The path without links and dots. Its last component need not exist yet.

@@ -3,8 +3,7 @@
 
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::owner;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
-use rustix::io::Errno;
+use crate::os;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,14 +18,10 @@ pub fn set_aside(place: &Path) -> io::Result<PathBuf> {
             made => made?,
         }
         // In one step, so that a crash leaves no slot missing.
-        match renameat_with(CWD, &aside, CWD, place, RenameFlags::EXCHANGE) {
-            // The file system has no such call.
-            Err(Errno::INVAL | Errno::NOSYS) => {
-                fs::remove_dir(&aside)?;
-                fs::rename(place, &aside)?;
-                owner::make_dir(place, &aside)?;
-            }
-            exchanged => exchanged.inspect_err(|_| drop(fs::remove_dir(&aside)))?,
+        if !os::file::exchange(&aside, place).inspect_err(|_| drop(fs::remove_dir(&aside)))? {
+            fs::remove_dir(&aside)?;
+            fs::rename(place, &aside)?;
+            owner::make_dir(place, &aside)?;
         }
         sync_dir(place.parent().unwrap_or(place))?;
         return Ok(aside);

@@ -20,7 +20,6 @@ use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
 use crate::engine::disk::own_ring::OwnRing;
-use crate::engine::disk::read_rings::{EAGAIN, ECANCELED, EINTR, ETIME, is_refused};
 use crate::engine::disk::work_end::{WorkEnd, WorkGuard};
 use crate::engine::format::file_name::FileName;
 use crate::engine::slot::shared_flush::{FlushDevice, SharedFlushes};
@@ -28,9 +27,9 @@ use crate::engine::slot::submit_queue::SubmitQueue;
 use crate::engine::slot::workers::{Workers, write_blocking};
 use crate::engine::slot::writer_disk::{Completion, LogWrite};
 use crate::health::Limit;
-use io_uring::opcode;
-use io_uring::squeue::Flags;
-use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
+use crate::os::ring::is_refused;
+use crate::os::{self, RingCall};
+use libc::{EAGAIN, ECANCELED, EINTR};
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::io;
@@ -41,7 +40,6 @@ use std::thread::Thread;
 use std::time::{Duration, Instant};
 use zerocopy::IntoBytes;
 
-const RWF_DSYNC: i32 = 2;
 /// Entries of the submission queue. Six writes and the read of the eventfd are the most that it holds.
 const ENTRIES: u32 = 32;
 /// Marks the completion of the eventfd's read: the thread was woken.
@@ -56,16 +54,6 @@ const TRAILING_MAX: Duration = Duration::from_millis(1);
 /// Without a write for this long the thread ends, because the kernel keeps a worker for it that wakes up every five
 /// seconds. The next write wakes its successor, which was started before: then there may be no thread to be had.
 const IDLE_MAX: Duration = Duration::from_secs(1);
-
-/// Whether writes to the slots can hang without holding up each other. Elsewhere the kernel does writes one after the
-/// other if a short hash of their inodes is the same, whatever their files are.
-pub fn writes_side_by_side(file_system: &str) -> bool {
-    let system = rustix::system::uname();
-    let mut release = system.release().to_str().unwrap_or_default().split(|c: char| !c.is_ascii_digit());
-    let mut number = || release.next().and_then(|n| n.parse::<u32>().ok()).unwrap_or(0);
-    // Since Linux 6.4 this is not so for direct writes to these file systems.
-    (number(), number()) >= (6, 4) && matches!(file_system, "ext4" | "xfs")
-}
 
 /// The writer's side: hands log writes to the ring's thread.
 pub struct UringWriter {
@@ -98,13 +86,13 @@ impl UringWriter {
     pub fn new(pg_size: u64, workers: Arc<Workers>, locks: &[RawFd]) -> io::Result<UringWriter> {
         let ring = OwnRing::new(ENTRIES)?;
         if !locks.is_empty() {
-            ring.submitter().register_files(locks)?;
+            ring.register_files(locks)?;
         }
         UringWriter::with(ring, pg_size, workers)
     }
 
     fn with(ring: OwnRing, pg_size: u64, workers: Arc<Workers>) -> io::Result<UringWriter> {
-        let eventfd = rustix::event::eventfd(0, rustix::event::EventfdFlags::CLOEXEC)?;
+        let eventfd = os::ring::new_counter()?;
         let ring = WriteRing {
             ring,
             queued: Vec::new(),
@@ -244,10 +232,7 @@ impl RingState {
     fn end_read(&self, ring: &mut WriteRing) -> io::Result<()> {
         self.signal();
         while ring.reads_eventfd {
-            match ring.submit(1, &SubmitArgs::new()) {
-                Err(e) if e.raw_os_error() != Some(EINTR) => return Err(e),
-                _ => (),
-            }
+            ring.submit(1, None)?;
             let (done, again) = ring.reap();
             debug_assert!(done.is_empty() && again.is_empty(), "no write is in flight");
         }
@@ -270,7 +255,7 @@ impl RingState {
     /// The slot's worker does the write, or its flush, in place of the ring.
     fn write_plainly(&self, write: RingWrite) {
         match write.left() {
-            0 => self.workers.write(write.write.slot, move |_| Ok(rustix::fs::fdatasync(&write.fd)?)),
+            0 => self.workers.write(write.write.slot, move |_| Ok(os::file::sync_data(&write.fd)?)),
             _ => self.write_by_worker(write.write),
         }
     }
@@ -290,8 +275,7 @@ struct RingThread {
 impl RingThread {
     fn run(mut self) {
         // By default a machine with one core has four of the kernel's threads for writes, of which three may hang.
-        let mut most = [SLOTS as u32 + 2, 0];
-        let _ = self.ring.ring.submitter().register_iowq_max_workers(&mut most);
+        let _ = self.ring.ring.set_workers(SLOTS as u32 + 2);
         loop {
             self.ring.begin(self.shared.queue.take());
             let busy = self.ring.in_flight.iter().flatten().count();
@@ -329,7 +313,7 @@ impl RingThread {
         let is_used = self.shared.end_read(&mut self.ring).is_err();
         // The kernel takes a ring down later, also after the process has ended, and its lock files would keep the disks
         // from being unmounted until then. That is all that an error costs, and a ring without files gives one.
-        let _ = self.ring.ring.submitter().unregister_files();
+        let _ = self.ring.ring.unregister_files();
         if is_used {
             // The eventfd is still being read, so the kernel may use the ring's memory at any time.
             std::mem::forget(self.ring);
@@ -395,16 +379,8 @@ impl RingThread {
         let needed = needed.min(most);
         // A wait for one completion needs no limit, because a wake-up is a completion, too.
         let time = Some(time).filter(|_| idle || needed > 1).into_iter().chain(due.map(|due| due - now)).min();
-        let time = time.map(Timespec::from);
-        let args = time.as_ref().map_or(SubmitArgs::new(), |time| SubmitArgs::new().timespec(time));
-        match self.ring.submit(needed, &args) {
-            // Entries that the kernel did not take stay queued, and go with the next call.
-            Err(e) if !matches!(e.raw_os_error(), Some(EINTR) | Some(ETIME)) => {
-                std::thread::sleep(Duration::from_millis(1));
-                Err(e)
-            }
-            _ => Ok(()),
-        }
+        // Entries that the kernel did not take stay queued, and go with the next call.
+        self.ring.submit(needed, time).inspect_err(|_| std::thread::sleep(Duration::from_millis(1)))
     }
 
     /// Writes of what four other slots have already. They will probably end before the writes that VCL needs, so they
@@ -444,18 +420,25 @@ impl WriteRing {
         if std::mem::replace(&mut self.reads_eventfd, true) {
             return;
         }
-        let entry = opcode::Read::new(Fd(eventfd.as_raw_fd()), self.wakes.as_mut_ptr(), 8).build();
+        let call = RingCall::Read {
+            fd: eventfd.as_raw_fd(),
+            offset: 0,
+            to: self.wakes.as_mut_ptr(),
+            len: 8,
+            is_registered: false,
+            may_wait: true,
+        };
         // SAFETY: the kernel writes eight bytes to `wakes`, which is boxed and so stays where it is when the ring
         // moves. The ring is not dropped before the read has ended (see `WriteRing`).
-        let pushed = unsafe { self.ring.submission().push(&entry.user_data(WOKEN)) };
-        assert!(pushed.is_ok(), "the queue has room for six writes and this read");
+        let pushed = unsafe { self.ring.push(WOKEN, call) };
+        assert!(pushed, "the queue has room for six writes and this read");
         self.queued.push(WOKEN);
     }
 
     /// Submits what is queued, and waits for `completions`.
-    fn submit(&mut self, completions: usize, args: &SubmitArgs<'_, '_>) -> io::Result<usize> {
-        let submitted = self.ring.submitter().submit_with_args(completions, args);
-        let left = self.ring.submission().len();
+    fn submit(&mut self, completions: usize, most: Option<Duration>) -> io::Result<()> {
+        let submitted = self.ring.submit_and_wait(completions, most);
+        let left = self.ring.unsubmitted();
         self.queued.drain(..self.queued.len().saturating_sub(left));
         submitted
     }
@@ -482,20 +465,22 @@ impl WriteRing {
     /// Queues the rest of a slot's write, or its flush.
     fn push(&mut self, slot: usize) {
         let Some(f) = &self.in_flight[slot] else { return };
-        let fd = Fd(f.fd.as_raw_fd());
-        let entry = match f.left() {
-            0 => opcode::Fsync::new(fd).flags(FsyncFlags::DATASYNC).build(),
-            left => opcode::Write::new(fd, f.write.frame.pointer(f.write.from + f.done as u64), left as u32)
-                .offset(f.offset + f.done as u64)
-                .rw_flags(if self.flushes.shares(f.write.slot) { 0 } else { RWF_DSYNC })
-                .build(),
+        let fd = f.fd.as_raw_fd();
+        let call = match f.left() {
+            0 => RingCall::Flush { fd },
+            left => RingCall::Write {
+                fd,
+                offset: f.offset + f.done as u64,
+                from: f.write.frame.pointer(f.write.from + f.done as u64),
+                len: left as u32,
+                is_durable: !self.flushes.shares(f.write.slot),
+            },
         };
-        let entry = entry.user_data(slot as u64).flags(Flags::ASYNC);
         // SAFETY: the kernel reads a range of the frame that is published and sealed, so that it is never written
         // again. `in_flight` holds the frame and the descriptor until the call's completion is reaped, and the ring is
         // not dropped before (see `WriteRing`).
-        let pushed = unsafe { self.ring.submission().push(&entry) };
-        assert!(pushed.is_ok(), "the queue has room for six writes and a read");
+        let pushed = unsafe { self.ring.push(slot as u64, call) };
+        assert!(pushed, "the queue has room for six writes and a read");
         self.queued.push(slot as u64);
     }
 
@@ -503,16 +488,16 @@ impl WriteRing {
     /// their file is to be flushed.
     fn reap(&mut self) -> (Vec<Completion>, Vec<usize>) {
         let (mut done, mut again) = (Vec::new(), Vec::new());
-        for c in self.ring.completion() {
-            if c.user_data() == WOKEN {
+        for (tag, result) in self.ring.completions() {
+            if tag == WOKEN {
                 self.reads_eventfd = false;
                 continue;
             }
-            let i = c.user_data() as usize;
+            let i = tag as usize;
             let Some(f) = &mut self.in_flight[i] else { continue };
             let (slot, was_flush) = (f.write.slot, f.left() == 0);
-            f.done += c.result().max(0) as usize;
-            let ended = match c.result() {
+            f.done += result.max(0) as usize;
+            let ended = match result {
                 e if -e == ECANCELED => {
                     self.flushes.leave(slot);
                     self.cancelled.extend(self.in_flight[i].take());
@@ -533,7 +518,7 @@ impl WriteRing {
                 }
             };
             for slot in ended.iter() {
-                let result = match c.result() {
+                let result = match result {
                     e @ ..0 => Err(io::Error::from_raw_os_error(-e)),
                     0 if !was_flush => Err(io::ErrorKind::WriteZero.into()),
                     _ => Ok(()),

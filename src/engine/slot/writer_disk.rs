@@ -66,7 +66,6 @@ pub(crate) struct LogWrite {
     /// The memory that holds the groups, kept until the write has ended.
     pub frame: Arc<Frame>,
     /// This writer has durably zeroed all of its blocks, so that the write changes no metadata.
-    #[cfg_attr(not(feature = "io-uring"), allow(dead_code))]
     pub is_over_zeros: bool,
 }
 

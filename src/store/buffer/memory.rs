@@ -1,7 +1,8 @@
 //! Memory that one thread fills while others read it without a lock. The system provides each page at its first use, and gets
 //! all of them back at the drop.
 
-use memmap2::{Advice, MmapMut, MmapRaw};
+use crate::os;
+use memmap2::{MmapMut, MmapRaw};
 use parking_lot::Mutex;
 use std::io;
 use std::ops::Deref;
@@ -24,10 +25,8 @@ pub(super) struct ByteArena {
 impl ByteArena {
     pub fn new(capacity: usize) -> io::Result<ByteArena> {
         let map = zeros(capacity)?;
-        if let Some(rest) = capacity.checked_sub(HUGE_PAGE) {
-            // Entries are read at random, and each small page costs a lookup in the page table. Without huge pages all works, too.
-            let _ = map.advise_range(Advice::HugePage, HUGE_PAGE, rest);
-        }
+        // Entries are read at random, and each small page costs a lookup in the page table.
+        os::memory::prefer_huge_pages_from(&map, HUGE_PAGE);
         Ok(ByteArena { map, len: AtomicUsize::new(0), appending: Mutex::new(()) })
     }
 

@@ -1,6 +1,7 @@
 //! The owner, mode, times and link count of files and directories. Only a mount gives them any.
 
 use crate::store::types::Table;
+use rustix::fs::FileType;
 
 /// Mode, owner, group, links and device; then the three times.
 pub(crate) type AttributeFields = ([u32; 5], [i128; 3]);
@@ -31,10 +32,10 @@ impl Attributes {
     }
 
     pub fn is_file(self) -> bool {
-        self.mode & libc::S_IFMT == libc::S_IFREG
+        FileType::from_raw_mode(self.mode as _).is_file()
     }
 
     pub fn is_directory(self) -> bool {
-        self.mode & libc::S_IFMT == libc::S_IFDIR
+        FileType::from_raw_mode(self.mode as _).is_dir()
     }
 }

@@ -5,6 +5,7 @@ use crate::engine::disk::file::FileDir;
 use crate::engine::disk::mount::is_new_disk;
 use crate::engine::disk::owner;
 use crate::engine::format::file_name::is_beside_slots;
+use crate::os;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use std::io;
@@ -85,7 +86,7 @@ impl FileDir {
                 Err(Errno::EXIST) if !names.is_empty() => false,
                 made => made.map(|()| true)?,
             };
-            rustix::fs::fsync(&dir)?;
+            os::file::sync_all(&dir)?;
             let new = rustix::fs::openat(&dir, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
             if is_new {
                 owner::inherit_dir(&new, &dir)?;

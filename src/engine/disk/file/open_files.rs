@@ -2,12 +2,12 @@
 
 use crate::base::time::NEVER;
 use crate::engine::disk::file::FileDir;
-use crate::engine::disk::file_system::{self, DirectIo};
 use crate::engine::disk::limits::{self, is_out_of_files};
 use crate::engine::disk::{ANSWER_MAX, owner};
 use crate::engine::format::file_name::FileName;
 use crate::health::Limit;
-use rustix::fs::{Mode, OFlags};
+use crate::os::{self, DirectIo};
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 use std::collections::HashMap;
 use std::io;
@@ -110,15 +110,13 @@ impl FileDir {
 
     /// The device number of the file system, if writes over zeroed blocks of this open file can share a flush with other
     /// files there. It makes no call that could hang.
-    #[cfg(feature = "io-uring")]
     pub fn flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> Option<NonZeroU64> {
         self.files.lock().open.get(&name).filter(|file| Arc::ptr_eq(&file.fd, fd))?.flush_device?
     }
 
     pub(super) fn find_flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> io::Result<()> {
         if self.files.lock().open.get(&name).is_some_and(|file| file.flush_device.is_none()) {
-            let device = NonZeroU64::new(rustix::fs::fstat(fd)?.st_dev);
-            let device = device.filter(|_| !self.buffered && file_system::can_share_flushes(fd));
+            let device = os::file_system::flush_device(fd)?.filter(|_| !self.buffered);
             if let Some(file) = self.files.lock().open.get_mut(&name).filter(|file| Arc::ptr_eq(&file.fd, fd)) {
                 file.flush_device = Some(device);
             }
@@ -161,25 +159,20 @@ impl FileDir {
     pub(super) fn open_file(&self, name: FileName, create: bool) -> io::Result<OwnedFd> {
         let dir = if create { self.directory_or_new()? } else { self.directory()? };
         let path = name.to_string();
-        let flags = OFlags::RDWR | OFlags::CLOEXEC | if self.buffered { OFlags::empty() } else { OFlags::DIRECT };
-        // With NOATIME a read does not change the inode, which the next write would have to flush. Only a file's owner
-        // may use it.
-        let open = |flags| match rustix::fs::openat(&dir, &path, flags | OFlags::NOATIME, Mode::empty()) {
-            Err(Errno::PERM) => rustix::fs::openat(&dir, &path, flags, Mode::empty()),
-            other => other,
-        };
+        let flags = OFlags::RDWR | OFlags::CLOEXEC | if self.buffered { OFlags::empty() } else { os::file::DIRECT };
+        let open = |flags| os::file::open_in(&dir, &path, flags);
         let fd = match open(flags) {
             Err(Errno::NOENT) if create => {
                 self.meter.count_writes(2, 0);
                 let new = flags | OFlags::CREATE | OFlags::EXCL;
-                match rustix::fs::openat(&dir, &path, new, Mode::from(self.mode.load(Ordering::Relaxed))) {
+                match rustix::fs::openat(&dir, &path, new, os::mode(self.mode.load(Ordering::Relaxed))) {
                     // Another thread has made it just now.
                     Err(Errno::EXIST) => open(flags)?,
                     other => {
                         let fd = other?;
                         owner::inherit(&fd, &dir)?;
-                        rustix::fs::fsync(&fd)?;
-                        rustix::fs::fsync(&dir)?;
+                        os::file::sync_all(&fd)?;
+                        os::file::sync_all(&dir)?;
                         fd
                     }
                 }
@@ -191,12 +184,12 @@ impl FileDir {
             }
             other => other?,
         };
-        let is_cached = self.buffered || file_system::direct_io(&fd) == DirectIo::Cached;
+        let is_cached = self.buffered || os::file_system::direct_io(&fd) == DirectIo::Cached;
         self.cached.store(is_cached, Ordering::Relaxed);
         if is_cached {
             // After a failed flush the page cache has data that the disk has not. Dropping it makes reads come from the
             // disk.
-            rustix::fs::fadvise(&fd, 0, None, rustix::fs::Advice::DontNeed)?;
+            os::file::drop_cache(&fd, 0, None)?;
         }
         Ok(fd)
     }

@@ -11,35 +11,6 @@ fn dir() -> (tempfile::TempDir, FileDir) {
 }
 
 #[test]
-#[allow(unsafe_code, reason = "the standard library sends no signals")]
-fn an_allocation_goes_on_after_signals() {
-    unsafe extern "C" {
-        fn signal(number: i32, handler: extern "C" fn(i32)) -> usize;
-        fn pthread_self() -> usize;
-        fn pthread_kill(thread: usize, number: i32) -> i32;
-    }
-    extern "C" fn nothing(_: i32) {}
-    let number = rustix::process::Signal::USR1.as_raw();
-    // SAFETY: the handler does nothing, and no other test uses the signal.
-    let own = unsafe {
-        signal(number, nothing);
-        pthread_self()
-    };
-    // Memory gives up an allocation when a signal comes.
-    let file = rustix::fs::memfd_create("quorate-test", rustix::fs::MemfdFlags::CLOEXEC).unwrap();
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            for _ in 0..300 {
-                // SAFETY: the thread lives until this scope ends.
-                unsafe { pthread_kill(own, number) };
-                crate::waits::let_time_pass(Duration::from_micros(100));
-            }
-        });
-        fallocate(&file, FallocateFlags::empty(), 0, 32 << 20).unwrap();
-    });
-}
-
-#[test]
 fn bytes_are_read_as_written_at_any_offset() {
     let (_temp, dir) = dir();
     let bytes: Vec<u8> = (0..3 << 20).map(|i| (i / 7) as u8).collect();

@@ -33,7 +33,6 @@ use crate::engine::slot::earlier_writes::{EarlierProcesses, EarlierWriters};
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::{Azs, az_health, device_bytes, each_az};
 use crate::engine::slot::real::{LogWrites, RealDisk};
-#[cfg(feature = "io-uring")]
 use crate::engine::slot::uring;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::writer_disk::WriterDisk;
@@ -812,14 +811,12 @@ fn writes(
     options: &Options,
     pg_size: u64,
 ) -> Result<(LogWrites, &'static str), OpenError> {
-    #[cfg(feature = "io-uring")]
     if options.io_uring
-        && azs.probes.iter().flatten().all(|probe| uring::writes_side_by_side(probe.file_system))
+        && azs.probes.iter().flatten().all(|probe| crate::os::ring::writes_side_by_side(probe.file_system))
         && let Ok(uring) = uring::UringWriter::new(pg_size, workers.clone(), locks)
     {
         return Ok((LogWrites::Uring(Box::new(uring)), "io_uring"));
     }
-    let _ = (options, azs, locks);
     match LogWrites::threads(workers, pg_size) {
         Ok(writes) => Ok((writes, "threads")),
         Err(source) => Err(OpenError::Io { path: "a thread".into(), source }),

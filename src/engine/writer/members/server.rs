@@ -4,16 +4,17 @@
 use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::Hold;
 use crate::engine::disk::alarm::Alarm;
-use crate::engine::disk::connection::{Kind, next_message, peer, send, send_message};
+use crate::engine::disk::connection::{Kind, next_message, send, send_message};
 use crate::engine::disk::limits::start_thread;
-use crate::engine::disk::shared_memory::{SharedMemory, with_heart};
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
-use crate::engine::slot::lock_holder::is_stopped;
 use crate::engine::writer::Writer;
 use crate::error::Stuck;
 use crate::health::members::MemberInfo;
+use crate::os::process::is_stopped;
+use crate::os::shared_memory::{SharedMemory, with_heart};
+use crate::os::socket::peer;
 use parking_lot::Mutex;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -85,8 +86,7 @@ impl MemberServer {
             return Err(io::Error::other(ended.to_string()));
         }
         *admitted += 1;
-        let info =
-            MemberInfo { pid: peer(socket)?.pid as u32, tier, address, bytes_behind: 0, seen: Lsn::NONE, stuck: None };
+        let info = MemberInfo { pid: peer(socket)?.pid, tier, address, bytes_behind: 0, seen: Lsn::NONE, stuck: None };
         let heard = Mutex::new(Heard::default());
         connections.push(Arc::new(Connection { number: *admitted, socket: socket.try_clone()?, info, heard }));
         w.members.holds.lock().insert(*admitted, Hold { redo: Lsn::NONE, said_at: w.clock.now() });

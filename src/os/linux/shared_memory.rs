@@ -1,5 +1,4 @@
 //! Memory that one process writes and others read, and futexes in it. A futex is the lower half of a word.
-#![allow(unsafe_code)]
 
 use memmap2::{MmapOptions, MmapRaw};
 use rustix::fs::{FallocateFlags, MemfdFlags, SealFlags};

@@ -1,0 +1,178 @@
+//! Calls on files and directories: direct I/O, durable writes, space and holes, and renames.
+
+use crate::os::WriteMode;
+use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags, Gid, Mode, OFlags, RawDir, RenameFlags, SeekFrom, Uid};
+use rustix::io::{Errno, ReadWriteFlags, Result, retry_on_intr};
+use std::ffi::CStr;
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
+
+/// Opens a file only to ask about it, with the least permission that the system needs for that.
+pub const TO_INSPECT: OFlags = OFlags::PATH;
+/// Makes reads and writes bypass the page cache.
+pub const DIRECT: OFlags = OFlags::DIRECT;
+/// Whether [`next_data`] and [`next_hole`] find holes, if the file system has them.
+pub const FINDS_HOLES: bool = true;
+
+/// Opens a file that exists. Reads do not change its inode, which the next write would have to flush.
+pub fn open_in(directory: impl AsFd, name: &str, flags: OFlags) -> Result<OwnedFd> {
+    match rustix::fs::openat(&directory, name, flags | OFlags::NOATIME, Mode::empty()) {
+        // Only a file's owner may use the flag.
+        Err(Errno::PERM) => rustix::fs::openat(&directory, name, flags, Mode::empty()),
+        other => other,
+    }
+}
+
+/// Makes a file without a name, which ends with its last descriptor. None if the file system has no such files.
+pub fn unnamed_in(directory: &Path) -> io::Result<Option<File>> {
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::EXCL | OFlags::CLOEXEC;
+    match rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR) {
+        Err(Errno::OPNOTSUPP) => Ok(None),
+        opened => Ok(Some(opened?.into())),
+    }
+}
+
+/// Passes each name in a directory to `f`.
+pub fn list(directory: OwnedFd, mut f: impl FnMut(&CStr)) -> Result<()> {
+    let mut buffer = Vec::with_capacity(8192);
+    let mut entries = RawDir::new(directory, buffer.spare_capacity_mut());
+    while let Some(entry) = entries.next() {
+        f(entry?.file_name());
+    }
+    Ok(())
+}
+
+/// Writes some of the bytes, and returns their number.
+pub fn write(file: impl AsFd, slices: &[IoSlice<'_>], offset: u64, mode: WriteMode) -> Result<usize> {
+    let flags = if mode == WriteMode::Durable { ReadWriteFlags::DSYNC } else { ReadWriteFlags::empty() };
+    rustix::io::pwritev2(file, slices, offset, flags)
+}
+
+/// Makes a file's data durable, and the metadata that a read needs.
+pub fn sync_data(file: impl AsFd) -> Result<()> {
+    rustix::fs::fdatasync(file)
+}
+
+/// Makes a file or a directory durable, with all of its metadata.
+pub fn sync_all(file: impl AsFd) -> Result<()> {
+    rustix::fs::fsync(file)
+}
+
+/// Makes the name of a directory durable, although the directory above it may not be read.
+pub fn sync_name(directory: impl AsFd) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(directory)?)
+}
+
+/// Makes the next read of a range come from the disk. Without a length the range reaches to the file's end.
+pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> Result<()> {
+    rustix::fs::fadvise(file, offset, len, Advice::DontNeed)
+}
+
+/// Allocates a range. A file system that cannot do that allocates when it writes, and may find the disk full then.
+pub fn allocate(file: impl AsFd, offset: u64, len: u64) -> Result<()> {
+    fallocate(file, FallocateFlags::empty(), offset, len).map(drop)
+}
+
+/// Frees the space of a range, which then reads as zeros. False if the file system cannot do that.
+pub fn punch(file: impl AsFd, offset: u64, len: u64) -> Result<bool> {
+    fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len)
+}
+
+/// False if the file system has no such call. A signal to the thread may interrupt it: then it begins again.
+fn fallocate(file: impl AsFd, flags: FallocateFlags, offset: u64, len: u64) -> Result<bool> {
+    match retry_on_intr(|| rustix::fs::fallocate(&file, flags, offset, len)) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
+        other => other.map(|()| true),
+    }
+}
+
+/// The first offset from `at` on that is not in a hole. None if there is none. It may move the descriptor's position.
+pub fn next_data(file: impl AsFd, at: u64) -> Result<Option<u64>> {
+    seek(file, SeekFrom::Data(at))
+}
+
+/// The first offset from `at` on that is in a hole, or the file's end. None if the file ends at or before `at`.
+pub fn next_hole(file: impl AsFd, at: u64) -> Result<Option<u64>> {
+    seek(file, SeekFrom::Hole(at))
+}
+
+fn seek(file: impl AsFd, to: SeekFrom) -> Result<Option<u64>> {
+    match rustix::fs::seek(file, to) {
+        Err(Errno::NXIO) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Makes `target` share the blocks of `source`. False if that is not possible there.
+pub fn reflink(target: &File, source: &File) -> Result<bool> {
+    match rustix::fs::ioctl_ficlone(target, source) {
+        // File systems without reflinks refuse in many ways.
+        Err(Errno::OPNOTSUPP | Errno::XDEV | Errno::INVAL | Errno::NOTTY | Errno::NOSYS | Errno::BADF) => Ok(false),
+        other => other.map(|()| true),
+    }
+}
+
+/// Exchanges two names in one step. False if the file system has no such call.
+pub fn exchange(one: &Path, other: &Path) -> Result<bool> {
+    rename(one, other, RenameFlags::EXCHANGE)
+}
+
+/// Renames a file, and fails if the new name exists. False if the file system has no such call.
+pub fn rename_to_new(from: &Path, to: &Path) -> Result<bool> {
+    rename(from, to, RenameFlags::NOREPLACE)
+}
+
+fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<bool> {
+    match rustix::fs::renameat_with(CWD, from, CWD, to, flags) {
+        Err(Errno::INVAL | Errno::NOSYS) => Ok(false),
+        other => other.map(|()| true),
+    }
+}
+
+/// Opens a symbolic link itself, for [`set_owner`]. None if something else is in its place.
+pub fn open_link(path: &Path) -> Result<Option<OwnedFd>> {
+    let link = rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
+    let kind = rustix::fs::FileType::from_raw_mode(rustix::fs::fstat(&link)?.st_mode);
+    Ok(kind.is_symlink().then_some(link))
+}
+
+/// Changes the owner and the group of an open file or link.
+pub fn set_owner(file: impl AsFd, owner: Uid, group: Gid) -> Result<()> {
+    rustix::fs::chownat(file, "", Some(owner), Some(group), AtFlags::EMPTY_PATH)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_allocation_goes_on_after_signals() {
+        unsafe extern "C" {
+            fn signal(number: i32, handler: extern "C" fn(i32)) -> usize;
+            fn pthread_self() -> usize;
+            fn pthread_kill(thread: usize, number: i32) -> i32;
+        }
+        extern "C" fn nothing(_: i32) {}
+        let number = rustix::process::Signal::USR1.as_raw();
+        // SAFETY: the handler does nothing, and no other test uses the signal.
+        let own = unsafe {
+            signal(number, nothing);
+            pthread_self()
+        };
+        // Memory gives up an allocation when a signal comes.
+        let file = rustix::fs::memfd_create("quorate-test", rustix::fs::MemfdFlags::CLOEXEC).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                for _ in 0..300 {
+                    // SAFETY: the thread lives until this scope ends.
+                    unsafe { pthread_kill(own, number) };
+                    crate::waits::let_time_pass(std::time::Duration::from_micros(100));
+                }
+            });
+            allocate(&file, 0, 32 << 20).unwrap();
+        });
+    }
+}

@@ -1,0 +1,107 @@
+//! Locks that last as long as anything refers to an open file: record locks of open file descriptions (`F_OFD_SETLK`).
+//!
+//! The kernel releases such a lock when the last reference to the open file is gone. An io_uring in which the file is
+//! registered is one until its last request has ended, also if its process was killed before that. Such a lock and one by
+//! `flock` on the same file do not see each other.
+
+use crate::os::record_lock::{RangeLock, call};
+use libc::{F_OFD_GETLK, F_OFD_SETLK};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+/// Locks the file. False if another open file of it has the lock, or if the file system has no such locks.
+pub fn lock(file: &File) -> bool {
+    call(file, F_OFD_SETLK, RangeLock::Sole, 0, 0).is_ok()
+}
+
+/// Unlocks the file for all that refer to this open file.
+pub fn unlock(file: &File) {
+    // An open file without the lock has nothing to lose.
+    let _ = call(file, F_OFD_SETLK, RangeLock::Free, 0, 0);
+}
+
+/// Whether no other open file of it has the lock.
+pub fn is_free(file: &File) -> io::Result<bool> {
+    Ok(call(file, F_OFD_GETLK, RangeLock::Sole, 0, 0)?.is_none())
+}
+
+/// Takes a lock that other open files may have as well. It begins at the number of this process, and so reports it.
+pub fn share(file: &File) -> io::Result<()> {
+    call(file, F_OFD_SETLK, RangeLock::Shared, std::process::id().into(), 0).map(drop)
+}
+
+/// One process that shares the lock, by its number in its own namespace, or 0. This open file must not share it.
+pub fn sharer(file: &File) -> io::Result<Option<u32>> {
+    Ok(call(file, F_OFD_GETLK, RangeLock::Sole, 0, 0)?.map(|range| range.start as u32))
+}
+
+/// Whether no other open file shares the lock with this one.
+pub fn is_only_sharer(file: &File) -> io::Result<bool> {
+    is_free(file)
+}
+
+/// A shared lock on a number in a directory. It ends with its process. Here it is a lock on that byte of the directory.
+pub struct NumberLock(File);
+
+impl NumberLock {
+    pub fn take(directory: &Path, number: i64) -> io::Result<NumberLock> {
+        let directory = File::open(directory)?;
+        call(&directory, F_OFD_SETLK, RangeLock::Shared, number, 1)?;
+        Ok(NumberLock(directory))
+    }
+
+    /// Ends the lock for forked children, too. Dropping it does not.
+    pub fn release(self) {
+        unlock(&self.0);
+    }
+
+    /// For each number, whether nobody has a lock on it.
+    pub fn are_free(directory: &Path, numbers: impl Iterator<Item = i64>) -> io::Result<Vec<bool>> {
+        let directory = File::open(directory)?;
+        numbers.map(|number| Ok(call(&directory, F_OFD_GETLK, RangeLock::Sole, number, 1)?.is_none())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(path: &std::path::Path) -> File {
+        File::options().read(true).write(true).create(true).truncate(false).open(path).unwrap()
+    }
+
+    #[test]
+    fn a_lock_lasts_as_long_as_its_open_file() {
+        let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let path = temp.path().join("file");
+        let (first, second) = (open(&path), open(&path));
+        // A lock by `flock` is another one.
+        second.try_lock().unwrap();
+        assert!(is_free(&second).unwrap() && lock(&first) && !lock(&second));
+        let copy = first.try_clone().unwrap();
+        drop(first);
+        assert!(!is_free(&second).unwrap());
+        unlock(&copy);
+        assert!(lock(&second) && !is_free(&copy).unwrap());
+        drop(second);
+        assert!(is_free(&copy).unwrap());
+    }
+
+    #[cfg(feature = "io-uring")]
+    #[test]
+    #[ignore = "needs io_uring: containers often forbid it"]
+    fn an_io_uring_keeps_the_lock_of_a_registered_file() {
+        let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let path = temp.path().join("file");
+        let (file, asks) = (open(&path), open(&path));
+        let ring = crate::os::linux::ring::Ring::new(2).expect("this test needs io_uring");
+        assert!(lock(&file));
+        ring.register_files(&[std::os::fd::AsRawFd::as_raw_fd(&file)]).unwrap();
+        drop(file);
+        assert!(!is_free(&asks).unwrap());
+        drop(ring);
+        // The kernel ends a ring in the background.
+        crate::waits::until(|| is_free(&asks).unwrap());
+    }
+}

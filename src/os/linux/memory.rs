@@ -1,0 +1,113 @@
+//! The memory that this process may use, and advice to the kernel about mappings.
+
+use memmap2::{Advice, MmapMut, MmapRaw};
+use std::path::{Path, PathBuf};
+
+/// The bytes of the machine's memory, or the lowest limit of the process's cgroup and of those above it if that is less.
+pub fn limit() -> u64 {
+    let read = |path: &Path| std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let system = rustix::system::sysinfo();
+    let machine = u128::from(system.totalram) * u128::from(system.mem_unit);
+    u64::try_from(machine).unwrap_or(u64::MAX).min(of_cgroups(&read).unwrap_or(u64::MAX))
+}
+
+pub fn prefer_huge_pages(map: &MmapMut) {
+    // If the kernel has no huge pages, small ones do as well.
+    let _ = map.advise(Advice::HugePage);
+}
+
+/// As [`prefer_huge_pages`], for the part from `offset` on, if the mapping is that long.
+pub fn prefer_huge_pages_from(map: &MmapRaw, offset: usize) {
+    if let Some(rest) = map.len().checked_sub(offset) {
+        let _ = map.advise_range(Advice::HugePage, offset, rest);
+    }
+}
+
+pub fn exclude_from_core_dumps(map: &MmapMut) {
+    // Only kernels that write no core dumps, such as gVisor, refuse the advice.
+    let _ = map.advise(Advice::DontDump);
+}
+
+/// Has the kernel fill an anonymous mapping with zeros in each forked child. False if it cannot.
+pub fn wipe_in_forked_children(map: &mut MmapMut) -> bool {
+    // SAFETY: the range is the whole mapping, of which the kernel takes whole pages. In this process its contents stay.
+    unsafe { rustix::mm::madvise(map.as_mut_ptr().cast(), map.len(), rustix::mm::Advice::LinuxWipeOnFork) }.is_ok()
+}
+
+/// The lowest limit in the mounted hierarchies of cgroups, of version 1 and 2. `read` gives the text of a file.
+fn of_cgroups(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+    let groups = read(Path::new("/proc/self/cgroup"))?;
+    let mounts = read(Path::new("/proc/self/mountinfo"))?;
+    let directories = mounts.lines().flat_map(|mount| directories(mount, &groups).unwrap_or_default());
+    directories.filter_map(|directory| of_group(read, &directory)).min()
+}
+
+/// The directories of the process's group and of those above it, if the line of `mountinfo` mounts groups with limits.
+fn directories(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
+    let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
+    let (place, kind) = mount.split_once(" - ")?;
+    let is_version_2 = match kind.split(' ').collect::<Vec<_>>()[..] {
+        ["cgroup2", ..] => true,
+        ["cgroup", _, options] if has_memory(options) => false,
+        _ => return None,
+    };
+    let own = groups.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let is_it = if is_version_2 { controllers.is_empty() } else { has_memory(controllers) };
+        is_it.then_some(path)
+    })?;
+    let mut fields = place.split(' ').skip(3).map(|field| field.replace(r"\040", " ").replace(r"\134", r"\"));
+    let root = fields.next()?;
+    let mount_point = PathBuf::from(fields.next()?);
+    // A container may mount only its own part of the hierarchy.
+    let below = Path::new(own).strip_prefix(root).ok().filter(|below| !below.starts_with(".."))?;
+    Some(below.ancestors().map(|group| mount_point.join(group)).collect())
+}
+
+/// The limit of one group. Above `memory.high` the kernel all but stops a process whose memory it cannot reclaim.
+fn of_group(read: &dyn Fn(&Path) -> Option<String>, directory: &Path) -> Option<u64> {
+    let own = ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|name| read(&directory.join(name)));
+    // Version 1 also tells the limit of groups that are out of sight.
+    let statistics = read(&directory.join("memory.stat")).unwrap_or_default();
+    let inherited = statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    let limits = own.iter().flatten().map(String::as_str).chain(inherited);
+    limits.filter_map(|text| text.trim().parse().ok()).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const V1: &str =
+        "40 36 0:36 / /cg/memory rw - cgroup cgroup rw,memory\n37 36 0:33 / /cg/cpu rw - cgroup cgroup rw,cpu";
+    const V2: &str =
+        "27 1 8:1 / / rw - ext4 /dev/sda1 rw\n46 36 0:42 / /cg rw shared:9 - cgroup2 cgroup2 rw,nsdelegate";
+    const PART: &str = r"40 36 0:36 /box/a\134x2db /c\040g ro - cgroup cgroup rw,cpu,memory";
+
+    #[test]
+    fn the_lowest_limit_of_the_own_group_and_those_above_it_counts() {
+        type Files = &'static [(&'static str, &'static str)];
+        let table: [(&str, &str, Files, Option<u64>); 12] = [
+            (V2, "0::/a/b", &[("/cg/a/b/memory.max", "7\n"), ("/cg/a/memory.max", "9\n")], Some(7)),
+            (V2, "0::/a/b", &[("/cg/a/b/memory.max", "max\n"), ("/cg/a/memory.max", "9\n")], Some(9)),
+            (V2, "0::/a:b", &[("/cg/a:b/memory.max", "9\n"), ("/cg/a:b/memory.high", "8\n")], Some(8)),
+            (V2, "0::/", &[("/cg/memory.max", "5\n")], Some(5)),
+            (V2, "0::/a", &[("/cg/a/memory.max", "max\n"), ("/cg/b/memory.max", "1\n")], None),
+            (V2, "0::/../a", &[("/cg/memory.max", "5\n")], None),
+            (V1, "5:cpu:/x\n4:memory:/a/b\n0::/", &[("/cg/memory/a/memory.limit_in_bytes", "6\n")], Some(6)),
+            (V1, "4:memory:/", &[("/cg/memory/memory.stat", "rss 1\nhierarchical_memory_limit 4\n")], Some(4)),
+            (V1, "5:cpu:/\n4:memory:/", &[("/cg/cpu/memory.limit_in_bytes", "6\n")], None),
+            (PART, r"4:cpu,memory:/box/a\x2db/c", &[("/c g/c/memory.limit_in_bytes", "3\n")], Some(3)),
+            (PART, "4:cpu,memory:/other", &[("/c g/memory.limit_in_bytes", "3\n")], None),
+            ("nonsense - cgroup2", "0::/", &[], None),
+        ];
+        for (mounts, groups, files, limit) in table {
+            let own = [("/proc/self/mountinfo", mounts), ("/proc/self/cgroup", groups)];
+            let read = |path: &Path| {
+                own.iter().chain(files).find(|file| path == Path::new(file.0)).map(|file| file.1.to_string())
+            };
+            assert_eq!(of_cgroups(&read), limit, "{groups} {files:?}");
+        }
+        assert_eq!(of_cgroups(&|_| None), None);
+    }
+}

@@ -1,0 +1,13 @@
+//! The implementation for Linux. Its comments define the interface.
+
+pub(crate) mod file;
+pub(crate) mod file_system;
+pub(crate) mod lock;
+pub(crate) mod memory;
+pub(crate) mod process;
+#[cfg(feature = "io-uring")]
+pub(crate) mod ring;
+pub(crate) mod shared_memory;
+pub(crate) mod socket;
+pub(crate) mod wake;
+pub(crate) mod watch;

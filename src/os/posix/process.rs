@@ -1,0 +1,31 @@
+//! Facts about other processes. POSIX reports only whether one exists.
+
+use rustix::process::{Pid, test_kill_process};
+use std::fs::Metadata;
+
+/// The machine's name stands in for it. No lock outlasts a restart, so only another machine has to be told apart.
+pub fn boot() -> String {
+    rustix::system::uname().nodename().to_string_lossy().replace(char::is_whitespace, "")
+}
+
+pub fn namespace() -> String {
+    "0".into()
+}
+
+pub fn has_open(pid: u32, _name: &str, _: &Metadata) -> Option<bool> {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    pid.is_none_or(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH)).then_some(false)
+}
+
+pub fn holder_of(_name: &str, _: &Metadata) -> Option<u32> {
+    None
+}
+
+pub fn is_exiting(_pid: u32) -> bool {
+    false
+}
+
+/// A process that is stopped is noticed later, by its silence.
+pub fn is_stopped(_pid: u32) -> bool {
+    false
+}

@@ -1,0 +1,45 @@
+//! The calls that differ among Unix systems, for all but Apple's.
+
+use rustix::fs::Advice;
+use std::num::NonZeroU64;
+use std::os::fd::AsFd;
+
+pub use rustix::fs::{fdatasync as sync_data, fsync as sync_all};
+
+/// POSIX has no calls for these. Under Linux its own stand in for those of a Mac.
+#[cfg(target_os = "linux")]
+pub use crate::os::linux::{
+    file::punch,
+    file_system::{locality, name},
+    socket::peer,
+};
+#[cfg(not(target_os = "linux"))]
+pub use unknown::{locality, name, peer, punch};
+
+pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> rustix::io::Result<()> {
+    rustix::fs::fadvise(file, offset, len, Advice::DontNeed)
+}
+
+#[cfg_attr(target_os = "linux", allow(dead_code))]
+mod unknown {
+    use crate::os::posix::lacks;
+    use crate::os::{Locality, Peer};
+    use std::io;
+    use std::os::fd::{AsFd, OwnedFd};
+
+    pub fn punch(_: impl AsFd, _offset: u64, _len: u64) -> rustix::io::Result<bool> {
+        Ok(false)
+    }
+
+    pub fn name(_: impl AsFd) -> rustix::io::Result<&'static str> {
+        Ok("other")
+    }
+
+    pub fn locality(_: &str) -> Locality {
+        Locality::Unsure
+    }
+
+    pub fn peer(_: &OwnedFd) -> io::Result<Peer> {
+        Err(lacks("this call for the user of a socket", "make the request in the process that writes the volume"))
+    }
+}
