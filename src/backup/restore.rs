@@ -59,16 +59,16 @@ impl Archive {
         let w = &opened.writer;
         if mirror.has_all_slots() {
             // The directories were blank, and each write has ended. So repair need not wait for late ones.
-            w.tail_merge.earlier.remember_quiet();
+            w.tail_merge.earlier().remember_quiet();
         }
         drop((mirror, first_locks));
 
         let fits = |list: KeyList| list.unwrap(keys.as_ref()).is_ok();
         if let Some(keys) = keys.as_ref().filter(|_| !w.key_store().list().is_some_and(fits)) {
-            w.rekey(keys)?;
+            w.keys.rekey(keys)?;
         }
         if let Way::Kept(_, found) = way {
-            let (view, _) = w.view_of(|finder| finder.below(found.base, found.moment.lsn))?;
+            let (view, _) = w.views.view_of(|finder| finder.below(found.base, found.moment.lsn))?;
             w.rewind(view, found.moment.lsn, w.history_deadline())?;
         }
         w.finish_clone()?;
@@ -89,7 +89,7 @@ impl Volume {
         let is_needed = w.replicator().upstream().is_some();
         let Some(fallback) = w.reads.pages.reader.fallback().filter(|_| is_needed) else { return Ok(()) };
         fallback.move_to(bucket)?;
-        w.fetch_trouble.lock().take();
+        w.replication.set_fetch_trouble(None);
         w.replicator().upstream_moved(&url);
         w.poll();
         w.background.wake_now();

@@ -10,7 +10,6 @@ use crate::sim::model::{Effect, Image, ModelMtr, PageImages};
 use crate::sim::run::{EXTENT_EDGE, PAGE, Passed, ReservedMtr, Running, Sim};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -185,8 +184,7 @@ impl Sim {
         let ReservedMtr { prepared, mut mtr, index } = running.reserved.swap_remove(at);
         let end = running.shared.finish(prepared);
         mtr.appended();
-        let now = running.shared.clock.now().as_micros() as u64;
-        running.shared.appender.last_commit_us.store(now, Ordering::Relaxed);
+        running.shared.appender.note_commit(running.shared.clock.now());
         self.world.lock().note(format_args!("p{} publishes MTR {index}, ends at {end}", running.process));
         running.shared.poll();
     }

@@ -11,7 +11,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::superblock_io;
 use crate::engine::writer::lifecycle::reflink_clone::CloneBase;
-use crate::engine::writer::past::rewind::RetentionChange;
+use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::tickets::CommitStatus;
 use crate::sim::cold::SwapsHeld;
 use crate::sim::dir::SimDir;
@@ -98,7 +98,7 @@ impl Sim {
             return Ok(());
         }
         let Some(proof) = cloning.proof else {
-            cloning.proof = shared.append_filler().ok();
+            cloning.proof = shared.appender.append_filler().ok();
             running.cloning = cloning.proof.map(|_| cloning);
             return Ok(());
         };
@@ -195,18 +195,18 @@ impl Sim {
         self.run_until("L2: the clone's rewind does not end", |running| running.rewind.is_none())?;
         let freed = |r: &Running| {
             let r = &r.shared;
-            r.timeline.end().is_none() && r.cleaner.state.lock().freed_bytes > 0
+            r.timeline.end().is_none() && r.cleaner.state().freed_bytes() > 0
         };
         if self.running[0].borrow().as_ref().is_some_and(freed) {
             return Ok(false);
         }
         let alone = |r: &Running| self.begin_checkpoint_with(r, RetentionChange::Alone(Window::default()));
         self.run_until("L2: no checkpoint begins in the clone", alone)?;
-        let over = |r: &Running| r.shared.checkpointer.running.lock().is_none();
+        let over = |r: &Running| r.shared.checkpointer.running().is_none();
         self.run_until("L2: the clone's checkpoint does not end", over)?;
         let slot = self.running[0].borrow();
         let running = slot.as_ref().ok_or("it ended")?;
-        if !running.shared.timeline.retention.lock().pins.is_empty() {
+        if !running.shared.timeline.retention().pins.is_empty() {
             return Err("the clone keeps past states of its origin".into());
         }
         for page in (0..30).map(PageId) {

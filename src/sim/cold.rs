@@ -53,7 +53,7 @@ impl Sim {
             self.world.lock().note(format_args!("p{process} wants {wanted}"));
             writer.replicator().set_cold(wanted);
         }
-        writer.checkpointer.begin(&writer);
+        writer.checkpointer.begin();
         writer.replicator().code_soon(Lsn::MAX);
     }
 
@@ -121,7 +121,7 @@ impl Sim {
             self.pass(Duration::from_millis(100));
             self.housekeep(0);
             self.poll_writer(0)?;
-            let is_idle = writer.checkpointer.running.lock().is_none();
+            let is_idle = writer.checkpointer.running().is_none();
             if is_idle && writer.replicator().has_coded(Lsn::MAX) {
                 return self.check_forms(&writer, process);
             }
@@ -138,7 +138,7 @@ impl Sim {
     fn check_forms(&self, writer: &Writer, process: usize) -> Passed {
         let kept = writer.replicator().kept().to_vec();
         let code = writer.replicator().cold().wanted.code();
-        let settled = Lsn(writer.checkpointer.redo.load(std::sync::atomic::Ordering::Relaxed)).floor(STRIPE);
+        let settled = writer.checkpointer.redo().floor(STRIPE);
         let of = |e: &EpochEntry| (e.begin.floor(STRIPE).0..e.end.min(settled).0).step_by(STRIPE as usize).map(Lsn);
         let stripes: BTreeSet<Lsn> =
             kept.iter().flat_map(of).filter(|at| bytes_in(&kept, *at, *at + STRIPE) > 0).collect();

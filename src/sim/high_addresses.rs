@@ -88,7 +88,7 @@ fn commit(sim: &Sim) -> Result<(), WriteError> {
     let prepared = match shared.prepare(mtr.content()?) {
         Ok(prepared) => prepared,
         Err(AppendError::Wrong(e)) => return Err(e),
-        Err(AppendError::Full) => return Err(shared.replication.volume_full(shared, shared.log_buffer.tail())),
+        Err(AppendError::Full) => return Err(shared.replication.volume_full(shared.log_buffer.tail())),
         Err(e) => panic!("{e:?}"),
     };
     shared.finish(prepared);

@@ -145,7 +145,7 @@ impl Sim {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref() else { return Slot::ALL.to_vec() };
         let (live, damaged) = (running.shared.replicator().quorum().live(), self.world.lock().atlas.damaged());
-        let must_merge = damaged.len() == 0 && running.shared.tail_merge.range.lock().is_some();
+        let must_merge = damaged.len() == 0 && running.shared.tail_merge.is_pending();
         let must_punch = damaged.len() == 0 && running.shared.replicator().has_ranges_to_punch();
         let not_ready = |s: &Slot| !live.contains(*s) && !damaged.contains(*s) || must_merge || must_punch;
         Slot::ALL.into_iter().filter(not_ready).collect()

@@ -51,7 +51,7 @@ impl VolumeAccess for MemberFleet<'_> {
 
 /// Gives the follower a writer's board. It is small, so that the slots are needed, too.
 pub fn attach(follower: &Follower, w: &Writer) -> Result<bool, FollowError> {
-    follower.attach(w.reads.pages.reader.history(), Some(w.members.board(w, || Arc::new(Board::private(32 << 10)))))
+    follower.attach(w.reads.pages.reader.history(), Some(w.replication.board(|| Arc::new(Board::private(32 << 10)))))
 }
 
 pub fn catch_up(follower: &Follower) -> Result<(), FollowError> {

@@ -277,10 +277,10 @@ impl Sim {
         let shared = Arc::new(Writer::new(parts, engine));
         shared.replicator().remove_old_epochs(obsolete);
         if self.profile.seals && (shared.key_store().ring().is_none() || self.one_in(2)) {
-            let begun = Keyring::new(geometry.log, &user_key()).and_then(|ring| shared.keys.begin(&shared, &ring));
+            let begun = Keyring::new(geometry.log, &user_key()).and_then(|ring| shared.keys.begin(&ring));
             begun.map_err(|e| format!("a change of keys: {e}"))?;
         } else if let Some(list) = shared.key_store().list().filter(|list| list.newest_from() != Lsn::MAX) {
-            shared.cleaner.reseal_step(&shared, list.newest_from().floor(crate::base::lsn::format::FRAME));
+            shared.cleaner.reseal_step(list.newest_from().floor(crate::base::lsn::format::FRAME));
         }
         for page in 0..30 {
             let page = PageId(page);

@@ -3,8 +3,9 @@
 use crate::base::lsn::{Lsn, PageId};
 use crate::config::options::Window;
 use crate::engine::page::views::ReadPoint;
-use crate::engine::writer::checkpoint::Checkpoint;
-use crate::engine::writer::past::rewind::{RetentionChange, Rewind};
+use crate::engine::writer::checkpoint::rewind::Rewind;
+use crate::engine::writer::checkpoint::steps::Checkpoint;
+use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::error::{HistoryError, ReadError};
 use crate::sim::model::{Effect, Model, ModelMtr, PageImages};
 use crate::sim::run::{Passed, Running, Sim};
@@ -77,15 +78,8 @@ impl Sim {
 
     pub fn begin_checkpoint_with(&self, running: &Running, ask: RetentionChange) -> bool {
         let shared = &running.shared;
-        let mut under_way = shared.checkpointer.running.lock();
-        if under_way.is_some() || shared.reads.pages.map().frozen.is_some() || running.closing.is_some() {
-            return false;
-        }
-        match Checkpoint::begin_with(shared, ask) {
-            Ok(checkpoint) => *under_way = checkpoint,
-            Err(_) => return false,
-        }
-        under_way.is_some()
+        let begin = || Checkpoint::begin_with(&shared.checkpointer, ask);
+        running.closing.is_none() && matches!(shared.checkpointer.begin_alone(begin), Ok(Some(_)))
     }
 
     fn set_window(&self, which: usize) {
@@ -112,16 +106,8 @@ impl Sim {
     fn forget_snapshot(&self, which: usize) {
         let slot = self.running[which].borrow();
         let Some(running) = slot.as_ref() else { return };
-        let names: Vec<String> = running
-            .shared
-            .timeline
-            .retention
-            .lock()
-            .pins
-            .iter()
-            .filter(|p| !p.is_undo())
-            .map(|p| p.name.clone())
-            .collect();
+        let names: Vec<String> =
+            running.shared.timeline.retention().pins.iter().filter(|p| !p.is_undo()).map(|p| p.name.clone()).collect();
         if names.is_empty() {
             return;
         }
@@ -135,7 +121,7 @@ impl Sim {
     /// Checks the snapshots that a writer knows. A snapshot that was there stays until its deletion is requested, and
     /// must not return once it was deleted.
     pub fn check_snapshots(&self, running: &Running) -> Passed {
-        let past = running.shared.timeline.retention.lock().clone();
+        let past = running.shared.timeline.retention().clone();
         let excused = self.beyond_promise.get() || self.world.lock().is_overtaken(running.process);
         for named in &mut self.model.borrow_mut().snapshots {
             let pin = past.snapshot(&named.name);
@@ -159,7 +145,7 @@ impl Sim {
 
     /// The state at the end of an MTR, as a writer must show it.
     fn state_of(&self, running: &Running, model: &Model, at: Lsn) -> PageImages {
-        if at >= running.shared.epoch_begin() {
+        if at >= running.shared.replicator().quorum().begin() {
             return running.state_at(model, at);
         }
         let own = running.shared.epoch;
@@ -173,7 +159,7 @@ impl Sim {
 
     /// A random state that must be available: the end of a durable MTR, a snapshot, or the state before a rewind.
     fn pick_restore_point(&self, running: &Running) -> Option<(Point, Lsn)> {
-        let past = running.shared.timeline.retention.lock().clone();
+        let past = running.shared.timeline.retention().clone();
         if !past.pins.is_empty() && self.one_in(3) {
             let pin = past.pins[self.below(past.pins.len())].clone();
             let point = if pin.is_undo() { Point::Lsn(pin.lsn) } else { Point::Snapshot(pin.name) };
@@ -192,7 +178,7 @@ impl Sim {
     /// Opens a view of a past state, and checks all of its pages. None if the state need not be available.
     fn past_view(&self, running: &Running, point: &Point, at: Lsn) -> Result<Option<(ReadPoint, PageImages)>, String> {
         let shared = &running.shared;
-        let view = shared.view_of(|finder| find_state(finder, point));
+        let view = shared.views.view_of(|finder| find_state(finder, point));
         let dead = !self.world.lock().is_alive(running.process);
         let overtaken = self.world.lock().is_overtaken(running.process);
         let view = match view {
@@ -234,7 +220,7 @@ impl Sim {
             return Ok(());
         };
         self.check_snapshots(running)?;
-        let past = running.shared.timeline.retention.lock().clone();
+        let past = running.shared.timeline.retention().clone();
         for pin in &past.pins {
             let point = if pin.is_undo() { Point::Lsn(pin.lsn) } else { Point::Snapshot(pin.name.clone()) };
             self.past_view(running, &point, pin.lsn)?;
@@ -269,7 +255,7 @@ impl Sim {
 
     pub fn rewind(&self, running: &mut Running, view: ReadPoint, state: PageImages) {
         let (lsn, shared, before) = (view.lsn(), &running.shared, running.shared.timeline.end());
-        let Ok(rewind) = Rewind::begin(shared, view, lsn) else { return };
+        let Ok(rewind) = Rewind::begin(&shared.checkpointer, view, lsn) else { return };
         self.world.lock().note(format_args!("p{} rewinds to {lsn}", running.process));
         let until = shared.clock.now() + GIVE_UP;
         running.rewind =
@@ -305,19 +291,19 @@ impl Sim {
             return Ok(());
         }
         let late = shared.clock.now() >= rewind.until;
-        let step = rewind.inner.step(&shared);
+        let step = rewind.inner.step(&shared.checkpointer);
         let more = match step {
             Ok(Some(undo)) => {
-                let kept = shared.timeline.retention.lock().pins.iter().any(|p| p.is_undo() && p.lsn == undo);
+                let kept = shared.timeline.retention().pins.iter().any(|p| p.is_undo() && p.lsn == undo);
                 if !kept {
                     return Err(format!("C98: a rewind ended, but the state before it, at {undo}, is not kept"));
                 }
                 self.world.lock().counts.rewinds += 1;
                 false
             }
-            Ok(None) if late => !rewind.inner.give_up(&shared),
+            Ok(None) if late => !rewind.inner.give_up(&shared.checkpointer),
             Ok(None) => true,
-            Err(_) => !rewind.inner.give_up(&shared),
+            Err(_) => !rewind.inner.give_up(&shared.checkpointer),
         };
         rewind.given_up = more && (late || step.is_err());
         running.rewind = Some(rewind);

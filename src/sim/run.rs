@@ -402,7 +402,7 @@ impl Sim {
     pub fn housekeep(&self, which: usize) {
         if let Some(running) = self.running[which].borrow_mut().as_mut() {
             let before = running.shared.reads.pages.map().generation;
-            let had_merge = running.shared.tail_merge.range.lock().is_some();
+            let had_merge = running.shared.tail_merge.is_pending();
             let asked = self.profile.reclaims && self.one_in(3);
             if asked {
                 running.shared.ask_for_space();
@@ -410,7 +410,7 @@ impl Sim {
             running.shared.housekeep();
             self.record_rewind(running);
             let mut w = self.world.lock();
-            w.counts.merges += u64::from(had_merge && running.shared.tail_merge.range.lock().is_none());
+            w.counts.merges += u64::from(had_merge && !running.shared.tail_merge.is_pending());
             w.counts.checkpoints += u64::from(running.shared.reads.pages.map().generation > before);
         }
     }

@@ -110,7 +110,7 @@ impl View {
                 if let Some(full) = batch.add(page, &bytes) {
                     failed = writer.append(&full).err();
                 }
-                writer.appender.alloc.lock().is_used(page);
+                writer.appender.mark_used(page);
             }
             Ok(())
         });

@@ -34,19 +34,19 @@ impl Volume {
         self.handle.set_cold(cold)
     }
 
-    /// Gives all log so far the chosen form without waiting for its age, and waits for at most `most`. Returns whether it
-    /// has that form. The last 8 MiB stay in copies. [`Health::cold`](crate::Health::cold) tells the progress.
+    /// Gives all log so far the chosen form without waiting for its age, and waits for at most `most`. Returns whether
+    /// it has that form. The last 8 MiB stay in copies. [`Health::cold`](crate::Health::cold) tells the progress.
     ///
     /// # Errors
     /// [`ColdError::Stuck`] if the work has stood still for five seconds; or the volume takes no writes.
     pub fn wait_cold(&self, most: Duration) -> Result<bool, ColdError> {
-        self.handle.writer.wait_cold(self.handle.writer.appended(), most)
+        self.handle.writer.cold.wait(self.handle.writer.appended(), most)
     }
 }
 
 impl Reader {
-    /// Estimates what the log consists of, and the space that each form of cold log would take. It samples at most 8 MiB of
-    /// log, and with the key 256 pages, each for about a second at most. Samples that no slot has are left out.
+    /// Estimates what the log consists of, and the space that each form of cold log would take. It samples at most 8
+    /// MiB of log, and with the key 256 pages, each for about a second at most. Samples that no slot has are left out.
     pub fn usage(&self) -> SpaceUsage {
         self.inner.usage()
     }

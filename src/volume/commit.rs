@@ -119,7 +119,7 @@ impl Commit {
     /// As [`Commit::wait`].
     pub fn wait_for(&self, most: Duration) -> Result<bool, WriteError> {
         self.check_here()?;
-        self.writer.wait_decided(self.awaited, most);
+        self.writer.replication.wait_decided(self.awaited, most);
         self.marks.returned(self.lsn());
         self.decided().unwrap_or(Ok(false))
     }
@@ -136,7 +136,7 @@ impl Commit {
             return Err(WriteError::NotShipped(self.writer.backup.late("the commit was not acknowledged in time")));
         }
         let left = most.saturating_sub(begun.elapsed());
-        self.writer.backup.wait_shipped(&self.writer, self.lsn(), left).map_err(WriteError::NotShipped)
+        self.writer.backup.wait_shipped(self.lsn(), left).map_err(WriteError::NotShipped)
     }
 
     /// The result, once there is one.
@@ -169,7 +169,7 @@ impl Future for Commit {
         }
         if self.decided().is_none() {
             self.key = self.writer.tickets.register(self.awaited, Waiter::Task(context.waker().clone()));
-            self.writer.poll_elsewhere();
+            self.writer.replication.poll_elsewhere();
             self.writer.background.wake();
             if self.writer.drive() && self.decided().is_none() {
                 // In the simulator nothing else wakes the task.

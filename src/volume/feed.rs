@@ -74,13 +74,13 @@ impl Feed {
     /// A past state.
     pub fn at(&self, point: &Point) -> Result<View, HistoryError> {
         match self {
-            Feed::Writer(writer) => Ok(View::new(writer.view_of(|finder| find_state(finder, point))?.0)),
+            Feed::Writer(writer) => Ok(View::new(writer.views.view_of(|finder| find_state(finder, point))?.0)),
             Feed::Member(member) => view_at(member, point),
         }
     }
 
-    /// The state of a view of this feed, if the member took the view as the writer and has closed that volume since. The
-    /// pages are where they were, and the member reads them as a follower.
+    /// The state of a view of this feed, if the member took the view as the writer and has closed that volume since.
+    /// The pages are where they were, and the member reads them as a follower.
     pub fn after_close(&self, view: &View) -> Option<View> {
         let Feed::Member(member) = self else { return None };
         let index = view.state().layers().filter(|_| view.state().reads().check_open().is_err())?;

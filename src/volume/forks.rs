@@ -85,8 +85,8 @@ impl Volume {
         if !w.reads.is_here() {
             return Vec::new();
         }
-        let past = w.timeline.retention.lock().clone();
-        list(&past, self.handle.azs(), &w.forks.ended(w, self.handle.azs()))
+        let past = w.timeline.retention().clone();
+        list(&past, self.handle.azs(), &w.forks.ended(self.handle.azs()))
     }
 
     /// Whether this volume is a fork of another one.
@@ -100,7 +100,7 @@ impl Volume {
     }
 
     fn found(&self, at: Option<Point>) -> Result<Option<FoundState>, HistoryError> {
-        at.map(|point| self.handle.writer.find(|finder| find_state(finder, &point))).transpose()
+        at.map(|point| self.handle.writer.views.find(|finder| find_state(finder, &point))).transpose()
     }
 
     pub(super) fn hold_fork(

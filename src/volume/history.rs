@@ -5,7 +5,7 @@ use crate::base::states::{Backtrack, Clock, Moment, PastCheckpoint, Snapshot};
 use crate::config::options::Window;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::engine::snapshots::report;
-use crate::engine::writer::past::rewind::RetentionChange;
+use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::error::HistoryError;
 use crate::health::event::Action;
 use crate::volume::Volume;
@@ -20,9 +20,9 @@ use std::time::{Duration, SystemTime};
 pub enum Point {
     /// The state that ends at an address, or at the last MTR before it.
     Lsn(Lsn),
-    /// The state after the last MTR that was committed at or before a time of the wall clock. An MTR is passed over if an
-    /// earlier one, also of that time or before it, is more than a day newer: its clock was wrong. [`Moment::clock`] tells
-    /// if the order of the times leaves a doubt.
+    /// The state after the last MTR that was committed at or before a time of the wall clock. An MTR is passed over if
+    /// an earlier one, also of that time or before it, is more than a day newer: its clock was wrong. [`Moment::clock`]
+    /// tells if the order of the times leaves a doubt.
     Time(SystemTime),
     /// A snapshot's state.
     Snapshot(String),
@@ -115,7 +115,7 @@ impl Volume {
     /// The snapshots, in the order in which they were taken.
     pub fn snapshots(&self) -> Vec<Snapshot> {
         let writer = &self.handle.writer;
-        if writer.reads.is_here() { report::snapshots(&writer.timeline.retention.lock()) } else { Vec::new() }
+        if writer.reads.is_here() { report::snapshots(&writer.timeline.retention()) } else { Vec::new() }
     }
 
     /// Deletes a snapshot. Space that only it used is reclaimed in the background.
@@ -153,7 +153,7 @@ impl Volume {
     /// state.
     pub fn find(&self, point: impl Into<Point>) -> Result<Moment, HistoryError> {
         let point = point.into();
-        Ok(self.handle.writer.find(|finder| find_state(finder, &point))?.moment)
+        Ok(self.handle.writer.views.find(|finder| find_state(finder, &point))?.moment)
     }
 
     /// A view of a past state. Making it reads the log between two checkpoints.
@@ -165,7 +165,7 @@ impl Volume {
     }
 
     fn state(&self, point: &Point) -> Result<(View, Moment), HistoryError> {
-        let (state, moment) = self.handle.writer.view_of(|finder| find_state(finder, point))?;
+        let (state, moment) = self.handle.writer.views.view_of(|finder| find_state(finder, point))?;
         Ok((View::of_volume(state, &self.handle), moment))
     }
 
@@ -196,7 +196,7 @@ impl Volume {
             if !Arc::ptr_eq(view.state().reads(), &writer.reads) {
                 return Err(HistoryError::GivenBack(view.lsn()));
             }
-            let moment = writer.find(|finder| finder.at(view.lsn())).map(|f| f.moment);
+            let moment = writer.views.find(|finder| finder.at(view.lsn())).map(|f| f.moment);
             let (time, clock) = moment.map_or((SystemTime::UNIX_EPOCH, Clock::Steady), |m| (m.time, m.clock));
             Ok((view.clone(), Moment { lsn: view.lsn(), time, clock }))
         };
@@ -215,7 +215,7 @@ impl Volume {
     /// The checkpoints from which states of the past are made, oldest first.
     pub fn history(&self) -> Vec<PastCheckpoint> {
         let writer = &self.handle.writer;
-        if writer.reads.is_here() { report::checkpoints(&writer.timeline.retention.lock()) } else { Vec::new() }
+        if writer.reads.is_here() { report::checkpoints(&writer.timeline.retention()) } else { Vec::new() }
     }
 }
 

@@ -22,8 +22,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-/// A process's place in a volume: it reads the newest commits of any writer, and may become the writer. The handle stays
-/// valid through every fail-over. [The manual](crate::manual::members) has the rules.
+/// A process's place in a volume: it reads the newest commits of any writer, and may become the writer. The handle
+/// stays valid through every fail-over. [The manual](crate::manual::members) has the rules.
 ///
 /// ```
 /// # use quorate::{Options, PageId, Volume};
@@ -55,8 +55,8 @@ impl Drop for Joined {
 }
 
 impl Volume {
-    /// Joins a volume: follows its writer, and becomes the writer where [`Options::heir`] allows it. There need not be a
-    /// writer. A member that only follows needs no permission to write.
+    /// Joins a volume: follows its writer, and becomes the writer where [`Options::heir`] allows it. There need not be
+    /// a writer. A member that only follows needs no permission to write.
     ///
     /// # Errors
     /// Those of [`Volume::open_read_only`], and [`OpenError::Io`] for an heir that may not write.
@@ -85,8 +85,8 @@ impl Member {
         &self.0.0
     }
 
-    /// The newest acknowledged state that this member knows of. It is never older than an earlier view. If the member is
-    /// stuck, each read of the view fails with [`ReadError::Stuck`].
+    /// The newest acknowledged state that this member knows of. It is never older than an earlier view. If the member
+    /// is stuck, each read of the view fails with [`ReadError::Stuck`].
     pub fn view(&self) -> View {
         match self.inner().view() {
             (state, Some(volume)) => View::of_volume(state, &volume),
@@ -106,8 +106,8 @@ impl Member {
         self.inner().unsettled()
     }
 
-    /// The same as [`view`](Member::view), but with the [`unsettled`](Member::unsettled) commits. A later view lacks them
-    /// if the next writer discards them.
+    /// The same as [`view`](Member::view), but with the [`unsettled`](Member::unsettled) commits. A later view lacks
+    /// them if the next writer discards them.
     ///
     /// # Errors
     /// Those of [`Member::reader`].
@@ -252,7 +252,8 @@ impl Member {
         self.inner().check_not_stuck()
     }
 
-    /// The epoch and the [name](Volume::writer_name) of the writer in another process, and the directories with its doors.
+    /// The epoch and the [name](Volume::writer_name) of the writer in another process, and the directories with its
+    /// doors.
     #[cfg(feature = "sqlite")]
     pub(crate) fn other_writer(&self) -> Option<(u64, String, [std::path::PathBuf; 3])> {
         let Err(NotHere::Elsewhere { epoch, .. }) = self.inner().writer() else { return None };
@@ -269,8 +270,7 @@ impl Member {
 
     /// The redo point of the last rewind that the member has followed.
     pub(crate) fn rewound_at(&self) -> Lsn {
-        let own =
-            self.inner().writer().map_or(Lsn::NONE, |volume| volume.writer.timeline.retention.lock().last_rewind());
+        let own = self.inner().writer().map_or(Lsn::NONE, |volume| volume.writer.timeline.retention().last_rewind());
         self.inner().follower.shown().rewound_at.max(own)
     }
 }

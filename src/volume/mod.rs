@@ -27,7 +27,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine;
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::engine::writer::past::view_limits::SharedView;
+use crate::engine::writer::past::views::SharedView;
 use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError};
 use crate::health::Health;
 use crate::health::event::Action;
@@ -37,7 +37,6 @@ use crate::volume::reader::Reader;
 use crate::volume::view::View;
 use parking_lot::Mutex;
 use std::any::Any;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 /// An open volume: one log in six copies, and the pages that it describes.
@@ -159,8 +158,7 @@ impl Volume {
 
     /// The pages that were allocated since the volume was opened, less those that were freed.
     pub(crate) fn pages_gained(&self) -> i64 {
-        let appender = &self.handle.writer.appender;
-        appender.made_pages.load(Ordering::Relaxed) as i64 - appender.freed_pages.load(Ordering::Relaxed) as i64
+        self.handle.writer.appender.pages_gained()
     }
 
     /// The wall clock, which may be a simulated one.
@@ -197,7 +195,7 @@ impl Volume {
         let writer = &self.handle.writer;
         let vdl = writer.log_buffer.vdl();
         if writer.reads.is_here()
-            && let Some(shared) = &*writer.view_limits.shared.load()
+            && let Some(shared) = &*writer.views.shared()
             && shared.view.lsn() >= vdl
             && shared.view.check().is_ok()
             && let Some(state) = shared.state.downcast_ref::<T>()
@@ -208,9 +206,7 @@ impl Volume {
         let state = make(view.clone())?;
         let shared =
             SharedView { since: writer.clock.now(), view: view.state().clone(), state: Box::new(state.clone()) };
-        if writer.view_limits.shared.swap(Some(Arc::new(shared))).is_none() {
-            writer.background.wake();
-        }
+        writer.views.share(shared);
         Ok(state)
     }
 
@@ -231,7 +227,7 @@ impl Volume {
 
     /// Packs pages from now on, unless the options forbid it or the volume has a key.
     pub(crate) fn pack_by_default(&self) {
-        self.handle.writer.packer.make_default();
+        self.handle.writer.appender.pack_by_default();
     }
 
     /// The pages of journals lie above this address, and will be freed soon. None if there are none.
@@ -288,7 +284,7 @@ impl Volume {
     fn notice_successor(&self) {
         let writer = &self.handle.writer;
         if writer.reads.is_here() && !writer.tickets.is_over() && writer.replicator().has_seen_claim() {
-            writer.check_fence();
+            writer.replication.check_fence();
         }
     }
 
@@ -399,7 +395,7 @@ impl Volume {
     /// [`HistoryError::Key`] if a key cannot be used: then nothing has changed. After another error, or a crash, either
     /// the old keys or the new ones open the volume: keep both until a call has succeeded.
     pub fn rekey(&self, keys: Keys) -> Result<(), HistoryError> {
-        self.handle.writer.rekey(&keys)
+        self.handle.writer.keys.rekey(&keys)
     }
 
     /// Rewrites all that is older than the last [`rekey`](Volume::rekey), and frees the old log. Returns whether that
@@ -409,7 +405,7 @@ impl Volume {
     /// # Errors
     /// The volume is not encrypted, or cannot be written.
     pub fn reseal(&self, most: std::time::Duration) -> Result<bool, HistoryError> {
-        self.handle.writer.cleaner.reseal(&self.handle.writer, most)
+        self.handle.writer.cleaner.reseal(most)
     }
 
     /// Moves a slot to another directory while the volume works. `directory` must be empty, or not exist yet in a

@@ -14,7 +14,6 @@ use crate::volume::commit::Commit;
 use bytes::{Bytes, BytesMut};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// A mini-transaction (MTR): changes to pages that are applied all or none.
 ///
@@ -45,14 +44,14 @@ impl super::Volume {
     /// Has `compact` and `close` call `step` until it returns false. It commits an MTR that frees unused pages, and is
     /// given the end of the log before the first step.
     pub(crate) fn free_unused_with(&self, step: impl Fn(Lsn) -> bool + Send + Sync + 'static) {
-        *self.handle.writer.cleaner.free_step.lock() = Some(Arc::new(step));
+        self.handle.writer.cleaner.set_free_step(Some(Arc::new(step)));
     }
 
     /// Whether the log can probably grow by so many bytes: within its limit, and on four slots. It waits for no disk.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
         let tail = w.log_buffer.tail();
-        let (held, most) = w.replication.log_bytes(w, tail);
+        let (held, most) = w.replication.log_bytes(tail);
         // All slots may share one disk.
         let shares = Slot::ALL.map(|slot| self.handle.disk_free(slot).map_or(u64::MAX, |free| free / SLOTS as u64));
         let engine = w.replicator();
@@ -69,10 +68,10 @@ impl super::Volume {
     pub(crate) fn free_unused_near_limit(&self) {
         let w = &self.handle.writer;
         let is_near = || {
-            let (held, most) = w.replication.log_bytes(w, w.log_buffer.tail());
+            let (held, most) = w.replication.log_bytes(w.log_buffer.tail());
             held >= most
         };
-        w.cleaner.free_unused_while(w, w.appended(), w.options.stall_max, is_near);
+        w.cleaner.free_unused_while(w.appended(), w.options.stall_max, is_near);
     }
 }
 
@@ -92,7 +91,7 @@ impl Mtr {
         }
         self.writer.check_open()?;
         self.check_timeline()?;
-        let page = self.writer.appender.alloc.lock().take()?;
+        let page = self.writer.appender.take_page()?;
         self.allocated.insert(page, false);
         Ok(page)
     }
@@ -216,7 +215,7 @@ impl Mtr {
             if !self.writer.reads.is_here() {
                 return self;
             }
-            self.writer.appender.alloc.lock().give_back([page], self.content.timeline);
+            self.writer.appender.give_back([page], self.content.timeline);
             return self;
         }
         self.change(page, ChangeKind::Free)
@@ -337,7 +336,7 @@ impl Mtr {
         self.check_timeline()?;
         if self.content.changes.is_empty() {
             if !self.content.expected.is_empty() {
-                self.writer.check_expected(&self.content)?;
+                self.writer.appender.check_expected(&self.content)?;
             }
             return Ok(Commit::empty(self.writer.clone()));
         }
@@ -349,16 +348,15 @@ impl Mtr {
     /// The MTR is in the log: the ids that it allocated are pages now, and the ids of pages that it freed can be
     /// allocated again.
     pub(crate) fn appended(&mut self) {
-        self.writer.appender.made_pages.fetch_add(self.allocated.len() as u64, Ordering::Relaxed);
+        self.writer.appender.count_made(self.allocated.len());
         self.allocated.clear();
         if self.content.changes.iter().any(|c| matches!(c.what, ChangeKind::Free)) {
             // A page that was freed and written again is not free: only the last change of a page counts.
             let mut seen = HashSet::new();
             let last = self.content.changes.iter().rev().filter(|c| seen.insert(c.page));
             let freed: Vec<PageId> = last.filter(|c| matches!(c.what, ChangeKind::Free)).map(|c| c.page).collect();
-            self.writer.appender.freed_pages.fetch_add(freed.len() as u64, Ordering::Relaxed);
-            self.writer.cleaner.exhausted.store(false, Ordering::Relaxed);
-            self.writer.appender.alloc.lock().give_back(freed, self.content.timeline);
+            self.writer.appender.count_freed(freed.len());
+            self.writer.appender.give_back(freed, self.content.timeline);
         }
     }
 }
@@ -368,7 +366,7 @@ impl Drop for Mtr {
         // After a rewind these ids may belong to pages again: the allocator checks the timeline.
         if !self.allocated.is_empty() && self.writer.reads.is_here() {
             let ids = std::mem::take(&mut self.allocated).into_keys();
-            self.writer.appender.alloc.lock().give_back(ids, self.content.timeline);
+            self.writer.appender.give_back(ids, self.content.timeline);
         }
     }
 }

@@ -49,7 +49,7 @@ impl Volume {
     #[cfg(feature = "backup")]
     pub(crate) fn prove_ownership(&self) -> Result<(), crate::engine::shipping::error::BackupError> {
         let w = &self.handle.writer;
-        let end = w.checkpointer.wait(w, w.history_deadline(), || Ok(w.appender.append_padding(w, 0)))?;
+        let end = w.checkpointer.wait(w.history_deadline(), || Ok(w.appender.append_padding(0)))?;
         Ok(super::commit::Commit::new(w.clone(), end).wait_shipped(w.options.stall_max)?)
     }
 }
@@ -67,7 +67,7 @@ pub(super) fn begin(volume: &OpenVolume) {
         use crate::health::condition::ConditionKind;
         use crate::health::panics;
         let note = crate::engine::format::backup_note::BackupNote::of(&backup, azs.backup.note.as_deref());
-        w.backup.set(w, Some(note.clone()));
+        w.backup.set(Some(note.clone()));
         w.backup.shipper_begins();
         let origin = OwnWriter { writer: w.clone(), azs: azs.clone() };
         let run = move || {
@@ -86,12 +86,12 @@ pub(super) fn begin(volume: &OpenVolume) {
         };
         if let Err(e) = panics::spawn("quorate-backup", None, run) {
             w.backup.shipper_ended(Err(w.backup.late(&format!("its thread does not start: {e}"))));
-            w.report(crate::health::event::Event::BackupFailed);
+            w.replication.report(crate::health::event::Event::BackupFailed);
         }
         return;
     }
     // A writer without a door would never hear that the backup has gone on.
     if let Some(note) = azs.backup.note.as_deref().cloned().filter(|_| w.options.door) {
-        w.backup.set(w, Some(crate::engine::format::backup_note::BackupNote { is_paused: false, ..note }));
+        w.backup.set(Some(crate::engine::format::backup_note::BackupNote { is_paused: false, ..note }));
     }
 }

@@ -25,7 +25,7 @@ impl super::Volume {
     #[doc(hidden)]
     pub fn report(&self, kind: ConditionKind, cause: Option<String>) {
         if self.is_here() {
-            self.handle.writer.conditions.report(&self.handle.writer, kind, cause);
+            self.handle.writer.conditions.report(kind, cause);
         }
     }
 }

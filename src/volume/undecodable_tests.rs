@@ -1,7 +1,7 @@
 //! A writer that is about to store what no open could read stops, and loses no acknowledged commit.
 
 use crate::base::lsn::{Lsn, format};
-use crate::engine::writer::checkpoint::{Checkpoint, CheckpointStep};
+use crate::engine::writer::checkpoint::steps::{Checkpoint, CheckpointStep};
 use crate::{ErrorKind, Options, PageId, Volume, WriteError};
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,9 @@ fn survives(what: &str, defect: impl Fn(&Volume)) {
 }
 
 fn list_bases_twice(volume: &Volume) {
-    volume.handle.writer.timeline.retention.lock().bases.extend_from_within(1..);
+    let mut past = volume.handle.writer.timeline.retention().clone();
+    past.bases.extend_from_within(1..);
+    volume.handle.writer.timeline.set_retention(past);
 }
 
 /// The checkpoint runs in this thread, where a seeded bug is switched on.
@@ -47,8 +49,8 @@ fn a_manifest_that_cannot_be_decoded_is_not_appended() {
     survives("a manifest", |volume| {
         list_bases_twice(volume);
         let (w, begun) = (&*volume.handle.writer, Instant::now());
-        let mut checkpoint = Checkpoint::begin(w).unwrap();
-        while checkpoint.step(w).is_ok_and(|step| step != CheckpointStep::Done) {
+        let mut checkpoint = Checkpoint::begin(&w.checkpointer).unwrap();
+        while checkpoint.step(&w.checkpointer).is_ok_and(|step| step != CheckpointStep::Done) {
             assert!(begun.elapsed() < PATIENCE);
             w.poll();
         }
@@ -70,7 +72,7 @@ fn a_superblock_that_cannot_be_decoded_is_not_written() {
         let (w, begun) = (&*volume.handle.writer, Instant::now());
         while !w.tickets.is_over() {
             assert!(begun.elapsed() < PATIENCE);
-            let mut replicator = w.replication.lock(w);
+            let mut replicator = w.replication.lock();
             if replicator.can_begin_round() {
                 let (_, redo) = replicator.manifest();
                 replicator.begin_round(Some((Lsn(format::NUMBER_LIMIT), redo)), None);

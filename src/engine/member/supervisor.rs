@@ -164,7 +164,7 @@ impl Supervisor {
             if self.check.at <= m.now() {
                 let is_claimed = self.directories.check(m).0 > w.epoch;
                 self.check.at = m.now() + if is_claimed { POLL_MAX } else { self.calm() };
-                is_claimed.then(|| w.check_fence());
+                is_claimed.then(|| w.replication.check_fence());
             }
             return self.check.at;
         }
@@ -435,7 +435,7 @@ impl Supervisor {
         self.unreached = None;
         self.knows_doors = true;
         let alarm = m.alarm.clone();
-        volume.writer.members.on_end.get_or_init(|| Box::new(move || alarm.ring()));
+        volume.writer.members.on_end(move || alarm.ring());
         self.silence.replaced(m.now());
         self.attempt = None;
         settle(m, Role::Writer(volume.clone()));

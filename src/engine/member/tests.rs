@@ -70,7 +70,7 @@ fn a_fresh_view_waits_for_a_board_that_is_behind_its_member() {
     let before = member.view_fresh(MOST).unwrap().lsn();
     append(&volume).unwrap().wait().unwrap();
     let seen = member.view_fresh(MOST).unwrap().lsn();
-    let board = writer.members.board(writer, || unreachable!("the member has a board"));
+    let board = writer.replication.board(|| unreachable!("the member has a board"));
     let engine = writer.replicator();
     board.set_vdl(before);
     assert!(matches!(member.view_fresh(Duration::from_millis(50)), Err(FollowError::Late { .. })));
@@ -87,7 +87,7 @@ fn a_fresh_view_after_a_kill_has_what_only_the_slots_have() {
     let volume = Volume::from(volume);
     let member = Volume::join(dir.path(), &options()).unwrap();
     member.view_fresh(MOST).unwrap();
-    let board = writer.members.board(writer, || unreachable!("the member has a board"));
+    let board = writer.replication.board(|| unreachable!("the member has a board"));
     // The member sees a writer that dies between the writes of a commit and its place on the board.
     writer.replicator().post_to(Arc::new(Board::over(SharedMemory::create(BOARD_BYTES).unwrap().0)));
     let commit = append(&volume).unwrap();
@@ -146,7 +146,7 @@ fn the_gate_is_closed_when_the_heir_is_told_to_claim() {
         let was_closed = std::thread::scope(|scope| {
             let played = scope.spawn(|| {
                 let is_told = is_told_to_take(&link, || is_over.load(Ordering::SeqCst));
-                let is_closed = is_told && writer.writer.members.is_gate_closed();
+                let is_closed = is_told && writer.writer.is_gate_closed();
                 send_message(&link.socket, &MemberMessage::Failed("it is a test".into()));
                 is_closed
             });
@@ -154,7 +154,7 @@ fn the_gate_is_closed_when_the_heir_is_told_to_claim() {
             is_over.store(true, Ordering::SeqCst);
             played.join().unwrap()
         });
-        assert!(was_closed && !writer.writer.members.is_gate_closed());
+        assert!(was_closed && !writer.writer.is_gate_closed());
     });
 }
 

@@ -104,9 +104,9 @@ impl Origin for OwnWriter {
     }
 
     fn rest(&self, wanted: Lsn, order: Order, most: Duration) {
-        let turn = self.writer.backup.bell.turn();
+        let turn = self.writer.backup.bell().turn();
         if self.wanted() <= wanted && self.order() == order {
-            self.writer.backup.bell.wait(turn, most.min(POLL_INTERVAL));
+            self.writer.backup.bell().wait(turn, most.min(POLL_INTERVAL));
         }
     }
 
@@ -118,12 +118,12 @@ impl Origin for OwnWriter {
         // A shipper that was outbid must not hide how far the other one has come.
         let is_ahead = |other: &BackupNote| !is_own && other.bucket == note.bucket && other.position > note.position;
         let note = self.writer.backup.note().filter(is_ahead).unwrap_or_else(|| note.clone());
-        self.writer.backup.set(&self.writer, Some(note));
+        self.writer.backup.set(Some(note));
         Ok(written.unwrap_or(Ok(()))?)
     }
 
     fn report(&self, event: Event) {
-        self.writer.report(event);
+        self.writer.replication.report(event);
     }
 
     fn is_awaited(&self) -> bool {

@@ -3,35 +3,21 @@
 
 use crate::engine::writer::Writer;
 use crate::engine::writer::monitor::conditions::Surroundings;
-use crate::engine::writer::replication::AGAIN;
-use crate::engine::writer::tickets::EndReason;
+use crate::engine::writer::replication::{AGAIN, or_end};
 use crate::engine::writer::wake::SOON;
-use crate::health::panics;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a checkpoint that waits is looked at.
 const CHECKPOINT: Duration = Duration::from_millis(2);
 
-/// Runs the work of a thread that the volume needs. If it panics (a bug) the volume ends, so that no caller waits for work
-/// that will never be done.
-pub(super) fn or_end(w: &Weak<Writer>, work: impl FnOnce()) {
-    if let Err(why) = panics::caught(work)
-        && let Some(w) = w.upgrade()
-    {
-        w.tickets.end(EndReason::Stalled(format!("{why}; open it again, and please report what was printed")));
-        w.notify();
-        w.background.wake_now();
-    }
-}
-
 /// Runs until the volume is closed.
-pub(super) fn run(w: &Arc<Writer>, surroundings: &Surroundings) {
-    or_end(&Arc::downgrade(w), || {
+pub(super) fn run(w: &Writer, surroundings: &Surroundings) {
+    or_end(&Arc::downgrade(&w.replication), || {
         loop {
             let begun = w.background.begun();
-            w.forks.sweep(w, surroundings.azs.as_ref());
-            let most = w.conditions.after_turn(w, || w.housekeep(), surroundings);
+            w.forks.sweep(surroundings.azs.as_ref());
+            let most = w.conditions.after_turn(|| w.housekeep(), surroundings);
             if !w.background.sleep(most, begun) {
                 return;
             }
@@ -45,8 +31,8 @@ impl Writer {
     pub fn housekeep(&self) -> Option<Duration> {
         let now = self.clock.now();
         let (next_tick, busy) = {
-            let mut engine = self.replication.lock(self);
-            self.replication.hand_over_bad_copies(self, &mut engine);
+            let mut engine = self.replication.lock();
+            self.replication.hand_over_bad_copies(&mut engine);
             // An idle volume makes no fence checks, and a watch must learn that it has ended.
             if self.notices.is_used() && !self.tickets.is_over() && engine.has_seen_claim() {
                 engine.want_fence_check();
@@ -55,28 +41,28 @@ impl Writer {
             self.reads.pages.reader.source.set_read_last(engine.read_last());
             (engine.next_tick(), engine.is_busy())
         };
-        self.replication.notify(self);
-        let told = self.replication.deliver_events(self);
-        let views = self.view_limits.enforce(self, now);
+        self.replication.notify();
+        let told = self.replication.deliver_events();
+        let views = self.views.enforce(now);
         let is_for_coding = self.replicator().needs_checkpoint_to_code();
-        if is_for_coding || self.checkpointer.is_due(self) {
-            self.checkpointer.begin(self);
+        if is_for_coding || self.checkpointer.is_due() {
+            self.checkpointer.begin();
         }
-        let rekeys = self.keys.step(self);
-        let checkpoint = self.checkpointer.drive(self) || rekeys;
+        let rekeys = self.keys.step();
+        let checkpoint = self.checkpointer.drive() || rekeys;
         if self.tickets.is_over() {
             return None;
         }
-        let merge = self.tail_merge.run(self, now);
-        let reclaim = self.cleaner.run(self, now);
-        let scrub = self.replication.lock(self).pace_scrub(self.clock.wall_us(), self.options.scrub_period);
+        let merge = self.tail_merge.run(now);
+        let reclaim = self.cleaner.run(now);
+        let scrub = self.replication.lock().pace_scrub(self.clock.wall_us(), self.options.scrub_period);
         let mut due = vec![merge, next_tick.map(|t| t.saturating_sub(now)), scrub];
         // Commits that no thread waits for are left to this one, so it runs often while commits are made.
-        due.push(self.appender.append_idle_filler(self, now).map(|d| d.min(SOON)));
+        due.push(self.appender.append_idle_filler(now).map(|d| d.min(SOON)));
         due.push(reclaim);
-        due.push(self.coding_due_in(now));
+        due.push(self.replication.coding_due_in(now));
         due.push(views);
-        due.push(self.backup.turn(self, now));
+        due.push(self.backup.turn(now));
         due.push(checkpoint.then_some(CHECKPOINT));
         due.push((busy || !told).then_some(SOON));
         // A waiting task, unlike a waiting thread, does not run the replicator.

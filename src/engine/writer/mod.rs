@@ -1,54 +1,59 @@
-//! One open volume that takes writes: its parts, and what they share.
+//! One open volume that takes writes: its parts, and how they are connected.
 //!
 //! | part | changes |
 //! |---|---|
+//! | [`Committer`] | which commits are admitted, and when |
+//! | [`Cleaner`] | which extents are emptied |
+//! | [`BackupWatch`] | the lag of the backup, and the log that is kept for it |
+//! | [`Checkpointer`] | the page table, and the redo point |
+//! | [`TailMerge`] | what an open left to be merged |
 //! | [`Appender`] | page ids, and the end of the log |
 //! | [`Replication`] | what each slot has, and VDL |
-//! | [`Checkpointer`] | the page table, and the redo point |
-//! | [`Cleaner`] | which extents are emptied |
-//! | [`Timeline`] | past states that are kept, and rewinds |
-//! | [`TailMerge`] | what an open left to be merged |
+//! | [`Timeline`] | past states that are kept |
 //!
-//! Each part owns its state. A method gets what all parts share, the [`WriterCore`], as `w`, or the whole writer if it
-//! needs other parts. A new part takes the core and the peers that it names.
+//! A part has private state. It holds the [`WriterCore`], which all share, and the peers that it calls. Those are made
+//! before it in [`Writer::new`], so calls go only down this table. No part can reach the [`Writer`]: only opening,
+//! closing and the background thread, which drive all parts, take it.
 
-use crate::base::lsn::{Lsn, PageId, format};
-use crate::base::page::Page;
-use crate::base::states::Moment;
+use crate::base::lsn::Lsn;
 use crate::config::options::Options;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::format::superblock::Geometry;
-use crate::engine::log::buffer::{AppendGuard, LogBuffer};
+use crate::engine::log::buffer::LogBuffer;
+use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::slot::earlier_writes::EarlierWriters;
-use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::MtrContent;
-use crate::engine::writer::append::packer::Packer;
 use crate::engine::writer::append::prepare::{AppendError, PreparedMtr};
-use crate::engine::writer::checkpoint::checkpointer::Checkpointer;
-use crate::engine::writer::cleaner::Cleaner;
+use crate::engine::writer::checkpoint::{Checkpointer, LastManifest};
+use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::cleaner::{Cleaner, CleanerPeers};
 #[cfg(feature = "sim")]
 use crate::engine::writer::clock::Driver;
 use crate::engine::writer::clock::VolumeClock;
-use crate::engine::writer::lifecycle::rekey::WriterKeys;
+use crate::engine::writer::cold::ColdForm;
+use crate::engine::writer::commit::Committer;
+use crate::engine::writer::lifecycle::rekey::{KeysAtOpen, WriterKeys};
 use crate::engine::writer::lifecycle::tail_merge::TailMerge;
+use crate::engine::writer::members::Members;
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
 use crate::engine::writer::monitor::commit_timer::CommitTimer;
 use crate::engine::writer::monitor::conditions::ConditionWatch;
 use crate::engine::writer::past::fork_holds::ForkHolds;
-use crate::engine::writer::past::rewind::RetentionChange;
+use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::past::timeline::Timeline;
-use crate::engine::writer::past::view_limits::ViewLimits;
+use crate::engine::writer::past::views::WriterViews;
 use crate::engine::writer::replication::notices::Notices;
 use crate::engine::writer::replication::{Replication, ReplicatorGuard};
 use crate::engine::writer::replicator::Replicator;
-use crate::engine::writer::tickets::{Awaited, CommitTickets, EndReason};
-use crate::engine::writer::wake::{BackgroundWaker, Progress};
-use crate::error::{HistoryError, ReadError, WriteError};
+use crate::engine::writer::shared::WriterCore;
+use crate::engine::writer::tickets::CommitTickets;
+use crate::error::{HistoryError, WriteError};
 use crate::health::Space;
+use crate::health::event::Action;
+use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 pub(crate) mod append;
@@ -56,6 +61,8 @@ pub(crate) mod background;
 pub(crate) mod checkpoint;
 pub(crate) mod cleaner;
 pub(crate) mod clock;
+mod cold;
+mod commit;
 pub(crate) mod lifecycle;
 pub(crate) mod members;
 pub(crate) mod monitor;
@@ -63,58 +70,32 @@ pub(crate) mod past;
 pub(crate) mod pool;
 pub(crate) mod replication;
 pub(crate) mod replicator;
+pub(crate) mod shared;
 pub(crate) mod tickets;
 pub(crate) mod wake;
 
-/// What all parts of a writer share. It leads to none of them.
-pub(crate) struct WriterCore {
-    pub geometry: Geometry,
-    pub options: Options,
-    pub clock: Arc<dyn VolumeClock>,
-    /// The log in memory.
-    pub log_buffer: Arc<LogBuffer>,
-    /// The reading side: pages and views.
-    pub reads: Arc<Reads>,
-    /// Commits that wait for VDL.
-    pub tickets: Arc<CommitTickets>,
-    /// Tells waiting threads that something moved.
-    pub progress: Progress,
-    pub background: BackgroundWaker,
-}
-
 /// An open volume that takes writes.
 pub(crate) struct Writer {
-    pub core: WriterCore,
-    /// This writer's epoch.
-    pub epoch: u64,
-    pub opened_at: Duration,
+    pub core: Arc<WriterCore>,
+    pub members: Arc<Members>,
     /// Watches and members that wait for a newer state.
-    pub notices: Notices,
-    /// Runs the replicator for tasks.
-    poller: Arc<pool::Pool>,
-    pub appender: Appender,
-    pub packer: Packer,
-    pub replication: Replication,
-    pub checkpointer: Checkpointer,
-    pub cleaner: Cleaner,
-    pub timeline: Timeline,
-    pub tail_merge: TailMerge,
-    pub view_limits: ViewLimits,
-    pub forks: ForkHolds,
-    /// In a fork: it is held while an MTR is appended that changes pages of the parent.
-    first_writes: parking_lot::Mutex<()>,
-    pub members: members::Members,
-    pub commit_timer: CommitTimer,
+    pub notices: Arc<Notices>,
+    commit_timer: Arc<CommitTimer>,
+    pub timeline: Arc<Timeline>,
+    pub views: Arc<WriterViews>,
+    pub replication: Arc<Replication>,
+    pub appender: Arc<Appender>,
+    pub tail_merge: Arc<TailMerge>,
+    pub checkpointer: Arc<Checkpointer>,
+    pub backup: Arc<BackupWatch>,
+    pub cleaner: Arc<Cleaner>,
+    committer: Committer,
+    pub forks: Arc<ForkHolds>,
     pub keys: WriterKeys,
-    pub backup: BackupWatch,
+    pub cold: ColdForm,
     pub conditions: ConditionWatch,
-    /// Why the bucket did not give the last frame that repair asked for.
-    pub fetch_trouble: parking_lot::Mutex<Option<String>>,
     /// The epoch before this one ended with a clean mark.
-    pub follows_clean: bool,
-    /// None on real disks, where threads bring what is waited for.
-    #[cfg(feature = "sim")]
-    driver: Option<Arc<dyn Driver>>,
+    follows_clean: bool,
 }
 
 impl std::ops::Deref for Writer {
@@ -148,7 +129,7 @@ pub(crate) struct WriterParts {
     pub clock: Arc<dyn VolumeClock>,
     /// The addresses between the log's end and the new epoch's start, if there is anything to merge.
     pub merge: Option<(Lsn, Lsn)>,
-    pub keys: WriterKeys,
+    pub keys: KeysAtOpen,
     pub follows_clean: bool,
     pub earlier: Box<dyn EarlierWriters>,
     #[cfg(feature = "sim")]
@@ -158,217 +139,136 @@ pub(crate) struct WriterParts {
 impl Writer {
     pub fn new(parts: WriterParts, replicator: Replicator) -> Writer {
         let begin = replicator.quorum().begin();
+        let core = Arc::new(WriterCore::new(&parts));
+        let KeysAtOpen { sealer, named, next } = parts.keys;
+        let last = LastManifest { redo: parts.redo, pages: parts.pages, unnamed: parts.unnamed, keys: named };
+
+        let members = Arc::<Members>::default();
+        let notices = Arc::new(Notices::new());
+        let commit_timer = Arc::<CommitTimer>::default();
+        let cleaner_state = Arc::<Mutex<CleanerState>>::default();
+        let timeline = Arc::new(Timeline::new(parts.retention, parts.stamps, parts.age_us));
+        let views = Arc::new(WriterViews::new(core.clone(), timeline.clone(), cleaner_state.clone()));
+        let replication = Arc::new(Replication::new(
+            replicator,
+            core.clone(),
+            members.clone(),
+            notices.clone(),
+            commit_timer.clone(),
+        ));
+        let appender = Arc::new(Appender::new(
+            core.clone(),
+            replication.clone(),
+            timeline.clone(),
+            begin,
+            parts.next_page,
+            sealer,
+        ));
+        let tail_merge = Arc::new(TailMerge::new(
+            core.clone(),
+            replication.clone(),
+            cleaner_state.clone(),
+            parts.merge,
+            parts.earlier,
+        ));
+        let checkpointer = Arc::new(Checkpointer::new(
+            core.clone(),
+            replication.clone(),
+            appender.clone(),
+            timeline.clone(),
+            members.clone(),
+            cleaner_state.clone(),
+            last,
+        ));
+        let backup = Arc::new(BackupWatch::new(core.clone(), replication.clone(), checkpointer.clone()));
+        let peers = CleanerPeers {
+            core: core.clone(),
+            replication: replication.clone(),
+            appender: appender.clone(),
+            checkpointer: checkpointer.clone(),
+            timeline: timeline.clone(),
+            views: views.clone(),
+            tail_merge: tail_merge.clone(),
+            backup: backup.clone(),
+            members: members.clone(),
+        };
+        let cleaner = Arc::new(Cleaner::new(peers, cleaner_state));
         Writer {
-            epoch: parts.epoch,
-            opened_at: parts.clock.now(),
-            core: WriterCore {
-                geometry: parts.geometry,
-                options: parts.options,
-                clock: parts.clock,
-                log_buffer: parts.log_buffer,
-                reads: parts.reads,
-                tickets: parts.tickets,
-                progress: Progress::new(),
-                background: BackgroundWaker::new(),
-            },
-            notices: Notices::new(),
-            poller: pool::Pool::new("quorate-pump", 1),
-            appender: Appender::new(begin, parts.next_page),
-            packer: Default::default(),
-            replication: Replication::new(replicator),
-            checkpointer: Checkpointer::new(parts.redo, parts.pages, parts.unnamed),
-            cleaner: Cleaner::new(),
-            timeline: Timeline::new(parts.retention, parts.stamps, parts.age_us),
-            tail_merge: TailMerge::new(parts.merge, parts.earlier),
-            view_limits: ViewLimits::default(),
-            forks: Default::default(),
-            first_writes: Default::default(),
-            members: Default::default(),
-            commit_timer: Default::default(),
-            keys: parts.keys,
-            backup: BackupWatch::new(),
-            conditions: Default::default(),
-            fetch_trouble: Default::default(),
+            committer: Committer::new(
+                core.clone(),
+                replication.clone(),
+                appender.clone(),
+                cleaner.clone(),
+                backup.clone(),
+                commit_timer.clone(),
+            ),
+            forks: Arc::new(ForkHolds::new(core.clone(), timeline.clone(), checkpointer.clone())),
+            keys: WriterKeys::new(
+                core.clone(),
+                replication.clone(),
+                appender.clone(),
+                timeline.clone(),
+                checkpointer.clone(),
+                next,
+            ),
+            cold: ColdForm::new(core.clone(), replication.clone(), checkpointer.clone()),
+            conditions: ConditionWatch::new(
+                core.clone(),
+                replication.clone(),
+                appender.clone(),
+                timeline.clone(),
+                backup.clone(),
+            ),
             follows_clean: parts.follows_clean,
-            #[cfg(feature = "sim")]
-            driver: parts.driver,
+            core,
+            members,
+            notices,
+            commit_timer,
+            timeline,
+            views,
+            replication,
+            appender,
+            tail_merge,
+            checkpointer,
+            backup,
+            cleaner,
         }
     }
 
-    /// Lets a simulated world go on by one step. False on real disks, where threads do the work.
-    #[cfg(feature = "sim")]
-    pub fn drive(&self) -> bool {
-        self.driver.as_ref().map(|driver| driver.step()).is_some()
-    }
-
-    #[cfg(not(feature = "sim"))]
-    pub fn drive(&self) -> bool {
-        false
-    }
-
-    /// The volume is simulated.
-    pub fn is_driven(&self) -> bool {
-        #[cfg(feature = "sim")]
-        return self.driver.is_some();
-        #[cfg(not(feature = "sim"))]
-        false
-    }
-
-    /// Waits until something moves after `turn`, for at most `most`. In a simulated volume it may return early: callers
-    /// look again.
-    pub fn wait_for_progress(&self, turn: u64, most: Duration) {
-        if !self.drive() {
-            self.progress.wait(turn, most);
+    /// Makes this volume read from the state that it began with.
+    pub fn begin_with_base(&self, base: Option<Arc<ForkBase>>) {
+        if let Some(base) = &base {
+            self.appender.mark_used(crate::base::lsn::PageId(base.marks().end - 1));
         }
-    }
-
-    /// Fails if the volume takes no writes.
-    pub fn check_open(&self) -> Result<(), WriteError> {
-        self.reads.check_open().map_err(|e| match e {
-            ReadError::Forked => WriteError::Forked,
-            _ => WriteError::Closed,
-        })?;
-        match self.tickets.ended() {
-            None => Ok(()),
-            Some(EndReason::Closed) => Err(WriteError::Closed),
-            Some(EndReason::Fenced(_)) if self.members.is_gate_closed() => Err(WriteError::Moved),
-            Some(ended) => Err(WriteError::ReadOnly(ended.to_string())),
-        }
-    }
-
-    /// The page's newest published version, which may not be durable yet. After the volume turned read-only, the
-    /// version at VDL.
-    pub fn read_newest(&self, page: PageId) -> Result<Page, ReadError> {
-        self.reads.check_open()?;
-        self.reads.read(page, || if self.tickets.is_over() { self.tickets.vdl() } else { self.log_buffer.published() })
-    }
-
-    /// Pins the newest durable state.
-    pub fn view(&self) -> ReadPoint {
-        self.pin(|append| append.vdl())
-    }
-
-    /// Pins the newest published state, which may not be durable yet. Once the volume has ended it is the durable one.
-    pub fn newest_view(&self) -> ReadPoint {
-        self.pin(|append| match self.tickets.is_over() {
-            true => append.vdl(),
-            // A volume that ends from now on revokes the view, because that takes the append lock as well.
-            false => self.appended().min(self.log_buffer.published()),
-        })
-    }
-
-    /// Pins the state below the address that `at` returns under the append lock.
-    fn pin(&self, at: impl FnOnce(&AppendGuard<'_>) -> Lsn) -> ReadPoint {
-        let now = self.clock.now();
-        if !self.reads.is_here() {
-            // Its reads tell that this process was forked.
-            return self.reads.view_at(Lsn::NONE, now);
-        }
-        // Under the append lock no version is dropped between reading the address and pinning it.
-        let append = self.log_buffer.lock();
-        let view = self.reads.view_at(self.timeline.cap(at(&append)), now);
-        drop(append);
-        // From the first view on the background thread watches them.
-        if !self.view_limits.taken.swap(true, Ordering::SeqCst) {
-            self.background.wake_now();
-        }
-        view
-    }
-
-    /// The first address of this writer's epoch.
-    #[cfg(feature = "sim")]
-    pub fn epoch_begin(&self) -> Lsn {
-        self.replication.lock(self).quorum().begin()
-    }
-
-    /// The time until which a call waits for its checkpoint.
-    pub fn history_deadline(&self) -> Duration {
-        self.clock.now().saturating_add(self.options.stall_max)
-    }
-
-    /// The bytes of memory that ring, cache, overlay and write buffer take, and the most that they may take.
-    pub fn memory(&self) -> (u64, u64) {
-        let map = self.reads.pages.map();
-        let layers = map.current.bytes() + map.frozen.as_ref().map_or(0, |l| l.bytes());
-        let layers = layers + map.root.pending.bytes();
-        let used = self.log_buffer.ring.bytes() + self.reads.memory() + layers;
-        let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
-        let cache = self.reads.pages.cache_max();
-        // Two layers, versions for views, and pending changes of the page table.
-        let overlay = 4 * self.options.overlay_bytes;
-        // Those of the newest state, of the past state that was read last, and of all other states.
-        let write_buffers = 3 * self.options.write_buffer();
-        (used, ring + cache + write_buffers + overlay)
+        self.reads.base.store(base);
     }
 }
 
 /// The interface for the public types, the simulator and the tests.
 impl Writer {
     pub fn replicator(&self) -> ReplicatorGuard<'_> {
-        self.replication.lock(self)
+        self.replication.lock()
+    }
+
+    pub fn view(&self) -> ReadPoint {
+        self.views.view()
+    }
+
+    pub fn newest_view(&self) -> ReadPoint {
+        self.views.newest(&self.appender)
+    }
+
+    /// See [`Replication::record`].
+    pub fn record(&self, action: Action, subject: &str, failure: Option<String>) {
+        self.replication.record(action, subject, failure);
     }
 
     pub fn poll(&self) {
-        self.replication.poll(self)
-    }
-
-    /// Has the background thread deliver an event.
-    pub fn report(&self, event: crate::health::event::Event) {
-        self.replicator().report(event);
-        self.background.wake_now();
-    }
-
-    /// Records an action in the audit trail, if there is one.
-    pub fn record(&self, action: crate::health::event::Action, subject: &str, failure: Option<String>) {
-        if self.reads.is_here() {
-            self.options.record(action, (self.epoch, self.tickets.vdl()), subject, failure, |event| self.report(event));
-        }
-    }
-
-    /// Ends the volume soon if another process has claimed it.
-    pub fn check_fence(&self) {
-        self.replicator().want_fence_check();
-        self.poll();
-    }
-
-    pub fn poll_soon(&self) {
-        self.replication.poll_soon(self)
-    }
-
-    /// Has another thread run the replicator, which checks the fence and begins writes. A task must not wait for that,
-    /// nor for the background thread, which may be reading a disk.
-    pub fn poll_elsewhere(self: &Arc<Self>) {
-        if self.is_driven() {
-            return self.poll_soon();
-        }
-        if self.poller.has_queue() {
-            return;
-        }
-        let weak = Arc::downgrade(self);
-        let poll = move || background::or_end(&weak, || weak.upgrade().iter().for_each(|w| w.poll_soon()));
-        if self.poller.submit(Box::new(poll)).is_err() {
-            self.background.wake_now();
-        }
-    }
-
-    pub fn notify(&self) {
-        self.replication.notify(self)
-    }
-
-    pub fn wait_decided(&self, awaited: impl Into<Awaited>, most: Duration) {
-        self.replication.wait_decided(self, awaited, most)
-    }
-
-    /// Calls `work`, which may write nothing. Its success counts only if no other writer has taken over (I79).
-    fn done_as_writer(&self, most: Duration, work: impl FnOnce() -> bool) -> bool {
-        let deadline = self.clock.now().saturating_add(most);
-        self.reads.is_here()
-            && work()
-            && self.replication.is_still_writer(self, deadline.saturating_sub(self.clock.now()))
+        self.replication.poll()
     }
 
     pub fn wait_repaired(&self, most: Duration) -> bool {
-        self.done_as_writer(most, || self.replication.wait_repaired(self, most))
+        self.replication.done_as_writer(most, || self.replication.wait_repaired(most))
     }
 
     /// Appends an MTR, and begins to write it to the slots.
@@ -379,58 +279,36 @@ impl Writer {
     }
 
     pub fn append_unsent(&self, content: &MtrContent) -> Result<Lsn, WriteError> {
-        let appended = match self.geometry.is_fork {
-            true => append::fork_writes::append(self, content),
-            false => self.appender.append(self, content),
-        };
-        appended.inspect_err(|e| self.conditions.commit_failed(self, e))
+        self.committer.append(content).inspect_err(|e| self.conditions.commit_failed(e))
     }
 
     pub fn send(&self) {
-        self.appender.send(self)
+        self.committer.send()
     }
 
     pub fn prepare(&self, content: &MtrContent) -> Result<PreparedMtr, AppendError> {
-        self.appender.prepare(self, content)
+        self.appender.prepare(content)
     }
 
     pub fn finish(&self, prepared: PreparedMtr) -> Lsn {
-        self.appender.finish(self, prepared)
-    }
-
-    pub fn check_expected(&self, content: &MtrContent) -> Result<(), WriteError> {
-        self.appender.check_expected(self, content)
-    }
-
-    pub fn append_filler(&self) -> Result<Lsn, WriteError> {
-        self.appender.append_filler(self)
-    }
-
-    #[cfg(test)]
-    pub fn begin_checkpoint(&self) {
-        self.checkpointer.begin(self)
-    }
-
-    #[cfg(test)]
-    pub fn drive_checkpoint(&self) -> bool {
-        self.checkpointer.drive(self)
+        self.appender.finish(prepared)
     }
 
     pub fn checkpoint_with(&self, change: RetentionChange, deadline: Duration) -> Result<(), HistoryError> {
-        self.checkpointer.take_with(self, change, deadline)
+        self.checkpointer.take_with(change, deadline)
     }
 
     pub fn space(&self) -> Space {
-        self.cleaner.space(self)
+        self.cleaner.space()
     }
 
     pub fn compact(&self, most: Duration) -> bool {
-        self.done_as_writer(most, || self.cleaner.compact(self, most))
+        self.replication.done_as_writer(most, || self.cleaner.compact(&self.cold, most))
     }
 
     pub fn rewind(&self, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {
         self.reads.check_here()?;
-        self.timeline.rewind(self, view, lsn, deadline)
+        self.checkpointer.rewind(view, lsn, deadline)
     }
 
     /// The end of the last MTR that was published.
@@ -440,24 +318,5 @@ impl Writer {
 
     pub fn ask_for_space(&self) {
         self.cleaner.request_space();
-    }
-
-    #[cfg(all(test, feature = "sim"))]
-    pub fn cleaner_step(&self) -> Result<bool, WriteError> {
-        self.cleaner.single_step(self)
-    }
-
-    pub fn find(
-        &self,
-        find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
-    ) -> Result<FoundState, HistoryError> {
-        self.timeline.find(self, find)
-    }
-
-    pub fn view_of(
-        &self,
-        find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
-    ) -> Result<(ReadPoint, Moment), HistoryError> {
-        self.timeline.view_of(self, find)
     }
 }

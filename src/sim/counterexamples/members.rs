@@ -65,10 +65,10 @@ pub fn a_member_follows_only_decisions_that_stand() -> Passed {
 /// x lies between a checkpoint's redo point and its manifest. Later the volume goes back to before y.
 pub fn a_member_takes_up_checkpoints_and_rewinds() -> Passed {
     let (testbed, w, member) = followed(true)?;
-    w.shared.begin_checkpoint();
+    w.shared.checkpointer.begin();
     w.append(&[(1, 1)])?;
     for _ in 0..20 {
-        w.shared.drive_checkpoint();
+        w.shared.checkpointer.drive();
         w.land_on(ALL)?;
         w.run_jobs()?;
         testbed.follow(&member, None)?;
@@ -87,7 +87,7 @@ pub fn nothing_that_a_member_holds_is_punched() -> Passed {
     let view = member.view(Duration::ZERO);
     let report = || {
         testbed.note_failure(testbed.follow(&member, None));
-        w.shared.members.holds.lock().insert(1, Hold { redo: member.hold().0, said_at: w.shared.clock.now() });
+        w.shared.members.set_hold(1, Hold { redo: member.hold().0, said_at: w.shared.clock.now() });
         false
     };
     report();
@@ -159,10 +159,10 @@ pub fn a_member_verifies_the_board() -> Passed {
 fn a_full_volume_ends_the_holds_of_members() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     let _member = testbed.join_as_member(ALL, Some(&w))?;
-    w.shared.members.holds.lock().insert(1, Hold { redo: Lsn::NONE, said_at: crate::base::time::NEVER });
+    w.shared.members.set_hold(1, Hold { redo: Lsn::NONE, said_at: crate::base::time::NEVER });
     reclaim(&w, ALL, || false)?;
     ensure(has_first_frame(&testbed, "A"), "G2: a frame that is held was punched")?;
-    w.shared.cleaner.request_free_space(&w.shared);
+    w.shared.cleaner.request_free_space();
     reclaim(&w, ALL, || !has_first_frame(&testbed, "A"))?;
     ensure(!has_first_frame(&testbed, "A"), "G1: a member holds space on a full volume")
 }

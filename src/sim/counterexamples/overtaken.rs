@@ -40,7 +40,7 @@ pub fn an_empty_commit_waits_for_a_later_fence_check() -> Passed {
     let testbed = Testbed::new();
     let old_writer = testbed.create()?;
     old_writer.hold_fence_checks();
-    old_writer.shared.check_fence();
+    old_writer.shared.replication.check_fence();
     testbed.open("ABCDEF")?;
     let commit = Mtr::new(old_writer.shared.clone()).commit().map_err(|e| format!("script: {e}"))?;
     ensure(old_writer.answer_fence_checks() == 1, "script: no fence check was under way")?;

@@ -1,7 +1,7 @@
 //! Past states: what retains them, going back to them, and what a crash leaves of both. An extent is one frame here.
 
 use crate::base::time::time_of;
-use crate::engine::writer::past::rewind::Rewind;
+use crate::engine::writer::checkpoint::rewind::Rewind;
 use crate::error::OpenError;
 use crate::sim::counterexamples::reclaiming::{
     TURNS, dead_frames, has_first_frame, named_next, old_page_in_a_dead_frame, reclaim,
@@ -87,11 +87,11 @@ pub fn giving_up_a_rewind_keeps_the_one_before() -> Passed {
     let w = x_then_y(&testbed)?;
     w.allocate_ahead(1 << 20)?;
     w.rewind_before_superblocks(&Point::from("x"))?;
-    ensure(w.shared.checkpointer.running.lock().is_some(), "script: the rewind's manifest is already named")?;
+    ensure(w.shared.checkpointer.running().is_some(), "script: the rewind's manifest is already named")?;
     let view = w.shared.view();
     let lsn = view.lsn();
-    let next = Rewind::begin(&w.shared, view, lsn).map_err(|e| format!("script: {e}"))?;
-    ensure(next.give_up(&w.shared), "script: the rewind was not given up")?;
+    let next = Rewind::begin(&w.shared.checkpointer, view, lsn).map_err(|e| format!("script: {e}"))?;
+    ensure(next.give_up(&w.shared.checkpointer), "script: the rewind was not given up")?;
     w.pause_workers("");
     w.close("ABCDEF")?;
     testbed.open("ABCDEF")?;
@@ -180,7 +180,7 @@ pub fn a_point_in_time_means_the_last_commit_before_it() -> Passed {
     w.tick(50)?;
     w.append(&[(1, 3)])?;
     w.land_on("ABCDEF")?;
-    let found = w.shared.find(|finder| finder.at_time(then)).map_err(|e| format!("S1: {e}"))?;
+    let found = w.shared.views.find(|finder| finder.at_time(then)).map_err(|e| format!("S1: {e}"))?;
     ensure(found.moment.lsn == y.end, &format!("S1: found the state at {}, expected {}", found.moment.lsn, y.end))
 }
 

@@ -188,7 +188,7 @@ pub fn a_replaced_slot_does_not_count_as_naming_a_manifest() -> Passed {
 pub fn named_next(w: &ScriptedWriter) -> Passed<LogRange> {
     w.checkpoint("ABCDEF")?;
     w.shared.ask_for_space();
-    let emptied = || w.shared.cleaner.state.lock().ready(Lsn::MAX).first().copied();
+    let emptied = || w.shared.cleaner.state().ready(Lsn::MAX).first().copied();
     for _ in 0..TURNS {
         if emptied().is_some() {
             break;
@@ -202,7 +202,7 @@ pub fn named_next(w: &ScriptedWriter) -> Passed<LogRange> {
         w.run_background(20)?;
         w.land_on("ABCDEF")?;
     }
-    ensure(w.shared.checkpointer.running.lock().is_some(), "script: a checkpoint was named")?;
+    ensure(w.shared.checkpointer.running().is_some(), "script: a checkpoint was named")?;
     Ok(run)
 }
 
@@ -358,7 +358,7 @@ pub fn a_commit_wins_over_a_relocation() -> Passed {
     w.shared.ask_for_space();
     let mut moves = false;
     for turn in 1..TURNS {
-        moves = w.shared.cleaner_step().is_ok_and(|moves| moves);
+        moves = w.shared.cleaner.single_step().is_ok_and(|moves| moves);
         if moves {
             break;
         }
@@ -383,7 +383,7 @@ pub fn a_log_that_grows_faster_than_it_is_sampled_is_reclaimed() -> Passed {
         if turn % 8 == 0 {
             w.checkpoint("ABCDEF")?;
         }
-        w.shared.cleaner_step().map_err(|e| format!("script: {e}"))?;
+        w.shared.cleaner.single_step().map_err(|e| format!("script: {e}"))?;
         if w.shared.space().pinned > 0 {
             return Ok(());
         }

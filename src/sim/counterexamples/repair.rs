@@ -293,11 +293,11 @@ pub fn a_close_waits_for_slots_that_lack_something() -> Passed {
 /// without them, and the next writer repairs them. A close that may wait for longer leaves them whole.
 pub fn a_close_waits_for_slots_no_longer_than_it_may() -> Passed {
     for (whole_max, waits) in [(500, false), (10_000, true)] {
-        let (testbed, mut w, missed) = x_and_y_missed_by_e_and_f()?;
-        w.set_whole_max(Duration::from_millis(whole_max))?;
+        let (testbed, w, missed) = x_and_y_missed_by_e_and_f()?;
         w.allow_repair(true);
         w.pause_workers("EF");
         let mut closing = Closing::begin(&w.shared, Duration::from_secs(60));
+        closing.set_whole_max(Duration::from_millis(whole_max));
         let (mut took, mut ended) = (0, None);
         while ended.is_none() && took < 3000 {
             w.land_on("ABCDEF")?;

@@ -112,7 +112,7 @@ pub fn nothing_is_appended_behind_the_clean_mark() -> Passed {
     }
     w.pause_workers("ABCDEF");
     ensure(step(&w, &mut closing).is_none(), "script: the close does not wait for the clean mark")?;
-    let _ = w.shared.append_filler();
+    let _ = w.shared.appender.append_filler();
     w.pause_workers("");
     w.run_jobs()?;
     ensure(matches!(step(&w, &mut closing), Some(Ok(()))), "script: the close is not clean")?;
@@ -153,7 +153,7 @@ pub fn page_versions_stay_while_a_view_or_vdl_needs_them() -> Passed {
     w.check_view(&w.view())?;
     testbed.open("ABCDEF")?;
     w.land_on("ABCDEF")?;
-    w.shared.notify();
+    w.shared.replication.notify();
     w.check_view(&w.view())
 }
 
@@ -172,7 +172,7 @@ pub fn a_view_of_the_newest_state_ends_with_the_volume() -> Passed {
     w.check_view(&newest)?;
     testbed.open("ABCDEF")?;
     w.land_on("ABCDEF")?;
-    w.shared.notify();
+    w.shared.replication.notify();
     let gone = matches!(newest.0.read(PageId(1)), Err(ReadError::ReadPointGone(lsn)) if lsn == newest.0.lsn());
     ensure(gone, "S1: a view shows what a later recovery may drop")?;
     w.check_view(&durable)?;

@@ -8,9 +8,10 @@ use crate::engine::slot::writer_disk::Completion;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::append::prepare::{AppendError, PreparedMtr};
-use crate::engine::writer::checkpoint::Checkpoint;
+use crate::engine::writer::checkpoint::rewind::Rewind;
+use crate::engine::writer::checkpoint::steps::Checkpoint;
 use crate::engine::writer::lifecycle::close::Closing;
-use crate::engine::writer::past::rewind::{RetentionChange, Rewind};
+use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::tickets::EndReason;
 use crate::sim::model::{Effect, ModelMtr, PageImages};
 use crate::sim::scenario::{Appended, Call, Fate, PAGE, Passed, Testbed, WriteInFlight, ensure, slot, slots};
@@ -315,19 +316,12 @@ impl ScriptedWriter {
 
     /// Takes a checkpoint as far as it gets while writes land on the slots in `lands`.
     pub fn checkpoint(&self, lands: &str) -> Passed {
-        self.shared.begin_checkpoint();
+        self.shared.checkpointer.begin();
         for _ in 0..20 {
-            self.shared.drive_checkpoint();
+            self.shared.checkpointer.drive();
             self.run_jobs()?;
             self.land_on(lands)?;
         }
-        Ok(())
-    }
-
-    /// Sets how long a close waits for slots that lack something.
-    pub fn set_whole_max(&mut self, time: Duration) -> Passed {
-        let shared = Arc::get_mut(&mut self.shared).ok_or("script: the writer is in use")?;
-        shared.core.options.whole_max = time;
         Ok(())
     }
 
@@ -396,11 +390,14 @@ impl ScriptedWriter {
     }
 
     fn change_retention(&self, ask: RetentionChange) -> Passed {
-        let begun = Checkpoint::begin_with(&self.shared, ask).map_err(|e| format!("script: {e}"))?;
+        let checkpointer = &self.shared.checkpointer;
+        let begun = checkpointer
+            .begin_alone(|| Checkpoint::begin_with(checkpointer, ask))
+            .map_err(|e| format!("script: {e}"))?;
         ensure(begun.is_some(), "script: a checkpoint is under way")?;
-        *self.shared.checkpointer.running.lock() = begun;
+
         self.checkpoint("ABCDEF")?;
-        ensure(self.shared.checkpointer.running.lock().is_none(), "L1: a checkpoint does not end")
+        ensure(self.shared.checkpointer.running().is_none(), "L1: a checkpoint does not end")
     }
 
     /// Takes a snapshot of the newest state.
@@ -430,7 +427,7 @@ impl ScriptedWriter {
 
     /// Reads a past state, and compares it with the model if all MTRs are this writer's.
     pub fn check_state(&self, point: &Point) -> Passed {
-        let found = self.shared.view_of(|finder| find_state(finder, point));
+        let found = self.shared.views.view_of(|finder| find_state(finder, point));
         let (view, moment) = found.map_err(|e| format!("S1: {e}"))?;
         let all = self.testbed.0.model.lock().mtrs.len();
         if self.mine.lock().len() < all {
@@ -451,7 +448,7 @@ impl ScriptedWriter {
     /// As `rewind`, and no superblock names its manifest.
     pub fn rewind_unnamed(&self, to: &Point) -> Passed<Lsn> {
         self.rewind_while(to, || {
-            if self.shared.checkpointer.running.lock().as_ref().is_some_and(Checkpoint::rewinds) {
+            if self.shared.checkpointer.running().as_ref().is_some_and(Checkpoint::rewinds) {
                 self.pause_workers("ABCDEF");
             }
         })
@@ -461,7 +458,7 @@ impl ScriptedWriter {
     pub fn rewind_before_superblocks(&self, to: &Point) -> Passed<Lsn> {
         let mut busy = false;
         self.rewind_while(to, || {
-            let rewinds = self.shared.checkpointer.running.lock().as_ref().is_some_and(Checkpoint::rewinds);
+            let rewinds = self.shared.checkpointer.running().as_ref().is_some_and(Checkpoint::rewinds);
             if rewinds && !std::mem::replace(&mut busy, true) {
                 self.pause_workers("ABCDEF");
                 self.shared.replicator().begin_round(None, None);
@@ -470,17 +467,18 @@ impl ScriptedWriter {
     }
 
     fn rewind_while(&self, to: &Point, mut each: impl FnMut()) -> Passed<Lsn> {
-        let found = self.shared.view_of(|finder| find_state(finder, to));
+        let found = self.shared.views.view_of(|finder| find_state(finder, to));
         let (view, moment) = found.map_err(|e| format!("S1: {e}"))?;
         let state = Arc::new(self.state_at(moment.lsn));
-        let mut rewind = Rewind::begin(&self.shared, view, moment.lsn).map_err(|e| format!("script: {e}"))?;
+        let mut rewind =
+            Rewind::begin(&self.shared.checkpointer, view, moment.lsn).map_err(|e| format!("script: {e}"))?;
         for _ in 0..100 {
-            if let Some(undo) = rewind.step(&self.shared).map_err(|e| format!("script: {e}"))? {
+            if let Some(undo) = rewind.step(&self.shared.checkpointer).map_err(|e| format!("script: {e}"))? {
                 return Ok(undo);
             }
             each();
             let before = self.shared.timeline.end();
-            self.shared.drive_checkpoint();
+            self.shared.checkpointer.drive();
             let end = self.shared.timeline.end();
             if let Some(end) = end.filter(|_| end > before) {
                 let mut model = self.testbed.0.model.lock();

@@ -152,7 +152,7 @@ impl<'a> Parent<'a> {
                 volume.handle.writer.key_store().check_key().map_err(HistoryError::from)?;
                 // It fails if another process has taken over.
                 volume.sync().wait().map_err(HistoryError::from)?;
-                volume.handle.writer.timeline.retention.lock().clone()
+                volume.handle.writer.timeline.retention().clone()
             }
             Parent::Elsewhere(_, options) => {
                 check_may_write(options)?;

@@ -154,7 +154,7 @@ impl Volume {
 
     /// Closes the volume, and leaves unused pages to the next writer.
     pub(crate) fn close_for_successor(&self) -> Result<(), crate::error::CloseError> {
-        self.handle.writer.cleaner.free_step.lock().take();
+        self.handle.writer.cleaner.set_free_step(None);
         self.handle.close(TURN)
     }
 
@@ -165,6 +165,6 @@ impl Volume {
 
     /// The redo point of the last rewind.
     pub(crate) fn rewound_at(&self) -> crate::base::lsn::Lsn {
-        self.handle.writer.timeline.retention.lock().last_rewind()
+        self.handle.writer.timeline.retention().last_rewind()
     }
 }

@@ -107,7 +107,7 @@ fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
     let writer = &volume.handle.writer;
     writer.check_keys_may_change().map_err(|e| Refusal::new(e.kind(), e))?;
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
-    Ok(writer.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)
+    Ok(writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)
 }
 
 /// Takes the note of a backup that another process ships. Returns the end of the acknowledged commits.
@@ -117,13 +117,13 @@ fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> 
     if w.backup.has_shipper() && note.as_ref().is_none_or(|note| is_other(note) && !note.is_fenced) {
         return Err(Refusal::new(ErrorKind::Invalid, "it ships the log itself; open it without `Options::backup`"));
     }
-    w.backup.set(w, note);
+    w.backup.set(note);
     Ok(w.tickets.vdl())
 }
 
 fn wait_cold(volume: &Volume, most: Duration, to: Lsn) -> Result<ColdProgress, Refusal> {
     let w = &volume.handle.writer;
-    let is_done = w.wait_cold(to.min(w.appended()), most)?;
+    let is_done = w.cold.wait(to.min(w.appended()), most)?;
     let Health { cold, device_bytes, .. } = volume.health();
-    Ok(ColdProgress { is_done, cold: ColdHealth { bytes_left: w.bytes_to_code(to), ..cold }, device_bytes })
+    Ok(ColdProgress { is_done, cold: ColdHealth { bytes_left: w.replication.bytes_to_code(to), ..cold }, device_bytes })
 }

@@ -6,9 +6,10 @@ use crate::engine::format::patch::Patch;
 use crate::engine::format::{pack, record};
 use crate::engine::page::cache::{PageHead, merged_max};
 use crate::engine::page::cached::CachedPage;
-use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, MtrContent};
+use crate::engine::writer::append::packer::Packer;
 use crate::engine::writer::append::prepare::{AppendError, ByPage};
+use crate::engine::writer::shared::WriterCore;
 use bytes::{Bytes, BytesMut};
 
 /// A cached page whose chain has this many deltas above its image is folded.
@@ -45,10 +46,10 @@ pub struct Folded {
 }
 
 impl Folded {
-    fn new(w: &Writer, over: Option<Lsn>, page: Bytes, merged: Option<(Lsn, Patch)>) -> Folded {
+    fn new(core: &WriterCore, packer: &Packer, over: Option<Lsn>, page: Bytes, merged: Option<(Lsn, Patch)>) -> Folded {
         let packed = match &merged {
-            Some((_, patch)) => w.packs().then(|| w.pack(&patch.payload)).flatten(),
-            None if w.packs() => w.pack(&page),
+            Some((_, patch)) => packer.packs(core).then(|| packer.pack(core, &patch.payload)).flatten(),
+            None if packer.packs(core) => packer.pack(core, &page),
             None => pack::without_zeros(&page),
         };
         Folded { over, packed, page, merged }
@@ -61,12 +62,17 @@ impl Folded {
 }
 
 /// Folds the pages whose chains the MTR would make too long.
-pub fn fold(w: &Writer, content: &MtrContent, heads: &ByPage<Option<PageHead>>) -> Result<ByPage<Folded>, AppendError> {
+pub fn fold(
+    core: &WriterCore,
+    packer: &Packer,
+    content: &MtrContent,
+    heads: &ByPage<Option<PageHead>>,
+) -> Result<ByPage<Folded>, AppendError> {
     let mut all = ByPage::default();
     if !content.moved.is_empty() {
         return Ok(all);
     }
-    let (mut spare, size) = (FOLDED_MAX, u64::from(w.geometry.page_size));
+    let (mut spare, size) = (FOLDED_MAX, u64::from(core.geometry.page_size));
     for (page, depths) in content.depths() {
         let head = heads.get(&page).copied().flatten();
         let below = head.filter(|_| depths.below > 0);
@@ -78,22 +84,22 @@ pub fn fold(w: &Writer, content: &MtrContent, heads: &ByPage<Option<PageHead>>) 
             continue;
         }
         let folded = if depths.stands_alone {
-            Folded::new(w, None, content.folded(page, BytesMut::zeroed(size as usize).freeze()), None)
+            Folded::new(core, packer, None, content.folded(page, BytesMut::zeroed(size as usize).freeze()), None)
         } else {
             let Some(head) = head else { continue };
-            if must && head.lsn >= w.log_buffer.published() {
+            if must && head.lsn >= core.log_buffer.published() {
                 // Another thread has reserved this record and not encoded it yet: it cannot be read anywhere.
                 return Err(AppendError::Again);
             }
-            let cached = w.reads.pages.cached(head.lsn);
+            let cached = core.reads.pages.cached(head.lsn);
             let after = match (content.known(page, head.lsn), &cached) {
                 (Some(after), _) => after,
                 (None, Some(cached)) => content.folded(page, cached.contents.clone().into_bytes()),
-                (None, None) if must => content.folded(page, w.reads.pages.version(page, head)?),
+                (None, None) if must => content.folded(page, core.reads.pages.version(page, head)?),
                 (None, None) => continue,
             };
             let merged = cached.and_then(|cached| merged_delta(&cached, content, page, &after));
-            Folded::new(w, Some(head.lsn), after, merged)
+            Folded::new(core, packer, Some(head.lsn), after, merged)
         };
         spare = spare.saturating_sub(size);
         all.insert(page, folded);

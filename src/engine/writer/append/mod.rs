@@ -1,56 +1,82 @@
-//! Appends MTRs and fillers. If an MTR cannot be appended at once this waits for the reason to pass: a full ring,
-//! missing space, a checkpoint, a rewind.
+//! Appends MTRs, fillers and records of the page table to the log in memory. Nothing here waits.
 
-pub(crate) mod admission;
 pub(crate) mod alloc;
 pub(crate) mod content;
 pub(crate) mod fold;
-pub(crate) mod fork_writes;
+
 pub(crate) mod packer;
 pub(crate) mod prepare;
-pub(crate) mod slow_slots;
+mod recently_dead;
 
-use crate::base::lsn::Lsn;
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::format::record::RecordFields;
+use crate::engine::log::buffer::AppendGuard;
 use crate::engine::quorum::WRITE_QUORUM;
-use crate::engine::writer::Writer;
-use crate::engine::writer::append::admission::{AppendAdmission, AppendVerdict, AppendWait, SpaceSupply};
+use crate::engine::seal::sealer::Sealer;
 use crate::engine::writer::append::alloc::Alloc;
-use crate::engine::writer::append::content::MtrContent;
-use crate::engine::writer::append::prepare::{AppendError, PreparedMtr};
+use crate::engine::writer::append::packer::Packer;
+use crate::engine::writer::append::prepare::AppendError;
+use crate::engine::writer::append::recently_dead::RecentlyDead;
+use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The state that appends share.
 pub(crate) struct Appender {
-    pub alloc: Mutex<Alloc>,
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    timeline: Arc<Timeline>,
+    alloc: Mutex<Alloc>,
     /// Pages allocated since the volume was opened.
-    pub made_pages: AtomicU64,
+    made_pages: AtomicU64,
     /// Pages freed since the volume was opened.
-    pub freed_pages: AtomicU64,
-    /// Commits that waited until the slots had allocated space.
-    pub space_waits: AtomicU64,
+    freed_pages: AtomicU64,
+
     /// When the last commit was appended, microseconds of the volume's clock.
-    pub last_commit_us: AtomicU64,
+    last_commit_us: AtomicU64,
     /// The end of the last MTR that was published: `sync` waits for it.
-    pub(crate) end: AtomicU64,
+    end: AtomicU64,
     /// A filler proves that everything below this address was durable.
     filler_covers: AtomicU64,
+    packer: Packer,
+    /// The key that records are sealed with. It is read and changed under the append lock.
+    sealer: ArcSwapOption<Sealer>,
+    recently_dead: RecentlyDead,
+    /// No space can be gained by relocating pages, so MTRs that only free pages may use the cleaner's space.
+    exhausted: AtomicBool,
 }
 
 impl Appender {
-    pub fn new(begin: Lsn, next_page: u64) -> Appender {
+    pub fn new(
+        core: Arc<WriterCore>,
+        replication: Arc<Replication>,
+        timeline: Arc<Timeline>,
+        begin: Lsn,
+        next_page: u64,
+        sealer: Option<Sealer>,
+    ) -> Appender {
         Appender {
+            core,
+            replication,
+            timeline,
             alloc: Mutex::new(Alloc::new(next_page)),
             made_pages: AtomicU64::new(0),
             freed_pages: AtomicU64::new(0),
-            space_waits: AtomicU64::new(0),
+
             last_commit_us: AtomicU64::new(0),
             end: AtomicU64::new(begin.0),
             filler_covers: AtomicU64::new(begin.0),
+            packer: Packer::default(),
+            sealer: ArcSwapOption::from_pointee(sealer),
+            recently_dead: RecentlyDead::default(),
+            exhausted: AtomicBool::new(false),
         }
     }
 
@@ -59,101 +85,50 @@ impl Appender {
         Lsn(self.end.load(Ordering::SeqCst))
     }
 
-    /// Appends an MTR, and waits for what that needs. Returns the MTR's end. Writing it to the slots is begun by
-    /// [`Appender::send`], by a wait for the commit, or by the background thread
-    /// within 20 ms.
-    pub fn append(&self, w: &Writer, content: &MtrContent) -> Result<Lsn, WriteError> {
-        self.append_with(w, content, || self.prepare(w, content))
+    /// When the last commit was appended, in microseconds of the volume's clock; 0 before the first.
+    pub fn last_commit_us(&self) -> u64 {
+        self.last_commit_us.load(Ordering::Relaxed)
     }
 
-    /// Begins to write what is appended.
-    pub fn send(&self, w: &Writer) {
-        // While a log write is under way further commits join the next group, which is sent when that write ends.
-        // Otherwise a fast disk would get a write for each small commit.
-        let gathers =
-            self.last_commit_us.load(Ordering::Relaxed) < w.replication.gathers_until_us.load(Ordering::Relaxed);
-        if w.replication.idle.load(Ordering::SeqCst) && !gathers || w.is_driven() {
-            w.replication.poll_soon(w);
-        }
-        w.drive();
+    pub fn note_commit(&self, now: Duration) {
+        self.last_commit_us.store(now.as_micros() as u64, Ordering::Relaxed);
     }
 
-    fn append_with(
-        &self,
-        w: &Writer,
-        content: &MtrContent,
-        mut prepare: impl FnMut() -> Result<PreparedMtr, AppendError>,
-    ) -> Result<Lsn, WriteError> {
-        let mut admission = AppendAdmission::new(w, content);
-        loop {
-            let turn = w.progress.turn();
-            if let Some(reason) =
-                admission.must_wait(self, &w.cleaner.throttle, &w.backup, &w.replication.slow, &w.checkpointer)
-            {
-                Self::wait(w, reason, turn)?;
-                match admission.after_wait(reason, &w.backup) {
-                    AppendVerdict::Go => (),
-                    AppendVerdict::Wait(_) => continue,
-                    AppendVerdict::Refuse(e) => return Err(e),
-                }
-            }
-            let failure = match prepare() {
-                Ok(prepared) => {
-                    let begin = prepared.begin();
-                    w.commit_timer.appended(begin, admission.begun);
-                    let end = self.finish(w, prepared);
-                    w.cleaner.throttle.appended(end - begin);
-                    w.log_buffer.wait_published(end, w.options.stall_max);
-                    self.last_commit_us.store(w.clock.now().as_micros() as u64, Ordering::Relaxed);
-                    w.background.wake();
-                    return Ok(end);
-                }
-                Err(failure) => failure,
-            };
-            match admission.after_failure(failure, self, w) {
-                AppendVerdict::Go => (),
-                AppendVerdict::Wait(reason) => {
-                    Self::wait(w, reason, turn)?;
-                    if let AppendVerdict::Refuse(e) = admission.after_wait(reason, &w.backup) {
-                        return Err(e);
-                    }
-                }
-                AppendVerdict::Refuse(e) => return Err(e),
-            }
-        }
+    /// Whether payloads are packed.
+    pub fn packs(&self) -> bool {
+        self.packer.packs(&self.core)
     }
 
-    /// Wakes the thread that can end the reason, and waits once.
-    fn wait(w: &Writer, reason: AppendWait, turn: u64) -> Result<(), WriteError> {
-        match reason {
-            AppendWait::Credit | AppendWait::Pause | AppendWait::Ring | AppendWait::Space => w.background.wake(),
-            AppendWait::Overlay => w.background.wake_now(),
-            AppendWait::Backup | AppendWait::SlowSlot | AppendWait::Publication => (),
-        }
-        match reason {
-            AppendWait::Publication => {
-                w.log_buffer.wait_published(w.log_buffer.tail(), reason.longest());
-            }
-            AppendWait::Ring => w.replication.wait_decided(w, w.tickets.vdl() + 1, reason.longest()),
-            _ => w.wait_for_progress(turn, reason.longest()),
-        }
-        match reason {
-            // The admission has checked before these waits.
-            AppendWait::Ring | AppendWait::Space => Ok(()),
-            _ => w.check_open(),
-        }
+    /// See [`Packer::make_default`].
+    pub fn pack_by_default(&self) {
+        self.packer.make_default();
+    }
+
+    /// Seals the records from the log's end on with another key.
+    pub fn set_sealer(&self, _append: &AppendGuard<'_>, sealer: Arc<Sealer>) {
+        self.sealer.store(Some(sealer));
+    }
+
+    /// Notes that the cleaner can gain nothing. Returns whether that was known.
+    pub fn mark_exhausted(&self) -> bool {
+        self.exhausted.swap(true, Ordering::Relaxed)
+    }
+
+    /// Pages or log were freed, so the cleaner may gain space again.
+    pub fn clear_exhausted(&self) {
+        self.exhausted.store(false, Ordering::Relaxed);
     }
 
     /// Appends a filler as an MTR of its own.
-    pub fn append_filler(&self, w: &Writer) -> Result<Lsn, WriteError> {
-        let filler = || self.prepare_table(w, vec![(RecordFields::filler(), Bytes::new())]);
+    pub fn append_filler(&self) -> Result<Lsn, WriteError> {
+        let filler = || self.prepare_table(vec![(RecordFields::filler(), Bytes::new())]);
         match filler() {
             Ok(prepared) => {
-                let end = self.finish(w, prepared);
+                let end = self.finish(prepared);
                 self.filler_covers.store(end.0, Ordering::Relaxed);
-                w.replication.poll(w);
+                self.replication.poll();
                 // Two slots may get it later.
-                w.background.wake();
+                self.core.background.wake();
                 Ok(end)
             }
             Err(AppendError::Wrong(e)) => Err(e),
@@ -162,70 +137,89 @@ impl Appender {
     }
 
     /// Appends a filler with `len` zeros, and returns its end. If there is no space it asks for some, and returns none.
-    pub fn append_padding(&self, w: &Writer, len: usize) -> Option<Lsn> {
-        let prepared = self.prepare_table(w, vec![(RecordFields::filler(), vec![0; len].into())]);
+    pub fn append_padding(&self, len: usize) -> Option<Lsn> {
+        let prepared = self.prepare_table(vec![(RecordFields::filler(), vec![0; len].into())]);
         if let Err(AppendError::Space(end)) = prepared {
-            w.replication.lock(w).want_space(end, false, w.clock.now());
+            self.replication.lock().want_space(end, false, self.core.clock.now());
         }
-        let end = prepared.ok().map(|prepared| self.finish(w, prepared));
-        w.replication.poll(w);
-        w.background.wake();
+        let end = prepared.ok().map(|prepared| self.finish(prepared));
+        self.replication.poll();
+        self.core.background.wake();
         end
     }
 
     /// Appends a filler once the log has been idle for `idle_after`: it records that the last commit was durable, as
     /// later records do for the other commits. Returns the time until then, or `None` if no filler is needed.
-    pub fn append_idle_filler(&self, w: &Writer, now: Duration) -> Option<Duration> {
-        let (vdl, appended) = (w.tickets.vdl(), self.appended());
+    pub fn append_idle_filler(&self, now: Duration) -> Option<Duration> {
+        let (vdl, appended) = (self.core.tickets.vdl(), self.appended());
         if self.filler_covers.load(Ordering::Relaxed) >= appended.0 {
             return None;
         }
         let last = Duration::from_micros(self.last_commit_us.load(Ordering::Relaxed));
-        let idle_at = last.saturating_add(w.options.idle_after);
+        let idle_at = last.saturating_add(self.core.options.idle_after);
         if now < idle_at {
             return Some(idle_at - now);
         }
-        let live = w.replication.lock(w).quorum().live().len();
+        let live = self.replication.lock().quorum().live().len();
         if vdl < appended || live < WRITE_QUORUM {
-            return Some(w.options.idle_after);
+            return Some(self.core.options.idle_after);
         }
-        match self.append_filler(w) {
+        match self.append_filler() {
             Ok(_) => None,
-            Err(_) => Some(w.options.idle_after),
+            Err(_) => Some(self.core.options.idle_after),
         }
     }
 }
 
-impl SpaceSupply for Writer {
-    fn check_writable(&self) -> Result<(), WriteError> {
-        self.check_open()
+/// Page ids, and the counts of pages.
+impl Appender {
+    /// See [`Alloc::take`].
+    pub fn take_page(&self) -> Result<PageId, WriteError> {
+        self.alloc.lock().take()
     }
 
-    fn want_space(&self, end: Lsn, uses_set_aside: bool) -> bool {
-        self.replicator().want_space(end, uses_set_aside, self.clock.now())
+    /// See [`Alloc::give_back`].
+    pub fn give_back(&self, pages: impl IntoIterator<Item = PageId>, timeline: u64) {
+        self.alloc.lock().give_back(pages, timeline);
     }
 
-    fn commit_waits(&self) {
-        self.replicator().commit_waits_for_space();
+    /// A page was written whose id the caller chose.
+    pub fn mark_used(&self, page: PageId) {
+        self.alloc.lock().is_used(page);
     }
 
-    fn has_full_disk(&self) -> bool {
-        self.replicator().has_full_disk()
+    /// One more than the highest id that was ever given out.
+    pub fn next_page(&self) -> u64 {
+        self.alloc.lock().next()
     }
 
-    fn request_free_space(&self) {
-        self.cleaner.request_free_space(self);
+    /// See [`Alloc::reset_after_rewind`].
+    pub fn reset_after_rewind(&self) {
+        self.alloc.lock().reset_after_rewind();
     }
 
-    fn may_reclaim(&self) -> bool {
-        self.cleaner.may_reclaim(self)
+    pub fn count_made(&self, pages: usize) {
+        self.made_pages.fetch_add(pages as u64, Ordering::Relaxed);
     }
 
-    fn mark_exhausted(&self) -> bool {
-        self.cleaner.exhausted.swap(true, Ordering::Relaxed)
+    pub fn count_freed(&self, pages: usize) {
+        self.freed_pages.fetch_add(pages as u64, Ordering::Relaxed);
+        self.clear_exhausted();
     }
 
-    fn volume_full(&self) -> WriteError {
-        self.replication.volume_full(self, self.log_buffer.tail())
+    /// The pages that were allocated since the volume was opened, less those that were freed.
+    pub fn pages_gained(&self) -> i64 {
+        self.made_pages.load(Ordering::Relaxed) as i64 - self.freed_pages.load(Ordering::Relaxed) as i64
+    }
+
+    /// The images that commits have replaced or freed since the last call.
+    pub fn take_dead_images(&self) -> Vec<Lsn> {
+        self.recently_dead.take()
+    }
+
+    /// A number that grows when log may have died: by appended bytes and freed pages.
+    pub fn progress(&self) -> u64 {
+        self.core.log_buffer.tail().0
+            + self.freed_pages.load(Ordering::Relaxed) * u64::from(self.core.geometry.page_size)
     }
 }

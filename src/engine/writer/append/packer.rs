@@ -4,7 +4,7 @@
 //! must cost little on data that does not pack, so it tries fewer payloads after each miss.
 
 use crate::engine::format::pack;
-use crate::engine::writer::Writer;
+use crate::engine::writer::shared::WriterCore;
 use bytes::Bytes;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32};
@@ -46,18 +46,16 @@ impl Packer {
         self.to_skip.store(misses.saturating_sub(FREE_MISSES).min(SKIPPED_MAX), Relaxed);
         packed
     }
-}
 
-impl Writer {
     /// Whether payloads are packed.
-    pub fn packs(&self) -> bool {
+    pub fn packs(&self, core: &WriterCore) -> bool {
         // The length of a packed page would tell something of encrypted contents. An open volume can get a key.
-        self.options.pack.unwrap_or_else(|| self.packer.is_default.load(Relaxed) && self.key_store().ring().is_none())
+        core.options.pack.unwrap_or_else(|| self.is_default.load(Relaxed) && core.key_store().ring().is_none())
     }
 
-    /// The packed payload, in a volume that [packs](Writer::packs).
-    pub fn pack(&self, plain: &[u8]) -> Option<Bytes> {
-        if self.options.pack == Some(true) { pack::pack(plain) } else { self.packer.pack_or_skip(plain) }
+    /// The packed payload, in a volume that [packs](Self::packs).
+    pub fn pack(&self, core: &WriterCore, plain: &[u8]) -> Option<Bytes> {
+        if core.options.pack == Some(true) { pack::pack(plain) } else { self.pack_or_skip(plain) }
     }
 }
 

@@ -1,12 +1,11 @@
 //! Turns an MTR into log records: plans them against the pages' newest versions, gives them addresses, encodes and
 //! publishes them.
 //!
-//! Nothing here waits; `append` does, and plans again after it.
+//! Nothing here waits; a commit does, and plans again after it.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
-use crate::base::spans;
-use crate::base::spans::At;
+use crate::base::spans::{self, At};
 use crate::engine::format::chain_steps::ChainSteps;
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
@@ -21,7 +20,7 @@ use crate::engine::seal::sealer::Sealer;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::{ChangeKind, MtrContent};
 use crate::engine::writer::append::fold::{DEPTH_MAX, Folded, fold};
-use crate::engine::writer::{Writer, WriterCore};
+use crate::engine::writer::shared::WriterCore;
 use crate::error::{ReadError, WriteError};
 use bytes::Bytes;
 use std::collections::{HashMap, HashSet};
@@ -163,9 +162,9 @@ impl From<ReadError> for AppendError {
 
 impl Appender {
     /// Fails if an expected page has changed.
-    pub fn check_expected(&self, w: &Writer, content: &MtrContent) -> Result<(), WriteError> {
+    pub fn check_expected(&self, content: &MtrContent) -> Result<(), WriteError> {
         for (page, seen) in &content.expected {
-            match w.read_newest(*page) {
+            match self.core.read_newest(*page) {
                 Ok(now) if now.lsn() == *seen => (),
                 Ok(_) | Err(ReadError::NoSuchPage(_)) => return Err(WriteError::Conflict(*page)),
                 Err(e) => return Err(e.into()),
@@ -178,7 +177,6 @@ impl Appender {
     /// relocated. A page that changed is a conflict.
     fn expected_heads(
         &self,
-        w: &WriterCore,
         content: &MtrContent,
         heads: &ByPage<Option<PageHead>>,
     ) -> Result<Vec<(PageId, Lsn)>, AppendError> {
@@ -188,10 +186,10 @@ impl Appender {
             let Some(head) = heads.get(page).copied().flatten() else { return Err(conflict.into()) };
             if head.lsn != *seen {
                 // The record is reserved and not encoded yet, so nothing is known about it.
-                if head.lsn >= w.log_buffer.published() {
+                if head.lsn >= self.core.log_buffer.published() {
                     return Err(AppendError::Again);
                 }
-                if w.reads.pages.original_version(*page, head.lsn)? != *seen {
+                if self.core.reads.pages.original_version(*page, head.lsn)? != *seen {
                     return Err(conflict.into());
                 }
             }
@@ -211,47 +209,49 @@ impl Appender {
     }
 
     /// Plans an MTR, checks it, and gives it its addresses.
-    pub fn prepare(&self, w: &Writer, content: &MtrContent) -> Result<PreparedMtr, AppendError> {
-        let map = w.reads.pages.map();
-        match self.prepare_by(w, &map, content) {
+    pub fn prepare(&self, content: &MtrContent) -> Result<PreparedMtr, AppendError> {
+        let map = self.core.reads.pages.map();
+        match self.prepare_by(&map, content) {
             // The old page table pointed to log that was freed meanwhile.
-            Err(AppendError::Wrong(WriteError::Read(_))) if w.reads.pages.map().generation != map.generation => {
+            Err(AppendError::Wrong(WriteError::Read(_)))
+                if self.core.reads.pages.map().generation != map.generation =>
+            {
                 Err(AppendError::Again)
             }
             other => other,
         }
     }
 
-    fn prepare_by(&self, w: &Writer, map: &PageIndex, content: &MtrContent) -> Result<PreparedMtr, AppendError> {
+    fn prepare_by(&self, map: &PageIndex, content: &MtrContent) -> Result<PreparedMtr, AppendError> {
         let mut heads: ByPage<Option<PageHead>> = ByPage::default();
         let touched = content.changes.iter().map(|c| c.page).chain(content.expected.iter().map(|e| e.0));
         for page in touched {
             if let std::collections::hash_map::Entry::Vacant(entry) = heads.entry(page) {
-                let head = w.reads.pages.head(map, page, || Lsn::MAX)?;
-                entry.insert(head.map(|head| w.reads.pages.with_cached_depth(head)));
+                let head = self.core.reads.pages.head(map, page, || Lsn::MAX)?;
+                entry.insert(head.map(|head| self.core.reads.pages.with_cached_depth(head)));
             }
         }
-        let (folds, freed) = (fold(w, content, &heads)?, content.freed());
-        let packed = match w.packs() {
-            true => content.packed(|plain| w.pack(plain)),
+        let (folds, freed) = (fold(&self.core, &self.packer, content, &heads)?, content.freed());
+        let packed = match self.packs() {
+            true => content.packed(|plain| self.packer.pack(&self.core, plain)),
             false if content.hands_over_images => content.without_zeros(),
             false => &[],
         };
-        let steps = known_steps(w, content, &heads, &folds);
+        let steps = known_steps(&self.core, content, &heads, &folds);
         // A volume that has ended reports that, and not what its last state would give.
-        w.check_open()?;
-        let expected = self.expected_heads(w, content, &heads)?;
+        self.core.check_open()?;
+        let expected = self.expected_heads(content, &heads)?;
 
         spans::mark(At::Planned);
-        let mut append = w.log_buffer.lock();
+        let mut append = self.core.log_buffer.lock();
         spans::mark(At::Locked);
-        w.check_open()?;
+        self.core.check_open()?;
         match content.moved.is_empty() {
-            _ if w.members.is_gate_closed() => return Err(AppendError::Paused),
-            true => w.timeline.check(content.timeline)?,
-            false => w.timeline.check_move()?,
+            _ if self.core.is_gate_closed() => return Err(AppendError::Paused),
+            true => self.timeline.check(content.timeline)?,
+            false => self.timeline.check_move()?,
         }
-        let map_now = w.reads.pages.map();
+        let map_now = self.core.reads.pages.map();
         if map_now.generation != map.generation {
             return Err(AppendError::Again);
         }
@@ -270,9 +270,9 @@ impl Appender {
         let planned = plan_records(content, &heads, &steps, &folds, &freed, packed)?;
         // A full volume must still free pages, reclaim space and close, so each kind of MTR leaves space to the more
         // urgent ones.
-        let frees_space = !content.moved.is_empty() || content.frees_space(w.geometry.page_size as usize);
+        let frees_space = !content.moved.is_empty() || content.frees_space(self.core.geometry.page_size as usize);
         let tail = append.tail();
-        let exhausted = w.cleaner.exhausted.load(Ordering::Relaxed);
+        let exhausted = self.exhausted.load(Ordering::Relaxed);
         let bytes = match frees_space {
             false => reserved_space(tail),
             // If nothing can be relocated any more, frees may use the cleaner's share.
@@ -284,10 +284,10 @@ impl Appender {
             true => Headroom { uses_set_aside: true, ..Headroom::NONE },
             false => Headroom { bytes, limited: !frees_space, uses_set_aside: false },
         };
-        let placed = self.place(w, &mut append, planned, (&heads, &steps), &map_now, leaves)?;
+        let placed = self.place(&mut append, planned, (&heads, &steps), &map_now, leaves)?;
         drop(append);
         if content.moved.is_empty() {
-            w.cleaner.recently_dead.record(content, heads, |page| folds.get(&page).is_some_and(|f| f.merged.is_none()));
+            self.recently_dead.record(content, heads, |page| folds.get(&page).is_some_and(|f| f.merged.is_none()));
         }
         Ok(placed)
     }
@@ -295,7 +295,6 @@ impl Appender {
     /// Reserves addresses, links each record to its page's previous one, and puts the new versions into the overlay.
     fn place(
         &self,
-        w: &Writer,
         append: &mut AppendGuard<'_>,
         mut planned: Vec<PlannedRecord>,
         (heads, steps): (&ByPage<Option<PageHead>>, &KnownSteps),
@@ -304,8 +303,8 @@ impl Appender {
     ) -> Result<PreparedMtr, AppendError> {
         assert!(!planned.is_empty(), "an MTR without records has no end");
         let last = planned.len() - 1;
-        w.key_store().check_key().map_err(ReadError::from)?;
-        let sealer = w.keys.sealer.load_full();
+        self.core.key_store().check_key().map_err(ReadError::from)?;
+        let sealer = self.sealer.load_full();
         let overhead = if sealer.is_some() { sealed::OVERHEAD } else { 0 };
         let length = |(i, p): (usize, &PlannedRecord)| {
             record::encoded_len(ChainSteps::encoded_len(p.steps) + p.logged().len() + overhead, i == last)
@@ -364,7 +363,7 @@ impl Appender {
             };
             newest.insert(PageId(page), (lsn, head, fields.steps_from(lsn), at));
         }
-        let pins = w.reads.views.lock().pins();
+        let pins = self.core.reads.views.lock().pins();
         for (PageId(page), (lsn, head, ..)) in newest {
             seeded_bug!(RelocationUnlisted: if is_relocated(&planned, page) {
                 continue;
@@ -374,35 +373,35 @@ impl Appender {
             let version = PageVersion { lsn: h.lsn, base: h.base, depth: h.depth, free: head.is_none() };
             map.current.push(PageId(page), version, append.vdl(), &pins);
         }
-        let cpl = Cpl { wall_us: w.clock.wall_us(), vdl: reservation.vdl };
-        w.timeline.stamped(cpl.wall_us);
+        let cpl = Cpl { wall_us: self.core.clock.wall_us(), vdl: reservation.vdl };
+        self.timeline.stamped(cpl.wall_us);
         Ok(PreparedMtr { reservation, planned, cpl, sealer, changed })
     }
 
     /// Gives addresses to records of the page table, a manifest or a filler, as an MTR of their own.
-    pub fn prepare_table(&self, w: &Writer, records: Vec<(RecordFields, Bytes)>) -> Result<PreparedMtr, AppendError> {
-        let mut append = w.log_buffer.lock();
-        if let Some(ended) = w.tickets.ended() {
+    pub fn prepare_table(&self, records: Vec<(RecordFields, Bytes)>) -> Result<PreparedMtr, AppendError> {
+        let mut append = self.core.log_buffer.lock();
+        if let Some(ended) = self.core.tickets.ended() {
             return Err(WriteError::ReadOnly(ended.to_string()).into());
         }
         let planned = records
             .into_iter()
             .map(|(fields, payload)| PlannedRecord { fields, payload, packed: None, after: None, steps: 0 })
             .collect();
-        let map = w.reads.pages.map();
-        self.place(w, &mut append, planned, (&ByPage::default(), &ByPage::default()), &map, Headroom::NONE)
+        let map = self.core.reads.pages.map();
+        self.place(&mut append, planned, (&ByPage::default(), &ByPage::default()), &map, Headroom::NONE)
     }
 
     /// Encodes and publishes the records. Returns the MTR's end.
-    pub fn finish(&self, w: &Writer, prepared: PreparedMtr) -> Lsn {
+    pub fn finish(&self, prepared: PreparedMtr) -> Lsn {
         let PreparedMtr { reservation, planned, cpl, sealer, changed } = prepared;
         let (end, last) = (reservation.end, planned.len() - 1);
         spans::mark(At::Placed);
         for (i, p) in planned.iter().enumerate() {
             let (fields, cpl) = (&p.fields, (i == last).then_some(cpl));
             match &sealer {
-                None => w.log_buffer.fill(&reservation, i, fields, cpl, p.logged()),
-                Some(sealer) => w.log_buffer.fill_with(&reservation, i, |out, seed, lsn| {
+                None => self.core.log_buffer.fill(&reservation, i, fields, cpl, p.logged()),
+                Some(sealer) => self.core.log_buffer.fill_with(&reservation, i, |out, seed, lsn| {
                     sealer.encode(out, seed, lsn, fields, cpl, p.logged())
                 }),
             }
@@ -413,19 +412,19 @@ impl Appender {
             if let Some(new) =
                 p.after.as_ref().filter(|_| p.fields.kind == RecordKind::Image && p.fields.prev.is_none())
             {
-                w.reads.pages.keep(*lsn, CachedPage::image(*lsn, new.clone(), Lsn::NONE));
+                self.core.reads.pages.keep(*lsn, CachedPage::image(*lsn, new.clone(), Lsn::NONE));
             }
         }
-        w.log_buffer.publish(reservation);
+        self.core.log_buffer.publish(reservation);
         spans::mark(At::Encoded);
-        self.cache_changed(w, &changed, &planned);
+        self.cache_changed(&changed, &planned);
         end
     }
 
     /// Puts the new version of each cached page into the cache. The old one is dropped later, when the new one is
     /// durable and no view needs it.
-    fn cache_changed(&self, w: &WriterCore, changed: &[ChangedPage], planned: &[PlannedRecord]) {
-        let pages = &w.reads.pages;
+    fn cache_changed(&self, changed: &[ChangedPage], planned: &[PlannedRecord]) {
+        let pages = &self.core.reads.pages;
         let mut replaced = Vec::with_capacity(changed.len());
         for ChangedPage { before, records } in changed {
             let Some(&(last, new)) = records.last() else { continue };
@@ -434,12 +433,14 @@ impl Appender {
             let Some(old) = pages.cached(*before).filter(|_| last.original_lsn.is_none()) else { continue };
             replaced.push(SupersededVersion { old: *before, new });
             if last.kind != RecordKind::Free {
-                let size = w.geometry.page_size as usize;
+                let size = self.core.geometry.page_size as usize;
                 pages
                     .keep(new, records.iter().fold(old, |page, (i, lsn)| after_record(page, &planned[*i], *lsn, size)));
             }
         }
-        pages.drop_stale(w.tickets.vdl(), replaced.len() + 1, |r| w.reads.views.lock().any_between(r.old, r.new));
+        pages.drop_stale(self.core.tickets.vdl(), replaced.len() + 1, |r| {
+            self.core.reads.views.lock().any_between(r.old, r.new)
+        });
         pages.superseded.add(replaced);
     }
 }
@@ -461,7 +462,7 @@ fn after_record(before: CachedPage, record: &PlannedRecord, lsn: Lsn, page_size:
 
 /// The steps down the chains of the pages to which the MTR adds deltas, as far as the cache knows them.
 fn known_steps(
-    w: &WriterCore,
+    core: &WriterCore,
     content: &MtrContent,
     heads: &ByPage<Option<PageHead>>,
     folds: &ByPage<Folded>,
@@ -475,7 +476,7 @@ fn known_steps(
         if let Some(head) = head
             && !folds.contains_key(&change.page)
             && !known.contains_key(&change.page)
-            && let Some(cached) = w.reads.pages.cached(head.lsn)
+            && let Some(cached) = core.reads.pages.cached(head.lsn)
         {
             known.insert(change.page, (head.lsn, cached.steps));
         }

@@ -1,547 +1,299 @@
-//! A checkpoint: writes the changes since the last one into the page table, and then a manifest with the table's root.
-//!
-//! It runs in steps beside commits. Each step appends some nodes as an ordinary MTR. A crash in between costs only the
-//! space of these nodes, because no manifest names them. The checkpoint has ended when four superblocks name its
-//! manifest, which must lie below VDL.
-//!
-//! Leaves with few changes are not written: their changes go into a run, see [`pending`].
+//! Decides when a checkpoint begins, drives the one under way beside commits, and lets callers wait for one.
 
-pub(crate) mod checkpointer;
 #[cfg(test)]
 mod cost;
+pub(crate) mod rewind;
+pub(crate) mod steps;
 
 use crate::base::bugs::seeded_bug;
-use crate::base::lsn::{Lsn, PageId};
-use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
-use crate::engine::checkpoint::manifest::Manifest;
-use crate::engine::checkpoint::page_table::{self, FANOUT, PageEntry, TableRoot};
-use crate::engine::checkpoint::pending::{self, EntryChange, LeafChoice, PendingChanges, RUNS_MAX};
-use crate::engine::checkpoint::records::CheckpointRecord;
-use crate::engine::checkpoint::retention::{RestoreBase, Retention};
+use crate::base::lsn::Lsn;
 use crate::engine::page::cache::PageIndex;
-use crate::engine::page::overlay::{Layer, PageVersion};
+use crate::engine::page::overlay::Layer;
+use crate::engine::page::views::ReadPoint;
 use crate::engine::seal::keyring::KeyList;
-use crate::engine::writer::Writer;
-use crate::engine::writer::append::prepare::AppendError;
-use crate::engine::writer::checkpoint::checkpointer::FrozenLayer;
-use crate::engine::writer::past::rewind::RetentionChange;
-use crate::engine::writer::tickets::EndReason;
-use crate::error::{HistoryError, ReadError, WriteError};
-use bytes::Bytes;
-use std::collections::BTreeMap;
+use crate::engine::writer::append::Appender;
+use crate::engine::writer::checkpoint::rewind::Rewind;
+use crate::engine::writer::checkpoint::steps::{Checkpoint, CheckpointStep};
+use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::members::Members;
+use crate::engine::writer::past::retention_change::RetentionChange;
+use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
+use crate::error::{HistoryError, WriteError};
+use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
-/// Leaves that one step appends. These 64 KiB are the most that a commit behind them waits for.
-const LEAVES: usize = 4;
+/// Commits were made within this time: a checkpoint gives way to them.
+const ACTIVE: Duration = Duration::from_millis(100);
+/// Bytes of a checkpoint that may be appended beside commits before they are durable.
+const BESIDE: u64 = 32 << 10;
+/// How often a thread that waits for a checkpoint looks again.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A checkpoint under way.
-pub struct Checkpoint {
-    /// The redo point: everything below is in this checkpoint, and a log group begins here.
+/// The changes that a checkpoint writes to the page table.
+struct FrozenLayer {
+    /// The new redo point.
     redo: Lsn,
-    /// The layer that is written; none for a rewind.
-    frozen: Option<Arc<Layer>>,
-    /// The changed entries of the page table, in the order of the pages.
-    changes: Vec<EntryChange>,
-    /// Which changes go into leaves, and which into a run.
-    choice: LeafChoice,
-    /// How many of the leaves, and then of the run's records, were appended.
-    done: usize,
-    /// Ranges that the cleaner emptied of pages. Table nodes that lie there are relocated by this checkpoint.
-    victims: Vec<LogRange>,
-    /// Ranges that this checkpoint frees: of these and earlier ones, those that no past state needs.
-    gives_back: Vec<LogRange>,
-    freed: FreedRanges,
-    /// The retention after this checkpoint, as its manifest will say it.
-    past: Retention,
-    wall_us: u64,
-    age_us: u64,
-    /// The state that a rewind restores; 0 for an ordinary checkpoint.
-    rewound: Lsn,
-    /// The rewound state is the newest one already.
-    taken_up: bool,
-    /// Leaves that lie in an emptied range, in order.
-    moving: Vec<u64>,
-    /// The page table's root. Nodes and runs are entered as they are appended.
-    root: TableRoot,
-    /// The run's records.
-    parts: Vec<CheckpointRecord>,
-    /// The run replaces all older ones.
-    anew: bool,
-    /// Upper nodes with new leaves, which must be written.
-    uppers: BTreeMap<u64, Vec<u64>>,
-    pages: u64,
-    next_page: u64,
-    phase: CheckpointPhase,
-    /// The keys that its manifest lists.
-    keys: Option<KeyList>,
+    layer: Arc<Layer>,
+    /// The page index, with a new, empty layer for later changes.
+    map: PageIndex,
+    /// The lowest and the highest wall clock of the MTRs since the checkpoint before.
+    stamps: (u64, u64),
 }
 
-enum CheckpointPhase {
-    /// Looks for table nodes in emptied ranges. The number of upper nodes that were searched.
-    Victims(usize),
-    Leaves,
-    Uppers,
-    /// After the leaves, because a run overrides leaves at lower addresses only.
-    Run,
-    Manifest,
-    /// The manifest was appended at `at`, and is durable once VDL reaches `end`.
-    Durable {
-        at: Lsn,
-        end: Lsn,
-    },
-    /// Superblocks are being written that name the manifest.
-    Naming {
-        at: Lsn,
-    },
+/// The manifest that the superblocks name at an open.
+pub(crate) struct LastManifest {
+    pub redo: Lsn,
+    pub pages: u64,
+    /// The newest state has another manifest, which no superblock names.
+    pub unnamed: bool,
+    pub keys: Option<KeyList>,
 }
 
-/// The result of a step.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CheckpointStep {
-    /// The next step can follow at once.
-    More,
-    /// The next step has to wait: for VDL, space or a superblock.
-    Wait,
-    Done,
+/// The checkpoint under way, and what the last one left.
+pub(crate) struct Checkpointer {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    appender: Arc<Appender>,
+    timeline: Arc<Timeline>,
+    members: Arc<Members>,
+    cleaner_state: Arc<Mutex<CleanerState>>,
+    running: Mutex<Option<Checkpoint>>,
+    /// The redo point of the newest manifest.
+    redo: AtomicU64,
+    /// Pages that existed as of the newest manifest.
+    pages: AtomicU64,
+    /// The open went on from a rewind that no superblock names: only the log tells of it until a checkpoint ends.
+    unnamed: AtomicBool,
+    /// Steps that failed because a node of the page table could not be read.
+    errors: AtomicU64,
+    /// The keys in the named manifest.
+    named_keys: Mutex<Option<KeyList>>,
 }
 
-impl Checkpoint {
-    /// Freezes the layer. None if there is nothing to write, or one is under way.
-    pub fn begin(w: &Writer) -> Option<Checkpoint> {
-        match Checkpoint::begin_with(w, None) {
-            Ok(checkpoint) => checkpoint,
-            Err(_) => unreachable!("only a change of the retention can fail"),
+impl Checkpointer {
+    pub fn new(
+        core: Arc<WriterCore>,
+        replication: Arc<Replication>,
+        appender: Arc<Appender>,
+        timeline: Arc<Timeline>,
+        members: Arc<Members>,
+        cleaner_state: Arc<Mutex<CleanerState>>,
+        last: LastManifest,
+    ) -> Checkpointer {
+        Checkpointer {
+            core,
+            replication,
+            appender,
+            timeline,
+            members,
+            cleaner_state,
+            running: Mutex::new(None),
+            redo: AtomicU64::new(last.redo.0),
+            pages: AtomicU64::new(last.pages),
+            unnamed: AtomicBool::new(last.unnamed),
+            errors: AtomicU64::new(0),
+            named_keys: Mutex::new(last.keys),
         }
     }
 
-    /// Begins a checkpoint that also changes the retention.
-    pub fn begin_with(w: &Writer, ask: impl Into<Option<RetentionChange>>) -> Result<Option<Checkpoint>, HistoryError> {
-        let (wall_us, age_us) = (w.clock.wall_us(), w.timeline.age_us(w));
-        let mut past = w.timeline.retention.lock().clone();
-        // A refused change must leave everything as it was. The redo point is filled in below.
-        let mut undo = false;
-        if let Some(ask) = ask.into() {
-            undo = matches!(ask, RetentionChange::Undo);
-            if let RetentionChange::HoldFork { data_key: Some(number), .. } = ask {
-                w.check_data_key(number)?;
-            }
-            ask.apply(&mut past, wall_us, age_us)?;
-        }
-        let Some(FrozenLayer { redo, layer: frozen, map, stamps }) = w.checkpointer.freeze(w) else { return Ok(None) };
-        past.pins.iter_mut().filter(|p| p.redo.is_none()).for_each(|p| (p.lsn, p.redo) = (redo, redo));
-        // Before a rewind nothing is freed, because the state to go back to may need it.
-        let victims = if undo { Vec::new() } else { w.cleaner.state.lock().ready(redo) };
-        let base = RestoreBase { redo, wall_us, age_us, ..RestoreBase::default() };
-        past.checkpoint(base, stamps, &victims);
-        let mut freed = w.replication.freed(w);
-        let gives_back = if undo { Vec::new() } else { past.release(&mut freed) };
-        freed.absorb(w.replication.lock(w).history());
-        // Records below the redo point may be reserved and not encoded yet: their versions are in the layer already.
-        let changes = sorted(&[&frozen], redo);
-        Ok(Some(Checkpoint {
-            redo,
-            frozen: Some(frozen),
-            changes,
-            choice: LeafChoice::default(),
-            done: 0,
-            victims,
-            gives_back,
-            freed,
-            past,
-            wall_us,
-            age_us,
-            rewound: Lsn::NONE,
-            taken_up: false,
-            moving: Vec::new(),
-            root: (*map.root).clone(),
-            parts: Vec::new(),
-            anew: false,
-            uppers: BTreeMap::new(),
-            pages: map.pages,
-            next_page: w.appender.alloc.lock().next(),
-            phase: CheckpointPhase::Victims(0),
-            keys: None,
-        }))
+    /// The redo point of the newest manifest.
+    pub fn redo(&self) -> Lsn {
+        Lsn(self.redo.load(Ordering::Relaxed))
     }
 
-    /// A checkpoint of an older state, which becomes the newest one when the checkpoint is durable. Nothing else is
-    /// appended meanwhile, and the present state is in the page table already.
-    pub fn rewind(w: &Writer, state: &PageIndex, at: Lsn) -> Checkpoint {
-        let (wall_us, age_us) = (w.clock.wall_us(), w.timeline.age_us(w));
-        let mut append = w.log_buffer.lock();
-        append.close_group();
-        let (redo, stamps) = (append.tail(), w.timeline.take_stamps());
-        drop(append);
-        let mut past = w.timeline.retention.lock().clone();
-        past.made_from(state.redo);
-        past.checkpoint(RestoreBase { redo, rewound: at, wall_us, age_us, ..RestoreBase::default() }, stamps, &[]);
-        let layers: Vec<&Arc<Layer>> = state.frozen.iter().chain([&state.current]).collect();
-        Checkpoint {
-            redo,
-            frozen: None,
-            changes: sorted(&layers, at),
-            choice: LeafChoice::default(),
-            done: 0,
-            victims: Vec::new(),
-            // The next checkpoint frees what is no longer needed.
-            gives_back: Vec::new(),
-            freed: w.replication.freed(w),
-            past,
-            wall_us,
-            age_us,
-            rewound: at,
-            taken_up: false,
-            moving: Vec::new(),
-            root: (*state.root).clone(),
-            parts: Vec::new(),
-            anew: false,
-            uppers: BTreeMap::new(),
-            pages: state.pages,
-            next_page: w.appender.alloc.lock().next(),
-            phase: CheckpointPhase::Victims(0),
-            keys: None,
+    /// The pages that existed as of the newest manifest.
+    pub fn pages(&self) -> u64 {
+        self.pages.load(Ordering::Relaxed)
+    }
+
+    /// Whether the named manifest has these keys.
+    pub fn has_named(&self, keys: &KeyList) -> bool {
+        self.named_keys.lock().as_ref() == Some(keys)
+    }
+
+    /// The checkpoint under way. None begins or ends until this is dropped.
+    pub fn running(&self) -> impl std::ops::Deref<Target = Option<Checkpoint>> {
+        self.running.lock()
+    }
+
+    /// Whether a checkpoint is under way. It does not wait for a thread that drives one.
+    pub fn is_running(&self) -> bool {
+        self.running.try_lock().is_none_or(|running| running.is_some())
+    }
+
+    /// Whether a checkpoint is under way, or has something to write.
+    pub fn has_work(&self) -> bool {
+        let map = self.core.reads.pages.map();
+        let under_way = self.running.lock().is_some();
+        // An open after a clean end does not scan the log, so it would miss a rewind that no superblock names yet.
+        let unnamed = self.unnamed.load(Ordering::SeqCst);
+        seeded_bug!(RewindUnnamed: unnamed = false);
+        under_way || unnamed || map.frozen.is_some() || map.current.pages() > 0 || self.has_many_epochs()
+    }
+
+    /// Begins a checkpoint, unless one is under way.
+    pub fn begin(&self) {
+        let mut running = self.running.lock();
+        if running.is_none() && !self.core.key_store().is_locked() {
+            *running = Checkpoint::begin(self);
         }
     }
 
-    /// The retention after this checkpoint.
-    pub fn past(&self) -> &Retention {
-        &self.past
-    }
-
-    /// The checkpoint restores an older state.
-    pub fn rewinds(&self) -> bool {
-        !self.rewound.is_none()
-    }
-
-    /// Does a bounded part of the work. A record that cannot be decoded is not appended, and ends the volume: the last
-    /// manifest and the log behind it have every acknowledged commit.
-    pub fn step(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
-        let step = self.next_step(w);
-        if let Err(WriteError::Undecodable(e)) = step {
-            w.tickets.end(EndReason::Stalled(e.to_string()));
-            w.notify();
-        }
-        step
-    }
-
-    fn next_step(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
-        match self.phase {
-            CheckpointPhase::Victims(asked) => self.nodes_in_victims(w, asked),
-            CheckpointPhase::Leaves if self.done == self.choice.leaves.len() => {
-                self.phase = CheckpointPhase::Uppers;
+    /// Takes the checkpoint under way as far as it can go without waiting. Returns whether one is still under way.
+    pub fn drive(&self) -> bool {
+        let mut running = self.running.lock();
+        let Some(checkpoint) = running.as_mut() else { return false };
+        // The number of steps is bounded: the next turn of the background thread goes on.
+        for _ in 0..512 {
+            match checkpoint.step(self) {
+                // Commits that come now wait for what the checkpoint has appended, so it appends no more until that is
+                // durable.
                 Ok(CheckpointStep::More)
-            }
-            CheckpointPhase::Leaves => self.leaves(w),
-            CheckpointPhase::Uppers => self.upper_nodes(w),
-            CheckpointPhase::Run => self.run(w),
-            CheckpointPhase::Manifest => self.manifest(w),
-            CheckpointPhase::Durable { at, end } => {
-                let durable = w.tickets.vdl() >= end;
-                seeded_bug!(ManifestAboveVdl: durable = true);
-                if !durable {
-                    w.replication.poll(w);
-                    return Ok(CheckpointStep::Wait);
+                    if self.gives_way() && self.core.log_buffer.tail() > self.core.tickets.vdl() + BESIDE =>
+                {
+                    self.replication.poll_soon();
+                    return true;
                 }
-                // From now on every open starts from this manifest.
-                if self.rewinds() && !self.taken_up {
-                    self.take_up(w);
+                Ok(CheckpointStep::More) => (),
+                Ok(CheckpointStep::Wait) => return true,
+                Ok(CheckpointStep::Done) => {
+                    *running = None;
+                    drop(running);
+                    self.core.progress.moved();
+                    return false;
                 }
-                let mut engine = w.replication.lock(w);
-                if engine.can_begin_round() {
-                    engine.begin_round(Some((at, self.redo)), None);
-                    self.phase = CheckpointPhase::Naming { at };
-                }
-                Ok(CheckpointStep::Wait)
-            }
-            CheckpointPhase::Naming { at } => {
-                let named = w.replication.lock(w).round();
-                match named {
-                    None => Ok(CheckpointStep::Wait),
-                    Some(true) => {
-                        self.end(w);
-                        Ok(CheckpointStep::Done)
-                    }
-                    // Fewer than four slots took it: try again, when slots may have rejoined.
-                    Some(false) => {
-                        let mut engine = w.replication.lock(w);
-                        if engine.can_begin_round() {
-                            engine.begin_round(Some((at, self.redo)), None);
-                        }
-                        Ok(CheckpointStep::Wait)
-                    }
+                // The volume has ended, so the checkpoint cannot be finished.
+                Err(WriteError::ReadOnly(_) | WriteError::Closed | WriteError::Undecodable(_)) => return false,
+                // A node of the page table has no good copy. The frozen layer stays, and the next turn tries again.
+                Err(_) => {
+                    self.errors.fetch_add(1, Ordering::Relaxed);
+                    return true;
                 }
             }
         }
+        true
     }
 
-    /// Searches some upper nodes for leaves in emptied ranges. A node that the table points to is live, so it must be
-    /// relocated.
-    fn nodes_in_victims(&mut self, w: &Writer, asked: usize) -> Result<CheckpointStep, WriteError> {
-        let within = |lsn: Lsn| self.victims.iter().any(|r| r.from <= lsn && lsn < r.to);
-        let to = (asked + LEAVES).min(self.root.top.len());
-        let done = self.victims.is_empty() || asked == to;
-        seeded_bug!(NodesStay: done = true);
-        if done {
-            self.choose(w)?;
-            self.phase = CheckpointPhase::Leaves;
-            return Ok(CheckpointStep::More);
+    /// The checkpoint gives way to commits: there are some, and the next checkpoint is not due yet.
+    fn gives_way(&self) -> bool {
+        let last = Duration::from_micros(self.appender.last_commit_us());
+        let active = !last.is_zero() && self.core.clock.now() < last + ACTIVE;
+        let log = self.core.log_buffer.published().0.saturating_sub(self.redo().0);
+        let late = log > 2 * self.core.options.checkpoint_bytes || self.core.overlay_is_full();
+        active && !late && !self.timeline.is_on() && !self.core.reads.closed.load(Ordering::SeqCst)
+    }
+
+    /// Enough has changed since the last checkpoint.
+    pub fn is_due(&self) -> bool {
+        if self.core.tickets.is_over() || self.core.reads.closed.load(Ordering::SeqCst) {
+            return false;
         }
-        for (upper, lsn) in self.root.top.iter().enumerate().take(to).skip(asked).filter(|(_, lsn)| !lsn.is_none()) {
-            let first = upper as u64 * FANOUT;
-            let mut leaves = page_table::numbers(&w.reads.pages.node(PageId(first * FANOUT), *lsn)?);
-            let in_victims = leaves.iter().enumerate().filter(|(_, leaf)| **leaf != 0 && within(Lsn(**leaf)));
-            self.moving.extend(in_victims.map(|(i, _)| first + i as u64));
-            if within(*lsn) {
-                leaves.resize(FANOUT as usize, 0);
-                self.uppers.insert(upper as u64, leaves);
+        let map = self.core.reads.pages.map();
+        let log = self.core.log_buffer.published().0.saturating_sub(self.redo().0);
+        let pages = map.current.pages() > 0;
+        pages && (log > self.core.options.checkpoint_bytes || map.current.bytes() > self.core.options.overlay_bytes / 2)
+            || self.has_many_epochs()
+    }
+
+    /// More epochs have begun since the redo point than a superblock should list. After a checkpoint its manifest lists
+    /// them.
+    fn has_many_epochs(&self) -> bool {
+        let entries = self.replication.lock().history().since(self.redo()).len();
+        entries > crate::engine::format::superblock::ENTRIES_MAX / 2
+    }
+
+    /// Freezes the current layer for a checkpoint, and puts an empty one in its place. The redo point is the log's end.
+    /// None if a layer is frozen already.
+    fn freeze(&self) -> Option<FrozenLayer> {
+        let mut append = self.core.log_buffer.lock();
+        let map = self.core.reads.pages.map();
+        if map.frozen.is_some() {
+            return None;
+        }
+        seeded_bug!(RedoNotAtGroup: return Some(self.replace_layer(&map, append.tail())));
+        // The redo point must be the start of a group, because a scan can start nowhere else.
+        append.close_group();
+        Some(self.replace_layer(&map, append.tail()))
+    }
+
+    /// Under the append lock.
+    fn replace_layer(&self, map: &PageIndex, redo: Lsn) -> FrozenLayer {
+        let layer = map.current.clone();
+        let next = PageIndex { current: Arc::new(Layer::new()), frozen: Some(layer.clone()), ..map.clone() };
+        self.core.reads.pages.set_map(next.clone());
+        FrozenLayer { redo, layer, map: next, stamps: self.timeline.take_stamps() }
+    }
+
+    /// Begins the caller's own checkpoint. Returns the generation of the page index, which changes when the checkpoint
+    /// ends. None if another checkpoint is under way.
+    pub fn begin_alone(
+        &self,
+        begin: impl FnOnce() -> Result<Option<Checkpoint>, HistoryError>,
+    ) -> Result<Option<u64>, HistoryError> {
+        let mut running = self.running.lock();
+        // Under the lock no other checkpoint can end meanwhile.
+        let map = self.core.reads.pages.map();
+        if running.is_some() || map.frozen.is_some() {
+            return Ok(None);
+        }
+        *running = begin()?;
+        Ok(running.as_ref().map(|_| map.generation))
+    }
+
+    /// Takes a checkpoint with a change of the retention, and waits for its end. Its manifest is then as durable as a
+    /// commit.
+    pub fn take_with(&self, change: RetentionChange, deadline: Duration) -> Result<(), HistoryError> {
+        let (mut change, mut before) = (Some(change), None);
+        let taken = self.wait(deadline, || {
+            if before.is_none() {
+                before = self.begin_alone(|| Checkpoint::begin_with(self, change.take()))?;
             }
-        }
-        self.phase = CheckpointPhase::Victims(to);
-        Ok(CheckpointStep::More)
-    }
-
-    /// Decides which leaves are written, and which changes go into a run.
-    fn choose(&mut self, w: &Writer) -> Result<(), WriteError> {
-        let (options, root) = (&w.options, &self.root);
-        let (cheap, most) = (options.checkpoint_bytes / options.leaves_share, options.overlay_bytes);
-        let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, most);
-        // If a record of a run lies in an emptied range all runs are replaced, because a single record does not tell
-        // which leaves still need it.
-        let within = |lsn: &Lsn| self.victims.iter().any(|r| r.from <= *lsn && *lsn < r.to);
-        let in_victims = root.runs.iter().any(within);
-        seeded_bug!(NodesStay: in_victims = false);
-        let anew = in_victims || root.runs.len() + pending::parts(&choice.run).len() > RUNS_MAX / 2;
-        if anew {
-            choice.run = choice.pending.all().collect();
-        }
-        let parts = (0..).zip(pending::parts(&choice.run)).map(|(number, part)| CheckpointRecord::run(number, part));
-        self.parts = parts.collect::<Result<_, _>>()?;
-        (self.choice, self.anew) = (choice, anew);
-        Ok(())
-    }
-
-    /// Puts changes into the next leaves, and appends them.
-    fn leaves(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
-        let pages = &w.reads.pages;
-        let mut records = Vec::new();
-        let mut made: Vec<(u64, Bytes)> = Vec::new();
-        // Stored only after the append has succeeded, so that a refused append leaves the checkpoint as it was.
-        let (mut done, mut count) = (self.done, self.pages);
-        while let Some(leaf) = self.choice.leaves.get(done).copied()
-            && made.len() < LEAVES
-        {
-            let first = PageId(leaf * FANOUT);
-            let mut entries = self.old_leaf(w, first)?;
-            entries.resize(FANOUT as usize, 0);
-            let from = self.changes.partition_point(|(page, _)| *page < first);
-            let new = self.changes[from..].iter().take_while(|(page, _)| page.0 / FANOUT == leaf);
-            let new = new.map(|(page, entry)| (page_table::in_leaf(*page), *entry));
-            // A written leaf also takes the changes that were pending in runs.
-            for (i, entry) in self.root.pending.in_leaf(leaf).chain(new) {
-                count = count + u64::from(!entry.is_empty()) - u64::from(entries[i] != 0);
-                entries[i] = entry.raw();
-            }
-            done += 1;
-            let record = CheckpointRecord::node(0, leaf, &entries)?;
-            made.push((leaf, record.payload()));
-            records.push(record);
-        }
-        let Some(lsns) = append(w, records)? else { return Ok(CheckpointStep::Wait) };
-        for ((leaf, payload), lsn) in made.into_iter().zip(&lsns.0) {
-            pages.keep_node(*lsn, payload);
-            let upper = leaf / FANOUT;
-            if !self.uppers.contains_key(&upper) {
-                let old = self.root.top.get(upper as usize).copied().filter(|l| !l.is_none());
-                let mut numbers = match old {
-                    Some(lsn) => page_table::numbers(&pages.node(PageId(leaf * FANOUT), lsn)?),
-                    None => Vec::new(),
-                };
-                numbers.resize(FANOUT as usize, 0);
-                self.uppers.insert(upper, numbers);
-            }
-            if let Some(numbers) = self.uppers.get_mut(&upper) {
-                numbers[(leaf % FANOUT) as usize] = lsn.0;
-            }
-        }
-        (self.done, self.pages) = (done, count);
-        Ok(CheckpointStep::More)
-    }
-
-    fn old_leaf(&self, w: &Writer, page: PageId) -> Result<Vec<u64>, ReadError> {
-        let pages = &w.reads.pages;
-        let Some(upper) = self.root.upper(page) else { return Ok(Vec::new()) };
-        let leaf = Lsn(page_table::entry(&pages.node(page, upper)?, page_table::in_upper(page)));
-        if leaf.is_none() { Ok(Vec::new()) } else { Ok(page_table::numbers(&pages.node(page, leaf)?)) }
-    }
-
-    fn upper_nodes(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
-        let records = self.uppers.iter().take(LEAVES).map(|(i, entries)| CheckpointRecord::node(1, *i, entries));
-        let records = records.collect::<Result<Vec<_>, _>>()?;
-        if records.is_empty() {
-            (self.phase, self.done) = (CheckpointPhase::Run, 0);
-            return Ok(CheckpointStep::More);
-        }
-        let batch: Vec<(u64, Bytes)> = self.uppers.keys().zip(&records).map(|(i, node)| (*i, node.payload())).collect();
-        let Some(lsns) = append(w, records)? else { return Ok(CheckpointStep::Wait) };
-        for ((i, payload), lsn) in batch.into_iter().zip(&lsns.0) {
-            w.reads.pages.keep_node(*lsn, payload);
-            let at = i as usize;
-            if self.root.top.len() <= at {
-                self.root.top.resize(at + 1, Lsn::NONE);
-            }
-            self.root.top[at] = *lsn;
-            self.uppers.remove(&i);
-        }
-        Ok(CheckpointStep::More)
-    }
-
-    fn run(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
-        let Some(part) = self.parts.get(self.done) else {
-            if std::mem::take(&mut self.anew) {
-                self.root.runs.drain(..self.root.runs.len() - self.parts.len());
-            }
-            // Without pending changes no run is needed.
-            self.root.pending = std::mem::take(&mut self.choice.pending);
-            if self.root.pending == PendingChanges::default() {
-                self.root.runs.clear();
-            }
-            self.phase = CheckpointPhase::Manifest;
-            return Ok(CheckpointStep::More);
-        };
-        let Some((lsns, _)) = append(w, vec![part.clone()])? else { return Ok(CheckpointStep::Wait) };
-        self.root.runs.extend(lsns);
-        self.done += 1;
-        Ok(CheckpointStep::More)
-    }
-
-    fn manifest(&mut self, w: &Writer) -> Result<CheckpointStep, WriteError> {
-        // The superblocks would list log that is put off as a gap of its slots.
-        w.replication.lock(w).hurry();
-        let history = w.replication.lock(w).history().clone();
-        // Epochs are dropped by what earlier manifests freed: what this one frees counts once four superblocks name it.
-        let history = w.replication.freed(w).listed_epochs(&history, self.redo, w.options.epochs_told);
-        let mut past = self.past.clone();
-        past.bases.pop();
-        let manifest = Manifest {
-            redo: self.redo,
-            next_page: self.next_page,
-            pages: self.pages,
-            history,
-            root: self.root.clone(),
-            freed: self.freed.clone(),
-            wall_us: self.wall_us,
-            age_us: self.age_us,
-            rewound: self.rewound,
-            past,
-            cold: w.replicator().cold().wanted,
-        };
-        let ring = w.key_store().ring();
-        let keyring = ring.as_ref().map(|ring| ring.encode(w.replication.kept_from())).transpose()?;
-        self.keys = ring.map(|ring| ring.list.clone());
-        let record = CheckpointRecord::manifest(&manifest, keyring.as_deref())?;
-        let Some((lsns, end)) = append(w, vec![record])? else {
-            return Ok(CheckpointStep::Wait);
-        };
-        self.past = manifest.past_at(lsns[0]);
-        if self.rewinds() {
-            w.timeline.appended(end);
-        }
-        self.phase = CheckpointPhase::Durable { at: lsns[0], end };
-        Ok(CheckpointStep::More)
-    }
-
-    /// The retention after this checkpoint, if the checkpoint frees anything.
-    pub fn gives_back(&self) -> Option<&Retention> {
-        (!self.gives_back.is_empty()).then_some(&self.past)
-    }
-
-    /// Ends the checkpoint: the new root replaces the old one and the frozen layer.
-    fn end(&self, w: &Writer) {
-        let append = w.log_buffer.lock();
-        let map = w.reads.pages.map();
-        if !self.rewinds() {
-            debug_assert!(matches!((&map.frozen, &self.frozen), (Some(a), Some(b)) if Arc::ptr_eq(a, b)));
-            self.replace(w, &map, map.current.clone());
-        }
-        w.checkpointer.redo.store(self.redo.0, Ordering::Relaxed);
-        w.checkpointer.unnamed.store(false, Ordering::SeqCst);
-        w.checkpointer.pages.store(self.pages, Ordering::Relaxed);
-        drop(append);
-        w.keys.named.lock().clone_from(&self.keys);
-        // Four superblocks name the manifest, so no later open reads what it frees. In this process only holders of the
-        // old page index may.
-        w.cleaner.state.lock().confirm_cleaned(&self.victims);
-        if !self.gives_back.is_empty() {
-            w.members.freed(map.generation + 1, self.redo, w.clock.now());
-            w.replication.apply_freed(w, &self.freed);
-            w.cleaner.state.lock().mark_freed(&self.gives_back, &self.freed, map.generation + 1);
-            w.background.wake();
-        }
-    }
-
-    /// Replaces the page index by one with the new root. Under the append lock.
-    fn replace(&self, w: &Writer, map: &PageIndex, current: Arc<Layer>) {
-        // The retention changes with the page index, so that both belong to one timeline.
-        *w.timeline.retention.lock() = self.past.clone();
-        w.reads.pages.set_map(PageIndex {
-            current,
-            frozen: None,
-            root: Arc::new(self.root.clone()),
-            redo: self.redo,
-            pages: self.pages,
-            generation: map.generation + 1,
-            entry_cache: Arc::default(),
+            Ok(before.filter(|before| self.core.reads.pages.map().generation > *before).map(|_| ()))
         });
+        taken.map_err(|e| if before.is_some() { e.after_begin() } else { e })
     }
 
-    /// Makes the older state the newest one.
-    fn take_up(&mut self, w: &Writer) {
-        // The cleaner's knowledge was about the state before.
-        let mut reclaim = w.cleaner.state.lock();
-        let append = w.log_buffer.lock();
-        let map = w.reads.pages.map();
-        debug_assert!(map.frozen.is_none() && map.current.pages() == 0);
-        self.replace(w, &map, Arc::new(Layer::new()));
-        reclaim.reset_after_rewind();
-        w.appender.alloc.lock().reset_after_rewind();
-        w.timeline.reset_after_rewind();
-        self.taken_up = true;
-        drop((append, reclaim));
-        w.progress.moved();
+    /// Calls `check` until it returns a value, while the background thread drives checkpoints.
+    pub fn wait<R>(
+        &self,
+        deadline: Duration,
+        mut check: impl FnMut() -> Result<Option<R>, HistoryError>,
+    ) -> Result<R, HistoryError> {
+        let errors = self.errors.load(Ordering::Relaxed);
+        loop {
+            let turn = self.core.progress.turn();
+            self.core.check_open()?;
+            self.core.key_store().check_key()?;
+            if let Some(found) = check()? {
+                return Ok(found);
+            }
+            if self.core.clock.now() >= deadline {
+                let why = if self.errors.load(Ordering::Relaxed) > errors {
+                    "a part of the page table cannot be read; run `quorate verify`, or `quorate backup verify` for a restore"
+                } else {
+                    "are there four slots with free space?"
+                };
+                return Err(HistoryError::Late(format!("no checkpoint could be completed: {why}")));
+            }
+            self.core.background.wake_now();
+            if self.core.tickets.vdl() < self.appender.appended() {
+                self.replication.wait_decided(self.appender.appended(), POLL_INTERVAL);
+            } else {
+                self.core.wait_for_progress(turn, POLL_INTERVAL);
+            }
+        }
     }
-}
 
-/// The page-table entries that a state's layers change, in the order of the pages. The newest layer is the last one.
-fn sorted(layers: &[&Arc<Layer>], at: Lsn) -> Vec<EntryChange> {
-    let entry = |v: PageVersion| if v.free { PageEntry::default() } else { PageEntry::new(v.lsn, v.depth) };
-    let of = |layer: &&Arc<Layer>| -> Vec<EntryChange> {
-        layer.sorted(at).into_iter().map(|(page, v)| (page, entry(v))).collect()
-    };
-    if let [layer] = layers {
-        return of(layer);
-    }
-    layers.iter().flat_map(of).collect::<BTreeMap<PageId, PageEntry>>().into_iter().collect()
-}
-
-/// Appends records as an MTR of their own. None if the ring or the space is not ready.
-fn append(w: &Writer, records: Vec<CheckpointRecord>) -> Result<Option<(Vec<Lsn>, Lsn)>, WriteError> {
-    let count = records.len();
-    match w.appender.prepare_table(w, records.into_iter().map(CheckpointRecord::into_parts).collect()) {
-        Ok(prepared) => {
-            let lsns = (0..count).map(|i| prepared.lsn(i)).collect();
-            // The replicator is not run yet, so that the nodes and the manifest of a small table share a log group.
-            Ok(Some((lsns, w.appender.finish(w, prepared))))
-        }
-        // The page table may pass the log's limit, so `Full` means no more than a full ring.
-        Err(AppendError::RingFull | AppendError::Again | AppendError::Paused | AppendError::Full) => {
-            w.replication.poll(w);
-            Ok(None)
-        }
-        Err(AppendError::Space(end)) => {
-            w.replication.lock(w).want_space_to_reclaim(end, true, w.clock.now());
-            Ok(None)
-        }
-        Err(AppendError::Wrong(e)) => Err(e),
+    /// Makes an older state the newest one. Returns the address of the present state, from which that can be restored.
+    pub fn rewind(&self, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {
+        let mut rewind = Rewind::begin(self, view, lsn)?;
+        self.wait(deadline, || rewind.step(self)).map_err(|e| match rewind.give_up(self) {
+            false => HistoryError::Late("it is in the log, and happens once four slots have it".into()),
+            true => e,
+        })
     }
 }

@@ -2,10 +2,9 @@
 
 use crate::base::lsn::Lsn;
 use crate::engine::cleaner::liveness::Liveness;
-use crate::engine::writer::Writer;
 use crate::engine::writer::cleaner::Cleaner;
+use crate::engine::writer::cold::ColdForm;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A call within this time after one that ran out of time goes on with its work.
@@ -32,18 +31,23 @@ enum CompactStage {
 pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn) -> bool + Send + Sync>;
 
 impl Cleaner {
+    /// Sets the step that [`Cleaner::free_unused`] takes. Without one it frees nothing.
+    pub fn set_free_step(&self, step: Option<UnusedPagesStep>) {
+        *self.free_step.lock() = step;
+    }
+
     /// Has the structure in the volume free its unused pages, for `most` and one step. Until then they count as live.
     /// Returns false if the time was too short.
-    pub fn free_unused(&self, w: &Writer, most: Duration) -> bool {
-        self.free_unused_while(w, w.appended(), most, || true)
+    pub fn free_unused(&self, most: Duration) -> bool {
+        self.free_unused_while(self.appender.appended(), most, || true)
     }
 
     /// The same for work that has begun at an address, as long as `is_needed` holds.
-    pub fn free_unused_while(&self, w: &Writer, begun: Lsn, most: Duration, is_needed: impl Fn() -> bool) -> bool {
+    pub fn free_unused_while(&self, begun: Lsn, most: Duration, is_needed: impl Fn() -> bool) -> bool {
         let Some(step) = self.free_step.lock().clone() else { return true };
-        let deadline = w.clock.now().saturating_add(most);
-        while !w.tickets.is_over() && is_needed() && step(begun) {
-            if w.clock.now() >= deadline {
+        let deadline = self.core.clock.now().saturating_add(most);
+        while !self.core.tickets.is_over() && is_needed() && step(begun) {
+            if self.core.clock.now() >= deadline {
                 return false;
             }
         }
@@ -51,47 +55,50 @@ impl Cleaner {
     }
 
     /// Reclaims all space that can be reclaimed, for at most `most`. Returns whether nothing is left to reclaim.
-    pub fn compact(&self, w: &Writer, most: Duration) -> bool {
-        let called_at = w.clock.now();
+    pub fn compact(&self, cold: &ColdForm, most: Duration) -> bool {
+        let called_at = self.core.clock.now();
         let resumed = self.unfinished.lock().take().filter(|work| called_at < work.left_at + RESUMED_WITHIN);
-        let (begun, mut stage) = resumed.map_or((w.appended(), CompactStage::Freeing), |work| (work.begun, work.stage));
-        let leave = |stage| *self.unfinished.lock() = Some(Unfinished { begun, stage, left_at: w.clock.now() });
-        if !self.free_unused_while(w, begun, most, || true) {
+        let (begun, mut stage) =
+            resumed.map_or((self.appender.appended(), CompactStage::Freeing), |work| (work.begun, work.stage));
+        let leave = |stage| *self.unfinished.lock() = Some(Unfinished { begun, stage, left_at: self.core.clock.now() });
+        if !self.free_unused_while(begun, most, || true) {
             leave(stage);
             return false;
         }
-        w.view_limits.drop_shared();
+        self.views.drop_shared();
         if let CompactStage::Freeing = stage {
-            stage = CompactStage::Checkpoint(w.appended());
+            stage = CompactStage::Checkpoint(self.appender.appended());
         }
         loop {
-            let turn = w.progress.turn();
-            if matches!(stage, CompactStage::Checkpoint(redo) if redo.0 <= w.checkpointer.redo.load(Ordering::Relaxed))
-            {
+            let turn = self.core.progress.turn();
+            if matches!(stage, CompactStage::Checkpoint(redo) if redo.0 <= self.checkpointer.redo().0) {
                 stage = CompactStage::Cleaning;
                 let mut state = self.state.lock();
                 state.request(super::LEAST_DEAD_ASKED);
-                (state.liveness, state.requested_below) = (Liveness::default(), w.appended());
+                (state.liveness, state.requested_below) = (Liveness::default(), self.appender.appended());
             }
             if let CompactStage::Checkpoint(_) = stage {
-                w.checkpointer.begin(w);
+                self.checkpointer.begin();
             } else {
                 // Freed ranges are handed to the slots, unless a view needs them.
-                self.punch_cleaned(w, &mut self.state.lock(), w.clock.now());
-                if !self.is_requested() && !w.replication.lock(w).has_ranges_to_punch() {
-                    let is_coded = w.replicator().cold().is_on();
+                self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
+                if !self.is_requested() && !self.replication.lock().has_ranges_to_punch() {
+                    let is_coded = self.replication.lock().cold().is_on();
                     // A condition tells of coding that is stuck.
-                    if !is_coded || !matches!(w.wait_cold(begun, Duration::ZERO), Ok(false)) {
+                    if !is_coded || !matches!(cold.wait(begun, Duration::ZERO), Ok(false)) {
                         return true;
                     }
                 }
             }
-            w.background.wake_now();
-            if w.clock.now() >= called_at.saturating_add(most) || w.tickets.is_over() || w.key_store().is_locked() {
+            self.core.background.wake_now();
+            if self.core.clock.now() >= called_at.saturating_add(most)
+                || self.core.tickets.is_over()
+                || self.core.key_store().is_locked()
+            {
                 leave(stage);
                 return false;
             }
-            w.wait_for_progress(turn, Duration::from_millis(5));
+            self.core.wait_for_progress(turn, Duration::from_millis(5));
         }
     }
 }

@@ -2,24 +2,29 @@
 
 use super::sampling::{in_parallel, is_of_page};
 use super::throttle::GAINED;
-use super::{CleanerState, CleanerStep, LEAST_DEAD_LOW_SPACE, LOW_SPACE_FOR};
+use super::{CleanerStep, LOW_SPACE_FOR};
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::{self, LogRange};
-use crate::engine::cleaner::relocation::{self, Chain, ChainLink, Relocation};
-use crate::engine::format::patch::Patch;
+use crate::engine::cleaner::choice::LEAST_DEAD_LOW_SPACE;
+use crate::engine::cleaner::relocation::{self, Relocation};
 use crate::engine::format::record::{self, RecordFields, RecordKind};
 use crate::engine::page::cache::PageHead;
 use crate::engine::page::cached::CachedPage;
 use crate::engine::page::log_reader::{OwnedRecord, ReadPart};
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent, RelocatedPage};
 use crate::engine::writer::append::prepare::{AppendError, PreparedMtr, TABLE_SPACE};
-use crate::engine::writer::cleaner::Cleaner;
-use crate::engine::writer::{Writer, WriterCore};
+use crate::engine::writer::cleaner::chains::{chain, has_left};
+use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::cleaner::throttle::WriteThrottle;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::{ReadError, WriteError};
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 /// Bytes of pages in one MTR.
 const BATCH_BYTES: usize = 512 << 10;
@@ -141,12 +146,23 @@ enum Fits {
     Worthless,
 }
 
-impl Cleaner {
+/// Finds the live pages of an extent, and relocates them.
+pub(super) struct Relocator {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    appender: Arc<Appender>,
+}
+
+impl Relocator {
+    pub(super) fn new(core: Arc<WriterCore>, replication: Arc<Replication>, appender: Arc<Appender>) -> Relocator {
+        Relocator { core, replication, appender }
+    }
+
     /// Does the next part of cleaning the extent: appends an MTR, looks up pages, or reads the next part.
     pub(super) fn clean(
         &self,
-        w: &Writer,
         r: &mut CleanerState,
+        throttle: &WriteThrottle,
         mut e: ExtentCleaner,
     ) -> Result<CleanerStep, WriteError> {
         let low_space = e.low_space;
@@ -154,13 +170,13 @@ impl Cleaner {
         // A frame that is cleaned in part frees nothing, so nothing is relocated before everything is known to fit.
         let gathers = low_space && !(e.pages.is_empty() && e.parts.is_empty());
         if !gathers && !e.fits {
-            match self.fits(w, r, &e) {
+            match self.fits(r, &e) {
                 Fits::Yes => e.fits = true,
                 Fits::Later => {
                     r.extent = Some(e);
                     return Ok(CleanerStep::Wait);
                 }
-                Fits::No => return Ok(self.no_space(w, r, e)),
+                Fits::No => return Ok(self.no_space(r, e)),
                 Fits::Worthless => return Ok(CleanerStep::More),
             }
         }
@@ -172,29 +188,28 @@ impl Cleaner {
         }
         let full = e.batch.bytes >= most;
         if full || e.pages.is_empty() && !e.batch.content.changes.is_empty() {
-            return self.append_batch(w, r, e, low_space);
+            return self.append_batch(r, e, low_space);
         }
         if !e.pages.is_empty() {
-            return self.look_up_pages(w, r, e, low_space, most);
+            return self.look_up_pages(r, e, low_space, most);
         }
-        Ok(self.read_part(w, r, e))
+        Ok(self.read_part(r, throttle, e))
     }
 
     /// Appends the pages of the batch as one MTR.
     fn append_batch(
         &self,
-        w: &Writer,
         r: &mut CleanerState,
         mut e: ExtentCleaner,
         low_space: bool,
     ) -> Result<CleanerStep, WriteError> {
-        let tail = w.log_buffer.tail();
+        let tail = self.core.log_buffer.tail();
         e.batch.content.wide = !low_space;
-        let step = match w.appender.prepare(w, &e.batch.content) {
+        let step = match self.appender.prepare(&e.batch.content) {
             Ok(prepared) => {
-                self.finish_relocated(w, prepared, &e.batch.content);
+                self.finish_relocated(prepared, &e.batch.content);
                 e.batch = RelocationBatch::default();
-                r.relocated_bytes += w.log_buffer.tail().0.saturating_sub(tail.0);
+                r.relocated_bytes += self.core.log_buffer.tail().0.saturating_sub(tail.0);
                 CleanerStep::More
             }
             // A page changed meanwhile: it is looked up again, and the others are appended without it.
@@ -211,12 +226,12 @@ impl Cleaner {
             }
             Err(AppendError::Again | AppendError::Paused | AppendError::Full) => CleanerStep::Wait,
             Err(AppendError::RingFull) => {
-                w.replication.poll(w);
+                self.replication.poll();
                 CleanerStep::Wait
             }
             Err(AppendError::Space(end)) => {
-                if !w.replication.lock(w).want_space_to_reclaim(end, r.requested, w.clock.now()) {
-                    return Ok(self.no_space(w, r, e));
+                if !self.replication.lock().want_space_to_reclaim(end, r.requested, self.core.clock.now()) {
+                    return Ok(self.no_space(r, e));
                 }
                 CleanerStep::Wait
             }
@@ -229,7 +244,6 @@ impl Cleaner {
     /// Plans the relocation of the next pages. `most` is the size of a batch.
     fn look_up_pages(
         &self,
-        w: &Writer,
         r: &mut CleanerState,
         mut e: ExtentCleaner,
         low_space: bool,
@@ -237,16 +251,16 @@ impl Cleaner {
     ) -> Result<CleanerStep, WriteError> {
         // If a caller waits for space, less is looked up at a time.
         let bytes = if r.requested || low_space { most } else { PLANNED_BYTES };
-        let few = PAGES_A_READER * w.options.reclaim_readers;
-        let now = (bytes / w.geometry.page_size as usize).clamp(1, few).min(e.pages.len());
+        let few = PAGES_A_READER * self.core.options.reclaim_readers;
+        let now = (bytes / self.core.geometry.page_size as usize).clamp(1, few).min(e.pages.len());
         let pages = e.pages.split_off(e.pages.len() - now);
         // Packed pages stay packed, because cleaning must not take more space than it frees.
-        let packs = w.packs() || e.part.iter().flat_map(|part| &part.records).any(|r| r.fields.packed);
-        let plan = |page: &PageId| match self.plan(w, *page, e.run, e.part.as_ref()) {
+        let packs = self.appender.packs() || e.part.iter().flat_map(|part| &part.records).any(|r| r.fields.packed);
+        let plan = |page: &PageId| match self.plan(*page, e.run, e.part.as_ref()) {
             Ok(RelocationPlan::Move(planned)) if packs => Ok(RelocationPlan::Move(planned.packed())),
             other => other,
         };
-        let plans = in_parallel(w.options.reclaim_readers, &pages, plan);
+        let plans = in_parallel(self.core.options.reclaim_readers, &pages, plan);
         for (page, plan) in pages.into_iter().zip(plans) {
             match plan {
                 Ok(RelocationPlan::Nothing) => (),
@@ -263,13 +277,13 @@ impl Cleaner {
     }
 
     /// Reads the next part, and notes its pages. After the last part the extent counts as cleaned.
-    fn read_part(&self, w: &Writer, r: &mut CleanerState, mut e: ExtentCleaner) -> CleanerStep {
+    fn read_part(&self, r: &mut CleanerState, throttle: &WriteThrottle, mut e: ExtentCleaner) -> CleanerStep {
         let Some((from, to)) = e.parts.pop() else {
-            r.queue.add_cleaned(e.run, w.log_buffer.tail());
-            seeded_bug!(PunchEarly: w.replication.lock(w).punch_later(&[e.run]););
+            r.queue.add_cleaned(e.run, self.core.log_buffer.tail());
+            seeded_bug!(PunchEarly: self.replication.lock().punch_later(&[e.run]););
             return CleanerStep::More;
         };
-        let part = match w.reads.pages.reader.part(from, to) {
+        let part = match self.core.reads.pages.reader.part(from, to) {
             Ok(part) => part,
             Err(_) => {
                 // Repair may restore it. Until then nothing tells what is live there.
@@ -279,13 +293,13 @@ impl Cleaner {
         };
         // If a caller waits for space, appends may use all that is gained.
         let share = if r.requested { (1, 1) } else { GAINED };
-        self.throttle.credit((to - from) * e.dead / 256 / share.1 * share.0);
+        throttle.credit((to - from) * e.dead / 256 / share.1 * share.0);
         for record in part.records.iter().filter(|r| is_of_page(r)) {
             let page = PageId(record.fields.page);
             if e.seen.len() >= SEEN_MAX {
                 e.seen.clear();
             }
-            if e.seen.insert(page) && !self.has_left(w, page, e.run) {
+            if e.seen.insert(page) && !has_left(&self.core, page, e.run) {
                 e.pages.push(page);
             }
         }
@@ -296,19 +310,19 @@ impl Cleaner {
 
     /// Whether there is space for all pages that must be relocated, and whether cleaning the range gains more than it
     /// takes.
-    fn fits(&self, w: &Writer, r: &mut CleanerState, e: &ExtentCleaner) -> Fits {
-        let (needs, more) = e.needs(w.geometry.block());
-        let now = w.clock.now();
-        if now < r.low_space_until || w.replication.lock(w).is_short_of_space() {
-            let kept = freed::bytes_in(w.replication.lock(w).kept(), e.run.from, e.run.to);
+    fn fits(&self, r: &mut CleanerState, e: &ExtentCleaner) -> Fits {
+        let (needs, more) = e.needs(self.core.geometry.block());
+        let now = self.core.clock.now();
+        if now < r.low_space_until || self.replication.lock().is_short_of_space() {
+            let kept = freed::bytes_in(self.replication.lock().kept(), e.run.from, e.run.to);
             if needs > kept - kept / LEAST_DEAD_LOW_SPACE {
-                r.liveness.record(e.run.from, kept, needs.min(kept), self.progress(w));
+                r.liveness.record(e.run.from, kept, needs.min(kept), self.appender.progress());
                 return Fits::Worthless;
             }
         }
         if e.run.to - e.run.from > format::FRAME {
-            let stays_in_copies = !w.replicator().codes_new_log();
-            let frees = || w.reads.pages.reader.source.lookup().fragment_len(e.run.from);
+            let stays_in_copies = !self.replication.lock().codes_new_log();
+            let frees = || self.core.reads.pages.reader.source.lookup().fragment_len(e.run.from);
             if stays_in_copies && frees().is_some_and(|frees| needs > frees) {
                 r.unreadable.insert(e.run.from);
                 return Fits::Worthless;
@@ -317,21 +331,22 @@ impl Cleaner {
             // ahead.
             return Fits::Yes;
         }
-        let log_buffer = w.log_buffer.lock();
+        let log_buffer = self.core.log_buffer.lock();
         let end = log_buffer.tail() + needs + more + TABLE_SPACE + log_buffer.kept_from(false);
         let space = log_buffer.space();
         drop(log_buffer);
         match end <= space {
             true => Fits::Yes,
-            false if w.replication.lock(w).want_space_to_reclaim(end, r.requested, now) => Fits::Later,
+            false if self.replication.lock().want_space_to_reclaim(end, r.requested, now) => Fits::Later,
             false => Fits::No,
         }
     }
 
     /// There is no space for the pages that must be relocated.
-    fn no_space(&self, w: &Writer, r: &mut CleanerState, e: ExtentCleaner) -> CleanerStep {
+    fn no_space(&self, r: &mut CleanerState, e: ExtentCleaner) -> CleanerStep {
         // Space that is already on its way is waited for.
-        if r.queue.waiting().next().is_some() || r.queue.held() > 0 || w.replication.lock(w).has_new_ranges_to_punch() {
+        if r.queue.waiting().next().is_some() || r.queue.held() > 0 || self.replication.lock().has_new_ranges_to_punch()
+        {
             r.extent = Some(e);
             return CleanerStep::Checkpoint;
         }
@@ -340,23 +355,17 @@ impl Cleaner {
         if e.low_space {
             r.unreadable.insert(e.run.from);
         }
-        r.low_space_until = w.clock.now() + LOW_SPACE_FOR;
+        r.low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
         CleanerStep::More
     }
 
     /// Decides how a page is relocated.
-    fn plan(
-        &self,
-        w: &Writer,
-        page: PageId,
-        extent: LogRange,
-        part: Option<&ReadPart>,
-    ) -> Result<RelocationPlan, ReadError> {
-        let Some(found) = self.chain(w, page, extent, part)? else { return Ok(RelocationPlan::Nothing) };
-        if found.head.lsn >= w.log_buffer.published() {
+    fn plan(&self, page: PageId, extent: LogRange, part: Option<&ReadPart>) -> Result<RelocationPlan, ReadError> {
+        let Some(found) = chain(&self.core, page, extent, part)? else { return Ok(RelocationPlan::Nothing) };
+        if found.head.lsn >= self.core.log_buffer.published() {
             return Ok(RelocationPlan::NotNow);
         }
-        let (head, original_lsn, page_size) = (found.head, found.original_lsn, w.geometry.page_size as usize);
+        let (head, original_lsn, page_size) = (found.head, found.original_lsn, self.core.geometry.page_size as usize);
         match relocation::plan(found.chain, extent, page_size) {
             Relocation::Nothing => Ok(RelocationPlan::Nothing),
             Relocation::Image => {
@@ -366,7 +375,7 @@ impl Cleaner {
                     Some(image) if image.payload.is_empty() => ChangeKind::Zero,
                     Some(image) if image.payload.len() == page_size => ChangeKind::Put(image.payload),
                     _ => {
-                        let bytes = w.reads.pages.version(page, head)?;
+                        let bytes = self.core.reads.pages.version(page, head)?;
                         if bytes.iter().all(|b| *b == 0) { ChangeKind::Zero } else { ChangeKind::Put(bytes) }
                     }
                 };
@@ -387,118 +396,27 @@ impl Cleaner {
         }
     }
 
-    /// The page is known to have nothing in the extent, without a read. In a mostly dead extent that is true for most
-    /// pages.
-    fn has_left(&self, w: &WriterCore, page: PageId, extent: LogRange) -> bool {
-        let pages = &w.reads.pages;
-        let head = pages.newest(page, || Lsn::MAX);
-        head.is_ok_and(|head| head.is_none_or(|head| clears(pages.with_cached_depth(head), extent)))
-    }
-
-    /// The part of the page's chain that matters for the extent; none if the page was freed. Records in `part` are not
-    /// read again, and nothing is read if nothing of the page can lie in the extent.
-    pub(super) fn chain(
-        &self,
-        w: &WriterCore,
-        page: PageId,
-        extent: LogRange,
-        part: Option<&ReadPart>,
-    ) -> Result<Option<LiveChain>, ReadError> {
-        let pages = &w.reads.pages;
-        let Some(head) = pages.newest(page, || Lsn::MAX)?.map(|head| pages.with_cached_depth(head)) else {
-            return Ok(None);
-        };
-        let mut found =
-            LiveChain { head, original_lsn: head.lsn, chain: Chain { deltas: Vec::new(), image: head.lsn } };
-        if head.lsn >= w.log_buffer.published() {
-            return Ok(Some(found));
-        }
-        if clears(head, extent) {
-            found.chain.image = if head.depth == 0 { head.lsn } else { head.base };
-            return Ok(Some(found));
-        }
-        let within = |lsn: Lsn| extent.from <= lsn && lsn < extent.to;
-        // If the image lies in the extent a new image is written, so the deltas do not matter.
-        if let Some(cached) = pages.cached(head.lsn).filter(|cached| within(cached.base)) {
-            found.chain.image = cached.base;
-            found.original_lsn = if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn };
-            return Ok(Some(found));
-        }
-        let (mut at, mut base, mut any) = (head.lsn, head.base, false);
-        loop {
-            // Of an image only its address is needed, and the version that it stands for.
-            let record = match part.and_then(|part| part.record(at)) {
-                Some(record) => record,
-                None => pages.record(page, at, record::HEADER)?,
-            };
-            let fields = record.fields;
-            if fields.page != page.0 || !matches!(fields.kind, RecordKind::Image | RecordKind::Delta) {
-                return Err(ReadError::Corrupt { page, lsn: at, what: "its chain leads to another record" });
-            }
-            if at == head.lsn && !fields.original_lsn.is_none() {
-                found.original_lsn = fields.original_lsn;
-            }
-            if fields.kind == RecordKind::Image {
-                found.chain.image = at;
-                return Ok(Some(found));
-            }
-            any |= within(at);
-            found.chain.deltas.push(ChainLink { lsn: at, patch: Patch::of(&fields, record.payload) });
-            if fields.depth == 1 {
-                found.chain.image = fields.prev;
-                return Ok(Some(found));
-            }
-            if !fields.base.is_none() {
-                base = fields.base;
-            }
-            // The rest of the chain lies above the extent; or nothing lies in it, and the rest lies below.
-            let over = !base.is_none() && base >= extent.to;
-            let under = !any && fields.prev < extent.from && !base.is_none() && base < extent.from;
-            // If the image lies in the extent the deltas do not matter.
-            let image = !base.is_none() && within(base);
-            if over || under || image {
-                found.chain.image = base;
-                return Ok(Some(found));
-            }
-            if fields.prev.is_none() || fields.prev >= at {
-                return Err(ReadError::Corrupt { page, lsn: at, what: "its chain has no image" });
-            }
-            at = fields.prev;
-        }
-    }
-
     /// Publishes relocated pages. Cached ones stay cached.
-    fn finish_relocated(&self, w: &Writer, prepared: PreparedMtr, content: &MtrContent) {
+    fn finish_relocated(&self, prepared: PreparedMtr, content: &MtrContent) {
         let mut last: HashMap<PageId, usize> = HashMap::new();
         last.extend(content.changes.iter().enumerate().map(|(i, c)| (c.page, i)));
         let of = |(page, i)| (page, (prepared.lsn(i), prepared.fields(i)));
         let new: HashMap<PageId, (Lsn, RecordFields)> = last.into_iter().map(of).collect();
-        w.appender.finish(w, prepared);
+        self.appender.finish(prepared);
         for (page, head) in &content.expected {
             let original_lsn = content.moved.get(page).map_or(Lsn::NONE, |m| m.original_lsn);
-            if let (Some(old), Some((lsn, now))) = (w.reads.pages.cached(*head), new.get(page)) {
+            if let (Some(old), Some((lsn, now))) = (self.core.reads.pages.cached(*head), new.get(page)) {
                 let (base, changed) =
                     if now.kind == RecordKind::Image { (*lsn, Default::default()) } else { (now.base, old.changed) };
                 let steps = now.steps_from(*lsn);
-                w.reads.pages.keep(*lsn, CachedPage { original_lsn, base, depth: now.depth, steps, changed, ..old });
-                w.reads.pages.superseded.add([SupersededVersion { old: *head, new: *lsn }]);
+                self.core
+                    .reads
+                    .pages
+                    .keep(*lsn, CachedPage { original_lsn, base, depth: now.depth, steps, changed, ..old });
+                self.core.reads.pages.superseded.add([SupersededVersion { old: *head, new: *lsn }]);
             }
         }
     }
-}
-
-/// The page's newest record tells that nothing of the page lies in the extent.
-fn clears(head: PageHead, extent: LogRange) -> bool {
-    let outside = |lsn: Lsn| lsn < extent.from || extent.to <= lsn;
-    head.depth == 0 && outside(head.lsn) || !head.base.is_none() && head.base >= extent.to
-}
-
-/// The live records of a page, as far as they matter for an extent.
-pub(super) struct LiveChain {
-    head: PageHead,
-    /// The version that relocated records stand for.
-    original_lsn: Lsn,
-    pub(super) chain: Chain,
 }
 
 fn is_image_of(r: &OwnedRecord, page: PageId) -> bool {

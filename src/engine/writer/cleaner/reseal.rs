@@ -1,12 +1,11 @@
 //! Rewrites the log that older keys have sealed: the cleaner empties all of it, however much is live.
 
-use super::{Cleaner, CleanerState};
+use super::Cleaner;
 use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::engine::writer::Writer;
+use crate::engine::writer::cleaner::state::CleanerState;
 use crate::error::{HistoryError, KeyError};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The bytes of one filler on the way to a frame's end.
@@ -29,57 +28,57 @@ fn first_left(kept: &[EpochEntry], mut done: Vec<LogRange>, below: Lsn, unit: u6
 
 impl Cleaner {
     /// The next range that a reseal must clean.
-    pub(super) fn next_old(&self, w: &Writer, r: &CleanerState, kept: &[EpochEntry], unit: u64) -> Option<LogRange> {
-        let retained: Vec<LogRange> = w.timeline.retention.lock().retained.iter().map(|r| r.range).collect();
+    pub(super) fn next_old(&self, r: &CleanerState, kept: &[EpochEntry], unit: u64) -> Option<LogRange> {
+        let retained: Vec<LogRange> = self.timeline.retention().retained.iter().map(|r| r.range).collect();
         first_left(kept, retained.into_iter().chain(r.queue.waiting()).collect(), r.reseal_below, unit)
     }
 
     /// See [`Volume::reseal`](crate::Volume::reseal).
-    pub fn reseal(&self, w: &Writer, most: Duration) -> Result<bool, HistoryError> {
-        let deadline = w.clock.now().saturating_add(most);
-        w.check_open()?;
-        w.key_store().check_key()?;
+    pub fn reseal(&self, most: Duration) -> Result<bool, HistoryError> {
+        let deadline = self.core.clock.now().saturating_add(most);
+        self.core.check_open()?;
+        self.core.key_store().check_key()?;
         loop {
-            let turn = w.progress.turn();
-            let from = w.key_store().list().ok_or(KeyError::NotSealed)?.newest_from();
-            if from != Lsn::MAX && self.reseal_step(w, from.ceil(format::FRAME)) {
-                let is_writer = w.replication.is_still_writer(w, deadline.saturating_sub(w.clock.now()));
-                return Ok(w.check_open().map(|()| is_writer)?);
+            let turn = self.core.progress.turn();
+            let from = self.core.key_store().list().ok_or(KeyError::NotSealed)?.newest_from();
+            if from != Lsn::MAX && self.reseal_step(from.ceil(format::FRAME)) {
+                let is_writer = self.replication.is_still_writer(deadline.saturating_sub(self.core.clock.now()));
+                return Ok(self.core.check_open().map(|()| is_writer)?);
             }
-            w.background.wake_now();
-            if w.clock.now() >= deadline {
+            self.core.background.wake_now();
+            if self.core.clock.now() >= deadline {
                 return Ok(false);
             }
-            w.wait_for_progress(turn, Duration::from_millis(5));
+            self.core.wait_for_progress(turn, Duration::from_millis(5));
             // A turn of the background thread counts as progress, also one that could free nothing.
-            w.wait_for_progress(w.progress.turn(), Duration::from_millis(5));
-            w.check_open()?;
+            self.core.wait_for_progress(self.core.progress.turn(), Duration::from_millis(5));
+            self.core.check_open()?;
         }
     }
 
     /// Has the log below `below` cleaned. Returns whether all of it is punched, or kept for past states.
-    pub fn reseal_step(&self, w: &Writer, below: Lsn) -> bool {
+    pub fn reseal_step(&self, below: Lsn) -> bool {
         // Only whole frames below the redo point can be freed.
-        while w.log_buffer.tail() < below {
-            if w.appender.append_padding(w, PADDING).is_none() {
+        while self.core.log_buffer.tail() < below {
+            if self.appender.append_padding(PADDING).is_none() {
                 return false;
             }
         }
-        if w.checkpointer.redo.load(Ordering::Relaxed) < below.0 {
-            w.checkpointer.begin(w);
+        if self.checkpointer.redo().0 < below.0 {
+            self.checkpointer.begin();
             return false;
         }
         // A checkpoint moves ranges from one list to the next while it ends.
-        let no_checkpoint = w.checkpointer.running.lock();
+        let no_checkpoint = self.checkpointer.running();
         let mut r = self.state.lock();
         (r.reseal_below, r.idle_at) = (below, None);
         let (kept, punches) = {
-            let replicator = w.replication.lock(w);
+            let replicator = self.replication.lock();
             (replicator.kept().to_vec(), replicator.has_ranges_to_punch())
         };
         drop(no_checkpoint);
         let waits = r.queue.waiting().any(|range| range.from < below) || r.queue.held() > 0;
-        !waits && !punches && self.next_old(w, &r, &kept, format::FRAME).is_none()
+        !waits && !punches && self.next_old(&r, &kept, format::FRAME).is_none()
     }
 }
 

@@ -1,49 +1,19 @@
-//! Estimates how much of an extent is live: by samples of its records, and by images that are known to have died since.
+//! Estimates how much of an extent is live, by samples of its records.
 
 use super::extent::ranges_to_read;
-use crate::base::lsn::{Lsn, PageId};
+use crate::base::lsn::PageId;
 use crate::engine::cleaner::liveness::ExtentUsage;
 use crate::engine::cleaner::relocation::Chain;
 use crate::engine::format::record::RecordKind;
-use crate::engine::page::cache::PageHead;
 use crate::engine::page::log_reader::RecordBrief;
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::engine::writer::Writer;
-use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
-use crate::engine::writer::append::prepare::ByPage;
-use crate::engine::writer::cleaner::Cleaner;
-use parking_lot::Mutex;
+use crate::engine::writer::cleaner::chains::chain;
+use crate::engine::writer::shared::WriterCore;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The most records of a frame that are looked up.
 const PICKS: usize = 24;
-/// The most dead images that wait to be counted; more are dropped.
-const DIED_MAX: usize = 16 << 10;
-
-/// Page images that commits replaced or freed since the cleaner looked last. They keep the estimates current between
-/// two samples. Estimates only rank extents, so some may be missing.
-#[derive(Default)]
-pub struct RecentlyDead(Mutex<Vec<Lsn>>);
-
-impl RecentlyDead {
-    /// An MTR replaced the versions in `before`. `image` tells for which patched pages it contains an image.
-    pub fn record(&self, content: &MtrContent, mut before: ByPage<Option<PageHead>>, image: impl Fn(PageId) -> bool) {
-        let whole = |c: &&MtrChange| !c.fresh && (!matches!(c.what, ChangeKind::Patch { .. }) || image(c.page));
-        let whole = content.changes.iter().filter(whole);
-        let heads = whole.filter_map(|c| Some((before.remove(&c.page).flatten()?, matches!(c.what, ChangeKind::Free))));
-        let mut died = self.0.lock();
-        for (head, is_freed) in heads.take(DIED_MAX - died.len()) {
-            let image = if head.depth == 0 { Some(head.lsn) } else { Some(head.base).filter(|base| !base.is_none()) };
-            // A page is freed without being read, so its image may not be known. That of a journal's page is near its deltas.
-            died.extend(image.or(is_freed.then_some(head.lsn)));
-        }
-    }
-
-    pub(super) fn take(&self) -> Vec<Lsn> {
-        std::mem::take(&mut *self.0.lock())
-    }
-}
 
 /// Calls `f` for all items on several threads, because most of the time is spent waiting for a disk. Each thread takes
 /// the next free item, so that a slow read holds up only itself.
@@ -75,37 +45,34 @@ pub(super) fn in_parallel<T: Sync, R: Send>(readers: usize, items: &[T], f: impl
     all.into_iter().map(|(_, found)| found).collect()
 }
 
-impl Cleaner {
-    /// Samples a frame of the extent. Returns its bytes, how many of them are live, and the mean length of its images
-    /// with their deltas.
-    pub(super) fn sample(&self, w: &Writer, kept: &[EpochEntry], stock: ExtentUsage, draw: u64) -> Option<[u64; 3]> {
-        let parts = ranges_to_read(kept, stock.run, w.geometry.block());
-        let (from, to) = *parts.get((draw % parts.len().max(1) as u64) as usize)?;
-        let part = w.reads.pages.reader.part(from, to).ok()?;
-        let records = &part.records;
-        // Live table nodes are few, and records that free a page are never live, so both count as dead.
-        let all = records.iter().map(|r| r.len).sum::<u64>().max(1);
-        let of_pages: Vec<&RecordBrief> = records.iter().filter(|r| is_of_page(r)).collect();
-        let (mut of, mut live) = (0, 0);
-        let each = of_pages.len().div_ceil(PICKS).max(1);
-        let picked: Vec<&RecordBrief> =
-            of_pages.iter().skip((draw >> 8) as usize % each).step_by(each).copied().collect();
-        let find = |r: &&RecordBrief| self.chain(w, PageId(r.fields.page), stock.run, Some(&part)).ok().flatten();
-        for (r, found) in picked.iter().zip(in_parallel(w.options.reclaim_readers, &picked, find)) {
-            of += r.len;
-            let holds = |c: Chain| c.image == r.lsn || c.deltas.iter().any(|d| d.lsn == r.lsn);
-            live += if found.is_some_and(|f| holds(f.chain)) { r.len } else { 0 };
-        }
-        let pages = of_pages.iter().map(|r| r.len).sum::<u64>();
-        // Deltas die with their image. A page of a journal has all of its bytes in them.
-        let images = || of_pages.iter().filter(|r| r.fields.kind == RecordKind::Image);
-        let with_image: HashSet<u64> = images().map(|r| r.fields.page).collect();
-        let chains = of_pages.iter().filter(|r| with_image.contains(&r.fields.page)).map(|r| r.len).sum::<u64>();
-        let image = chains / images().count().max(1) as u64;
-        Some([all, (u128::from(pages) * u128::from(live) / u128::from(of.max(1))) as u64, image])
-    }
-}
-
 pub(super) fn is_of_page(r: &RecordBrief) -> bool {
     matches!(r.fields.kind, RecordKind::Image | RecordKind::Delta)
+}
+
+/// Samples a frame of the extent. Returns its bytes, how many of them are live, and the mean length of its images
+/// with their deltas.
+pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], stock: ExtentUsage, draw: u64) -> Option<[u64; 3]> {
+    let parts = ranges_to_read(kept, stock.run, core.geometry.block());
+    let (from, to) = *parts.get((draw % parts.len().max(1) as u64) as usize)?;
+    let part = core.reads.pages.reader.part(from, to).ok()?;
+    let records = &part.records;
+    // Live table nodes are few, and records that free a page are never live, so both count as dead.
+    let all = records.iter().map(|r| r.len).sum::<u64>().max(1);
+    let of_pages: Vec<&RecordBrief> = records.iter().filter(|r| is_of_page(r)).collect();
+    let (mut of, mut live) = (0, 0);
+    let each = of_pages.len().div_ceil(PICKS).max(1);
+    let picked: Vec<&RecordBrief> = of_pages.iter().skip((draw >> 8) as usize % each).step_by(each).copied().collect();
+    let find = |r: &&RecordBrief| chain(core, PageId(r.fields.page), stock.run, Some(&part)).ok().flatten();
+    for (r, found) in picked.iter().zip(in_parallel(core.options.reclaim_readers, &picked, find)) {
+        of += r.len;
+        let holds = |c: Chain| c.image == r.lsn || c.deltas.iter().any(|d| d.lsn == r.lsn);
+        live += if found.is_some_and(|f| holds(f.chain)) { r.len } else { 0 };
+    }
+    let pages = of_pages.iter().map(|r| r.len).sum::<u64>();
+    // Deltas die with their image. A page of a journal has all of its bytes in them.
+    let images = || of_pages.iter().filter(|r| r.fields.kind == RecordKind::Image);
+    let with_image: HashSet<u64> = images().map(|r| r.fields.page).collect();
+    let chains = of_pages.iter().filter(|r| with_image.contains(&r.fields.page)).map(|r| r.len).sum::<u64>();
+    let image = chains / images().count().max(1) as u64;
+    Some([all, (u128::from(pages) * u128::from(live) / u128::from(of.max(1))) as u64, image])
 }

@@ -1,10 +1,9 @@
 //! The write throttle: slows down appends while reclaiming lags behind.
 
-use super::CleanerState;
 use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed;
-use crate::engine::writer::Writer;
 use crate::engine::writer::cleaner::Cleaner;
+use crate::engine::writer::cleaner::state::CleanerState;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
@@ -67,22 +66,22 @@ impl WriteThrottle {
 impl Cleaner {
     /// The bytes that may be appended until the log takes more than it should. Unlimited if nothing is under way that
     /// makes it smaller.
-    pub(super) fn left_until_behind(&self, w: &Writer, r: &CleanerState) -> i64 {
+    pub(super) fn left_until_behind(&self, r: &CleanerState) -> i64 {
         let under_way = r.sampling_lags || r.extent.is_some() || r.queue.waiting().next().is_some();
         if r.estimate.kept == 0 || !under_way {
             return UNLIMITED;
         }
-        self.below_bound(w, r) as i64
+        self.below_bound(r) as i64
     }
 
     /// The bytes by which the log is smaller than it may be.
-    pub(super) fn below_bound(&self, w: &Writer, r: &CleanerState) -> u64 {
+    pub(super) fn below_bound(&self, r: &CleanerState) -> u64 {
         // Appends do not wait for log that only views keep,
-        let all = freed::bytes_in(w.replication.lock(w).kept(), Lsn::NONE, w.log_buffer.tail());
+        let all = freed::bytes_in(self.replication.lock().kept(), Lsn::NONE, self.core.log_buffer.tail());
         let (of, per) = BEHIND_PER_LIVE;
         // nor for log that past states or the backup keep.
-        let held = w.timeline.retention.lock().retained_bytes();
-        (r.estimate.live / per * of + self.reserve(w, r) + r.unshipped + held.window + held.pins).saturating_sub(all)
+        let held = self.timeline.retention().retained_bytes();
+        (r.estimate.live / per * of + self.reserve(r) + r.unshipped + held.window + held.pins).saturating_sub(all)
     }
 }
 

@@ -6,6 +6,7 @@ use crate::base::lsn::{Lsn, SLOTS};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
 use crate::engine::writer::lifecycle::close_copies::CopiesWait;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::CloseError;
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
@@ -34,6 +35,8 @@ pub(crate) struct Closing {
     check: u64,
     /// The close ends once everything is durable.
     only_drains: bool,
+    /// The longest wait for slots that lack something.
+    whole_max: Duration,
 }
 
 enum ClosePhase {
@@ -57,24 +60,30 @@ enum ClosePhase {
 
 impl Closing {
     /// Begins to close. From here on only the close appends.
-    pub fn begin(w: &Writer, most: Duration) -> Closing {
-        w.reads.closed.store(true, Ordering::SeqCst);
+    pub fn begin(core: &WriterCore, most: Duration) -> Closing {
+        core.reads.closed.store(true, Ordering::SeqCst);
         // A thread that passed the check before holds the append lock. Once it is free the last MTR has its addresses.
-        drop(w.log_buffer.lock());
+        drop(core.log_buffer.lock());
         Closing {
-            deadline: w.clock.now().saturating_add(most),
-            phase: ClosePhase::Drain(w.log_buffer.tail()),
+            deadline: core.clock.now().saturating_add(most),
+            phase: ClosePhase::Drain(core.log_buffer.tail()),
             starved: None,
-            check: w.tickets.next_check(),
+            check: core.tickets.next_check(),
             only_drains: false,
+            whole_max: core.options.whole_max,
         }
+    }
+
+    #[cfg(all(test, feature = "sim"))]
+    pub fn set_whole_max(&mut self, time: Duration) {
+        self.whole_max = time;
     }
 
     /// Goes as far as it can without waiting. None if it has to be called again.
     pub fn step(&mut self, w: &Writer) -> Option<Result<(), CloseError>> {
         let now = w.clock.now();
         let late = now >= self.deadline;
-        w.replication.poll(w);
+        w.replication.poll();
         if let Some(ended) = w.tickets.ended() {
             let durable = w.tickets.vdl() >= w.appender.appended();
             return Some(Err(if durable {
@@ -93,11 +102,11 @@ impl Closing {
                     if self.only_drains {
                         return Some(Ok(()));
                     }
-                    w.replication.lock(w).close();
+                    w.replication.lock().close();
                     self.phase = ClosePhase::Checkpoint;
                 }
                 ClosePhase::Checkpoint => {
-                    if needs_checkpoint(w) && !w.key_store().is_locked() {
+                    if w.checkpointer.has_work() && !w.key_store().is_locked() {
                         match self.drive_checkpoint(w, now) {
                             ControlFlow::Continue(()) => continue,
                             ControlFlow::Break(result) => return result,
@@ -106,13 +115,13 @@ impl Closing {
                     self.phase = ClosePhase::Coding(now + CODING_MAX.min(self.deadline.saturating_sub(now) / 4));
                 }
                 &mut ClosePhase::Coding(until) => {
-                    if w.replication.lock(w).code_in_close(now, until) {
+                    if w.replication.lock().code_in_close(now, until) {
                         return None;
                     }
-                    self.phase = ClosePhase::Copies(CopiesWait::begin(w, self.deadline));
+                    self.phase = ClosePhase::Copies(CopiesWait::begin(w.clock.now(), self.whole_max, self.deadline));
                 }
                 ClosePhase::Copies(wait) => {
-                    if !wait.is_over(w) {
+                    if !wait.is_over(&w.core, &w.replication) {
                         return None;
                     }
                     // This also stops the background thread's fillers: after a clean end the next epoch starts at the
@@ -126,7 +135,7 @@ impl Closing {
                     self.phase = next;
                 }
                 &mut ClosePhase::Stragglers(until, marks) => {
-                    let mut engine = w.replication.lock(w);
+                    let mut engine = w.replication.lock();
                     if !engine.is_clean() {
                         return (now >= until)
                             .then(|| Err(CloseError::NotClean("a slot still has writes under way".into())));
@@ -141,7 +150,7 @@ impl Closing {
                     self.phase = ClosePhase::GivingBack(until);
                 }
                 &mut ClosePhase::GivingBack(until) => {
-                    let mut engine = w.replication.lock(w);
+                    let mut engine = w.replication.lock();
                     let waits = engine.gives_back_space();
                     seeded_bug!(CleanUnderGivingBack: waits = false);
                     if waits {
@@ -164,9 +173,9 @@ impl Closing {
                 }
                 &mut ClosePhase::Marking(by) => {
                     if !w.tickets.is_clear(self.check) {
-                        w.check_fence();
+                        w.replication.check_fence();
                     }
-                    let engine = w.replication.lock(w);
+                    let engine = w.replication.lock();
                     return match engine.round() {
                         Some(true) if !w.tickets.is_clear(self.check) => {
                             late.then(|| Err(CloseError::NotClean("the slots' claims could not be read".into())))
@@ -190,12 +199,12 @@ impl Closing {
         // If everything was quiet before the step, and the step moved nothing, then nothing is under way that it waits
         // for.
         let (starved, before) = (w.is_starved(), w.appender.appended());
-        w.checkpointer.begin(w);
-        if !w.checkpointer.drive(w) && !w.tickets.is_over() {
+        w.checkpointer.begin();
+        if !w.checkpointer.drive() && !w.tickets.is_over() {
             return ControlFlow::Continue(());
         }
         // Log that the checkpoint before has freed makes space once it is punched.
-        let comes = w.cleaner.punches_now(w, now);
+        let comes = w.cleaner.punches_now(now);
         let starved = starved && !comes && w.is_starved() && w.appender.appended() == before;
         // A full slot is tried again after a pause, and may have space by then.
         self.starved = starved.then(|| self.starved.unwrap_or(now));
@@ -209,20 +218,10 @@ impl Closing {
     }
 }
 
-/// Whether a checkpoint is under way, or has something to write.
-fn needs_checkpoint(w: &Writer) -> bool {
-    let map = w.reads.pages.map();
-    let under_way = w.checkpointer.running.lock().is_some();
-    // An open after a clean end does not scan the log, so it would miss a rewind that no superblock names yet.
-    let unnamed = w.checkpointer.unnamed.load(Ordering::SeqCst);
-    seeded_bug!(RewindUnnamed: unnamed = false);
-    under_way || unnamed || map.frozen.is_some() || map.current.pages() > 0 || w.checkpointer.has_many_epochs(w)
-}
-
 impl Writer {
     /// Fewer than four slots have space, and nothing is under way that could make some.
     fn is_starved(&self) -> bool {
-        let engine = self.replication.lock(self);
+        let engine = self.replication.lock();
         let with_space = SLOTS - engine.full().len();
         with_space < WRITE_QUORUM
             && !engine.is_busy()
@@ -235,15 +234,15 @@ impl Writer {
     pub fn close_for_good(&self, most: Duration) -> Result<(), CloseError> {
         let mut closing = Closing::begin(self, most);
         closing.only_drains = true;
-        self.check_fence();
+        self.replication.check_fence();
         self.finish_closing(closing)
     }
 
     /// Closes the volume, for at most `most`.
     pub fn close(&self, most: Duration) -> Result<(), CloseError> {
         // The next writer frees the rest.
-        self.cleaner.free_unused(self, most / 2);
-        self.cleaner.catch_up(self, most / 2);
+        self.cleaner.free_unused(most / 2);
+        self.cleaner.catch_up(most / 2);
         self.finish_closing(Closing::begin(self, most))
     }
 

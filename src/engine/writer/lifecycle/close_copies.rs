@@ -2,7 +2,8 @@
 //! for a large import gets the rest from the others.
 
 use crate::base::bugs::seeded_bug;
-use crate::engine::writer::Writer;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use std::time::Duration;
 
 /// A slot that gets nothing for this time is not waited for: it may hang.
@@ -16,18 +17,17 @@ pub(super) struct CopiesWait {
 }
 
 impl CopiesWait {
-    /// Begins to wait. Half of the time until `deadline` is left to what a close does afterwards.
-    pub fn begin(w: &Writer, deadline: Duration) -> CopiesWait {
-        let now = w.clock.now();
-        let most = w.options.whole_max.min(deadline.saturating_sub(now) / 2);
+    /// Begins to wait, for at most `most`. Half of the time until `deadline` is left to what a close does afterwards.
+    pub fn begin(now: Duration, most: Duration, deadline: Duration) -> CopiesWait {
+        let most = most.min(deadline.saturating_sub(now) / 2);
         CopiesWait { until: now + most, last: (u64::MAX, now) }
     }
 
     /// Lets repair go on. True once every slot that takes writes has everything, or cannot have it in time.
-    pub fn is_over(&mut self, w: &Writer) -> bool {
+    pub fn is_over(&mut self, core: &WriterCore, replication: &Replication) -> bool {
         seeded_bug!(CloseForgets: return true);
-        let now = w.clock.now();
-        let mut replicator = w.replication.lock(w);
+        let now = core.clock.now();
+        let mut replicator = replication.lock();
         let lacks = replicator.bytes_to_fill();
         if lacks != self.last.0 {
             self.last = (lacks, now);

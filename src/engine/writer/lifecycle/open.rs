@@ -10,8 +10,7 @@ use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::disk::Fleet;
-use crate::engine::disk::control_socket;
-use crate::engine::disk::control_socket::ControlServer;
+use crate::engine::disk::control_socket::{self, ControlServer};
 use crate::engine::disk::file::IoMeter;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::watch::DirectoryWatch;
@@ -33,18 +32,17 @@ use crate::engine::slot::earlier_writes::{EarlierProcesses, EarlierWriters};
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::{Azs, az_health, device_bytes, each_az};
 use crate::engine::slot::real::{LogWrites, RealDisk};
-use crate::engine::slot::uring;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::writer_disk::WriterDisk;
-use crate::engine::slot::{fork_places, left_over, superblock_io};
+use crate::engine::slot::{fork_places, left_over, superblock_io, uring};
 use crate::engine::snapshots::report;
 use crate::engine::writer::clock::{SystemClock, VolumeClock};
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode, refusal};
-use crate::engine::writer::lifecycle::rekey::WriterKeys;
+use crate::engine::writer::lifecycle::rekey::KeysAtOpen;
 use crate::engine::writer::members::hand_over::hand_over;
-use crate::engine::writer::members::server::MemberServer;
+use crate::engine::writer::members::server::{MemberServer, ServerPeers};
 use crate::engine::writer::monitor::conditions::Surroundings;
-use crate::engine::writer::past::rewind::RetentionChange;
+use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::replicator::{Replicator, ReplicatorParts};
 use crate::engine::writer::tickets::{CommitStatus, CommitTickets, EndReason};
 use crate::engine::writer::{Writer, WriterParts, background};
@@ -169,7 +167,7 @@ impl OpenVolume {
     /// Gives a new volume its keys, page 0 and its history window.
     fn begin_new(self, keyring: Option<Keyring>, options: &Options) -> Result<OpenVolume, OpenError> {
         if let Some(keyring) = keyring {
-            self.writer.rekey_to(&keyring).map_err(|e| refusal(format!("the keys could not be written: {e}")))?;
+            self.writer.keys.rekey_to(&keyring).map_err(|e| refusal(format!("the keys could not be written: {e}")))?;
         }
         if !self.writer.geometry.is_fork {
             self.make_root()?;
@@ -232,13 +230,13 @@ impl OpenVolume {
         let handle = OpenVolume::assemble(opened, azs, workers, locks, options, heir.is_some(), base)?;
         let w = &*handle.writer;
         if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {
-            let ended = w.checkpointer.wait(w, w.history_deadline(), || Ok((!w.keys.step(w)).then_some(())));
+            let ended = w.checkpointer.wait(w.history_deadline(), || Ok((!w.keys.step()).then_some(())));
             ended.map_err(|e| refusal(format!("an interrupted change of keys could not be finished: {e}")))?;
         }
         if follows_kill {
-            handle.writer.cleaner.catch_up_at_open(&handle.writer);
+            handle.writer.cleaner.catch_up_at_open();
         }
-        let young = handle.writer.checkpointer.pages.load(Ordering::Relaxed) == 0;
+        let young = handle.writer.checkpointer.pages() == 0;
         // A killed creation may have left a volume without page 0.
         if young && matches!(handle.writer.read_newest(crate::PageId::ROOT), Err(crate::ReadError::NoSuchPage(_))) {
             let keyring = mode.first_keys.map(|keys| Keyring::new(w.geometry.log, keys)).transpose()?;
@@ -251,7 +249,7 @@ impl OpenVolume {
 
     /// Sets the history window of the options, if the volume has another one.
     fn set_window(&self, options: &Options) -> Result<(), OpenError> {
-        let wanted = options.window.filter(|w| *w != self.writer.timeline.retention.lock().window);
+        let wanted = options.window.filter(|w| *w != self.writer.timeline.retention().window);
         let Some(window) = wanted else { return Ok(()) };
         let set = self.writer.checkpoint_with(RetentionChange::Window(window), self.writer.history_deadline());
         set.map_err(|e| refusal(format!("the history window could not be set: {e}")))
@@ -379,14 +377,18 @@ impl OpenVolume {
         if !sockets.is_empty() {
             let (member_server, writer) = (self.member_server.clone(), Arc::downgrade(&self.writer));
             let admit = move |socket: &_, hello: &str| {
-                member_server
-                    .admit(&writer.upgrade().ok_or("it has closed the volume")?, socket, hello)
-                    .map_err(|e| e.to_string())
+                let w = writer.upgrade().ok_or("it has closed the volume")?;
+                let peers = ServerPeers {
+                    core: w.core.clone(),
+                    replication: w.replication.clone(),
+                    members: w.members.clone(),
+                };
+                member_server.admit(&peers, socket, hello).map_err(|e| e.to_string())
             };
             let (surroundings, writer) = (self.surroundings(), Arc::downgrade(&self.writer));
             let answer = move |request: &str| match writer.upgrade().filter(|_| request == STATUS) {
                 Some(w) => {
-                    let conditions = w.conditions.check_for_other(&w, &surroundings);
+                    let conditions = w.conditions.check_for_other(&surroundings);
                     Ok(ProcessStatus { conditions, caught_up: None }.encode())
                 }
                 None => answer(request),
@@ -412,7 +414,7 @@ impl OpenVolume {
             other => other.map_err(|e| failed(&e))?,
         };
         loop {
-            self.writer.wait_decided(end, NEVER);
+            self.writer.replication.wait_decided(end, NEVER);
             match self.writer.tickets.status(end) {
                 CommitStatus::Durable => return Ok(()),
                 CommitStatus::Waiting => (),
@@ -463,11 +465,12 @@ impl OpenVolume {
         writer.begin_with_base(base);
         writer.backup.hold_at_open(options, azs.backup.note.as_deref());
         if is_heir {
-            writer.members.freed(0, Lsn(writer.checkpointer.redo.load(Ordering::Relaxed)), writer.opened_at);
+            writer.members.freed(0, writer.checkpointer.redo(), writer.opened_at);
         }
         // Repair can begin once another thread reaches the writer. Without the fetcher it would give a part up.
         if workers.fallback.exists() {
-            let started = crate::engine::writer::replication::fetcher::start(&writer, workers.fallback.clone());
+            let started =
+                crate::engine::writer::replication::fetcher::start(&writer.replication, workers.fallback.clone());
             started.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
         }
         let _ = weak.set(Arc::downgrade(&writer));
@@ -539,13 +542,13 @@ impl OpenVolume {
             if is_first {
                 self.free_disks(|| ());
             }
-            let is_handed_over = is_first && self.writer.members.is_gate_closed();
+            let is_handed_over = is_first && self.writer.is_gate_closed();
             return if is_handed_over { queued } else { Err(CloseError::Closed) };
         }
         self.close_door();
         // Nobody can commit until the close has ended, and an heir merges, frees and codes beside its commits.
         if self.member_server.has_heir() {
-            self.writer.cleaner.free_step.lock().take();
+            self.writer.cleaner.set_free_step(None);
             self.writer.replicator().hold_coding(true);
         }
         let was_open = !self.writer.tickets.is_over();
@@ -553,9 +556,9 @@ impl OpenVolume {
         let result = if is_gone { self.writer.close_for_good(most) } else { self.writer.close(most) };
         if let Some(azs) = self.azs() {
             let is_fenced = matches!(self.writer.tickets.ended(), Some(EndReason::Fenced(_)));
-            self.writer.conditions.keep_damage(&self.writer, azs, was_open && !is_fenced);
+            self.writer.conditions.keep_damage(azs, was_open && !is_fenced);
         }
-        let shipped = self.writer.backup.finish(&self.writer, most).map_err(CloseError::NotShipped);
+        let shipped = self.writer.backup.finish(most).map_err(CloseError::NotShipped);
         let is_quiet = result.is_ok() && self.writer.replicator().leaves_work();
         // A job that is under way must end before another process can open the volume.
         self.free_disks(|| self.release(is_quiet));
@@ -570,13 +573,13 @@ impl OpenVolume {
         }
         let Some(real) = &self.real else {
             release();
-            return self.memory.iter().for_each(|memory| memory.free(&self.writer));
+            return self.memory.iter().for_each(|memory| memory.free(&self.writer.replication));
         };
         let deadline = std::time::Instant::now() + FILES_CLOSED_MAX;
         self.writer.background.stop();
         self.writer.tickets.end(EndReason::Closed);
         let writes = self.writer.replicator().close_disk();
-        self.writer.view_limits.drop_shared();
+        self.writer.views.drop_shared();
         // Views of a writer that was replaced can be read until they are dropped.
         if self.writer.reads.check_open().is_err() || self.writer.reads.views.lock().count() == 0 {
             real.workers.close(deadline);
@@ -598,8 +601,8 @@ impl OpenVolume {
     fn release(&self, is_quiet: bool) {
         self.writer.background.stop();
         self.writer.tickets.end(EndReason::Closed);
-        self.writer.notify();
-        self.writer.replication.deliver_events(&self.writer);
+        self.writer.replication.notify();
+        self.writer.replication.deliver_events();
         if let Some(real) = &self.real {
             real.az_files.locks.lock().release(is_quiet);
             real.listener.lock().take();
@@ -619,7 +622,7 @@ impl OpenVolume {
     fn hand_over_with_queued(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
         self.commit_queued()?;
         let alone = self.retired.try_lock_for(most).ok_or(HandOverError::Late)?;
-        let result = hand_over(&self.writer, &self.member_server, to, most);
+        let result = hand_over(&self.writer.core, &self.writer.replication, &self.member_server, to, most);
         drop(alone);
         self.writer.record(
             crate::health::event::Action::HandedOver,
@@ -650,7 +653,7 @@ impl OpenVolume {
 
     /// All conditions that hold now.
     pub fn conditions(&self) -> Vec<Condition> {
-        self.writer.conditions.check(&self.writer, &self.surroundings())
+        self.writer.conditions.check(&self.surroundings())
     }
 
     fn surroundings(&self) -> Surroundings {
@@ -664,11 +667,11 @@ impl OpenVolume {
             return Health::in_forked_child(writer.geometry.volume, writer.epoch);
         }
         // It is no open view once its readers have ended.
-        writer.view_limits.drop_shared();
+        writer.views.drop_shared();
         let tail = writer.log_buffer.tail();
-        let (log_bytes, log_bytes_max) = writer.replication.log_bytes(writer, tail);
-        // If it is locked, a thread is driving a checkpoint.
-        let checkpointing = writer.checkpointer.running.try_lock().is_none_or(|running| running.is_some());
+        let (log_bytes, log_bytes_max) = writer.replication.log_bytes(tail);
+
+        let checkpointing = writer.checkpointer.is_running();
         let (space, members) = (writer.space(), self.member_server.members(writer.tickets.vdl()));
         let engine = writer.replicator();
         let slots = Slot::ALL.map(|slot| {
@@ -691,7 +694,7 @@ impl OpenVolume {
         });
         let (manifest, redo) = engine.manifest();
         let (memory_bytes, memory_bytes_max) = writer.memory();
-        let sealing = report::sealing(writer.key_store(), engine.kept(), &writer.timeline.retention.lock(), tail);
+        let sealing = report::sealing(writer.key_store(), engine.kept(), &writer.timeline.retention(), tail);
         let mut health = Health {
             conditions: Vec::new(),
             caught_up: None,
@@ -722,12 +725,12 @@ impl OpenVolume {
             memory_bytes_max,
             log_bytes,
             log_bytes_max,
-            space_waits: writer.appender.space_waits.load(Ordering::Relaxed),
+            space_waits: writer.committer.space_waits(),
             checkpointing,
             space,
             device_bytes: 0,
             cold: Default::default(),
-            history: report::health(&writer.timeline.retention.lock()),
+            history: report::health(&writer.timeline.retention()),
             views: writer.reads.views.lock().count(),
             bad_copies: writer.reads.pages.reader.source.bad_copies.load(Ordering::Relaxed),
             repair: engine.repair_health(),
@@ -741,8 +744,8 @@ impl OpenVolume {
         let kept = engine.kept().to_vec();
         // A disk may hang, so no lock is held here.
         drop(engine);
-        health.backup = writer.backup.health(writer, &kept);
-        health.upstream.iter_mut().for_each(|upstream| upstream.trouble.clone_from(&writer.fetch_trouble.lock()));
+        health.backup = writer.backup.health(&kept);
+        health.upstream.iter_mut().for_each(|upstream| upstream.trouble = writer.replication.fetch_trouble());
         health.conditions = self.conditions();
         health.cold = self.cold_health();
         health.device_bytes = match &self.memory {
@@ -894,7 +897,7 @@ pub(crate) fn build(
         geometry,
         epoch: number,
         options: Options { reclaim: options.reclaim && !recovered.survey.key_store.is_locked(), ..options.clone() },
-        keys: WriterKeys::new(&recovered.survey.key_store, sealer),
+        keys: KeysAtOpen::new(&recovered.survey.key_store, sealer),
         follows_clean: recovered.clean,
         log_buffer,
         reads: Arc::new(Reads::new(pages)),

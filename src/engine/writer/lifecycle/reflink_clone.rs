@@ -16,9 +16,9 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::start;
 use crate::engine::slot::{left_over, reflink, superblock_io};
 use crate::engine::writer::Writer;
-use crate::engine::writer::checkpoint::Checkpoint;
+use crate::engine::writer::checkpoint::steps::Checkpoint;
 use crate::engine::writer::lifecycle::open::{OpenVolume, new_directories, new_id};
-use crate::engine::writer::past::rewind::RetentionChange;
+use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::tickets::CommitStatus;
 use crate::error::{HistoryError, OpenError};
 use std::io;
@@ -64,8 +64,8 @@ impl Writer {
                 return Some(beginning).filter(|_| slots >= WRITE_QUORUM);
             }
             if self.options.stagger {
-                self.replication.lock(self).hurry();
-                self.replication.poll(self);
+                self.replication.lock().hurry();
+                self.replication.poll();
             }
             self.wait_for_progress(self.progress.turn(), POLL_INTERVAL);
         }
@@ -76,7 +76,7 @@ impl Writer {
         // Before the manifest is looked up, so that log which a later one frees is kept.
         let held = Some(self.view());
         seeded_bug!(CloneSharesHole: held = None);
-        let (end, superblocks) = self.replication.lock(self).clone_base(volume, self.tickets.vdl());
+        let (end, superblocks) = self.replication.lock().clone_base(volume, self.tickets.vdl());
         CloneBase { end, superblocks, held }
     }
 
@@ -87,11 +87,11 @@ impl Writer {
         if at > beginning.end {
             return false;
         }
-        let running = self.checkpointer.running.lock();
-        let kept = self.timeline.retention.lock().can_restore(map.redo, at);
+        let running = self.checkpointer.running();
+        let kept = self.timeline.retention().can_restore(map.redo, at);
         match running.as_ref().and_then(Checkpoint::gives_back) {
             Some(past) => kept && past.can_restore(map.redo, at),
-            None => kept || !self.cleaner.state.lock().freed_since(map.generation),
+            None => kept || !self.cleaner.freed_since(map.generation),
         }
     }
 
@@ -100,10 +100,10 @@ impl Writer {
     /// proves that no writer did.
     fn was_there(&self, beginning: &CloneBase) -> bool {
         let still = |end| {
-            self.replication.wait_decided(self, end, STILL_MAX);
+            self.replication.wait_decided(end, STILL_MAX);
             matches!(self.tickets.status(end), CommitStatus::Durable)
         };
-        self.appender.append_filler(self).is_ok_and(still) && beginning.is_held()
+        self.appender.append_filler().is_ok_and(still) && beginning.is_held()
     }
 
     /// A state of the origin, as a read point of this clone.
@@ -115,15 +115,15 @@ impl Writer {
     /// Takes the mark away from a clone that is whole now. Once this returns, four superblocks have no mark.
     pub fn finish_clone(&self) -> Result<(), HistoryError> {
         self.replicator().finish_clone();
-        let window = self.timeline.retention.lock().window;
+        let window = self.timeline.retention().window;
         self.checkpoint_with(RetentionChange::Window(window), self.history_deadline())
     }
 
     /// Makes a state of the origin the newest and the only state of this clone. `map` is the origin's page index of
     /// that state.
     pub fn begin_as(&self, map: &PageIndex, at: Lsn, window: Window) -> Result<(), HistoryError> {
-        self.timeline.rewind(self, self.as_own(map, at), at, self.history_deadline())?;
-        self.checkpointer.take_with(self, RetentionChange::Alone(window), self.history_deadline())
+        self.checkpointer.rewind(self.as_own(map, at), at, self.history_deadline())?;
+        self.checkpointer.take_with(RetentionChange::Alone(window), self.history_deadline())
     }
 }
 
@@ -141,7 +141,7 @@ impl OpenVolume {
         options.check()?;
         let volume = new_id()?;
         // From before its superblocks are made, so that the clone gets no fragment above its redo point.
-        let Some(no_swaps) = self.writer.hold_coding() else { return Ok(None) };
+        let Some(no_swaps) = self.writer.replication.hold_coding() else { return Ok(None) };
         let Some(beginning) = self.writer.beginning(volume, view.lsn()) else { return Ok(None) };
         if !view.layers().is_some_and(|map| self.writer.is_in(&beginning, &map, view.lsn())) {
             return Ok(None);

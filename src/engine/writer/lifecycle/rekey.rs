@@ -7,24 +7,40 @@
 
 use crate::base::lsn::Lsn;
 use crate::config::keys::Keys;
+use crate::engine::checkpoint::retention::Retention;
 use crate::engine::format::sealed::Run;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::{KeyList, Keyring, PLAIN};
 use crate::engine::seal::sealer::Sealer;
-use crate::engine::writer::Writer;
+use crate::engine::writer::append::Appender;
+use crate::engine::writer::checkpoint::Checkpointer;
+use crate::engine::writer::checkpoint::steps::Checkpoint;
+use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::{HistoryError, KeyError};
 use crate::health::event::Action;
-use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The key that records are sealed with, and the change of keys under way.
-pub(crate) struct WriterKeys {
-    /// It is read and changed under the append lock.
-    pub sealer: ArcSwapOption<Sealer>,
+/// The keys with which a writer starts.
+pub(crate) struct KeysAtOpen {
+    /// The key that records are sealed with.
+    pub sealer: Option<Sealer>,
     /// The keys in the named manifest.
-    pub named: Mutex<Option<KeyList>>,
+    pub named: Option<KeyList>,
+    /// The new key of a change that was cut.
+    pub next: Option<Sealer>,
+}
+
+/// The change of keys under way.
+pub(crate) struct WriterKeys {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    appender: Arc<Appender>,
+    timeline: Arc<Timeline>,
+    checkpointer: Arc<Checkpointer>,
     change: Mutex<Option<RekeyUnderWay>>,
 }
 
@@ -34,82 +50,108 @@ struct RekeyUnderWay {
     filler: Option<Lsn>,
 }
 
-impl WriterKeys {
+impl KeysAtOpen {
     /// A change that was cut begins again at step 1. `sealer` is of the newest key.
-    pub fn new(key_store: &KeyStore, sealer: Option<Sealer>) -> WriterKeys {
-        let (mut sealer, mut named, mut change) = (sealer, key_store.list(), None);
+    pub fn new(key_store: &KeyStore, sealer: Option<Sealer>) -> KeysAtOpen {
+        let (mut sealer, mut named, mut next) = (sealer, key_store.list(), None);
         if let Some(ring) = key_store.ring()
             && let Some(&(key, _)) = ring.list.older.iter().find(|(_, until)| *until == Lsn::MAX)
             && let Some(new) = sealer.take()
         {
             let old = ring.key_at(key, Lsn::NONE).filter(|_| key != PLAIN);
             sealer = old.map(|old| Sealer::of(Run { key, ..new.run }, old, ring.list.newest.log));
-            (named, change) = (None, Some(RekeyUnderWay { sealer: Arc::new(new), filler: None }));
+            (named, next) = (None, Some(new));
         }
-        WriterKeys { sealer: ArcSwapOption::from_pointee(sealer), named: Mutex::new(named), change: Mutex::new(change) }
+        KeysAtOpen { sealer, named, next }
+    }
+}
+
+impl WriterKeys {
+    /// `next` is the new key of a change that was cut.
+    pub fn new(
+        core: Arc<WriterCore>,
+        replication: Arc<Replication>,
+        appender: Arc<Appender>,
+        timeline: Arc<Timeline>,
+        checkpointer: Arc<Checkpointer>,
+        next: Option<Sealer>,
+    ) -> WriterKeys {
+        let change = next.map(|sealer| RekeyUnderWay { sealer: Arc::new(sealer), filler: None });
+        WriterKeys { core, replication, appender, timeline, checkpointer, change: Mutex::new(change) }
     }
 
     /// Begins a change. False if another one is under way.
-    pub fn begin(&self, w: &Writer, new: &Keyring) -> Result<bool, KeyError> {
-        w.key_store().check_key()?;
+    pub fn begin(&self, new: &Keyring) -> Result<bool, KeyError> {
+        self.core.key_store().check_key()?;
         let mut change = self.change.lock();
         if change.is_some() {
             return Ok(false);
         }
         // No checkpoint can begin to pin a fork until the key store has the new keys.
-        let running = w.checkpointer.running.lock();
-        w.check_no_named_forks(running.as_ref())?;
-        let ring = new.clone().after(w.key_store().ring().as_deref(), w.replication.kept_from())?;
-        *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, w.epoch)?), filler: None });
-        w.key_store().set_ring(Some(ring));
+        let running = self.checkpointer.running();
+        self.check_no_named_forks(running.as_ref())?;
+        let ring = new.clone().after(self.core.key_store().ring().as_deref(), self.replication.kept_from())?;
+        *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, self.core.epoch)?), filler: None });
+        self.core.key_store().set_ring(Some(ring));
         Ok(true)
     }
 
     /// Does the next step without waiting. Returns whether a change is under way.
-    pub fn step(&self, w: &Writer) -> bool {
+    pub fn step(&self) -> bool {
         let mut change = self.change.lock();
-        let Some(ring) = w.key_store().ring().filter(|_| !w.reads.closed.load(Ordering::SeqCst)) else { return false };
-        if self.named.lock().as_ref() != Some(&ring.list) {
-            w.checkpointer.begin(w);
+        let Some(ring) = self.core.key_store().ring().filter(|_| !self.core.reads.closed.load(Ordering::SeqCst)) else {
+            return false;
+        };
+        if !self.checkpointer.has_named(&ring.list) {
+            self.checkpointer.begin();
             return true;
         }
         let Some(RekeyUnderWay { sealer, filler }) = &mut *change else { return false };
         match filler {
-            None => *filler = w.appender.append_padding(w, 0),
-            Some(end) if w.tickets.vdl() < *end => (),
+            None => *filler = self.appender.append_padding(0),
+            Some(end) if self.core.tickets.vdl() < *end => (),
             Some(_) => {
-                let append = w.log_buffer.lock();
-                self.sealer.store(Some(sealer.clone()));
-                w.key_store().set_ring(Some(ring.switched(append.tail())));
+                let append = self.core.log_buffer.lock();
+                self.appender.set_sealer(&append, sealer.clone());
+                self.core.key_store().set_ring(Some(ring.switched(append.tail())));
                 *change = None;
             }
         }
         true
     }
-}
 
-impl Writer {
-    pub fn key_store(&self) -> &Arc<KeyStore> {
-        &self.reads.pages.reader.key_store
+    /// Fails if a named fork has a pin, or gets one by the checkpoint under way.
+    fn check_no_named_forks(&self, running: Option<&Checkpoint>) -> Result<(), KeyError> {
+        let has_one = |past: &Retention| past.named_forks().next().is_some();
+        match running.map(Checkpoint::past).is_some_and(has_one) || has_one(&self.timeline.retention()) {
+            true => {
+                Err(KeyError::Limit("the volume has named forks, which share them; remove or clone the forks first"))
+            }
+            false => Ok(()),
+        }
     }
 
     /// See [`Volume::rekey`](crate::Volume::rekey).
     pub fn rekey(&self, keys: &Keys) -> Result<(), HistoryError> {
-        self.check_open()?;
-        self.check_keys_may_change()?;
-        self.rekey_to(&Keyring::new(self.geometry.log, keys)?)?;
-        *self.key_store().user_keys.lock() = Some(keys.clone());
+        self.core.check_open()?;
+        self.core.check_keys_may_change()?;
+        self.rekey_to(&Keyring::new(self.core.geometry.log, keys)?)?;
+        *self.core.key_store().user_keys.lock() = Some(keys.clone());
         Ok(())
     }
 
     /// Makes a new keyring the volume's, and waits until that is durable.
     pub fn rekey_to(&self, ring: &Keyring) -> Result<(), HistoryError> {
-        let deadline = self.history_deadline();
-        self.checkpointer.wait(self, deadline, || Ok(self.keys.begin(self, ring)?.then_some(())))?;
-        let ended = self.checkpointer.wait(self, deadline, || Ok((!self.keys.step(self)).then_some(())));
+        let deadline = self.core.history_deadline();
+        self.checkpointer.wait(deadline, || Ok(self.begin(ring)?.then_some(())))?;
+        let ended = self.checkpointer.wait(deadline, || Ok((!self.step()).then_some(())));
         // A close ends the steps, too.
-        let ended = ended.and_then(|()| Ok(self.check_open()?)).map_err(HistoryError::after_begin);
-        self.record(Action::KeyChanged, &ring.list.ids().join(" "), ended.as_ref().err().map(ToString::to_string));
+        let ended = ended.and_then(|()| Ok(self.core.check_open()?)).map_err(HistoryError::after_begin);
+        self.replication.record(
+            Action::KeyChanged,
+            &ring.list.ids().join(" "),
+            ended.as_ref().err().map(ToString::to_string),
+        );
         ended
     }
 }

@@ -4,24 +4,30 @@ use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::slot::earlier_writes::EarlierWriters;
-use crate::engine::writer::Writer;
+use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest pause between two questions while a writer waits for space: nothing can be reclaimed before the tail files
-/// are merged.
+/// The longest pause between two questions while a writer waits for space: nothing can be reclaimed before the tail
+/// files are merged.
 const MERGE_ASKED: Duration = Duration::from_secs(1);
 /// The pause before the second question after earlier writes. Each later pause is twice as long.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Tail files and unused addresses that an open left.
 pub(crate) struct TailMerge {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    cleaner_state: Arc<Mutex<CleanerState>>,
     /// Addresses between the log's end and the new epoch's start, to be punched; none once all is merged.
-    pub range: Mutex<Option<(Lsn, Lsn)>>,
-    pub earlier: Box<dyn EarlierWriters>,
+    range: Mutex<Option<(Lsn, Lsn)>>,
+    earlier: Box<dyn EarlierWriters>,
     late: Mutex<LateWrites>,
     /// The last writer was killed, or left something to compare.
-    pub follows_unclean: bool,
+    follows_unclean: bool,
 }
 
 /// Writes that earlier processes may still have in flight, as far as they are known.
@@ -35,17 +41,32 @@ struct LateWrites {
 }
 
 impl TailMerge {
-    pub fn new(range: Option<(Lsn, Lsn)>, earlier: Box<dyn EarlierWriters>) -> TailMerge {
+    pub fn new(
+        core: Arc<WriterCore>,
+        replication: Arc<Replication>,
+        cleaner_state: Arc<Mutex<CleanerState>>,
+        range: Option<(Lsn, Lsn)>,
+        earlier: Box<dyn EarlierWriters>,
+    ) -> TailMerge {
         let backoff = Backoff::new(ASK_AGAIN, Duration::MAX);
         let late = Mutex::new(LateWrites { gone_since: None, ended: false, ask_at: Duration::ZERO, backoff });
-        TailMerge { follows_unclean: range.is_some(), range: Mutex::new(range), earlier, late }
+        TailMerge {
+            core,
+            replication,
+            cleaner_state,
+            follows_unclean: range.is_some(),
+            range: Mutex::new(range),
+            earlier,
+            late,
+        }
     }
 
-    /// None if no write of an earlier process can land any more. Otherwise returns how long until it is worth asking again.
+    /// None if no write of an earlier process can land any more. Otherwise returns how long until it is worth asking
+    /// again.
     ///
-    /// Where the locks do not tell, this takes [`Options::merge_after`](crate::Options) from the moment on when no earlier
-    /// process was left, also for a writer without space.
-    pub fn settles_in(&self, w: &Writer, now: Duration) -> Option<Duration> {
+    /// Where the locks do not tell, this takes [`Options::merge_after`](crate::Options) from the moment on when no
+    /// earlier process was left, also for a writer without space.
+    pub fn settles_in(&self, now: Duration) -> Option<Duration> {
         let mut late = self.late.lock();
         if late.ended {
             return None;
@@ -58,7 +79,7 @@ impl TailMerge {
             seeded_bug!(MergeBesideZombie: gone = true);
             late.gone_since = gone.then_some(now);
         }
-        let by = late.gone_since.map(|since| since + w.options.merge_after);
+        let by = late.gone_since.map(|since| since + self.core.options.merge_after);
         let told = by.is_some() && self.earlier.have_no_writes();
         seeded_bug!(EndedUnasked: told = true);
         if told {
@@ -69,8 +90,9 @@ impl TailMerge {
             return None;
         }
         // The cleaner asks under its own lock.
-        let asked = w.options.reclaim && w.cleaner.state.try_lock().is_none_or(|cleaner| cleaner.is_requested());
-        let most = if asked { MERGE_ASKED.min(w.options.merge_after) } else { w.options.merge_after };
+        let asked =
+            self.core.options.reclaim && self.cleaner_state.try_lock().is_none_or(|cleaner| cleaner.is_requested());
+        let most = if asked { MERGE_ASKED.min(self.core.options.merge_after) } else { self.core.options.merge_after };
         late.backoff.set_limit(most.max(ASK_AGAIN));
         let again = now + late.backoff.advance();
         late.ask_at = by.map_or(again, |by| by.min(again));
@@ -78,17 +100,37 @@ impl TailMerge {
     }
 
     /// Merges, if no earlier write can land. Returns how long until the next attempt; none once everything is merged.
-    pub fn run(&self, w: &Writer, now: Duration) -> Option<Duration> {
+    pub fn run(&self, now: Duration) -> Option<Duration> {
         let mut merge = self.range.lock();
         let unused = (*merge)?;
-        if let Some(left) = self.settles_in(w, now) {
+        if let Some(left) = self.settles_in(now) {
             return Some(left);
         }
-        if w.replication.lock(w).merge(unused, now) {
+        if self.replication.lock().merge(unused, now) {
             *merge = None;
             self.earlier.remember_quiet();
             return None;
         }
-        Some(if w.cleaner.is_requested() { MERGE_ASKED.min(w.options.merge_after) } else { w.options.merge_after })
+        Some(if self.cleaner_state.lock().is_requested() {
+            MERGE_ASKED.min(self.core.options.merge_after)
+        } else {
+            self.core.options.merge_after
+        })
+    }
+
+    /// The processes that wrote the volume before.
+    pub fn earlier(&self) -> &dyn EarlierWriters {
+        &*self.earlier
+    }
+
+    /// The last writer was killed, or left something to compare.
+    pub fn follows_unclean(&self) -> bool {
+        self.follows_unclean
+    }
+
+    /// Something is left to be merged.
+    #[cfg(feature = "sim")]
+    pub fn is_pending(&self) -> bool {
+        self.range.lock().is_some()
     }
 }

@@ -4,11 +4,11 @@
 use crate::base::bugs::seeded_bug;
 use crate::engine::disk::connection::send_message;
 use crate::engine::format::member_message::MemberMessage;
-use crate::engine::writer::Writer;
 use crate::engine::writer::members::server::{Connection, MemberServer};
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::HandOverError;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The longest wait for the slots behind the quorum. The heir copies what they lack.
@@ -16,29 +16,30 @@ const STRAGGLERS: Duration = Duration::from_millis(5);
 
 /// Returns the heir's epoch. `to` is its process, if it must be a certain one.
 pub(crate) fn hand_over(
-    w: &Writer,
+    core: &WriterCore,
+    replication: &Replication,
     member_server: &MemberServer,
     to: Option<u32>,
     most: Duration,
 ) -> Result<u64, HandOverError> {
-    w.check_open()?;
+    core.check_open()?;
     // Commits at the gate must not run out of time.
-    let deadline = w.clock.now() + most.min(w.options.stall_max / 2).min(Duration::from_secs(3600));
-    let heir = ready_heir(w, member_server, to, deadline)?;
-    w.members.gate.store(true, Ordering::SeqCst);
-    seeded_bug!(GateOpen: w.members.gate.store(false, Ordering::SeqCst));
-    let result = behind_gate(w, &heir, deadline);
-    w.check_fence();
+    let deadline = core.clock.now() + most.min(core.options.stall_max / 2).min(Duration::from_secs(3600));
+    let heir = ready_heir(core, member_server, to, deadline)?;
+    core.set_gate(true);
+    seeded_bug!(GateOpen: core.set_gate(false));
+    let result = behind_gate(core, replication, &heir, deadline);
+    replication.check_fence();
     // Only the claim counts, and not the word of a member.
-    let result = result.and_then(|epoch| wait(w, deadline, || w.tickets.is_over().then_some(epoch)));
-    w.members.gate.store(w.tickets.is_over(), Ordering::SeqCst);
-    w.notify();
+    let result = result.and_then(|epoch| wait(core, deadline, || core.tickets.is_over().then_some(epoch)));
+    core.set_gate(core.tickets.is_over());
+    replication.notify();
     result
 }
 
 /// The heir with the lowest tier that answers. Of equal ones it is the last to have joined, which is the new binary.
 fn ready_heir(
-    w: &Writer,
+    core: &WriterCore,
     member_server: &MemberServer,
     to: Option<u32>,
     deadline: Duration,
@@ -53,42 +54,47 @@ fn ready_heir(
         heir.heard.lock().answer = None;
         send_message(&heir.socket, &MemberMessage::Ping);
         // After a quarter of the time that is left the next one is asked as well.
-        let until = if i + 1 < heirs.len() { (w.clock.now() * 3 + deadline) / 4 } else { deadline };
+        let until = if i + 1 < heirs.len() { (core.clock.now() * 3 + deadline) / 4 } else { deadline };
         let is_ready =
             |connection: &&Arc<Connection>| connection.heard.lock().answer.take() == Some(MemberMessage::Pong);
-        if let Ok(ready) = wait(w, until, || heirs[..=i].iter().find(is_ready).cloned()) {
+        if let Ok(ready) = wait(core, until, || heirs[..=i].iter().find(is_ready).cloned()) {
             return Ok(ready);
         }
     }
     Err(if heirs.is_empty() { HandOverError::NoHeir } else { HandOverError::Late })
 }
 
-fn behind_gate(w: &Writer, heir: &Connection, deadline: Duration) -> Result<u64, HandOverError> {
+fn behind_gate(
+    core: &WriterCore,
+    replication: &Replication,
+    heir: &Connection,
+    deadline: Duration,
+) -> Result<u64, HandOverError> {
     // This takes the append lock, so each commit that has passed the gate lies below.
-    let tail = w.log_buffer.tail();
-    wait(w, deadline, || (w.log_buffer.published() >= tail).then_some(()))?;
-    w.replicator().hurry();
-    w.poll();
-    wait(w, deadline, || (w.tickets.is_over() || w.replicator().quorum().vcl() >= tail).then_some(()))?;
-    w.check_open()?;
-    drop(wait(w, w.clock.now() + STRAGGLERS, || (!w.replicator().is_busy()).then_some(())));
+    let tail = core.log_buffer.tail();
+    wait(core, deadline, || (core.log_buffer.published() >= tail).then_some(()))?;
+    replication.lock().hurry();
+    replication.poll();
+    wait(core, deadline, || (core.tickets.is_over() || replication.lock().quorum().vcl() >= tail).then_some(()))?;
+    core.check_open()?;
+    drop(wait(core, core.clock.now() + STRAGGLERS, || (!replication.lock().is_busy()).then_some(())));
     // The other half is for a claim that is under way.
-    let for_claim = deadline.saturating_sub(w.clock.now()) / 2;
-    send_message(&heir.socket, &MemberMessage::Take(w.clock.wall_us() + for_claim.as_micros() as u64));
-    wait(w, deadline, || match heir.heard.lock().answer.take()? {
+    let for_claim = deadline.saturating_sub(core.clock.now()) / 2;
+    send_message(&heir.socket, &MemberMessage::Take(core.clock.wall_us() + for_claim.as_micros() as u64));
+    wait(core, deadline, || match heir.heard.lock().answer.take()? {
         MemberMessage::Took(epoch) => Some(Ok(epoch)),
         MemberMessage::Failed(why) => Some(Err(HandOverError::Heir(why))),
         _ => None,
     })?
 }
 
-fn wait<T>(w: &Writer, deadline: Duration, check: impl Fn() -> Option<T>) -> Result<T, HandOverError> {
+fn wait<T>(core: &WriterCore, deadline: Duration, check: impl Fn() -> Option<T>) -> Result<T, HandOverError> {
     loop {
-        let turn = w.progress.turn();
+        let turn = core.progress.turn();
         match check() {
             Some(result) => return Ok(result),
-            None if w.clock.now() >= deadline => return Err(HandOverError::Late),
-            None => w.wait_for_progress(turn, Duration::from_millis(5)),
+            None if core.clock.now() >= deadline => return Err(HandOverError::Late),
+            None => core.wait_for_progress(turn, Duration::from_millis(5)),
         }
     }
 }

@@ -1,18 +1,16 @@
-//! The writer's side of its members: the board, their holds, and the gate of a hand-over.
+//! The writer's side of its members: the board, and their holds.
 
 pub(crate) mod hand_over;
 pub(crate) mod server;
 
-use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::{HeldCheckpoints, Hold};
 use crate::engine::log::board::Board;
-use crate::engine::writer::{Writer, WriterCore};
-use crate::health::event::Event;
+use crate::engine::writer::shared::WriterCore;
 use crate::os::shared_memory::{stop_heart, wake_all};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -21,30 +19,28 @@ pub(crate) struct Members {
     board: OnceLock<Arc<Board>>,
     /// The value of the bell for which sleepers were last woken.
     announced: AtomicU64,
-    /// Commits wait while it is set. They read it under the append lock.
-    pub gate: AtomicBool,
+
     /// Called when the volume ends.
-    pub on_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    on_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// By the number of the member.
-    pub holds: Mutex<BTreeMap<u64, Hold>>,
+    holds: Mutex<BTreeMap<u64, Hold>>,
     held: Mutex<HeldCheckpoints>,
 }
 
 impl Members {
     /// The writer's board. The first call makes it.
-    pub fn board(&self, w: &Writer, make: impl FnOnce() -> Arc<Board>) -> Arc<Board> {
-        let mut replicator = w.replicator();
-        let begin = || {
-            let board = make();
-            replicator.post_to(board.clone());
-            seeded_bug!(PublishedShown: board.set_vdl(w.log_buffer.published()));
-            board
-        };
-        self.board.get_or_init(begin).clone()
+    pub fn board(&self, make: impl FnOnce() -> Arc<Board>) -> Arc<Board> {
+        self.board.get_or_init(make).clone()
     }
 
-    pub fn is_gate_closed(&self) -> bool {
-        self.gate.load(Ordering::SeqCst)
+    /// Has `call` run when the volume ends. Only the first one is kept.
+    pub fn on_end(&self, call: impl Fn() + Send + Sync + 'static) {
+        self.on_end.get_or_init(|| Box::new(call));
+    }
+
+    /// Notes the hold of the member with this number.
+    pub fn set_hold(&self, member: u64, hold: Hold) {
+        self.holds.lock().insert(member, hold);
     }
 
     /// Wakes the members that wait, if VDL has moved.
@@ -69,14 +65,13 @@ impl Members {
     }
 
     /// The generation of the oldest checkpoint whose freed log is kept for members.
-    pub fn oldest_held(&self, w: &WriterCore, now: Duration) -> Option<u64> {
+    pub fn oldest_held(&self, core: &WriterCore, now: Duration) -> Option<u64> {
         let holds: Vec<Hold> = self.holds.lock().values().copied().collect();
-        self.held.lock().oldest(&holds, now, w.options.view_time)
+        self.held.lock().oldest(&holds, now, core.options.view_time)
     }
 
-    /// Space is short. Returns whether anything was held.
-    pub fn end_holds(&self, w: &Writer) -> bool {
-        let ended = self.held.lock().end();
-        ended.map(|lsn| w.replicator().report(Event::HoldEnded { lsn })).is_some()
+    /// Space is short. Returns the address from which log was held, if any was.
+    pub fn end_holds(&self) -> Option<Lsn> {
+        self.held.lock().end()
     }
 }

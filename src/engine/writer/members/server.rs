@@ -9,7 +9,9 @@ use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
-use crate::engine::writer::Writer;
+use crate::engine::writer::members::Members;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::Stuck;
 use crate::health::members::MemberInfo;
 use crate::os::process::is_stopped;
@@ -40,6 +42,14 @@ struct ServerState {
     heirs_dead: Vec<u32>,
 }
 
+/// The parts of the writer that its members reach.
+#[derive(Clone)]
+pub(crate) struct ServerPeers {
+    pub core: Arc<WriterCore>,
+    pub replication: Arc<Replication>,
+    pub members: Arc<Members>,
+}
+
 /// One member.
 pub(crate) struct Connection {
     number: u64,
@@ -66,12 +76,12 @@ pub(crate) struct Heard {
 
 impl MemberServer {
     /// Answers a hello, and keeps the connection.
-    pub fn admit(self: &Arc<Self>, w: &Arc<Writer>, socket: &OwnedFd, hello: &str) -> io::Result<()> {
+    pub fn admit(self: &Arc<Self>, peers: &ServerPeers, socket: &OwnedFd, hello: &str) -> io::Result<()> {
         let Some(MemberMessage::Hello { volume, tier, address }) = MemberMessage::decode(hello) else {
             return Err(io::Error::other("it runs a release with another layout of shared memory"));
         };
         let mut state = self.0.lock();
-        if volume != w.geometry.volume || state.is_stopped {
+        if volume != peers.core.geometry.volume || state.is_stopped {
             return Err(io::Error::other("it does not write this volume"));
         }
         if state.connections.len() >= MEMBERS_MAX {
@@ -80,48 +90,48 @@ impl MemberServer {
         let ServerState { running, connections, admitted, .. } = &mut *state;
         let (memory, alarm) = match running {
             Some(running) => running,
-            none => none.insert(self.start(w)?),
+            none => none.insert(self.start(peers)?),
         };
-        if let Some(ended) = w.tickets.ended() {
+        if let Some(ended) = peers.core.tickets.ended() {
             return Err(io::Error::other(ended.to_string()));
         }
         *admitted += 1;
         let info = MemberInfo { pid: peer(socket)?.pid, tier, address, bytes_behind: 0, seen: Lsn::NONE, stuck: None };
         let heard = Mutex::new(Heard::default());
         connections.push(Arc::new(Connection { number: *admitted, socket: socket.try_clone()?, info, heard }));
-        w.members.holds.lock().insert(*admitted, Hold { redo: Lsn::NONE, said_at: w.clock.now() });
+        peers.members.set_hold(*admitted, Hold { redo: Lsn::NONE, said_at: peers.core.clock.now() });
         alarm.ring();
-        let welcome = MemberMessage::Welcome(w.reads.pages.reader.history());
+        let welcome = MemberMessage::Welcome(peers.core.reads.pages.reader.history());
         send(socket, Kind::Member, &welcome.encode(), Some(memory.as_fd()))
     }
 
-    fn start(self: &Arc<Self>, w: &Arc<Writer>) -> io::Result<(OwnedFd, Arc<Alarm>)> {
+    fn start(self: &Arc<Self>, peers: &ServerPeers) -> io::Result<(OwnedFd, Arc<Alarm>)> {
         let (memory, file) = SharedMemory::create(BOARD_BYTES)?;
         let (board, alarm) = (Arc::new(Board::over(memory)), Arc::new(Alarm::new()?));
-        let own = (self.clone(), w.clone(), board.clone(), alarm.clone());
+        let own = (self.clone(), peers.clone(), board.clone(), alarm.clone());
         let (guard, end) = WorkEnd::new();
         start_thread("quorate-members", 512 << 10, Duration::ZERO, move || {
-            let (member_server, w, board, alarm) = own;
-            with_heart(board.liveness_futex(), || guard.run(|| member_server.serve(&w, &alarm)));
+            let (member_server, peers, board, alarm) = own;
+            with_heart(board.liveness_futex(), || guard.run(|| member_server.serve(&peers, &alarm)));
         })?;
         self.1.get_or_init(|| end);
-        w.members.board(w, || board);
+        peers.replication.board(|| board);
         Ok((file, alarm))
     }
 
-    fn serve(&self, w: &Writer, alarm: &Alarm) {
+    fn serve(&self, peers: &ServerPeers, alarm: &Alarm) {
         while !self.0.lock().is_stopped {
             alarm.sleep(self.connections().iter().map(|connection| connection.socket.as_fd()), None);
-            for connection in self.connections().iter().filter(|connection| connection.listen(self, w).is_err()) {
+            for connection in self.connections().iter().filter(|connection| connection.listen(self, peers).is_err()) {
                 let has_died = connection.heard.lock().pause_max.is_some();
                 let mut state = self.0.lock();
                 state.connections.retain(|other| other.number != connection.number);
                 // Each was admitted, and a later one would have replaced it, so these are at most `MEMBERS_MAX`.
                 state.heirs_dead.extend(has_died.then_some(connection.info.pid));
                 drop(state);
-                w.members.holds.lock().remove(&connection.number);
+                peers.members.holds.lock().remove(&connection.number);
                 connection.heard.lock().answer.get_or_insert(MemberMessage::Failed("it has left".into()));
-                w.background.wake();
+                peers.core.background.wake();
             }
         }
     }
@@ -179,9 +189,9 @@ impl MemberServer {
 
 impl Connection {
     /// Handles the messages that have arrived.
-    fn listen(&self, member_server: &MemberServer, w: &Writer) -> io::Result<()> {
+    fn listen(&self, member_server: &MemberServer, peers: &ServerPeers) -> io::Result<()> {
         while let Some(message) = next_message(&self.socket)? {
-            let (mut heard, now) = (self.heard.lock(), w.clock.now());
+            let (mut heard, now) = (self.heard.lock(), peers.core.clock.now());
             heard.rate = (now.as_secs(), if heard.rate.0 == now.as_secs() { heard.rate.1 + 1 } else { 1 });
             heard.at = now;
             match message {
@@ -191,32 +201,32 @@ impl Connection {
                     heard.reads_fragments.get_or_insert(false);
                     if heard.stuck.is_some() != stuck.is_some() {
                         // It tells of the condition.
-                        w.background.wake();
+                        peers.core.background.wake();
                     }
                     heard.stuck = stuck;
-                    w.members.holds.lock().insert(self.number, Hold { redo, said_at: now });
+                    peers.members.set_hold(self.number, Hold { redo, said_at: now });
                 }
-                MemberMessage::BadCopy(lsn) if lsn < w.tickets.vdl() => {
-                    w.replicator().report_bad_copy(lsn);
-                    w.background.wake_now();
+                MemberMessage::BadCopy(lsn) if lsn < peers.core.tickets.vdl() => {
+                    peers.replication.lock().report_bad_copy(lsn);
+                    peers.core.background.wake_now();
                 }
                 MemberMessage::Ping => {
                     // A writer whose replicator hangs gives no answer.
-                    drop(w.replicator());
+                    drop(peers.replication.lock());
                     send_message(&self.socket, &MemberMessage::Pong);
                 }
                 MemberMessage::Stays(micros) => {
                     heard.pause_max = Some(Duration::from_micros(micros));
                     drop(heard);
                     if member_server.0.lock().heirs_dead.pop().is_some() {
-                        w.background.wake();
+                        peers.core.background.wake();
                     }
                 }
                 MemberMessage::Leaves => heard.pause_max = None,
                 MemberMessage::ReadsFragments => heard.reads_fragments = Some(true),
                 MemberMessage::Pong | MemberMessage::Took(_) | MemberMessage::Failed(_) => {
                     heard.answer = Some(message);
-                    w.progress.moved();
+                    peers.core.progress.moved();
                 }
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             }

@@ -8,7 +8,9 @@ use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::snapshots::unshipped;
-use crate::engine::writer::Writer;
+use crate::engine::writer::checkpoint::Checkpointer;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::EndReason;
 use crate::engine::writer::wake::Progress;
 use crate::error::RemoteError;
@@ -16,6 +18,7 @@ use crate::health::BackupHealth;
 use crate::health::event::Event;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -23,11 +26,14 @@ use std::time::Duration;
 const MARKS_MAX: usize = 1024;
 
 pub(crate) struct BackupWatch {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    checkpointer: Arc<Checkpointer>,
     state: Mutex<WatchState>,
     /// Commits wait while it is set.
     gate: AtomicBool,
     /// Moves with each note, and when the shipper is wanted.
-    pub bell: Progress,
+    bell: Progress,
     /// A caller waits until the log up to here is shipped.
     wanted: AtomicU64,
     /// The volume is being closed, so the shipper is to finish.
@@ -86,9 +92,9 @@ fn unbroken_from(history: &[EpochEntry], kept: &[EpochEntry], position: Lsn, tai
 }
 
 impl BackupWatch {
-    pub fn new() -> BackupWatch {
+    pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>, checkpointer: Arc<Checkpointer>) -> BackupWatch {
         let (state, gate, wanted, is_closing) = Default::default();
-        BackupWatch { state, gate, bell: Progress::new(), wanted, is_closing }
+        BackupWatch { core, replication, checkpointer, state, gate, bell: Progress::new(), wanted, is_closing }
     }
 
     /// Holds log by the note that the open has found. A writer without a door gets no later one.
@@ -98,22 +104,25 @@ impl BackupWatch {
     }
 
     /// Takes a note; none if the backup was ended for good.
-    pub fn set(&self, w: &Writer, note: Option<BackupNote>) {
-        let (vdl, history) = (w.tickets.vdl(), w.reads.pages.reader.history());
-        if let Some(fence) = note.as_ref().filter(|note| note.is_fenced && !w.tickets.is_over()) {
-            w.tickets.end(EndReason::Stalled(fence.fenced().to_string()));
-            w.replicator().report(Event::Fenced { shipped: fence.shipped, vdl: w.tickets.vdl() });
-            w.record(crate::health::event::Action::Fenced, &fence.bucket, None);
+    pub fn set(&self, note: Option<BackupNote>) {
+        let (vdl, history) = (self.core.tickets.vdl(), self.core.reads.pages.reader.history());
+        if let Some(fence) = note.as_ref().filter(|note| note.is_fenced && !self.core.tickets.is_over()) {
+            self.core.tickets.end(EndReason::Stalled(fence.fenced().to_string()));
+            self.replication.lock().report(Event::Fenced { shipped: fence.shipped, vdl: self.core.tickets.vdl() });
+            self.replication.record(crate::health::event::Action::Fenced, &fence.bucket, None);
         }
         let before = self.state.lock().note.as_ref().map(|before| before.position);
         let is_new = |note: &&BackupNote| before.is_none_or(|before| before > note.position);
-        let age =
-            note.as_ref().filter(is_new).map(|n| unshipped::age(&w.reads.pages.reader, n, vdl, w.clock.wall_us()));
+        let age = note
+            .as_ref()
+            .filter(is_new)
+            .map(|n| unshipped::age(&self.core.reads.pages.reader, n, vdl, self.core.clock.wall_us()));
         let mut state = self.state.lock();
         if let Some(age) = age {
             // An epoch without a record begins above the end of the log.
             let last = history.entries().iter().rfind(|e| e.begin < e.end.min(vdl)).map_or(vdl, |e| e.end.min(vdl));
-            state.lag = Lag { marks: age.map(|age| (last, age, w.clock.now())).into_iter().collect(), seen: vdl };
+            state.lag =
+                Lag { marks: age.map(|age| (last, age, self.core.clock.now())).into_iter().collect(), seen: vdl };
         }
         let wants_checkpoint = note.as_ref().is_some_and(|note| note.wants_checkpoint);
         let fence = state.note.as_ref().filter(|before| before.is_fenced).map(|before| before.is_paused);
@@ -124,23 +133,23 @@ impl BackupWatch {
             _ => note,
         });
         drop(state);
-        if wants_checkpoint && w.check_open().is_ok() && w.reads.pages.map().current.pages() > 0 {
-            w.checkpointer.begin(w);
+        if wants_checkpoint && self.core.check_open().is_ok() && self.core.reads.pages.map().current.pages() > 0 {
+            self.checkpointer.begin();
         }
-        self.turn(w, w.clock.now());
+        self.turn(self.core.clock.now());
         self.bell.moved();
-        w.notify();
-        w.background.wake_now();
+        self.replication.notify();
+        self.core.background.wake_now();
     }
 
     /// Notes new commits, and whether the backup is late. Returns the time until it would be.
-    pub fn turn(&self, w: &Writer, now: Duration) -> Option<Duration> {
+    pub fn turn(&self, now: Duration) -> Option<Duration> {
         let mut state = self.state.lock();
         let WatchState { note: Some(note), lag, is_late, .. } = &mut *state else {
             self.gate.store(false, Ordering::SeqCst);
             return None;
         };
-        lag.saw(w.tickets.vdl(), Duration::ZERO, now);
+        lag.saw(self.core.tickets.vdl(), Duration::ZERO, now);
         lag.shipped(note.position);
         let left = lag.at(now).map(|lag| note.rpo.saturating_sub(lag));
         let was_late = std::mem::replace(is_late, left.is_some_and(|left| left.is_zero()));
@@ -152,7 +161,7 @@ impl BackupWatch {
             Event::BackupLate { shipped }
         });
         drop(state);
-        event.into_iter().for_each(|event| w.report(event));
+        event.into_iter().for_each(|event| self.replication.report(event));
         left.filter(|left| !left.is_zero())
     }
 
@@ -177,33 +186,33 @@ impl BackupWatch {
     }
 
     /// The address from which the cleaner must leave the log alone. `kept` is the history without the freed ranges.
-    pub fn held_from(&self, w: &Writer, kept: &[EpochEntry], is_full: bool) -> Lsn {
+    pub fn held_from(&self, kept: &[EpochEntry], is_full: bool) -> Lsn {
         let Some((position, most)) = self.state.lock().hold else { return Lsn::MAX };
-        let (history, tail) = (w.reads.pages.reader.history(), w.log_buffer.tail());
+        let (history, tail) = (self.core.reads.pages.reader.history(), self.core.log_buffer.tail());
         let from = unbroken_from(history.entries(), kept, position, tail);
         if bytes_in(kept, from, tail) <= most && !is_full {
             return from;
         }
-        let is_concerned = from < Lsn(w.checkpointer.redo.load(Ordering::Relaxed));
+        let is_concerned = from < self.checkpointer.redo();
         if is_concerned && self.state.lock().unheld.replace(position) != Some(position) {
-            w.report(Event::BackupHoldEnded { lsn: position });
+            self.replication.report(Event::BackupHoldEnded { lsn: position });
         }
         Lsn::MAX
     }
 
-    pub fn health(&self, w: &Writer, kept: &[EpochEntry]) -> Option<BackupHealth> {
-        self.turn(w, w.clock.now());
+    pub fn health(&self, kept: &[EpochEntry]) -> Option<BackupHealth> {
+        self.turn(self.core.clock.now());
         let state = self.state.lock();
-        let lag = state.lag.at(w.clock.now()).unwrap_or_default();
-        state.note.as_ref().map(|note| unshipped::health(note, lag, kept, w.tickets.vdl()))
+        let lag = state.lag.at(self.core.clock.now()).unwrap_or_default();
+        state.note.as_ref().map(|note| unshipped::health(note, lag, kept, self.core.tickets.vdl()))
     }
 
     /// Waits until the state at `lsn` can be restored. A shipper in this process ships it at once.
-    pub fn wait_shipped(&self, w: &Writer, lsn: Lsn, most: Duration) -> Result<(), RemoteError> {
+    pub fn wait_shipped(&self, lsn: Lsn, most: Duration) -> Result<(), RemoteError> {
         self.wanted.fetch_max(lsn.0, Ordering::SeqCst);
         self.bell.moved();
-        let history = w.reads.pages.reader.history();
-        self.wait(w, most, |state| match (&state.note, &state.shipper) {
+        let history = self.core.reads.pages.reader.history();
+        self.wait(most, |state| match (&state.note, &state.shipper) {
             (None, _) => Some(Err(RemoteError::NoBackup { bucket: "the volume".into() })),
             (Some(note), _) if !note.shipped.is_none() && bytes_in(history.entries(), note.shipped, lsn) == 0 => {
                 Some(Ok(()))
@@ -215,13 +224,13 @@ impl BackupWatch {
     }
 
     /// Has the shipper of this process ship the rest, and end. If it was outbid, another one must have shipped all.
-    pub fn finish(&self, w: &Writer, most: Duration) -> Result<(), RemoteError> {
+    pub fn finish(&self, most: Duration) -> Result<(), RemoteError> {
         self.is_closing.store(true, Ordering::SeqCst);
         self.bell.moved();
-        w.progress.moved();
-        let history = w.reads.pages.reader.history();
-        let is_shipped = |note: &BackupNote| bytes_in(history.entries(), note.position, w.tickets.vdl()) == 0;
-        self.wait(w, most, |state| match &state.shipper {
+        self.core.progress.moved();
+        let history = self.core.reads.pages.reader.history();
+        let is_shipped = |note: &BackupNote| bytes_in(history.entries(), note.position, self.core.tickets.vdl()) == 0;
+        self.wait(most, |state| match &state.shipper {
             None => Some(Ok(())),
             Some(Some(Err(RemoteError::Outbid { .. }))) if state.note.as_ref().is_some_and(is_shipped) => Some(Ok(())),
             Some(result) => result.clone(),
@@ -230,13 +239,12 @@ impl BackupWatch {
 
     fn wait(
         &self,
-        w: &Writer,
         most: Duration,
         check: impl Fn(&WatchState) -> Option<Result<(), RemoteError>>,
     ) -> Result<(), RemoteError> {
-        let deadline = w.clock.now().saturating_add(most.min(crate::base::time::NEVER));
+        let deadline = self.core.clock.now().saturating_add(most.min(crate::base::time::NEVER));
         loop {
-            let (turn, left) = (self.bell.turn(), deadline.saturating_sub(w.clock.now()));
+            let (turn, left) = (self.bell.turn(), deadline.saturating_sub(self.core.clock.now()));
             let checked = check(&self.state.lock());
             match checked {
                 Some(result) => return result,
@@ -251,6 +259,11 @@ impl BackupWatch {
 
 /// The calls of a shipper in this process.
 impl BackupWatch {
+    /// Moves with each note, and when the shipper is wanted.
+    pub fn bell(&self) -> &Progress {
+        &self.bell
+    }
+
     pub fn shipper_begins(&self) {
         self.state.lock().shipper = Some(None);
     }

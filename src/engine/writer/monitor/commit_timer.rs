@@ -1,10 +1,11 @@
 //! Counts commits, and times one at a time from its call to its acknowledgement.
 
 use crate::base::lsn::Lsn;
-use crate::engine::writer::WriterCore;
+use crate::engine::writer::shared::WriterCore;
 use crate::health::commit_times::CommitTimes;
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 #[derive(Default)]
@@ -26,10 +27,10 @@ impl CommitTimer {
         }
     }
 
-    pub fn acknowledged(&self, w: &WriterCore) {
-        let is_over = || (1..w.tickets.vdl().0).contains(&self.timed.load(Relaxed));
+    pub fn acknowledged(&self, core: &WriterCore) {
+        let is_over = || (1..core.tickets.vdl().0).contains(&self.timed.load(Relaxed));
         if let Some(mut state) = is_over().then(|| self.state.lock()).filter(|_| is_over()) {
-            let time = w.clock.now().saturating_sub(state.0);
+            let time = core.clock.now().saturating_sub(state.0);
             state.1.add(time);
             self.timed.store(0, Relaxed);
         }

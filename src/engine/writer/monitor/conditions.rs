@@ -5,9 +5,13 @@ use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::slot::condition_files;
 use crate::engine::slot::placement::Azs;
-use crate::engine::writer::Writer;
+use crate::engine::writer::append::Appender;
 use crate::engine::writer::members::server::MemberServer;
+use crate::engine::writer::monitor::backup_watch::BackupWatch;
 use crate::engine::writer::monitor::damage_files::DamageFiles;
+use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::condition_list::ConditionList;
@@ -27,8 +31,12 @@ const REFUSAL_COUNTS: (Duration, Duration) = (Duration::from_secs(60), Duration:
 /// The background thread hangs if one turn takes longer.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
-#[derive(Default)]
 pub(crate) struct ConditionWatch {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    appender: Arc<Appender>,
+    timeline: Arc<Timeline>,
+    backup: Arc<BackupWatch>,
     /// No other lock is taken under this one, so any thread may report.
     reports: Mutex<PartReports>,
     /// It is held for a whole check, so that an older check never replaces a newer one.
@@ -78,13 +86,24 @@ pub(crate) struct Surroundings {
 }
 
 impl ConditionWatch {
+    pub fn new(
+        core: Arc<WriterCore>,
+        replication: Arc<Replication>,
+        appender: Arc<Appender>,
+        timeline: Arc<Timeline>,
+        backup: Arc<BackupWatch>,
+    ) -> ConditionWatch {
+        let (reports, checks, damage, knows_findings) = Default::default();
+        ConditionWatch { core, replication, appender, timeline, backup, reports, checks, damage, knows_findings }
+    }
+
     /// A part says that a condition holds, or with no `cause` that it does not.
-    pub fn report(&self, w: &Writer, kind: ConditionKind, cause: Option<String>) {
-        self.set(w, kind, cause.map(|cause| Condition::new(kind, cause)));
+    pub fn report(&self, kind: ConditionKind, cause: Option<String>) {
+        self.set(kind, cause.map(|cause| Condition::new(kind, cause)));
     }
 
     /// The same, for a condition that may have begun earlier.
-    fn set(&self, w: &Writer, kind: ConditionKind, condition: Option<Condition>) {
+    fn set(&self, kind: ConditionKind, condition: Option<Condition>) {
         let holds = condition.is_some();
         let before = match condition {
             Some(condition) => self.reports.lock().conditions.insert(kind, condition),
@@ -92,46 +111,42 @@ impl ConditionWatch {
         };
         if before.is_some() != holds {
             self.reports.lock().is_new = true;
-            w.background.wake_now();
+            self.core.background.wake_now();
         }
     }
 
     /// A commit has failed.
     #[cold]
-    pub fn commit_failed(&self, w: &Writer, error: &WriteError) {
+    pub fn commit_failed(&self, error: &WriteError) {
         if matches!(error, WriteError::OutOfSpace { .. } | WriteError::VolumeFull { .. }) {
             let mut reports = self.reports.lock();
-            reports.is_new |= reports.refusal.replace((error.to_string(), w.clock.now(), w.appended())).is_none();
+            reports.is_new |=
+                reports.refusal.replace((error.to_string(), self.core.clock.now(), self.appender.appended())).is_none();
             drop(reports);
-            w.background.wake();
+            self.core.background.wake();
         }
     }
 
     /// Runs a turn of the background thread, and then checks if that is due. Returns the time until the next turn.
-    pub(crate) fn after_turn(
-        &self,
-        w: &Writer,
-        turn: impl FnOnce() -> Option<Duration>,
-        surroundings: &Surroundings,
-    ) -> Option<Duration> {
-        self.reports.lock().turn_began = Some(w.clock.now());
+    pub fn after_turn(&self, turn: impl FnOnce() -> Option<Duration>, surroundings: &Surroundings) -> Option<Duration> {
+        self.reports.lock().turn_began = Some(self.core.clock.now());
         let next_turn = turn();
         let mut reports = self.reports.lock();
         reports.turn_began = None;
         // The end of the volume is told at once, because a close may follow.
-        let is_urgent = std::mem::take(&mut reports.is_new) || w.tickets.is_over();
+        let is_urgent = std::mem::take(&mut reports.is_new) || self.core.tickets.is_over();
         drop(reports);
-        let now = w.clock.now();
+        let now = self.core.clock.now();
         let due = self.checks.lock().at.map(|at| at + CHECK_EVERY);
         let next_check = match due.filter(|due| now < *due && !is_urgent) {
             Some(due) => Some(due - now),
             None => {
                 if let Some(azs) = &surroundings.azs {
-                    self.keep_damage(w, azs, !w.tickets.is_over());
+                    self.keep_damage(azs, !self.core.tickets.is_over());
                 }
                 let mut checks = self.checks.lock();
                 checks.at = Some(now);
-                self.update(w, &mut checks, surroundings);
+                self.update(&mut checks, surroundings);
                 checks.is_timed.then_some(CHECK_EVERY)
             }
         };
@@ -139,9 +154,9 @@ impl ConditionWatch {
     }
 
     /// Reports the damage that repair has found. With `may_write` it is recorded for other processes, too.
-    pub(crate) fn keep_damage(&self, w: &Writer, azs: &Azs, may_write: bool) {
+    pub fn keep_damage(&self, azs: &Azs, may_write: bool) {
         let mut files = self.damage.lock();
-        let engine = w.replicator();
+        let engine = self.replication.lock();
         let mut damage = engine.damage();
         let live = engine.quorum().live();
         if engine.upstream().is_some() {
@@ -153,24 +168,24 @@ impl ConditionWatch {
             files.write(azs, live, &damage);
         }
         for kind in condition_files::OF_DAMAGE {
-            self.set(w, kind, files.condition(kind, &damage));
+            self.set(kind, files.condition(kind, &damage));
         }
     }
 
     /// The same as [`check`](Self::check) for another process, which may have recorded or ended a finding.
-    pub(crate) fn check_for_other(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
+    pub fn check_for_other(&self, surroundings: &Surroundings) -> Vec<Condition> {
         self.knows_findings.store(false, Ordering::SeqCst);
-        self.check(w, surroundings)
+        self.check(surroundings)
     }
 
     /// All conditions that hold now. A disk that hangs does not hold this up.
-    pub(crate) fn check(&self, w: &Writer, surroundings: &Surroundings) -> Vec<Condition> {
+    pub fn check(&self, surroundings: &Surroundings) -> Vec<Condition> {
         if let Some(azs) = &surroundings.azs {
-            let has_backup = w.backup.note().is_some_and(|note| !note.is_fenced);
-            let live = w.replicator().quorum().live();
+            let has_backup = self.backup.note().is_some_and(|note| !note.is_fenced);
+            let live = self.replication.lock().quorum().live();
             let take = |kinds: &[ConditionKind], found: Vec<Condition>| {
                 for kind in kinds {
-                    self.set(w, *kind, found.iter().find(|condition| condition.kind() == Some(*kind)).cloned());
+                    self.set(*kind, found.iter().find(|condition| condition.kind() == Some(*kind)).cloned());
                 }
             };
             take(&condition_files::KEPT, if has_backup { condition_files::read(&azs.only(live)) } else { Vec::new() });
@@ -181,17 +196,17 @@ impl ConditionWatch {
                 );
             }
             self.damage.lock().read(azs, live);
-            self.keep_damage(w, azs, !w.tickets.is_over());
+            self.keep_damage(azs, !self.core.tickets.is_over());
         }
         let mut checks = self.checks.lock();
-        self.update(w, &mut checks, surroundings);
+        self.update(&mut checks, surroundings);
         checks.list.now()
     }
 
-    fn update(&self, w: &Writer, checks: &mut ConditionChecks, surroundings: &Surroundings) {
-        let now = w.clock.now();
-        let (mut facts, stalled_at) = facts_of(w);
-        let members = surroundings.member_server.members(w.tickets.vdl());
+    fn update(&self, checks: &mut ConditionChecks, surroundings: &Surroundings) {
+        let now = self.core.clock.now();
+        let (mut facts, stalled_at) = self.facts();
+        let members = surroundings.member_server.members(self.core.tickets.vdl());
         facts.members_stuck = members.iter().filter_map(|member| Some((member.pid, member.stuck.clone()?))).collect();
         facts.members_silent = surroundings.member_server.silent(now);
         facts.heirs_dead = surroundings.member_server.heirs_dead();
@@ -200,7 +215,8 @@ impl ConditionWatch {
         };
         let members = members.iter().enumerate().filter(|(_, member)| is_behind(member));
         let members = members.map(|(i, member)| (Laggard::Member(i, member.pid), member.seen));
-        let places = members.chain(stalled_at.map(|vcl| (Laggard::Slots, vcl))).filter(|_| !w.tickets.is_over());
+        let places =
+            members.chain(stalled_at.map(|vcl| (Laggard::Slots, vcl))).filter(|_| !self.core.tickets.is_over());
         let since = |part, place| checks.behind.get(&part).filter(|old| old.0 == place).map_or(now, |old| old.1);
         checks.behind = places.map(|(part, place)| (part, (place, since(part, place)))).collect();
         for (part, (_, since)) in &checks.behind {
@@ -212,10 +228,10 @@ impl ConditionWatch {
         facts.limits = surroundings.limits.now();
         let mut found = facts.conditions(crate::base::time::wall_now());
         found.extend(panics::first());
-        found.extend(w.coding_trouble().map(|why| Condition::new(ConditionKind::ColdStuck, why)));
+        found.extend(self.replication.coding_trouble().map(|why| Condition::new(ConditionKind::ColdStuck, why)));
         let mut reports = self.reports.lock();
         reports.refusal.take_if(|(_, at, end)| {
-            now.saturating_sub(*at) >= if w.appended() > *end { REFUSAL_COUNTS.1 } else { REFUSAL_COUNTS.0 }
+            now.saturating_sub(*at) >= if self.appender.appended() > *end { REFUSAL_COUNTS.1 } else { REFUSAL_COUNTS.0 }
         });
         found.extend(reports.refusal.iter().map(|(why, ..)| Condition::new(ConditionKind::OutOfSpace, why)));
         if reports.turn_began.is_some_and(|began| now.saturating_sub(began) > TURN_MAX) {
@@ -227,38 +243,38 @@ impl ConditionWatch {
         drop(reports);
         let events = checks.list.update(found);
         // A simulated run must not depend on who asks for its health.
-        events.into_iter().filter(|_| !w.is_driven()).for_each(|event| w.report(event));
+        events.into_iter().filter(|_| !self.core.is_driven()).for_each(|event| self.replication.report(event));
     }
-}
 
-/// The writer's own facts, and VCL if that is below the end of the log.
-fn facts_of(w: &Writer) -> (Facts, Option<Lsn>) {
-    let tail = w.log_buffer.tail();
-    let engine = w.replicator();
-    let why_away = |slot| engine.away(slot).map(|away| engine.fault(slot).unwrap_or_else(|| away.to_string()));
-    let mut facts = Facts {
-        unusable: Slot::ALL.into_iter().filter_map(|slot| Some((slot, why_away(slot)?))).collect(),
-        full: engine.seen_full().iter().collect(),
-        has_gaps: engine.quorum().live().iter().any(|slot| !engine.quorum().gaps(slot).is_empty()),
-        repair: engine.repair_health(),
-        is_held: true,
-        upstream: engine.upstream(),
-        ..Facts::default()
-    };
-    // The health counts all that were ever found.
-    facts.repair.differences = engine.damage().differing.len() as u64;
-    let vcl = engine.quorum().vcl();
-    let kept = engine.kept().to_vec();
-    drop(engine);
-    if let Err(WriteError::ReadOnly(why)) = w.check_open() {
-        facts.ended = Some(why);
+    /// The writer's own facts, and VCL if that is below the end of the log.
+    fn facts(&self) -> (Facts, Option<Lsn>) {
+        let tail = self.core.log_buffer.tail();
+        let engine = self.replication.lock();
+        let why_away = |slot| engine.away(slot).map(|away| engine.fault(slot).unwrap_or_else(|| away.to_string()));
+        let mut facts = Facts {
+            unusable: Slot::ALL.into_iter().filter_map(|slot| Some((slot, why_away(slot)?))).collect(),
+            full: engine.seen_full().iter().collect(),
+            has_gaps: engine.quorum().live().iter().any(|slot| !engine.quorum().gaps(slot).is_empty()),
+            repair: engine.repair_health(),
+            is_held: true,
+            upstream: engine.upstream(),
+            ..Facts::default()
+        };
+        // The health counts all that were ever found.
+        facts.repair.differences = engine.damage().differing.len() as u64;
+        let vcl = engine.quorum().vcl();
+        let kept = engine.kept().to_vec();
+        drop(engine);
+        if let Err(WriteError::ReadOnly(why)) = self.core.check_open() {
+            facts.ended = Some(why);
+        }
+        facts.log_bytes = self.replication.log_bytes(tail);
+        facts.is_cut_short = self.timeline.retention().cut_short;
+        facts.backup = self.backup.health(&kept);
+        facts.is_fenced = self.backup.note().is_some_and(|note| note.is_fenced);
+        facts.is_switching = self.backup.note().is_some_and(|note| note.is_switching());
+        facts.is_held_for_backup = self.backup.holds_commits();
+        facts.upstream.iter_mut().for_each(|upstream| upstream.trouble = self.replication.fetch_trouble());
+        (facts, (vcl < tail).then_some(vcl))
     }
-    facts.log_bytes = w.replication.log_bytes(w, tail);
-    facts.is_cut_short = w.timeline.retention.lock().cut_short;
-    facts.backup = w.backup.health(w, &kept);
-    facts.is_fenced = w.backup.note().is_some_and(|note| note.is_fenced);
-    facts.is_switching = w.backup.note().is_some_and(|note| note.is_switching());
-    facts.is_held_for_backup = w.backup.holds_commits();
-    facts.upstream.iter_mut().for_each(|upstream| upstream.trouble.clone_from(&w.fetch_trouble.lock()));
-    (facts, (vcl < tail).then_some(vcl))
 }

@@ -2,17 +2,17 @@
 //! ended.
 
 use crate::engine::checkpoint::fork_pin::ForkPin;
-use crate::engine::checkpoint::retention::Retention;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::FoundState;
-use crate::engine::writer::Writer;
-use crate::engine::writer::checkpoint::Checkpoint;
+use crate::engine::writer::checkpoint::Checkpointer;
+use crate::engine::writer::checkpoint::steps::Checkpoint;
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::engine::writer::past::rewind::RetentionChange;
-use crate::error::older_releases::FORMER_KEYS;
-use crate::error::{ForkError, HistoryError, KeyError};
+use crate::engine::writer::past::retention_change::RetentionChange;
+use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::shared::WriterCore;
+use crate::error::{ForkError, HistoryError};
 use crate::health::event::Action;
 use parking_lot::Mutex;
 use std::sync::atomic::Ordering;
@@ -23,9 +23,14 @@ use uuid::Uuid;
 /// The background thread looks for scratch forks of other processes at most this often, and never wakes for it.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// No other lock is taken under this one.
-#[derive(Default)]
-pub(crate) struct ForkHolds(Mutex<HoldsState>);
+/// The pins of scratch forks.
+pub(crate) struct ForkHolds {
+    core: Arc<WriterCore>,
+    timeline: Arc<Timeline>,
+    checkpointer: Arc<Checkpointer>,
+    /// No other lock is taken under this one.
+    state: Mutex<HoldsState>,
+}
 
 #[derive(Default)]
 struct HoldsState {
@@ -39,7 +44,7 @@ struct HoldsState {
 /// A scratch fork in the writer's process is in use until this is dropped.
 struct OwnFork {
     id: Uuid,
-    writer: Weak<Writer>,
+    holds: Weak<ForkHolds>,
     /// They tell other processes.
     locks: Option<DirectoryLocks>,
 }
@@ -47,22 +52,26 @@ struct OwnFork {
 impl Drop for OwnFork {
     fn drop(&mut self) {
         self.locks = None;
-        if let Some(w) = self.writer.upgrade().filter(|w| w.reads.is_here()) {
-            let mut state = w.forks.0.lock();
+        if let Some(holds) = self.holds.upgrade().filter(|holds| holds.core.reads.is_here()) {
+            let mut state = holds.state.lock();
             state.own.retain(|id| *id != self.id);
             state.next_check = Duration::ZERO;
             drop(state);
-            w.background.wake_now();
+            holds.core.background.wake_now();
         }
     }
 }
 
 impl ForkHolds {
+    pub fn new(core: Arc<WriterCore>, timeline: Arc<Timeline>, checkpointer: Arc<Checkpointer>) -> ForkHolds {
+        ForkHolds { core, timeline, checkpointer, state: Mutex::default() }
+    }
+
     /// The scratch forks that have a pin, and are no longer in use.
-    pub fn ended(&self, w: &Writer, azs: Option<&Azs>) -> Vec<Uuid> {
+    pub fn ended(&self, azs: Option<&Azs>) -> Vec<Uuid> {
         let scratch = |(fork, _): (ForkPin, _)| fork.name.is_none().then_some(fork.id);
-        let mut ids: Vec<Uuid> = w.timeline.retention.lock().forks().filter_map(scratch).collect();
-        let own = self.0.lock().own.clone();
+        let mut ids: Vec<Uuid> = self.timeline.retention().forks().filter_map(scratch).collect();
+        let own = self.state.lock().own.clone();
         ids.retain(|id| !own.contains(id));
         match azs {
             Some(azs) => fork_places::unused(azs, ids),
@@ -71,9 +80,9 @@ impl ForkHolds {
     }
 
     /// Begins a checkpoint that releases the states of ended forks. For the background thread.
-    pub fn sweep(&self, w: &Writer, azs: Option<&Azs>) {
-        let now = w.clock.now();
-        let mut state = self.0.lock();
+    pub fn sweep(&self, azs: Option<&Azs>) {
+        let now = self.core.clock.now();
+        let mut state = self.state.lock();
         let mut ended = std::mem::take(&mut state.ended);
         let is_due = now >= state.next_check;
         if is_due {
@@ -81,50 +90,19 @@ impl ForkHolds {
         }
         drop(state);
         if is_due {
-            ended = self.ended(w, azs);
+            ended = self.ended(azs);
         }
-        if ended.is_empty() || w.tickets.is_over() || w.reads.closed.load(Ordering::SeqCst) || w.key_store().is_locked()
+        if ended.is_empty()
+            || self.core.tickets.is_over()
+            || self.core.reads.closed.load(Ordering::SeqCst)
+            || self.core.key_store().is_locked()
         {
             return;
         }
-        let begin = || Checkpoint::begin_with(w, RetentionChange::ReleaseForks(ended.clone()));
-        if w.timeline.is_on() || !matches!(w.checkpointer.begin_alone(w, begin), Ok(Some(_))) {
-            self.0.lock().ended = ended;
+        let begin = || Checkpoint::begin_with(&self.checkpointer, RetentionChange::ReleaseForks(ended.clone()));
+        if self.timeline.is_on() || !matches!(self.checkpointer.begin_alone(begin), Ok(Some(_))) {
+            self.state.lock().ended = ended;
         }
-    }
-}
-
-impl Writer {
-    /// Makes this volume read from the state that it began with.
-    pub fn begin_with_base(&self, base: Option<Arc<ForkBase>>) {
-        if let Some(base) = &base {
-            self.appender.alloc.lock().is_used(crate::base::lsn::PageId(base.marks().end - 1));
-        }
-        self.reads.base.store(base);
-    }
-
-    /// A named fork is opened with the same key as its parent, so the keys of neither may change alone.
-    pub fn check_keys_may_change(&self) -> Result<(), KeyError> {
-        if self.geometry.is_fork {
-            return Err(KeyError::Limit("a fork has the keys of its parent; clone it into a volume of its own"));
-        }
-        Ok(())
-    }
-
-    /// Fails if a named fork has a pin, or gets one by the checkpoint under way.
-    pub fn check_no_named_forks(&self, running: Option<&Checkpoint>) -> Result<(), KeyError> {
-        let has_one = |past: &Retention| past.named_forks().next().is_some();
-        match running.map(Checkpoint::past).is_some_and(has_one) || has_one(&self.timeline.retention.lock()) {
-            true => {
-                Err(KeyError::Limit("the volume has named forks, which share them; remove or clone the forks first"))
-            }
-            false => Ok(()),
-        }
-    }
-
-    /// Fails if a change of keys has begun since the newest data key had this number.
-    pub fn check_data_key(&self, number: u32) -> Result<(), KeyError> {
-        if self.key_store().newest_number() == number { Ok(()) } else { Err(KeyError::Limit(FORMER_KEYS)) }
     }
 }
 
@@ -140,7 +118,7 @@ impl OpenVolume {
         w.check_open()?;
         self.commit_queued()?;
         let hold = || {
-            let ended = [w.forks.ended(w, self.azs()), self.replaced_by(&fork)?].concat();
+            let ended = [w.forks.ended(self.azs()), self.replaced_by(&fork)?].concat();
             let change = RetentionChange::HoldFork { fork: fork.clone(), state: state.clone(), ended, data_key };
             w.checkpoint_with(change, w.history_deadline())
         };
@@ -159,7 +137,7 @@ impl OpenVolume {
     /// because a late request would take the pin of a fork that was made since.
     fn replaced_by(&self, fork: &ForkPin) -> Result<Vec<Uuid>, HistoryError> {
         let (Some(name), Some(azs)) = (&fork.name, self.azs()) else { return Ok(Vec::new()) };
-        let named: Vec<(Uuid, String)> = self.writer.timeline.retention.lock().named_forks().collect();
+        let named: Vec<(Uuid, String)> = self.writer.timeline.retention().named_forks().collect();
         if !fork_places::unused(azs, vec![fork.id]).is_empty() {
             return Err(HistoryError::Late("the process that made the fork has ended".into()));
         }
@@ -168,7 +146,7 @@ impl OpenVolume {
 
     pub fn release_fork(&self, id: Uuid) -> Result<(), HistoryError> {
         let w = &*self.writer;
-        let named = w.timeline.retention.lock().named_forks().find(|(other, _)| *other == id);
+        let named = w.timeline.retention().named_forks().find(|(other, _)| *other == id);
         let released = w.checkpoint_with(RetentionChange::ReleaseForks(vec![id]), w.history_deadline());
         if let Some((_, name)) = named {
             w.record(Action::ForkRemoved, &name, released.as_ref().err().map(ToString::to_string));
@@ -180,7 +158,7 @@ impl OpenVolume {
     pub fn release_ended_forks(&self, most: Duration) -> Result<(), HistoryError> {
         let w = &*self.writer;
         w.reads.check_here()?;
-        let ended = w.forks.ended(w, self.azs());
+        let ended = w.forks.ended(self.azs());
         if ended.is_empty() {
             return Ok(());
         }
@@ -192,10 +170,10 @@ impl OpenVolume {
         let w = &*self.writer;
         w.check_open().map_err(HistoryError::from)?;
         let locks = self.azs().map(|azs| DirectoryLocks::of_fork(azs.present(), id)).transpose()?;
-        w.forks.0.lock().own.push(id);
-        let own = OwnFork { id, writer: Arc::downgrade(&self.writer), locks };
+        w.forks.state.lock().own.push(id);
+        let own = OwnFork { id, holds: Arc::downgrade(&w.forks), locks };
         self.hold_fork(ForkPin { id, name: None }, state, None)?;
-        Ok(w.timeline.look_back(w, |finder, _| {
+        Ok(w.views.look_back(|finder, _| {
             let lost = || HistoryError::Late("the fork's state was not kept: please report this".into());
             let (_, pin) = finder.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(lost)?;
             finder.fork_base(&finder.below(finder.past.base_of(pin), pin.lsn)?, &w.reads, own)

@@ -1,6 +1,6 @@
 //! Past states: which are kept, who pins them, and how one becomes the newest again.
 
 pub(crate) mod fork_holds;
-pub(crate) mod rewind;
+pub(crate) mod retention_change;
 pub(crate) mod timeline;
-pub(crate) mod view_limits;
+pub(crate) mod views;

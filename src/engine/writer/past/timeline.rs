@@ -1,24 +1,17 @@
-//! The volume's timeline: which past states are kept, whether the volume is being rewound, and how a past state is
-//! found.
+//! The volume's timeline: which past states are kept, and whether the volume is being rewound.
 
 use crate::base::lsn::Lsn;
-use crate::base::states::Moment;
 use crate::engine::checkpoint::retention::Retention;
-use crate::engine::page::views::ReadPoint;
-use crate::engine::snapshots::find::{FoundState, StateFinder};
-use crate::engine::writer::Writer;
 use crate::engine::writer::append::prepare::AppendError;
-use crate::engine::writer::past::rewind::Rewind;
-use crate::error::{HistoryError, WriteError};
+use crate::engine::writer::shared::WriterCore;
+use crate::error::WriteError;
 use parking_lot::Mutex;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 /// The retention, and the state of rewinds.
 pub(crate) struct Timeline {
     /// Past states that are kept.
-    pub retention: Mutex<Retention>,
+    retention: Mutex<Retention>,
     /// The volume is being rewound: only the rewind appends.
     on: AtomicBool,
     /// Counts rewinds since the volume was opened. An MTR that began before a rewind is of another timeline.
@@ -129,62 +122,18 @@ impl Timeline {
     }
 
     /// The volume's own clock in microseconds. It never goes back.
-    pub fn age_us(&self, w: &Writer) -> u64 {
-        let since = w.clock.now().saturating_sub(w.opened_at);
+    pub fn age_us(&self, core: &WriterCore) -> u64 {
+        let since = core.clock.now().saturating_sub(core.opened_at);
         self.age_us.saturating_add(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
     }
 
-    /// Makes an older state the newest one. Returns the address of the present state, from which that can be restored.
-    pub fn rewind(&self, w: &Writer, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {
-        let mut rewind = Rewind::begin(w, view, lsn)?;
-        w.checkpointer.wait(w, deadline, || rewind.step(w)).map_err(|e| match rewind.give_up(w) {
-            false => HistoryError::Late("it is in the log, and happens once four slots have it".into()),
-            true => e,
-        })
+    /// The past states that are kept, locked.
+    pub fn retention(&self) -> impl std::ops::Deref<Target = Retention> {
+        self.retention.lock()
     }
 
-    /// Calls `look` with a finder of past states, while no log that they need can be freed.
-    pub fn look_back<R>(
-        &self,
-        w: &Writer,
-        look: impl FnOnce(&StateFinder<'_>, u64) -> Result<R, HistoryError>,
-    ) -> Result<R, HistoryError> {
-        w.reads.check_open()?;
-        // This view keeps log from being freed until `look` is done.
-        let held = w.view();
-        let (past, generation, durable) = {
-            let append = w.log_buffer.lock();
-            // Under the append lock all three belong to one timeline.
-            let durable = self.cap(append.vdl());
-            (self.retention.lock().clone(), w.reads.pages.map().generation, durable)
-        };
-        let history = w.reads.pages.reader.history();
-        let found =
-            look(&StateFinder { reader: &w.reads.pages.reader, history: &history, past: &past, durable }, generation);
-        drop(held);
-        found
-    }
-
-    /// Finds a past state.
-    pub fn find(
-        &self,
-        w: &Writer,
-        find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
-    ) -> Result<FoundState, HistoryError> {
-        self.look_back(w, |finder, _| find(finder))
-    }
-
-    /// A view of a past state.
-    pub fn view_of(
-        &self,
-        w: &Writer,
-        find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
-    ) -> Result<(ReadPoint, Moment), HistoryError> {
-        self.look_back(w, |finder, generation| {
-            let found = find(finder)?;
-            let map = Arc::new(finder.map(&found, generation)?);
-            let view = w.reads.view_of(map, found.moment.lsn, w.clock.now());
-            Ok((view, found.moment))
-        })
+    /// A checkpoint has changed the retention. Under the append lock.
+    pub fn set_retention(&self, retention: Retention) {
+        *self.retention.lock() = retention;
     }
 }

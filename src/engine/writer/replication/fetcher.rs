@@ -7,8 +7,7 @@ use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::repair::copies::{LogPart, SlotCopy};
 use crate::engine::repair::scheduler::part_at;
 use crate::engine::slot::frames;
-use crate::engine::writer::Writer;
-use crate::engine::writer::background::or_end;
+use crate::engine::writer::replication::{Replication, or_end};
 use crate::error::RemoteError;
 use crate::health::event::Event;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
@@ -19,17 +18,18 @@ use std::time::Duration;
 const REST_AFTER: Duration = Duration::from_secs(5);
 
 /// Starts the thread. It ends with the writer.
-pub(crate) fn start(w: &Arc<Writer>, fallback: Arc<BucketFallback>) -> std::io::Result<()> {
-    let ((send, parts), writer) = (crossbeam_channel::bounded(1), Arc::downgrade(w));
-    let geometry = w.geometry;
+pub(crate) fn start(replication: &Arc<Replication>, fallback: Arc<BucketFallback>) -> std::io::Result<()> {
+    let (send, parts) = crossbeam_channel::bounded(1);
+    let weak = Arc::downgrade(replication);
+    let geometry = replication.core.geometry;
     start_thread("quorate-fetch", 1 << 20, PATIENCE, move || {
-        or_end(&writer, || run(&writer, &fallback, &geometry, &parts))
+        or_end(&weak, || run(&weak, &fallback, &geometry, &parts))
     })?;
-    w.replicator().fetch_by(send);
+    replication.lock().fetch_by(send);
     Ok(())
 }
 
-fn run(writer: &Weak<Writer>, fallback: &BucketFallback, geometry: &Geometry, parts: &Receiver<LogPart>) {
+fn run(weak: &Weak<Replication>, fallback: &BucketFallback, geometry: &Geometry, parts: &Receiver<LogPart>) {
     let (mut is_resting, mut met_outage) = (true, false);
     loop {
         let part = match parts.recv_timeout(if is_resting { crate::base::time::NEVER } else { REST_AFTER }) {
@@ -39,23 +39,25 @@ fn run(writer: &Weak<Writer>, fallback: &BucketFallback, geometry: &Geometry, pa
         is_resting = part.is_none();
         let mut copy = SlotCopy::new();
         let trouble = part.as_ref().and_then(|part| fetch(fallback, part, geometry, &mut copy).err());
-        let Some(w) = writer.upgrade().filter(|w| !w.tickets.is_over()) else { return };
+        let Some(replication) = weak.upgrade().filter(|replication| !replication.core.tickets.is_over()) else {
+            return;
+        };
         let is_away = matches!(trouble, Some(RemoteError::Unavailable { .. } | RemoteError::Moved { .. }));
         if !is_away && met_outage {
-            w.replicator().try_repairs_again();
+            replication.lock().try_repairs_again();
         } else if is_away && !met_outage {
-            w.report(Event::BackupFailed);
+            replication.report(Event::BackupFailed);
         }
         met_outage = is_away;
         match part {
             Some(part) => {
-                *w.fetch_trouble.lock() = trouble.as_ref().map(RemoteError::to_string);
-                w.replicator().fetched(part.from, copy);
+                replication.set_fetch_trouble(trouble.as_ref().map(RemoteError::to_string));
+                replication.lock().fetched(part.from, copy);
             }
             None => fallback.rest(),
         }
-        w.poll();
-        w.background.wake();
+        replication.poll();
+        replication.core.background.wake();
     }
 }
 

@@ -1,23 +1,31 @@
 //! Runs the replicator. Committing threads, threads that report completions and the background thread all do: whichever
 //! holds its lock.
 
-pub(crate) mod cold;
+pub(crate) mod coding;
 pub(crate) mod fetcher;
 pub(crate) mod notices;
+pub(crate) mod slow_slots;
 
 use crate::base::backoff::Backoff;
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::FreedRanges;
+use crate::engine::log::board::Board;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
-use crate::engine::writer::append::slow_slots::SlowSlots;
+use crate::engine::writer::members::Members;
+use crate::engine::writer::monitor::commit_timer::CommitTimer;
+use crate::engine::writer::pool::Pool;
+use crate::engine::writer::replication::notices::Notices;
+use crate::engine::writer::replication::slow_slots::SlowSlots;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::stagger::LATE;
-use crate::engine::writer::tickets::{Awaited, Parked, Waiter};
-use crate::engine::writer::{Writer, WriterCore};
+use crate::engine::writer::shared::WriterCore;
+use crate::engine::writer::tickets::{Awaited, EndReason, Parked, Waiter};
 use crate::error::WriteError;
+use crate::health::panics;
 use parking_lot::{Mutex, RwLock};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How often a waiting thread runs the replicator: nothing reports that time has passed.
@@ -25,14 +33,18 @@ pub(crate) const AGAIN: Duration = Duration::from_millis(100);
 
 /// The replicator behind its lock, and requests to run it.
 pub(crate) struct Replication {
+    core: Arc<WriterCore>,
+    members: Arc<Members>,
+    notices: Arc<Notices>,
+    commit_timer: Arc<CommitTimer>,
     replicator: Mutex<Replicator>,
     /// A thread has something for the replicator and did not wait for its lock.
     requested: AtomicBool,
     /// Four slots had nothing to write when the replicator ran last: an append can be sent off at once.
-    pub idle: AtomicBool,
+    idle: AtomicBool,
     /// Before this time, in microseconds, an append is not sent off although the slots are idle.
-    pub gathers_until_us: AtomicU64,
-    pub slow: SlowSlots,
+    gathers_until_us: AtomicU64,
+    slow: SlowSlots,
     /// The volume has ended, and versions above VDL are hidden.
     hidden: AtomicBool,
     /// Events wait to be delivered.
@@ -41,11 +53,15 @@ pub(crate) struct Replication {
     delivering: Mutex<()>,
     /// The epoch history without freed ranges.
     kept: RwLock<Vec<EpochEntry>>,
+    /// Runs the replicator for tasks.
+    poller: Arc<Pool>,
+    /// Why the bucket did not give the last frame that repair asked for.
+    fetch_trouble: Mutex<Option<String>>,
 }
 
 /// The replicator, locked. A request that came meanwhile is served when this is dropped.
 pub(crate) struct ReplicatorGuard<'a> {
-    writer: &'a Writer,
+    replication: &'a Replication,
     replicator: Option<parking_lot::MutexGuard<'a, Replicator>>,
 }
 
@@ -71,16 +87,26 @@ impl std::ops::DerefMut for ReplicatorGuard<'_> {
 impl Drop for ReplicatorGuard<'_> {
     fn drop(&mut self) {
         self.replicator = None;
-        if self.writer.replication.requested.swap(false, Ordering::SeqCst) {
-            self.writer.replication.poll(self.writer);
+        if self.replication.requested.swap(false, Ordering::SeqCst) {
+            self.replication.poll();
         }
     }
 }
 
 impl Replication {
-    pub fn new(replicator: Replicator) -> Replication {
+    pub fn new(
+        replicator: Replicator,
+        core: Arc<WriterCore>,
+        members: Arc<Members>,
+        notices: Arc<Notices>,
+        commit_timer: Arc<CommitTimer>,
+    ) -> Replication {
         let kept = replicator.kept().to_vec();
         Replication {
+            core,
+            members,
+            notices,
+            commit_timer,
             replicator: Mutex::new(replicator),
             requested: AtomicBool::new(false),
             idle: AtomicBool::new(true),
@@ -90,21 +116,23 @@ impl Replication {
             events_pending: AtomicBool::new(false),
             delivering: Mutex::default(),
             kept: RwLock::new(kept),
+            poller: Pool::new("quorate-pump", 1),
+            fetch_trouble: Mutex::default(),
         }
     }
 
     /// Locks the replicator.
-    pub fn lock<'a>(&'a self, w: &'a Writer) -> ReplicatorGuard<'a> {
-        ReplicatorGuard { writer: w, replicator: Some(self.replicator.lock()) }
+    pub fn lock(&self) -> ReplicatorGuard<'_> {
+        ReplicatorGuard { replication: self, replicator: Some(self.replicator.lock()) }
     }
 
     /// Runs the replicator.
-    pub fn poll(&self, w: &Writer) {
+    pub fn poll(&self) {
         loop {
-            self.run(w, &mut self.replicator.lock());
+            self.run(&mut self.replicator.lock());
             // A thread found the replicator locked meanwhile, and left its request.
             if !self.requested.swap(false, Ordering::SeqCst) {
-                return self.notify(w);
+                return self.notify();
             }
         }
     }
@@ -112,24 +140,24 @@ impl Replication {
     /// Runs the replicator, or lets the thread that has the lock do it. If committing threads waited for the lock, each
     /// would find its commit acknowledged and the other threads' next commits not begun: no commits would share a
     /// group.
-    pub fn poll_soon(&self, w: &Writer) {
+    pub fn poll_soon(&self) {
         self.requested.store(true, Ordering::SeqCst);
         while self.requested.load(Ordering::SeqCst) {
             let Some(mut replicator) = self.replicator.try_lock() else { return };
             self.requested.store(false, Ordering::SeqCst);
-            self.run(w, &mut replicator);
+            self.run(&mut replicator);
         }
-        self.notify(w);
+        self.notify();
     }
 
-    fn run(&self, w: &Writer, replicator: &mut Replicator) {
-        self.hand_over_bad_copies(w, replicator);
-        let idle = replicator.poll(w.clock.now());
-        w.reads.pages.reader.source.set_read_last(replicator.read_last());
+    fn run(&self, replicator: &mut Replicator) {
+        self.hand_over_bad_copies(replicator);
+        let idle = replicator.poll(self.core.clock.now());
+        self.core.reads.pages.reader.source.set_read_last(replicator.read_last());
         self.gathers_until_us.store(replicator.gathers_until().as_micros() as u64, Ordering::Relaxed);
         self.idle.store(idle, Ordering::SeqCst);
         for slot in Slot::ALL {
-            w.reads.pages.reader.source.set_cursor(slot, replicator.quorum().cursor(slot));
+            self.core.reads.pages.reader.source.set_cursor(slot, replicator.quorum().cursor(slot));
         }
         self.slow.set(replicator.lowest_cursor());
         if replicator.has_events() {
@@ -138,34 +166,41 @@ impl Replication {
     }
 
     /// Reports bad copies that reads met, so that they are repaired.
-    pub fn hand_over_bad_copies(&self, w: &WriterCore, replicator: &mut Replicator) {
-        w.reads.pages.reader.source.take_bad_copies().into_iter().for_each(|lsn| replicator.report_bad_copy(lsn));
+    pub fn hand_over_bad_copies(&self, replicator: &mut Replicator) {
+        self.core
+            .reads
+            .pages
+            .reader
+            .source
+            .take_bad_copies()
+            .into_iter()
+            .for_each(|lsn| replicator.report_bad_copy(lsn));
     }
 
     /// Tells waiting threads that something may have changed. Once the volume has ended, hides versions that a later
     /// recovery may drop.
-    pub fn notify(&self, w: &Writer) {
+    pub fn notify(&self) {
         if self.events_pending.swap(false, Ordering::SeqCst) {
-            w.background.wake_now();
+            self.core.background.wake_now();
         }
-        if w.tickets.is_over() && !self.hidden.swap(true, Ordering::SeqCst) {
-            self.hide_above_vdl(w);
-            w.members.announce_end();
+        if self.core.tickets.is_over() && !self.hidden.swap(true, Ordering::SeqCst) {
+            self.hide_above_vdl();
+            self.members.announce_end();
         }
-        w.members.announce();
-        w.notices.announce(&w.tickets);
-        w.commit_timer.acknowledged(w);
-        w.progress.moved();
+        self.members.announce();
+        self.notices.announce(&self.core.tickets);
+        self.commit_timer.acknowledged(&self.core);
+        self.core.progress.moved();
     }
 
     /// The volume turned read-only at VDL: a later recovery may drop newer versions, so no read may see them.
-    fn hide_above_vdl(&self, w: &WriterCore) {
-        let _append = w.log_buffer.lock();
-        let map = w.reads.pages.map();
-        let vdl = w.tickets.vdl();
+    fn hide_above_vdl(&self) {
+        let _append = self.core.log_buffer.lock();
+        let map = self.core.reads.pages.map();
+        let vdl = self.core.tickets.vdl();
         // A view of a newer state loses versions: its reads fail from now on.
-        let views = w.reads.views.lock().oldest();
-        views.iter().filter(|view| view.lsn() > vdl).for_each(|view| w.reads.revoke(view));
+        let views = self.core.reads.views.lock().oldest();
+        views.iter().filter(|view| view.lsn() > vdl).for_each(|view| self.core.reads.revoke(view));
         map.current.hide_from(vdl);
         if let Some(frozen) = &map.frozen {
             frozen.hide_from(vdl);
@@ -174,70 +209,70 @@ impl Replication {
 
     /// Delivers events to the user's callback. No lock is held, because the callback may call the volume, and may even
     /// wait for a commit: so a thread that reports completions must not do this. False if another thread is delivering.
-    pub fn deliver_events(&self, w: &Writer) -> bool {
+    pub fn deliver_events(&self) -> bool {
         let Some(_one) = self.delivering.try_lock() else { return false };
         loop {
-            let events = self.lock(w).take_events();
+            let events = self.lock().take_events();
             if events.is_empty() {
                 return true;
             }
-            events.into_iter().for_each(|event| w.options.deliver(event));
+            events.into_iter().for_each(|event| self.core.options.deliver(event));
         }
     }
 
     /// Waits until nothing is left to repair, for at most `most`. Returns whether every reachable slot has everything.
-    pub fn wait_repaired(&self, w: &Writer, most: Duration) -> bool {
-        let deadline = w.clock.now().saturating_add(most);
-        self.lock(w).hurry();
+    pub fn wait_repaired(&self, most: Duration) -> bool {
+        let deadline = self.core.clock.now().saturating_add(most);
+        self.lock().hurry();
         // The directories may have been changed immediately before this call.
-        self.lock(w).tick(w.clock.now());
+        self.lock().tick(self.core.clock.now());
         loop {
-            let turn = w.progress.turn();
-            let healed = self.lock(w).repair_outcome();
+            let turn = self.core.progress.turn();
+            let healed = self.lock().repair_outcome();
             // The caller's events are delivered before this returns.
-            if let Some(whole) = healed.filter(|_| self.deliver_events(w)) {
+            if let Some(whole) = healed.filter(|_| self.deliver_events()) {
                 return whole;
             }
-            let now = w.clock.now();
-            if now >= deadline || w.tickets.ended().is_some() {
+            let now = self.core.clock.now();
+            if now >= deadline || self.core.tickets.ended().is_some() {
                 return false;
             }
-            w.background.wake();
-            w.wait_for_progress(turn, (deadline - now).min(Duration::from_millis(20)));
+            self.core.background.wake();
+            self.core.wait_for_progress(turn, (deadline - now).min(Duration::from_millis(20)));
         }
     }
 
     /// Waits for a fence check that begins after this call, for at most `most`. Returns whether it was clear. Unlike
     /// the wait of a commit it does not count as a stall.
-    pub fn is_still_writer(&self, w: &Writer, most: Duration) -> bool {
-        let check = w.tickets.next_check();
+    pub fn is_still_writer(&self, most: Duration) -> bool {
+        let check = self.core.tickets.next_check();
         // Without inotify the slots' workers answer, and that takes a moment.
-        let deadline = w.clock.now().saturating_add(most.max(AGAIN));
-        while !w.tickets.is_over() && w.clock.now() < deadline {
-            w.check_fence();
-            let turn = w.progress.turn();
-            if w.tickets.is_clear(check) {
+        let deadline = self.core.clock.now().saturating_add(most.max(AGAIN));
+        while !self.core.tickets.is_over() && self.core.clock.now() < deadline {
+            self.check_fence();
+            let turn = self.core.progress.turn();
+            if self.core.tickets.is_clear(check) {
                 break;
             }
-            w.wait_for_progress(turn, Duration::from_millis(5));
+            self.core.wait_for_progress(turn, Duration::from_millis(5));
         }
-        w.tickets.is_clear(check)
+        self.core.tickets.is_clear(check)
     }
 
     /// Waits until a commit is acknowledged or the volume ends, for at most `most`.
-    pub fn wait_decided(&self, w: &Writer, awaited: impl Into<Awaited>, most: Duration) {
+    pub fn wait_decided(&self, awaited: impl Into<Awaited>, most: Duration) {
         let awaited = awaited.into();
-        let deadline = w.clock.now().saturating_add(most);
+        let deadline = self.core.clock.now().saturating_add(most);
         let parked = Arc::new(Parked::new());
-        let mut ticked = w.clock.now();
+        let mut ticked = self.core.clock.now();
         // Nothing else notices in time that one of the first four slots is late.
-        let mut backoff = Backoff::new(if w.options.stagger { LATE } else { AGAIN }, AGAIN);
+        let mut backoff = Backoff::new(if self.core.options.stagger { LATE } else { AGAIN }, AGAIN);
         loop {
-            if w.tickets.ask_for_check(awaited) {
-                self.poll_soon(w);
+            if self.core.tickets.ask_for_check(awaited) {
+                self.poll_soon();
             }
-            let now = w.clock.now();
-            if w.tickets.has_reached(awaited) || w.tickets.is_over() || now >= deadline {
+            let now = self.core.clock.now();
+            if self.core.tickets.has_reached(awaited) || self.core.tickets.is_over() || now >= deadline {
                 return;
             }
             if now >= ticked + AGAIN {
@@ -248,33 +283,32 @@ impl Replication {
                     replicator.tick(now);
                 }
             }
-            if w.drive() {
+            if self.core.drive() {
                 continue;
             }
-            let Some(key) = w.tickets.register(awaited, Waiter::Thread(parked.clone())) else { return };
+            let Some(key) = self.core.tickets.register(awaited, Waiter::Thread(parked.clone())) else { return };
             // The replicator may have gone idle just before the append was published.
-            self.poll_soon(w);
-            if !w.tickets.has_reached(awaited) {
+            self.poll_soon();
+            if !self.core.tickets.has_reached(awaited) {
                 parked.park((deadline - now).min(backoff.advance()));
             }
-            w.tickets.forget(key);
+            self.core.tickets.forget(key);
         }
     }
 
     /// The freed ranges, according to the newest manifest.
-    pub fn freed(&self, w: &Writer) -> FreedRanges {
-        self.lock(w).freed().clone()
+    pub fn freed(&self) -> FreedRanges {
+        self.lock().freed().clone()
     }
 
     /// A named manifest frees these ranges.
-    pub fn apply_freed(&self, w: &Writer, freed: &FreedRanges) {
-        let mut replicator = self.lock(w);
+    pub fn apply_freed(&self, freed: &FreedRanges) {
+        let mut replicator = self.lock();
         replicator.set_freed(freed.clone());
         let kept = replicator.kept().to_vec();
         drop(replicator);
-        w.log_buffer.set_limit(log_limit(&kept, w.options.extents_max()));
+        self.core.log_buffer.set_limit(log_limit(&kept, self.core.options.extents_max()));
         *self.kept.write() = kept;
-        w.cleaner.exhausted.store(false, Ordering::Relaxed);
     }
 
     /// No log is kept below this address.
@@ -283,14 +317,106 @@ impl Replication {
     }
 
     /// The bytes of all extents that hold log, and the limit.
-    pub fn log_bytes(&self, w: &WriterCore, tail: Lsn) -> (u64, u64) {
+    pub fn log_bytes(&self, tail: Lsn) -> (u64, u64) {
         let held = extent_count(&self.kept.read(), tail);
-        (held * format::EXTENT, w.options.extents_max() * format::EXTENT)
+        (held * format::EXTENT, self.core.options.extents_max() * format::EXTENT)
     }
 
     /// The error for an MTR that is refused because the log has reached its limit.
-    pub fn volume_full(&self, w: &WriterCore, tail: Lsn) -> WriteError {
-        let (holds, most) = self.log_bytes(w, tail);
+    pub fn volume_full(&self, tail: Lsn) -> WriteError {
+        let (holds, most) = self.log_bytes(tail);
         WriteError::VolumeFull { holds, most }
+    }
+
+    /// Has the background thread deliver an event.
+    pub fn report(&self, event: crate::health::event::Event) {
+        self.lock().report(event);
+        self.core.background.wake_now();
+    }
+
+    /// Records an action in the audit trail, if there is one.
+    pub fn record(&self, action: crate::health::event::Action, subject: &str, failure: Option<String>) {
+        if self.core.reads.is_here() {
+            self.core.options.record(action, (self.core.epoch, self.core.tickets.vdl()), subject, failure, |event| {
+                self.report(event)
+            });
+        }
+    }
+
+    /// Ends the volume soon if another process has claimed it.
+    pub fn check_fence(&self) {
+        self.lock().want_fence_check();
+        self.poll();
+    }
+
+    /// Calls `work`, which may write nothing. Its success counts only if no other writer has taken over (I79).
+    pub fn done_as_writer(&self, most: Duration, work: impl FnOnce() -> bool) -> bool {
+        let deadline = self.core.clock.now().saturating_add(most);
+        self.core.reads.is_here() && work() && self.is_still_writer(deadline.saturating_sub(self.core.clock.now()))
+    }
+
+    /// Has another thread run the replicator, which checks the fence and begins writes. A task must not wait for that,
+    /// nor for the background thread, which may be reading a disk.
+    pub fn poll_elsewhere(self: &Arc<Self>) {
+        if self.core.is_driven() {
+            return self.poll_soon();
+        }
+        if self.poller.has_queue() {
+            return;
+        }
+        let weak = Arc::downgrade(self);
+        let poll = move || or_end(&weak, || weak.upgrade().iter().for_each(|replication| replication.poll_soon()));
+        if self.poller.submit(Box::new(poll)).is_err() {
+            self.core.background.wake_now();
+        }
+    }
+
+    /// Whether a commit that was appended at this time, in microseconds, is sent off at once.
+    ///
+    /// While a log write is under way further commits join the next group, which is sent when that write ends.
+    /// Otherwise a fast disk would get a write for each small commit.
+    #[inline]
+    pub fn sends_at_once(&self, appended_us: u64) -> bool {
+        let gathers = appended_us < self.gathers_until_us.load(Ordering::Relaxed);
+        self.idle.load(Ordering::SeqCst) && !gathers
+    }
+
+    pub fn slow_slots(&self) -> &SlowSlots {
+        &self.slow
+    }
+
+    /// The board on which the members see the log. The first call makes it.
+    pub fn board(&self, make: impl FnOnce() -> Arc<Board>) -> Arc<Board> {
+        let mut replicator = self.lock();
+        self.members.board(|| {
+            let board = make();
+            replicator.post_to(board.clone());
+            seeded_bug!(PublishedShown: board.set_vdl(self.core.log_buffer.published()));
+            board
+        })
+    }
+
+    /// Why the bucket did not give the last frame that repair asked for.
+    pub fn fetch_trouble(&self) -> Option<String> {
+        self.fetch_trouble.lock().clone()
+    }
+
+    pub fn set_fetch_trouble(&self, why: Option<String>) {
+        *self.fetch_trouble.lock() = why;
+    }
+}
+
+/// Runs the work of a thread that the volume needs. If it panics (a bug) the volume ends, so that no caller waits for
+/// work that will never be done.
+pub(super) fn or_end(weak: &Weak<Replication>, work: impl FnOnce()) {
+    if let Err(why) = panics::caught(work)
+        && let Some(replication) = weak.upgrade()
+    {
+        replication
+            .core
+            .tickets
+            .end(EndReason::Stalled(format!("{why}; open it again, and please report what was printed")));
+        replication.notify();
+        replication.core.background.wake_now();
     }
 }

@@ -1,8 +1,8 @@
-//! Wakes those who wait for a newer durable state. They are kept apart from commits, because a commit that is waited for
-//! keeps the background thread awake, and ends the gathering of a group.
+//! Wakes those who wait for a newer durable state. They are kept apart from commits, because a commit that is waited
+//! for keeps the background thread awake, and ends the gathering of a group.
 
 use crate::base::lsn::Lsn;
-use crate::engine::writer::WriterCore;
+use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::{CommitTickets, Waiter};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
@@ -25,9 +25,9 @@ impl Notices {
 
     /// Wakes `waker` when VDL reaches `lsn` or the volume ends. The caller must look at both again after this call.
     /// Returns the key for [`Notices::forget`].
-    pub fn register(&self, w: &WriterCore, lsn: Lsn, waker: Waker) -> Option<(Lsn, u64)> {
+    pub fn register(&self, core: &WriterCore, lsn: Lsn, waker: Waker) -> Option<(Lsn, u64)> {
         if !self.is_used.swap(true, Ordering::SeqCst) {
-            w.background.wake_now();
+            core.background.wake_now();
         }
         self.waiting.register(lsn, Waiter::Task(waker))
     }

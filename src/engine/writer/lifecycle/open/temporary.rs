@@ -17,6 +17,7 @@ use crate::engine::slot::in_memory::{MemoryDisk, MemorySlots};
 use crate::engine::slot::placement::io_at;
 use crate::engine::writer::clock::SystemClock;
 use crate::engine::writer::lifecycle::open::{OpenVolume, build, new_id};
+use crate::engine::writer::replication::Replication;
 use crate::engine::writer::{Writer, background};
 use crate::error::OpenError;
 use std::io;
@@ -34,9 +35,9 @@ pub(super) struct MemoryParts {
 
 impl MemoryParts {
     /// Waits until the files are gone, and the threads have ended. The writer must have been stopped.
-    pub fn free(&self, writer: &Writer) {
+    pub fn free(&self, replication: &Replication) {
         let deadline = Instant::now() + FILES_CLOSED_MAX;
-        let disk = writer.replicator().close_disk();
+        let disk = replication.lock().close_disk();
         for end in disk.iter().chain([&self.background]) {
             end.wait(deadline);
         }

@@ -5,11 +5,11 @@ use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::format::patch::Patch;
 use crate::engine::page::fork_base::{ForkBase, INHERITED};
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
-use crate::engine::writer::{Writer, WriterCore};
+use crate::engine::writer::commit::Committer;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::{ReadError, WriteError};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 
 /// The most bytes that a record takes beside its payload.
 const RECORD: usize = 128;
@@ -31,41 +31,41 @@ enum FirstChange {
 type FirstChanges = BTreeMap<PageId, FirstChange>;
 
 /// Appends a user's MTR, and returns its end.
-pub(crate) fn append(w: &Writer, content: &MtrContent) -> Result<Lsn, WriteError> {
-    w.check_open()?;
-    let base = w.reads.needed_base()?.ok_or(ReadError::ParentGone)?;
+pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn, WriteError> {
+    committer.core.check_open()?;
+    let base = committer.core.reads.needed_base()?.ok_or(ReadError::ParentGone)?;
     // Two MTRs must not both make the first record of a page.
-    let alone = w.first_writes.lock();
-    let mut first = first_changes(w, &base, content)?;
-    let marked = unmarked(w, &base, content)?;
+    let alone = committer.first_writes.lock();
+    let mut first = first_changes(&committer.core, &base, content)?;
+    let marked = unmarked(&committer.core, &base, content)?;
     if first.is_empty() && marked.is_empty() {
         drop(alone);
-        return w.appender.append(w, content);
+        return committer.append_admitted(content);
     }
-    if logged_bytes(w, content, &first) > INLINE_MAX {
-        copy_ahead(w, &base, content, &first)?;
+    if logged_bytes(&committer.core, content, &first) > INLINE_MAX {
+        copy_ahead(committer, &base, content, &first)?;
         first.retain(|_, change| *change != FirstChange::Patched);
     }
-    let mut own = with_whole_pages(w, &base, content, &first)?;
-    let marks = add_marks(w, &base, &marked, &mut own)?;
-    let end = w.appender.append(w, &own)?;
+    let mut own = with_whole_pages(&committer.core, &base, content, &first)?;
+    let marks = add_marks(&committer.core, &base, &marked, &mut own)?;
+    let end = committer.append_admitted(&own)?;
     // The caller counts a page of the parent as freed, too.
     let made = first.values().filter(|change| **change != FirstChange::Expected).count();
-    w.appender.made_pages.fetch_add((made + marks) as u64, Ordering::Relaxed);
+    committer.appender.count_made(made + marks);
     Ok(end)
 }
 
-fn has_record(w: &WriterCore, page: PageId) -> Result<bool, ReadError> {
-    let look = || w.reads.pages.newest(page, || Lsn::MAX).map(|head| head.is_some());
+fn has_record(core: &WriterCore, page: PageId) -> Result<bool, ReadError> {
+    let look = || core.reads.pages.newest(page, || Lsn::MAX).map(|head| head.is_some());
     // A checkpoint may have freed the node that the first look was led to.
     look().or_else(|_| look())
 }
 
 /// The pages of the parent that the MTR names, and that the fork has neither written nor freed.
-fn first_changes(w: &Writer, base: &ForkBase, content: &MtrContent) -> Result<FirstChanges, WriteError> {
+fn first_changes(core: &WriterCore, base: &ForkBase, content: &MtrContent) -> Result<FirstChanges, WriteError> {
     let is_inherited = |page| -> Result<bool, ReadError> {
-        let is_old = base.mark_of(page).is_some() && !has_record(w, page)?;
-        Ok(is_old && base.shows(page, |marks| w.read_newest(marks))? && base.has(page)?)
+        let is_old = base.mark_of(page).is_some() && !has_record(core, page)?;
+        Ok(is_old && base.shows(page, |marks| core.read_newest(marks))? && base.has(page)?)
     };
     let mut first = FirstChanges::new();
     for MtrChange { page, what, .. } in &content.changes {
@@ -94,21 +94,21 @@ fn first_changes(w: &Writer, base: &ForkBase, content: &MtrContent) -> Result<Fi
 }
 
 /// The freed pages that would be read from the parent again without a mark.
-fn unmarked(w: &Writer, base: &ForkBase, content: &MtrContent) -> Result<BTreeSet<PageId>, ReadError> {
+fn unmarked(core: &WriterCore, base: &ForkBase, content: &MtrContent) -> Result<BTreeSet<PageId>, ReadError> {
     let mut all = BTreeSet::new();
     for change in content.changes.iter().filter(|change| matches!(change.what, ChangeKind::Free)) {
-        if base.shows(change.page, |marks| w.read_newest(marks))? {
+        if base.shows(change.page, |marks| core.read_newest(marks))? {
             all.insert(change.page);
         }
     }
     Ok(all)
 }
 
-fn logged_bytes(w: &WriterCore, content: &MtrContent, first: &FirstChanges) -> usize {
+fn logged_bytes(core: &WriterCore, content: &MtrContent, first: &FirstChanges) -> usize {
     let others = content.changes.iter().filter(|change| !first.contains_key(&change.page));
     let whole = first.values().filter(|change| matches!(change, FirstChange::Patched | FirstChange::Replaced));
     others.map(|change| change.what.payload().len() + RECORD).sum::<usize>()
-        + whole.count() * (w.geometry.page_size as usize + RECORD)
+        + whole.count() * (core.geometry.page_size as usize + RECORD)
 }
 
 /// An empty MTR that may take the same space as `like`, and fails after the same rewinds.
@@ -117,28 +117,33 @@ fn beside(like: &MtrContent) -> MtrContent {
 }
 
 /// Copies the pages that are to be patched into the fork. They keep their contents and their version.
-fn copy_ahead(w: &Writer, base: &ForkBase, content: &MtrContent, first: &FirstChanges) -> Result<(), WriteError> {
+fn copy_ahead(
+    committer: &Committer,
+    base: &ForkBase,
+    content: &MtrContent,
+    first: &FirstChanges,
+) -> Result<(), WriteError> {
     let patched = first.iter().filter(|(_, change)| **change == FirstChange::Patched).map(|(page, _)| *page);
-    for pages in patched.collect::<Vec<_>>().chunks(COPIED_MAX / w.geometry.page_size as usize) {
+    for pages in patched.collect::<Vec<_>>().chunks(COPIED_MAX / committer.core.geometry.page_size as usize) {
         let mut copies = MtrContent { copies_inherited: true, ..beside(content) };
         for page in pages {
             let what = ChangeKind::Put(base.read(*page)?.into_bytes());
             copies.changes.push(MtrChange { page: *page, what, fresh: true });
         }
-        w.appender.append(w, &copies)?;
-        w.appender.made_pages.fetch_add(pages.len() as u64, Ordering::Relaxed);
+        committer.append_admitted(&copies)?;
+        committer.appender.count_made(pages.len());
     }
     Ok(())
 }
 
 /// The MTR with one image in place of all changes of each page of the parent.
 fn with_whole_pages(
-    w: &WriterCore,
+    core: &WriterCore,
     base: &ForkBase,
     content: &MtrContent,
     first: &FirstChanges,
 ) -> Result<MtrContent, ReadError> {
-    let page_size = w.geometry.page_size as usize;
+    let page_size = core.geometry.page_size as usize;
     let mut own = MtrContent {
         changes: content.changes.iter().filter(|change| !first.contains_key(&change.page)).cloned().collect(),
         expected: content.expected.iter().filter(|(page, _)| !first.contains_key(page)).copied().collect(),
@@ -160,12 +165,17 @@ fn with_whole_pages(
 }
 
 /// Adds the marks of freed pages to an MTR. Returns the number of new pages of marks.
-fn add_marks(w: &Writer, base: &ForkBase, freed: &BTreeSet<PageId>, own: &mut MtrContent) -> Result<usize, ReadError> {
+fn add_marks(
+    core: &WriterCore,
+    base: &ForkBase,
+    freed: &BTreeSet<PageId>,
+    own: &mut MtrContent,
+) -> Result<usize, ReadError> {
     let marks: Vec<(PageId, usize)> = freed.iter().filter_map(|page| base.mark_of(*page)).collect();
     let mut new = 0;
     for on_page in marks.chunk_by(|a, b| a.0 == b.0) {
         let page = on_page[0].0;
-        if !has_record(w, page)? {
+        if !has_record(core, page)? {
             own.changes.push(MtrChange { page, what: ChangeKind::Zero, fresh: true });
             new += 1;
         }

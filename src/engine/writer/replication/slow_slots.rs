@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The longest that all appends together wait for a slot to write one frame. A slot that hangs delays them once for this
-/// time, and one that writes less than 20 MiB a second falls behind.
+/// The longest that all appends together wait for a slot to write one frame. A slot that hangs delays them once for
+/// this time, and one that writes less than 20 MiB a second falls behind.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// The slot that lacks most of the log, and how long appends have waited for it.
@@ -29,8 +29,8 @@ impl SlowSlots {
         self.frame.store(lowest.floor(format::FRAME).0, Ordering::Relaxed);
     }
 
-    /// Whether an append up to `end` has to wait, because its last frame, or the next one, would take the place of the frame
-    /// that the slot writes.
+    /// Whether an append up to `end` has to wait, because its last frame, or the next one, would take the place of the
+    /// frame that the slot writes.
     pub fn must_wait(&self, end: Lsn, now: Duration) -> bool {
         let frame = self.frame.load(Ordering::Relaxed);
         if end.0 < frame.saturating_add(ring::SPAN - format::FRAME) {

@@ -1,17 +1,16 @@
-//! Decides whether an append goes on, waits, or is refused. The appender does the waiting.
+//! Decides whether an append goes on, waits, or is refused. The committer does the waiting.
 
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
-use crate::engine::writer::WriterCore;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::MtrContent;
 use crate::engine::writer::append::prepare::AppendError;
-use crate::engine::writer::append::slow_slots::SlowSlots;
-use crate::engine::writer::checkpoint::checkpointer::Checkpointer;
 use crate::engine::writer::cleaner::throttle::{CREDIT_WAIT, WriteThrottle};
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
+use crate::engine::writer::replication::slow_slots::SlowSlots;
+use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// What an append does next.
@@ -119,7 +118,6 @@ impl<'a> AppendAdmission<'a> {
         throttle: &WriteThrottle,
         backup: &BackupWatch,
         slow: &SlowSlots,
-        checkpointer: &Checkpointer,
     ) -> Option<AppendWait> {
         if throttle.is_on() && self.core.clock.now() < self.begun + CREDIT_WAIT {
             return Some(AppendWait::Credit);
@@ -131,7 +129,7 @@ impl<'a> AppendAdmission<'a> {
         if slow.must_wait(appender.appended() + self.bytes, self.core.clock.now()) {
             return Some(AppendWait::SlowSlot);
         }
-        checkpointer.overlay_is_full(self.core).then_some(AppendWait::Overlay)
+        self.core.overlay_is_full().then_some(AppendWait::Overlay)
     }
 
     /// Whether the append may wait again if the reason lasts.
@@ -152,7 +150,7 @@ impl<'a> AppendAdmission<'a> {
     pub fn after_failure(
         &mut self,
         failure: AppendError,
-        appender: &Appender,
+        space_waits: &AtomicU64,
         supply: &impl SpaceSupply,
     ) -> AppendVerdict {
         match failure {
@@ -163,7 +161,7 @@ impl<'a> AppendAdmission<'a> {
             AppendError::Full => self.at_log_limit(supply),
             AppendError::Space(end) => {
                 if !std::mem::replace(&mut self.counted_wait, true) {
-                    appender.space_waits.fetch_add(1, Ordering::Relaxed);
+                    space_waits.fetch_add(1, Ordering::Relaxed);
                 }
                 self.not_allocated(end, supply)
             }

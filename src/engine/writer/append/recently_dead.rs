@@ -1,0 +1,35 @@
+//! Notes the page images that commits replace or free, for the estimates of the cleaner.
+
+use crate::base::lsn::{Lsn, PageId};
+use crate::engine::page::cache::PageHead;
+use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
+use crate::engine::writer::append::prepare::ByPage;
+use parking_lot::Mutex;
+
+/// The most dead images that wait to be counted; more are dropped.
+const DIED_MAX: usize = 16 << 10;
+
+/// Page images that commits replaced or freed since the cleaner looked last. They keep the estimates current between
+/// two samples. Estimates only rank extents, so some may be missing.
+#[derive(Default)]
+pub struct RecentlyDead(Mutex<Vec<Lsn>>);
+
+impl RecentlyDead {
+    /// An MTR replaced the versions in `before`. `image` tells for which patched pages it contains an image.
+    pub fn record(&self, content: &MtrContent, mut before: ByPage<Option<PageHead>>, image: impl Fn(PageId) -> bool) {
+        let whole = |c: &&MtrChange| !c.fresh && (!matches!(c.what, ChangeKind::Patch { .. }) || image(c.page));
+        let whole = content.changes.iter().filter(whole);
+        let heads = whole.filter_map(|c| Some((before.remove(&c.page).flatten()?, matches!(c.what, ChangeKind::Free))));
+        let mut died = self.0.lock();
+        for (head, is_freed) in heads.take(DIED_MAX - died.len()) {
+            let image = if head.depth == 0 { Some(head.lsn) } else { Some(head.base).filter(|base| !base.is_none()) };
+            // A page is freed without being read, so its image may not be known. That of a journal's page is near its
+            // deltas.
+            died.extend(image.or(is_freed.then_some(head.lsn)));
+        }
+    }
+
+    pub(super) fn take(&self) -> Vec<Lsn> {
+        std::mem::take(&mut *self.0.lock())
+    }
+}

@@ -1,0 +1,117 @@
+//! A rewind: makes an older state the newest one again.
+//!
+//! A rewind is a checkpoint of the older state, made from that state's base and the log since. Its manifest is an
+//! ordinary MTR: an open that finds it in the log forgets the changes before it. Snapshots and the history window are
+//! changed by checkpoints as well ([`RetentionChange`]).
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
+use crate::engine::page::views::ReadPoint;
+use crate::engine::writer::checkpoint::Checkpointer;
+use crate::engine::writer::checkpoint::steps::Checkpoint;
+use crate::engine::writer::past::retention_change::RetentionChange;
+use crate::error::{HistoryError, ReadError};
+
+/// A rewind under way.
+pub(crate) struct Rewind {
+    view: ReadPoint,
+    lsn: Lsn,
+    phase: RewindPhase,
+    /// The end of the manifest of an earlier rewind, if one was in the log.
+    before: Option<Lsn>,
+}
+
+enum RewindPhase {
+    /// Waits until everything that was appended is durable.
+    Drain,
+    /// Pins the present state by a checkpoint, which ends when the page index is newer than this generation.
+    Undo(Option<u64>),
+    /// Writes the checkpoint of the older state.
+    Rewind(Lsn, Option<u64>),
+}
+
+impl Rewind {
+    /// Starts a rewind. From here on nothing else is appended, until the rewind has ended or is given up.
+    pub fn begin(owner: &Checkpointer, view: ReadPoint, lsn: Lsn) -> Result<Rewind, HistoryError> {
+        let append = owner.core.log_buffer.lock();
+        owner.core.check_open()?;
+        if !owner.timeline.start_rewind(append.tail()) {
+            return Err(HistoryError::Busy);
+        }
+        drop(append);
+        Ok(Rewind { view, lsn, phase: RewindPhase::Drain, before: owner.timeline.end() })
+    }
+
+    /// Goes as far as it can without waiting. Returns the address of the state before the rewind once the rewind is
+    /// done.
+    pub fn step(&mut self, owner: &Checkpointer) -> Result<Option<Lsn>, HistoryError> {
+        owner.core.check_open()?;
+        loop {
+            let generation = owner.core.reads.pages.map().generation;
+            match &mut self.phase {
+                RewindPhase::Drain => {
+                    let from = owner.timeline.rewind_from();
+                    if owner.core.log_buffer.published() < from || owner.core.tickets.vdl() < owner.appender.appended()
+                    {
+                        return Ok(None);
+                    }
+                    self.phase = RewindPhase::Undo(None);
+                }
+                RewindPhase::Undo(None) => {
+                    match owner.begin_alone(|| Checkpoint::begin_with(owner, RetentionChange::Undo))? {
+                        None => return Ok(None),
+                        before => self.phase = RewindPhase::Undo(before),
+                    }
+                }
+                RewindPhase::Undo(Some(before)) if generation == *before => return Ok(None),
+                RewindPhase::Undo(_) => {
+                    let pins = &owner.timeline.retention().pins;
+                    let undo = pins.iter().rev().find(|p| p.is_undo()).map(|p| p.lsn);
+                    let lost = "the present state was not kept: please report this";
+                    self.phase = RewindPhase::Rewind(undo.ok_or_else(|| HistoryError::Late(lost.into()))?, None);
+                }
+                RewindPhase::Rewind(undo, None) => {
+                    let (undo, map) = (*undo, self.view.layers().ok_or(ReadError::ReadPointGone(self.lsn))?);
+                    // No other checkpoint can end, and free log, while this closure runs.
+                    let begin = || {
+                        // Nothing is freed of a state that is kept. Of another one a part may be gone.
+                        let kept = owner.timeline.retention().can_restore(map.redo, self.lsn);
+                        if !kept && owner.cleaner_state.lock().freed_since(map.generation) {
+                            return Err(HistoryError::GivenBack(self.lsn));
+                        }
+                        Ok(Some(Checkpoint::rewind(owner, &map, self.lsn)))
+                    };
+                    match owner.begin_alone(begin)? {
+                        None => return Ok(None),
+                        before => self.phase = RewindPhase::Rewind(undo, before),
+                    }
+                }
+                RewindPhase::Rewind(_, Some(before)) if generation == *before => return Ok(None),
+                // The new index can be seen a moment before the new timeline, and an MTR that began in between would
+                // fail.
+                RewindPhase::Rewind(..) if owner.timeline.is_on() => return Ok(None),
+                RewindPhase::Rewind(undo, _) => return Ok(Some(*undo)),
+            }
+        }
+    }
+
+    /// Gives the rewind up, so that others can append again. False if its manifest is already in the log: it takes
+    /// effect once that is durable.
+    pub fn give_up(&self, owner: &Checkpointer) -> bool {
+        let mut running = owner.running.lock();
+        if owner.timeline.end() > self.before {
+            return false;
+        }
+        // Only the rewind's own checkpoint is dropped. One of an earlier rewind may be in the log, and must still be
+        // named.
+        let began = matches!(self.phase, RewindPhase::Rewind(_, Some(_)));
+        seeded_bug!(GiveUpForgets: began = true);
+        if began && running.as_ref().is_some_and(Checkpoint::rewinds) {
+            *running = None;
+        }
+        owner.timeline.end_rewind();
+        drop(running);
+        owner.core.progress.moved();
+        true
+    }
+}

@@ -1,0 +1,552 @@
+//! A checkpoint: writes the changes since the last one into the page table, and then a manifest with the table's root.
+//!
+//! It runs in steps beside commits. Each step appends some nodes as an ordinary MTR. A crash in between costs only the
+//! space of these nodes, because no manifest names them. The checkpoint has ended when four superblocks name its
+//! manifest, which must lie below VDL.
+//!
+//! Leaves with few changes are not written: their changes go into a run, see [`pending`].
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, PageId};
+use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
+use crate::engine::checkpoint::manifest::Manifest;
+use crate::engine::checkpoint::page_table::{self, FANOUT, PageEntry, TableRoot};
+use crate::engine::checkpoint::pending::{self, EntryChange, LeafChoice, PendingChanges, RUNS_MAX};
+use crate::engine::checkpoint::records::CheckpointRecord;
+use crate::engine::checkpoint::retention::{RestoreBase, Retention};
+use crate::engine::page::cache::PageIndex;
+use crate::engine::page::overlay::{Layer, PageVersion};
+use crate::engine::seal::keyring::KeyList;
+use crate::engine::writer::append::prepare::AppendError;
+use crate::engine::writer::checkpoint::Checkpointer;
+use crate::engine::writer::checkpoint::FrozenLayer;
+use crate::engine::writer::past::retention_change::RetentionChange;
+use crate::engine::writer::shared::WriterCore;
+use crate::engine::writer::tickets::EndReason;
+use crate::error::older_releases::FORMER_KEYS;
+use crate::error::{HistoryError, KeyError, ReadError, WriteError};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Leaves that one step appends. These 64 KiB are the most that a commit behind them waits for.
+const LEAVES: usize = 4;
+
+/// A checkpoint under way.
+pub struct Checkpoint {
+    /// The redo point: everything below is in this checkpoint, and a log group begins here.
+    redo: Lsn,
+    /// The layer that is written; none for a rewind.
+    frozen: Option<Arc<Layer>>,
+    /// The changed entries of the page table, in the order of the pages.
+    changes: Vec<EntryChange>,
+    /// Which changes go into leaves, and which into a run.
+    choice: LeafChoice,
+    /// How many of the leaves, and then of the run's records, were appended.
+    done: usize,
+    /// Ranges that the cleaner emptied of pages. Table nodes that lie there are relocated by this checkpoint.
+    victims: Vec<LogRange>,
+    /// Ranges that this checkpoint frees: of these and earlier ones, those that no past state needs.
+    gives_back: Vec<LogRange>,
+    freed: FreedRanges,
+    /// The retention after this checkpoint, as its manifest will say it.
+    past: Retention,
+    wall_us: u64,
+    age_us: u64,
+    /// The state that a rewind restores; 0 for an ordinary checkpoint.
+    rewound: Lsn,
+    /// The rewound state is the newest one already.
+    taken_up: bool,
+    /// Leaves that lie in an emptied range, in order.
+    moving: Vec<u64>,
+    /// The page table's root. Nodes and runs are entered as they are appended.
+    root: TableRoot,
+    /// The run's records.
+    parts: Vec<CheckpointRecord>,
+    /// The run replaces all older ones.
+    anew: bool,
+    /// Upper nodes with new leaves, which must be written.
+    uppers: BTreeMap<u64, Vec<u64>>,
+    pages: u64,
+    next_page: u64,
+    phase: CheckpointPhase,
+    /// The keys that its manifest lists.
+    keys: Option<KeyList>,
+}
+
+enum CheckpointPhase {
+    /// Looks for table nodes in emptied ranges. The number of upper nodes that were searched.
+    Victims(usize),
+    Leaves,
+    Uppers,
+    /// After the leaves, because a run overrides leaves at lower addresses only.
+    Run,
+    Manifest,
+    /// The manifest was appended at `at`, and is durable once VDL reaches `end`.
+    Durable {
+        at: Lsn,
+        end: Lsn,
+    },
+    /// Superblocks are being written that name the manifest.
+    Naming {
+        at: Lsn,
+    },
+}
+
+/// The result of a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CheckpointStep {
+    /// The next step can follow at once.
+    More,
+    /// The next step has to wait: for VDL, space or a superblock.
+    Wait,
+    Done,
+}
+
+impl Checkpoint {
+    /// Freezes the layer. None if there is nothing to write, or one is under way.
+    pub fn begin(owner: &Checkpointer) -> Option<Checkpoint> {
+        match Checkpoint::begin_with(owner, None) {
+            Ok(checkpoint) => checkpoint,
+            Err(_) => unreachable!("only a change of the retention can fail"),
+        }
+    }
+
+    /// Begins a checkpoint that also changes the retention.
+    pub fn begin_with(
+        owner: &Checkpointer,
+        ask: impl Into<Option<RetentionChange>>,
+    ) -> Result<Option<Checkpoint>, HistoryError> {
+        let (wall_us, age_us) = (owner.core.clock.wall_us(), owner.timeline.age_us(&owner.core));
+        let mut past = owner.timeline.retention().clone();
+        // A refused change must leave everything as it was. The redo point is filled in below.
+        let mut undo = false;
+        if let Some(ask) = ask.into() {
+            undo = matches!(ask, RetentionChange::Undo);
+            if let RetentionChange::HoldFork { data_key: Some(number), .. } = ask {
+                // A change of keys has begun since the fork was made.
+                if owner.core.key_store().newest_number() != number {
+                    return Err(KeyError::Limit(FORMER_KEYS).into());
+                }
+            }
+            ask.apply(&mut past, wall_us, age_us)?;
+        }
+        let Some(FrozenLayer { redo, layer: frozen, map, stamps }) = owner.freeze() else { return Ok(None) };
+        past.pins.iter_mut().filter(|p| p.redo.is_none()).for_each(|p| (p.lsn, p.redo) = (redo, redo));
+        // Before a rewind nothing is freed, because the state to go back to may need it.
+        let victims = if undo { Vec::new() } else { owner.cleaner_state.lock().ready(redo) };
+        let base = RestoreBase { redo, wall_us, age_us, ..RestoreBase::default() };
+        past.checkpoint(base, stamps, &victims);
+        let mut freed = owner.replication.freed();
+        let gives_back = if undo { Vec::new() } else { past.release(&mut freed) };
+        freed.absorb(owner.replication.lock().history());
+        // Records below the redo point may be reserved and not encoded yet: their versions are in the layer already.
+        let changes = sorted(&[&frozen], redo);
+        Ok(Some(Checkpoint {
+            redo,
+            frozen: Some(frozen),
+            changes,
+            choice: LeafChoice::default(),
+            done: 0,
+            victims,
+            gives_back,
+            freed,
+            past,
+            wall_us,
+            age_us,
+            rewound: Lsn::NONE,
+            taken_up: false,
+            moving: Vec::new(),
+            root: (*map.root).clone(),
+            parts: Vec::new(),
+            anew: false,
+            uppers: BTreeMap::new(),
+            pages: map.pages,
+            next_page: owner.appender.next_page(),
+            phase: CheckpointPhase::Victims(0),
+            keys: None,
+        }))
+    }
+
+    /// A checkpoint of an older state, which becomes the newest one when the checkpoint is durable. Nothing else is
+    /// appended meanwhile, and the present state is in the page table already.
+    pub fn rewind(owner: &Checkpointer, state: &PageIndex, at: Lsn) -> Checkpoint {
+        let (wall_us, age_us) = (owner.core.clock.wall_us(), owner.timeline.age_us(&owner.core));
+        let mut append = owner.core.log_buffer.lock();
+        append.close_group();
+        let (redo, stamps) = (append.tail(), owner.timeline.take_stamps());
+        drop(append);
+        let mut past = owner.timeline.retention().clone();
+        past.made_from(state.redo);
+        past.checkpoint(RestoreBase { redo, rewound: at, wall_us, age_us, ..RestoreBase::default() }, stamps, &[]);
+        let layers: Vec<&Arc<Layer>> = state.frozen.iter().chain([&state.current]).collect();
+        Checkpoint {
+            redo,
+            frozen: None,
+            changes: sorted(&layers, at),
+            choice: LeafChoice::default(),
+            done: 0,
+            victims: Vec::new(),
+            // The next checkpoint frees what is no longer needed.
+            gives_back: Vec::new(),
+            freed: owner.replication.freed(),
+            past,
+            wall_us,
+            age_us,
+            rewound: at,
+            taken_up: false,
+            moving: Vec::new(),
+            root: (*state.root).clone(),
+            parts: Vec::new(),
+            anew: false,
+            uppers: BTreeMap::new(),
+            pages: state.pages,
+            next_page: owner.appender.next_page(),
+            phase: CheckpointPhase::Victims(0),
+            keys: None,
+        }
+    }
+
+    /// The retention after this checkpoint.
+    pub fn past(&self) -> &Retention {
+        &self.past
+    }
+
+    /// The checkpoint restores an older state.
+    pub fn rewinds(&self) -> bool {
+        !self.rewound.is_none()
+    }
+
+    /// Does a bounded part of the work. A record that cannot be decoded is not appended, and ends the volume: the last
+    /// manifest and the log behind it have every acknowledged commit.
+    pub fn step(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
+        let step = self.next_step(owner);
+        if let Err(WriteError::Undecodable(e)) = step {
+            owner.core.tickets.end(EndReason::Stalled(e.to_string()));
+            owner.replication.notify();
+        }
+        step
+    }
+
+    fn next_step(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
+        match self.phase {
+            CheckpointPhase::Victims(asked) => self.nodes_in_victims(owner, asked),
+            CheckpointPhase::Leaves if self.done == self.choice.leaves.len() => {
+                self.phase = CheckpointPhase::Uppers;
+                Ok(CheckpointStep::More)
+            }
+            CheckpointPhase::Leaves => self.leaves(owner),
+            CheckpointPhase::Uppers => self.upper_nodes(owner),
+            CheckpointPhase::Run => self.run(owner),
+            CheckpointPhase::Manifest => self.manifest(owner),
+            CheckpointPhase::Durable { at, end } => {
+                let durable = owner.core.tickets.vdl() >= end;
+                seeded_bug!(ManifestAboveVdl: durable = true);
+                if !durable {
+                    owner.replication.poll();
+                    return Ok(CheckpointStep::Wait);
+                }
+                // From now on every open starts from this manifest.
+                if self.rewinds() && !self.taken_up {
+                    self.take_up(owner);
+                }
+                let mut engine = owner.replication.lock();
+                if engine.can_begin_round() {
+                    engine.begin_round(Some((at, self.redo)), None);
+                    self.phase = CheckpointPhase::Naming { at };
+                }
+                Ok(CheckpointStep::Wait)
+            }
+            CheckpointPhase::Naming { at } => {
+                let named = owner.replication.lock().round();
+                match named {
+                    None => Ok(CheckpointStep::Wait),
+                    Some(true) => {
+                        self.end(owner);
+                        Ok(CheckpointStep::Done)
+                    }
+                    // Fewer than four slots took it: try again, when slots may have rejoined.
+                    Some(false) => {
+                        let mut engine = owner.replication.lock();
+                        if engine.can_begin_round() {
+                            engine.begin_round(Some((at, self.redo)), None);
+                        }
+                        Ok(CheckpointStep::Wait)
+                    }
+                }
+            }
+        }
+    }
+
+    /// Searches some upper nodes for leaves in emptied ranges. A node that the table points to is live, so it must be
+    /// relocated.
+    fn nodes_in_victims(&mut self, owner: &Checkpointer, asked: usize) -> Result<CheckpointStep, WriteError> {
+        let within = |lsn: Lsn| self.victims.iter().any(|r| r.from <= lsn && lsn < r.to);
+        let to = (asked + LEAVES).min(self.root.top.len());
+        let done = self.victims.is_empty() || asked == to;
+        seeded_bug!(NodesStay: done = true);
+        if done {
+            self.choose(owner)?;
+            self.phase = CheckpointPhase::Leaves;
+            return Ok(CheckpointStep::More);
+        }
+        for (upper, lsn) in self.root.top.iter().enumerate().take(to).skip(asked).filter(|(_, lsn)| !lsn.is_none()) {
+            let first = upper as u64 * FANOUT;
+            let mut leaves = page_table::numbers(&owner.core.reads.pages.node(PageId(first * FANOUT), *lsn)?);
+            let in_victims = leaves.iter().enumerate().filter(|(_, leaf)| **leaf != 0 && within(Lsn(**leaf)));
+            self.moving.extend(in_victims.map(|(i, _)| first + i as u64));
+            if within(*lsn) {
+                leaves.resize(FANOUT as usize, 0);
+                self.uppers.insert(upper as u64, leaves);
+            }
+        }
+        self.phase = CheckpointPhase::Victims(to);
+        Ok(CheckpointStep::More)
+    }
+
+    /// Decides which leaves are written, and which changes go into a run.
+    fn choose(&mut self, owner: &Checkpointer) -> Result<(), WriteError> {
+        let (options, root) = (&owner.core.options, &self.root);
+        let (cheap, most) = (options.checkpoint_bytes / options.leaves_share, options.overlay_bytes);
+        let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, most);
+        // If a record of a run lies in an emptied range all runs are replaced, because a single record does not tell
+        // which leaves still need it.
+        let within = |lsn: &Lsn| self.victims.iter().any(|r| r.from <= *lsn && *lsn < r.to);
+        let in_victims = root.runs.iter().any(within);
+        seeded_bug!(NodesStay: in_victims = false);
+        let anew = in_victims || root.runs.len() + pending::parts(&choice.run).len() > RUNS_MAX / 2;
+        if anew {
+            choice.run = choice.pending.all().collect();
+        }
+        let parts = (0..).zip(pending::parts(&choice.run)).map(|(number, part)| CheckpointRecord::run(number, part));
+        self.parts = parts.collect::<Result<_, _>>()?;
+        (self.choice, self.anew) = (choice, anew);
+        Ok(())
+    }
+
+    /// Puts changes into the next leaves, and appends them.
+    fn leaves(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
+        let pages = &owner.core.reads.pages;
+        let mut records = Vec::new();
+        let mut made: Vec<(u64, Bytes)> = Vec::new();
+        // Stored only after the append has succeeded, so that a refused append leaves the checkpoint as it was.
+        let (mut done, mut count) = (self.done, self.pages);
+        while let Some(leaf) = self.choice.leaves.get(done).copied()
+            && made.len() < LEAVES
+        {
+            let first = PageId(leaf * FANOUT);
+            let mut entries = self.old_leaf(&owner.core, first)?;
+            entries.resize(FANOUT as usize, 0);
+            let from = self.changes.partition_point(|(page, _)| *page < first);
+            let new = self.changes[from..].iter().take_while(|(page, _)| page.0 / FANOUT == leaf);
+            let new = new.map(|(page, entry)| (page_table::in_leaf(*page), *entry));
+            // A written leaf also takes the changes that were pending in runs.
+            for (i, entry) in self.root.pending.in_leaf(leaf).chain(new) {
+                count = count + u64::from(!entry.is_empty()) - u64::from(entries[i] != 0);
+                entries[i] = entry.raw();
+            }
+            done += 1;
+            let record = CheckpointRecord::node(0, leaf, &entries)?;
+            made.push((leaf, record.payload()));
+            records.push(record);
+        }
+        let Some(lsns) = append(owner, records)? else { return Ok(CheckpointStep::Wait) };
+        for ((leaf, payload), lsn) in made.into_iter().zip(&lsns.0) {
+            pages.keep_node(*lsn, payload);
+            let upper = leaf / FANOUT;
+            if !self.uppers.contains_key(&upper) {
+                let old = self.root.top.get(upper as usize).copied().filter(|l| !l.is_none());
+                let mut numbers = match old {
+                    Some(lsn) => page_table::numbers(&pages.node(PageId(leaf * FANOUT), lsn)?),
+                    None => Vec::new(),
+                };
+                numbers.resize(FANOUT as usize, 0);
+                self.uppers.insert(upper, numbers);
+            }
+            if let Some(numbers) = self.uppers.get_mut(&upper) {
+                numbers[(leaf % FANOUT) as usize] = lsn.0;
+            }
+        }
+        (self.done, self.pages) = (done, count);
+        Ok(CheckpointStep::More)
+    }
+
+    fn old_leaf(&self, core: &WriterCore, page: PageId) -> Result<Vec<u64>, ReadError> {
+        let pages = &core.reads.pages;
+        let Some(upper) = self.root.upper(page) else { return Ok(Vec::new()) };
+        let leaf = Lsn(page_table::entry(&pages.node(page, upper)?, page_table::in_upper(page)));
+        if leaf.is_none() { Ok(Vec::new()) } else { Ok(page_table::numbers(&pages.node(page, leaf)?)) }
+    }
+
+    fn upper_nodes(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
+        let records = self.uppers.iter().take(LEAVES).map(|(i, entries)| CheckpointRecord::node(1, *i, entries));
+        let records = records.collect::<Result<Vec<_>, _>>()?;
+        if records.is_empty() {
+            (self.phase, self.done) = (CheckpointPhase::Run, 0);
+            return Ok(CheckpointStep::More);
+        }
+        let batch: Vec<(u64, Bytes)> = self.uppers.keys().zip(&records).map(|(i, node)| (*i, node.payload())).collect();
+        let Some(lsns) = append(owner, records)? else { return Ok(CheckpointStep::Wait) };
+        for ((i, payload), lsn) in batch.into_iter().zip(&lsns.0) {
+            owner.core.reads.pages.keep_node(*lsn, payload);
+            let at = i as usize;
+            if self.root.top.len() <= at {
+                self.root.top.resize(at + 1, Lsn::NONE);
+            }
+            self.root.top[at] = *lsn;
+            self.uppers.remove(&i);
+        }
+        Ok(CheckpointStep::More)
+    }
+
+    fn run(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
+        let Some(part) = self.parts.get(self.done) else {
+            if std::mem::take(&mut self.anew) {
+                self.root.runs.drain(..self.root.runs.len() - self.parts.len());
+            }
+            // Without pending changes no run is needed.
+            self.root.pending = std::mem::take(&mut self.choice.pending);
+            if self.root.pending == PendingChanges::default() {
+                self.root.runs.clear();
+            }
+            self.phase = CheckpointPhase::Manifest;
+            return Ok(CheckpointStep::More);
+        };
+        let Some((lsns, _)) = append(owner, vec![part.clone()])? else { return Ok(CheckpointStep::Wait) };
+        self.root.runs.extend(lsns);
+        self.done += 1;
+        Ok(CheckpointStep::More)
+    }
+
+    fn manifest(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
+        // The superblocks would list log that is put off as a gap of its slots.
+        owner.replication.lock().hurry();
+        let history = owner.replication.lock().history().clone();
+        // Epochs are dropped by what earlier manifests freed: what this one frees counts once four superblocks name it.
+        let history = owner.replication.freed().listed_epochs(&history, self.redo, owner.core.options.epochs_told);
+        let mut past = self.past.clone();
+        past.bases.pop();
+        let manifest = Manifest {
+            redo: self.redo,
+            next_page: self.next_page,
+            pages: self.pages,
+            history,
+            root: self.root.clone(),
+            freed: self.freed.clone(),
+            wall_us: self.wall_us,
+            age_us: self.age_us,
+            rewound: self.rewound,
+            past,
+            cold: owner.replication.lock().cold().wanted,
+        };
+        let ring = owner.core.key_store().ring();
+        let keyring = ring.as_ref().map(|ring| ring.encode(owner.replication.kept_from())).transpose()?;
+        self.keys = ring.map(|ring| ring.list.clone());
+        let record = CheckpointRecord::manifest(&manifest, keyring.as_deref())?;
+        let Some((lsns, end)) = append(owner, vec![record])? else {
+            return Ok(CheckpointStep::Wait);
+        };
+        self.past = manifest.past_at(lsns[0]);
+        if self.rewinds() {
+            owner.timeline.appended(end);
+        }
+        self.phase = CheckpointPhase::Durable { at: lsns[0], end };
+        Ok(CheckpointStep::More)
+    }
+
+    /// The retention after this checkpoint, if the checkpoint frees anything.
+    pub fn gives_back(&self) -> Option<&Retention> {
+        (!self.gives_back.is_empty()).then_some(&self.past)
+    }
+
+    /// Ends the checkpoint: the new root replaces the old one and the frozen layer.
+    fn end(&self, owner: &Checkpointer) {
+        let append = owner.core.log_buffer.lock();
+        let map = owner.core.reads.pages.map();
+        if !self.rewinds() {
+            debug_assert!(matches!((&map.frozen, &self.frozen), (Some(a), Some(b)) if Arc::ptr_eq(a, b)));
+            self.replace(owner, &map, map.current.clone());
+        }
+        owner.redo.store(self.redo.0, Ordering::Relaxed);
+        owner.unnamed.store(false, Ordering::SeqCst);
+        owner.pages.store(self.pages, Ordering::Relaxed);
+        drop(append);
+        owner.named_keys.lock().clone_from(&self.keys);
+        // Four superblocks name the manifest, so no later open reads what it frees. In this process only holders of the
+        // old page index may.
+        owner.cleaner_state.lock().confirm_cleaned(&self.victims);
+        if !self.gives_back.is_empty() {
+            owner.members.freed(map.generation + 1, self.redo, owner.core.clock.now());
+            owner.replication.apply_freed(&self.freed);
+            owner.appender.clear_exhausted();
+            owner.cleaner_state.lock().mark_freed(&self.gives_back, &self.freed, map.generation + 1);
+            owner.core.background.wake();
+        }
+    }
+
+    /// Replaces the page index by one with the new root. Under the append lock.
+    fn replace(&self, owner: &Checkpointer, map: &PageIndex, current: Arc<Layer>) {
+        // The retention changes with the page index, so that both belong to one timeline.
+        owner.timeline.set_retention(self.past.clone());
+        owner.core.reads.pages.set_map(PageIndex {
+            current,
+            frozen: None,
+            root: Arc::new(self.root.clone()),
+            redo: self.redo,
+            pages: self.pages,
+            generation: map.generation + 1,
+            entry_cache: Arc::default(),
+        });
+    }
+
+    /// Makes the older state the newest one.
+    fn take_up(&mut self, owner: &Checkpointer) {
+        // The cleaner's knowledge was about the state before.
+        let mut reclaim = owner.cleaner_state.lock();
+        let append = owner.core.log_buffer.lock();
+        let map = owner.core.reads.pages.map();
+        debug_assert!(map.frozen.is_none() && map.current.pages() == 0);
+        self.replace(owner, &map, Arc::new(Layer::new()));
+        reclaim.reset_after_rewind();
+        owner.appender.reset_after_rewind();
+        owner.timeline.reset_after_rewind();
+        self.taken_up = true;
+        drop((append, reclaim));
+        owner.core.progress.moved();
+    }
+}
+
+/// The page-table entries that a state's layers change, in the order of the pages. The newest layer is the last one.
+fn sorted(layers: &[&Arc<Layer>], at: Lsn) -> Vec<EntryChange> {
+    let entry = |v: PageVersion| if v.free { PageEntry::default() } else { PageEntry::new(v.lsn, v.depth) };
+    let of = |layer: &&Arc<Layer>| -> Vec<EntryChange> {
+        layer.sorted(at).into_iter().map(|(page, v)| (page, entry(v))).collect()
+    };
+    if let [layer] = layers {
+        return of(layer);
+    }
+    layers.iter().flat_map(of).collect::<BTreeMap<PageId, PageEntry>>().into_iter().collect()
+}
+
+/// Appends records as an MTR of their own. None if the ring or the space is not ready.
+fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option<(Vec<Lsn>, Lsn)>, WriteError> {
+    let count = records.len();
+    match owner.appender.prepare_table(records.into_iter().map(CheckpointRecord::into_parts).collect()) {
+        Ok(prepared) => {
+            let lsns = (0..count).map(|i| prepared.lsn(i)).collect();
+            // The replicator is not run yet, so that the nodes and the manifest of a small table share a log group.
+            Ok(Some((lsns, owner.appender.finish(prepared))))
+        }
+        // The page table may pass the log's limit, so `Full` means no more than a full ring.
+        Err(AppendError::RingFull | AppendError::Again | AppendError::Paused | AppendError::Full) => {
+            owner.replication.poll();
+            Ok(None)
+        }
+        Err(AppendError::Space(end)) => {
+            owner.replication.lock().want_space_to_reclaim(end, true, owner.core.clock.now());
+            Ok(None)
+        }
+        Err(AppendError::Wrong(e)) => Err(e),
+    }
+}

@@ -1,0 +1,118 @@
+//! Reclaims space at an open and before a close, for processes that end before the cleaner gets far.
+
+use crate::base::lsn::{Lsn, format};
+use crate::engine::checkpoint::freed;
+use crate::engine::cleaner::choice::KEPT_PER_LIVE;
+use crate::engine::writer::cleaner::Cleaner;
+use crate::engine::writer::cleaner::state::CleanerState;
+use std::time::Duration;
+
+/// How long a close reclaims space first, if far too much log is kept.
+const CATCH_UP: Duration = Duration::from_secs(1);
+
+/// The same, after it waited for writes of a killed process and has to check the slots.
+const CATCH_UP_CHECKED: Duration = Duration::from_secs(5);
+
+/// The same at an open, after a process that was killed.
+const CATCH_UP_OPEN: Duration = Duration::from_millis(500);
+
+/// The dead log that such an open leaves alone, and so does the close of a process that lived only shortly.
+const DEAD_LEFT: u64 = format::EXTENT / 4;
+
+impl Cleaner {
+    /// Reclaims space before an open after a kill returns, if far too much log is kept. A process that is killed
+    /// early never comes to its close, nor does the background thread get far beside its commits.
+    pub fn catch_up_at_open(&self) {
+        let begun = self.core.clock.now();
+        if !self.core.options.reclaim || self.tail_merge.settles_in(begun).is_some() {
+            return;
+        }
+        loop {
+            let turn = self.core.progress.turn();
+            // Only log below the redo point can be freed.
+            let redo = self.checkpointer.redo();
+            let behind_redo = freed::bytes_in(self.replication.lock().kept(), redo, self.core.log_buffer.tail());
+            let is_long = behind_redo > self.core.options.checkpoint_bytes / 4;
+            if is_long {
+                self.checkpointer.begin();
+            }
+            let is_idle = |r: &CleanerState| r.stuck || r.idle_at.is_some();
+            let merges = !self.replication.lock().is_quiet();
+            let works = is_long || self.keeps_dead_log() && (merges || !is_idle(&self.state.lock()));
+            if !works || self.core.clock.now() >= begun + CATCH_UP_OPEN || self.core.tickets.is_over() {
+                return;
+            }
+            self.core.background.wake_now();
+            self.core.wait_for_progress(turn, Duration::from_millis(2));
+        }
+    }
+
+    /// Reclaims space before a close, if the log is far too large. Otherwise processes that run only shortly would
+    /// leave more and more log, because they end before the background thread has found anything. Writes of a killed
+    /// process are waited for only if the log is twice as large as that.
+    pub fn catch_up(&self, most: Duration) {
+        let begun = self.core.clock.now();
+        let quiet = self.replication.lock().is_quiet();
+        let settled = quiet || self.tail_merge.settles_in(begun).is_none();
+        // This may be one of many short lives.
+        let is_short = begun < self.core.opened_at + self.core.options.merge_after;
+        let is_strict = is_short || self.state.lock().put_off;
+        let keeps = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);
+        if !self.core.options.reclaim
+            || !(if settled { keeps() } else { self.keeps_too_much(2) })
+            || !quiet && !self.tail_merge.earlier().are_gone()
+        {
+            return;
+        }
+        self.state.lock().is_last_chance = true;
+        let (mut from, mut pause) = (begun, Duration::from_millis(2));
+        if !quiet {
+            if !settled {
+                from = begun.max(self.core.opened_at.saturating_add(self.core.options.merge_after));
+            }
+            pause = Duration::from_millis(20);
+            self.request_space();
+        }
+        let deadline =
+            from.saturating_add(if quiet { CATCH_UP } else { CATCH_UP_CHECKED }).min(begun.saturating_add(most));
+        let comes = |r: &CleanerState| r.requested || !r.stuck && (r.idle_at.is_none() || r.put_off);
+        let doubts = || !quiet && self.replication.lock().repair_outcome().is_none();
+        while keeps() && comes(&self.state.lock()) || self.replication.lock().has_new_ranges_to_punch() || doubts() {
+            let turn = self.core.progress.turn();
+            if self.core.clock.now() >= deadline || self.core.tickets.is_over() {
+                return;
+            }
+            self.core.background.wake_now();
+            self.core.wait_for_progress(turn, pause);
+        }
+    }
+
+    /// More log is kept than the cleaner leaves beside commits, even if all pages are live, and [`DEAD_LEFT`] more.
+    fn keeps_dead_log(&self) -> bool {
+        let (kept, redo) = {
+            let engine = self.replication.lock();
+            (engine.kept().to_vec(), engine.manifest().1)
+        };
+        let held = self.timeline.retention().retained_bytes();
+        let needed = held.window + held.pins + self.state.lock().unshipped;
+        let should = self.pages_bound() / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + DEAD_LEFT + needed;
+        freed::bytes_in(&kept, Lsn::NONE, redo) > should
+    }
+
+    /// The log is more than `times` as large as it should be.
+    fn keeps_too_much(&self, times: u64) -> bool {
+        let (kept, redo) = {
+            let engine = self.replication.lock();
+            (engine.kept().to_vec(), engine.manifest().1)
+        };
+        // Log that past states keep cannot be reclaimed.
+        let held = self.timeline.retention().retained_bytes();
+        let (reserve, unshipped) = {
+            let r = self.state.lock();
+            (self.reserve(&r), r.unshipped)
+        };
+        let should = 2 * self.pages_bound() + reserve + unshipped + held.window + held.pins;
+        let pieces = self.core.options.epochs_told as u64;
+        freed::bytes_in(&kept, Lsn::NONE, redo) > should.saturating_mul(times) || kept.len() as u64 > times * pieces
+    }
+}

@@ -1,0 +1,103 @@
+//! Finds the records of a page that matter for an extent, with as few reads as possible.
+
+use crate::base::lsn::{Lsn, PageId};
+use crate::engine::checkpoint::freed::LogRange;
+use crate::engine::cleaner::relocation::{Chain, ChainLink};
+use crate::engine::format::patch::Patch;
+use crate::engine::format::record::{self, RecordKind};
+use crate::engine::page::cache::PageHead;
+use crate::engine::page::log_reader::ReadPart;
+use crate::engine::writer::shared::WriterCore;
+use crate::error::ReadError;
+
+/// The live records of a page, as far as they matter for an extent.
+pub(super) struct LiveChain {
+    pub(super) head: PageHead,
+    /// The version that relocated records stand for.
+    pub(super) original_lsn: Lsn,
+    pub(super) chain: Chain,
+}
+
+/// The page is known to have nothing in the extent, without a read. In a mostly dead extent that is true for most
+/// pages.
+pub(super) fn has_left(core: &WriterCore, page: PageId, extent: LogRange) -> bool {
+    let pages = &core.reads.pages;
+    let head = pages.newest(page, || Lsn::MAX);
+    head.is_ok_and(|head| head.is_none_or(|head| clears(pages.with_cached_depth(head), extent)))
+}
+
+/// The part of the page's chain that matters for the extent; none if the page was freed. Records in `part` are not
+/// read again, and nothing is read if nothing of the page can lie in the extent.
+pub(super) fn chain(
+    core: &WriterCore,
+    page: PageId,
+    extent: LogRange,
+    part: Option<&ReadPart>,
+) -> Result<Option<LiveChain>, ReadError> {
+    let pages = &core.reads.pages;
+    let Some(head) = pages.newest(page, || Lsn::MAX)?.map(|head| pages.with_cached_depth(head)) else {
+        return Ok(None);
+    };
+    let mut found = LiveChain { head, original_lsn: head.lsn, chain: Chain { deltas: Vec::new(), image: head.lsn } };
+    if head.lsn >= core.log_buffer.published() {
+        return Ok(Some(found));
+    }
+    if clears(head, extent) {
+        found.chain.image = if head.depth == 0 { head.lsn } else { head.base };
+        return Ok(Some(found));
+    }
+    let within = |lsn: Lsn| extent.from <= lsn && lsn < extent.to;
+    // If the image lies in the extent a new image is written, so the deltas do not matter.
+    if let Some(cached) = pages.cached(head.lsn).filter(|cached| within(cached.base)) {
+        found.chain.image = cached.base;
+        found.original_lsn = if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn };
+        return Ok(Some(found));
+    }
+    let (mut at, mut base, mut any) = (head.lsn, head.base, false);
+    loop {
+        // Of an image only its address is needed, and the version that it stands for.
+        let record = match part.and_then(|part| part.record(at)) {
+            Some(record) => record,
+            None => pages.record(page, at, record::HEADER)?,
+        };
+        let fields = record.fields;
+        if fields.page != page.0 || !matches!(fields.kind, RecordKind::Image | RecordKind::Delta) {
+            return Err(ReadError::Corrupt { page, lsn: at, what: "its chain leads to another record" });
+        }
+        if at == head.lsn && !fields.original_lsn.is_none() {
+            found.original_lsn = fields.original_lsn;
+        }
+        if fields.kind == RecordKind::Image {
+            found.chain.image = at;
+            return Ok(Some(found));
+        }
+        any |= within(at);
+        found.chain.deltas.push(ChainLink { lsn: at, patch: Patch::of(&fields, record.payload) });
+        if fields.depth == 1 {
+            found.chain.image = fields.prev;
+            return Ok(Some(found));
+        }
+        if !fields.base.is_none() {
+            base = fields.base;
+        }
+        // The rest of the chain lies above the extent; or nothing lies in it, and the rest lies below.
+        let over = !base.is_none() && base >= extent.to;
+        let under = !any && fields.prev < extent.from && !base.is_none() && base < extent.from;
+        // If the image lies in the extent the deltas do not matter.
+        let image = !base.is_none() && within(base);
+        if over || under || image {
+            found.chain.image = base;
+            return Ok(Some(found));
+        }
+        if fields.prev.is_none() || fields.prev >= at {
+            return Err(ReadError::Corrupt { page, lsn: at, what: "its chain has no image" });
+        }
+        at = fields.prev;
+    }
+}
+
+/// The page's newest record tells that nothing of the page lies in the extent.
+fn clears(head: PageHead, extent: LogRange) -> bool {
+    let outside = |lsn: Lsn| lsn < extent.from || extent.to <= lsn;
+    head.depth == 0 && outside(head.lsn) || !head.base.is_none() && head.base >= extent.to
+}

@@ -1,0 +1,79 @@
+//! Has freed log punched, once no view and no member needs it.
+
+use super::AGAIN;
+use crate::base::bugs::seeded_bug;
+use crate::engine::cleaner::choice::LEAST_DEAD;
+use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::members::Members;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
+use crate::health::event::Event;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How soon slots that could not punch are asked again.
+const PUNCH_RETRY: Duration = Duration::from_millis(50);
+
+/// Hands freed ranges to the slots.
+pub(super) struct Puncher {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    members: Arc<Members>,
+    /// The last writer was killed, or left something to compare.
+    follows_unclean: bool,
+}
+
+impl Puncher {
+    pub fn new(
+        core: Arc<WriterCore>,
+        replication: Arc<Replication>,
+        members: Arc<Members>,
+        follows_unclean: bool,
+    ) -> Puncher {
+        Puncher { core, replication, members, follows_unclean }
+    }
+
+    /// Hands freed ranges to the slots to be punched, unless a view needs them. Returns how long until the next
+    /// attempt.
+    pub fn punch(&self, r: &mut CleanerState, now: Duration) -> Option<Duration> {
+        let waits_for_views = r.queue.held() > 0;
+        seeded_bug!(PunchUnderView: waits_for_views = false);
+        let of_members = match self.members.oldest_held(&self.core, now) {
+            // Slots punch all that earlier writers have freed together with the rest.
+            Some(0) if !r.requested => return Some(AGAIN),
+            held => held.map(|generation| generation.saturating_sub(1)),
+        };
+        let oldest = waits_for_views.then(|| self.oldest_map().into_iter().chain(of_members).min()).flatten();
+        let runs = r.queue.take_punchable(oldest);
+        if r.queue.held() > self.core.options.view_bytes
+            || r.queue.held() > 0 && r.requested && r.least_dead == LEAST_DEAD
+        {
+            self.end_member_holds();
+        }
+        let mut engine = self.replication.lock();
+        engine.punch_later(&runs);
+        if !engine.has_ranges_to_punch() {
+            return (r.queue.held() > 0).then_some(AGAIN);
+        }
+        // After a clean end a process that runs only shortly does not punch what an earlier one may have left.
+        let from = self.core.opened_at + self.core.options.merge_after;
+        let follows_unclean = self.follows_unclean && engine.is_quiet();
+        if now < from && !follows_unclean && !engine.has_new_ranges_to_punch() && !r.requested {
+            return Some(from - now);
+        }
+        engine.punch(now);
+        Some(PUNCH_RETRY)
+    }
+
+    /// The generation of the oldest page index that a view needs.
+    fn oldest_map(&self) -> Option<u64> {
+        let views = self.core.reads.views.lock().oldest();
+        views.iter().filter_map(|view| view.map()).map(|map| map.generation).min()
+    }
+
+    /// Space is short, so freed log is no longer kept for members. Returns whether any was.
+    pub fn end_member_holds(&self) -> bool {
+        let ended = self.members.end_holds();
+        ended.map(|lsn| self.replication.lock().report(Event::HoldEnded { lsn })).is_some()
+    }
+}

@@ -1,0 +1,71 @@
+//! Takes requests for space: from commits that have none, and from callers that want all of it.
+
+use super::LEAST_DEAD_ASKED;
+use crate::base::lsn::{Lsn, format};
+use crate::engine::cleaner::choice::LEAST_DEAD;
+use crate::engine::writer::cleaner::Cleaner;
+use std::time::Duration;
+
+/// After a request that found nothing to reclaim, a new one counts only if this many bytes have died since.
+const WORTH_ASKING: u64 = 256 << 10;
+
+/// Turns for which a writer without space waits for a checkpoint. Only a checkpoint frees log above the redo point, and
+/// log that the history window no longer keeps.
+const CHECKPOINT_TURNS: u32 = 200;
+
+/// A writer without space waits for a checkpoint only if this much log lies above the redo point.
+const WORTH_A_CHECKPOINT: u64 = format::EXTENT;
+
+/// The same on full disks, which are cleaned frame by frame. Small ones may hold less than an extent.
+const WORTH_A_CHECKPOINT_LOW_SPACE: u64 = 4 * format::FRAME;
+
+impl Cleaner {
+    /// A writer has no space: requests some, unless the last request found nothing and little has died since.
+    pub fn request_free_space(&self) {
+        self.views.drop_shared();
+        if self.puncher.end_member_holds() {
+            self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
+        }
+        let progress = self.appender.progress();
+        let low_space = self.replication.lock().is_short_of_space();
+        let worth = if low_space { WORTH_A_CHECKPOINT_LOW_SPACE } else { WORTH_A_CHECKPOINT };
+        let mut reclaim = self.state.lock();
+        reclaim.requested_below = Lsn::MAX;
+        if reclaim.stuck && progress > reclaim.stuck_at {
+            // Pages were freed since, so the cleaner need not rest before it tries again.
+            (reclaim.stuck, reclaim.rests_until) = (false, Duration::ZERO);
+        }
+        if !reclaim.requested && reclaim.nothing_at.is_none_or(|at| progress >= at + WORTH_ASKING) {
+            reclaim.request(LEAST_DEAD);
+            let above = self.appender.appended().0.saturating_sub(self.checkpointer.redo().0);
+            let held = u64::from(!self.timeline.retention().retained.is_empty());
+            // A checkpoint takes some of the space that a close needs, so there is a second one only after something
+            // was freed.
+            let once = reclaim.checkpoints_asked_at.is_none_or(|at| at < reclaim.freed_bytes);
+            if once && (above > worth || held > 0) {
+                reclaim.checkpoints_asked_at = Some(reclaim.freed_bytes);
+                (reclaim.redo_wanted, reclaim.checkpoint_turns) = (self.appender.appended() + held, CHECKPOINT_TURNS);
+            }
+        }
+    }
+
+    /// Requests all space that can be reclaimed.
+    pub fn request_space(&self) {
+        self.state.lock().request(LEAST_DEAD_ASKED);
+    }
+
+    /// A caller waits for space.
+    pub fn is_requested(&self) -> bool {
+        self.state.lock().requested
+    }
+
+    /// Requested space may still be reclaimed.
+    pub fn may_reclaim(&self) -> bool {
+        if self.replication.coding_frees_space() {
+            return true;
+        }
+        let owed = self.replication.lock().has_ranges_to_punch();
+        let r = self.state.lock();
+        self.core.options.reclaim && (owed || !r.stuck && (r.requested || r.extent.is_some()))
+    }
+}

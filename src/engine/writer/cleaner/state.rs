@@ -1,0 +1,131 @@
+//! The state of the cleaner. Checkpoints, views and the tail merge share it, and see only its methods.
+
+use crate::base::lsn::Lsn;
+use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
+use crate::engine::cleaner::liveness::{Liveness, LivenessSum};
+use crate::engine::cleaner::queue::CleanedQueue;
+use crate::engine::writer::cleaner::extent::ExtentCleaner;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The state of the cleaner: usage of the extents, and the extent that is being cleaned.
+#[derive(Default)]
+pub struct CleanerState {
+    pub(super) liveness: Liveness,
+    /// The extent that is being cleaned.
+    pub(super) extent: Option<ExtentCleaner>,
+    /// Cleaned ranges that wait for a checkpoint, and freed ones that wait for views.
+    pub(super) queue: CleanedQueue,
+    /// Extents that could not be read in part: they are left alone.
+    pub(super) unreadable: BTreeSet<Lsn>,
+    /// A caller waits for space.
+    pub(super) requested: bool,
+    /// The request is for extents of which at least 1/`least_dead` is dead.
+    pub(super) least_dead: u64,
+    /// The request is only for extents below this address. Relocated pages lie behind it, and their padding may be
+    /// enough dead space to have them relocated again and again.
+    pub(super) requested_below: Lsn,
+    /// The request is worth checkpoints until the redo point reaches this address, for `checkpoint_turns` more turns.
+    pub(super) redo_wanted: Lsn,
+    pub(super) checkpoint_turns: u32,
+    /// The value of `freed_bytes` when such checkpoints were last requested.
+    pub(super) checkpoints_asked_at: Option<u64>,
+    /// There was no space to relocate the pages of an extent. Until this time single frames are cleaned, which need
+    /// little.
+    pub(super) low_space_until: Duration,
+    /// Nothing can be reclaimed before something else happens.
+    pub(super) stuck: bool,
+    /// The cleaner's `progress` when it got stuck.
+    pub(super) stuck_at: u64,
+    /// No step before this time.
+    pub(super) rests_until: Duration,
+    /// Commits are being made that do not wait for space, so they must not wait long for the cleaner's appends either.
+    pub(super) beside: bool,
+    /// The `progress` at which there was nothing to do.
+    pub(super) idle_at: Option<u64>,
+    /// An extent would be cleaned if no commits were made. They make more of it dead, so that less is relocated later.
+    pub(super) put_off: bool,
+    /// Log above this address is left alone: see [`spare_from`](super::Cleaner::spare_from).
+    pub(super) spared: Option<Lsn>,
+    /// The volume is about to close, so nothing is put off.
+    pub(super) is_last_chance: bool,
+    /// The `progress` at which a request found nothing to reclaim.
+    pub(super) nothing_at: Option<u64>,
+    /// All log below this address is cleaned, because older keys have sealed it.
+    pub(super) reseal_below: Lsn,
+    /// The unit of cleaning: see [`cleaning_unit`](crate::engine::cleaner::liveness::cleaning_unit).
+    pub(super) unit: u64,
+    /// The random number that chooses the next sample.
+    pub(super) draw: u64,
+    /// Samples since an extent was last chosen.
+    pub(super) samples: usize,
+    /// The log is far too large and grows faster than it is sampled, so that each sample is acted upon.
+    pub(super) sampling_lags: bool,
+    /// The end of the log at the last turn.
+    pub(super) appended: Lsn,
+    /// The last estimate of what is kept and what is live.
+    pub(super) estimate: LivenessSum,
+    /// Bytes of log below the redo point that were left alone because the backup lacks them.
+    pub(super) unshipped: u64,
+    /// Log that relocated pages took since the volume was opened.
+    pub(super) relocated_bytes: u64,
+    /// Log that was freed since the volume was opened.
+    pub(super) freed_bytes: u64,
+}
+
+impl CleanerState {
+    /// Requests space: every extent is cleaned of which at least 1/`least_dead` is dead, however little is dead in all.
+    pub(super) fn request(&mut self, least_dead: u64) {
+        (self.requested, self.least_dead, self.redo_wanted) = (true, least_dead, Lsn::NONE);
+        (self.stuck, self.rests_until) = (false, Duration::ZERO);
+        self.requested_below = Lsn::MAX;
+        self.unreadable.clear();
+    }
+
+    /// A caller waits for space.
+    pub fn is_requested(&self) -> bool {
+        self.requested
+    }
+
+    /// Bytes of freed log that only open views keep.
+    pub fn held_by_views(&self) -> u64 {
+        self.queue.held()
+    }
+
+    /// Cleaned ranges that a checkpoint with this redo point can free.
+    pub fn ready(&self, redo: Lsn) -> Vec<LogRange> {
+        self.queue.ready(redo)
+    }
+
+    /// A named manifest says that these ranges are cleaned.
+    pub fn confirm_cleaned(&mut self, runs: &[LogRange]) {
+        self.queue.confirm_cleaned(runs);
+    }
+
+    /// Log was freed that a page index of this generation may need.
+    pub fn freed_since(&self, generation: u64) -> bool {
+        self.queue.held_since(generation)
+    }
+
+    /// The volume was rewound: everything that was known about live data belongs to another state.
+    pub fn reset_after_rewind(&mut self) {
+        self.extent = None;
+        self.queue.reset_after_rewind();
+        (self.liveness, self.sampling_lags) = (Liveness::default(), false);
+        self.unreadable.clear();
+        (self.idle_at, self.nothing_at) = (None, None);
+    }
+
+    /// A named manifest frees these ranges. Page indexes from this generation on do not need them.
+    pub fn mark_freed(&mut self, runs: &[LogRange], freed: &FreedRanges, generation: u64) {
+        self.freed_bytes += runs.iter().map(|r| r.to - r.from).sum::<u64>();
+        self.queue.mark_freed(runs, generation);
+        self.liveness.forget(freed);
+    }
+
+    /// Log that was freed since the volume was opened.
+    #[cfg(feature = "sim")]
+    pub fn freed_bytes(&self) -> u64 {
+        self.freed_bytes
+    }
+}

@@ -1,0 +1,146 @@
+//! Chooses the form of cold log, and waits for it. The replicator does the work.
+
+use crate::base::cold::Cold;
+use crate::base::lsn::{Lsn, Slot};
+use crate::engine::checkpoint::freed::bytes_in;
+use crate::engine::format::stripe::STRIPE;
+use crate::engine::slot::cold::jobs::slot_without_holes;
+use crate::engine::slot::placement::{cold_health, device_bytes};
+use crate::engine::writer::checkpoint::Checkpointer;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::replication::coding::{POLL_INTERVAL, SLOW_SLOTS_MAX};
+use crate::engine::writer::replicator::Replicator;
+use crate::engine::writer::shared::WriterCore;
+use crate::error::ColdError;
+use crate::health::ColdHealth;
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The space that must stay free on a disk after it has got full copies.
+const LEFT_FREE: u64 = 16 << 20;
+
+/// The form of cold log.
+pub(crate) struct ColdForm {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    checkpointer: Arc<Checkpointer>,
+}
+
+impl ColdForm {
+    pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>, checkpointer: Arc<Checkpointer>) -> ColdForm {
+        ColdForm { core, replication, checkpointer }
+    }
+
+    /// Stores the choice in the superblocks.
+    pub fn set(&self, wanted: Cold) -> Result<(), ColdError> {
+        self.core.check_open()?;
+        let is_new = self.replication.lock().cold().wanted != wanted;
+        self.replication.lock().set_cold(wanted);
+        self.replication.poll();
+        if is_new {
+            // Its manifest tells restores and standbys of the choice.
+            self.checkpointer.begin();
+        }
+        self.core.background.wake_now();
+        self.wait_until_cold_is_stored()
+    }
+
+    fn wait_until_cold_is_stored(&self) -> Result<(), ColdError> {
+        self.replication.wait_for_replicator(SLOW_SLOTS_MAX, |engine| engine.has_stored_cold().1);
+        let most = self.core.options.stall_max;
+        let is_stored = self
+            .replication
+            .done_as_writer(most, || self.replication.wait_for_replicator(most, |engine| engine.has_stored_cold().0));
+        self.core.check_open()?;
+        is_stored.then_some(()).ok_or_else(|| ColdError::Stuck("fewer than four slots can be written".into()))
+    }
+
+    /// Gives the log below `to` the chosen form, for at most `most`. Returns whether it has it.
+    pub fn wait(&self, to: Lsn, most: Duration) -> Result<bool, ColdError> {
+        let deadline = self.core.clock.now().saturating_add(most);
+        self.core.check_open()?;
+        let redo = || self.checkpointer.redo();
+        let is_wanted = self.replication.lock().cold().wanted != Cold::Off;
+        // Without the key there is no checkpoint.
+        let to = if is_wanted && !self.core.key_store().is_locked() { to } else { redo() }.floor(STRIPE);
+        self.replication.lock().code_soon(to);
+        loop {
+            self.core.check_open()?;
+            let is_settled = redo() >= to;
+            if !is_settled {
+                self.checkpointer.begin();
+            }
+            self.replication.poll();
+            self.core.background.wake();
+            let is_done = |engine: &Replicator| is_settled && engine.has_coded(to);
+            if self.replication.wait_for_replicator(POLL_INTERVAL, is_done) {
+                return self.wait_until_cold_is_stored().map(|()| true);
+            } else if let Some(why) = self.replication.coding_trouble().filter(|_| !self.replication.lock().is_coding())
+            {
+                return Err(ColdError::Stuck(why));
+            } else if self.core.clock.now() >= deadline {
+                return Ok(false);
+            }
+        }
+    }
+}
+
+impl OpenVolume {
+    /// See [`Volume::set_cold`](crate::Volume::set_cold).
+    pub fn set_cold(&self, wanted: Cold) -> Result<(), ColdError> {
+        self.writer.check_open()?;
+        let setting = self.writer.replicator().cold();
+        if wanted != setting.wanted {
+            if self.is_temporary() {
+                return Err(ColdError::Temporary);
+            }
+            self.check_holes(wanted)?;
+            if let Some(pid) = self.member_server.member_without_fragments().filter(|_| wanted != Cold::Off) {
+                return Err(ColdError::OlderMember { pid });
+            }
+            if setting.with(wanted).goes_back() {
+                self.check_space_for_copies()?;
+            }
+        }
+        self.writer.cold.set(wanted)
+    }
+
+    pub(crate) fn check_holes(&self, wanted: Cold) -> Result<(), ColdError> {
+        let live = self.writer.replicator().quorum().live();
+        let without = self.workers().and_then(|workers| slot_without_holes(workers, live, wanted));
+        without.map_or(Ok(()), |slot| Err(ColdError::NoHoles(self.slot_path(slot))))
+    }
+
+    /// Going back must not fill the disks, because commits would fail then.
+    fn check_space_for_copies(&self) -> Result<(), ColdError> {
+        let log = bytes_in(self.writer.replicator().kept(), Lsn::NONE, self.writer.log_buffer.tail());
+        let live = self.writer.replicator().quorum().live();
+        let device = |slot: Slot| self.slot_path(slot).metadata().ok().map(|found| found.dev());
+        let growth = |slot: Slot| {
+            let files = cold_health([self.slot_path(slot)], Default::default());
+            if files.fragment_bytes == 0 {
+                0
+            } else {
+                (log + files.reserve_bytes).saturating_sub(device_bytes(&self.slot_path(slot)))
+            }
+        };
+        for slot in live.iter() {
+            let Ok(disk) = rustix::fs::statvfs(self.slot_path(slot)) else { continue };
+            let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+            let grows: u64 = live.iter().filter(|other| device(*other) == device(slot)).map(growth).sum();
+            if grows > 0 && grows + LEFT_FREE > free {
+                return Err(ColdError::NoRoom { slot, needed: grows + LEFT_FREE, free });
+            }
+        }
+        Ok(())
+    }
+
+    pub fn cold_health(&self) -> ColdHealth {
+        let setting = self.writer.replicator().cold();
+        let bytes_left = self.writer.replicator().bytes_to_code(Lsn::MAX);
+        let slots = self.azs().into_iter().flat_map(|azs| azs.slots());
+        ColdHealth { bytes_left, trouble: self.writer.replication.coding_trouble(), ..cold_health(slots, setting) }
+    }
+}

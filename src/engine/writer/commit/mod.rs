@@ -1,0 +1,175 @@
+//! Appends the MTRs of commits. If an MTR cannot be appended at once this waits for the reason to pass: a full ring,
+//! missing space, a checkpoint, a rewind.
+
+use crate::base::lsn::Lsn;
+use crate::engine::writer::append::Appender;
+use crate::engine::writer::append::content::MtrContent;
+use crate::engine::writer::cleaner::Cleaner;
+use crate::engine::writer::commit::admission::{AppendAdmission, AppendVerdict, AppendWait, SpaceSupply};
+use crate::engine::writer::monitor::backup_watch::BackupWatch;
+use crate::engine::writer::monitor::commit_timer::CommitTimer;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
+use crate::error::WriteError;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+mod admission;
+mod fork_writes;
+
+/// Admits commits to the log.
+pub(crate) struct Committer {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    appender: Arc<Appender>,
+    cleaner: Arc<Cleaner>,
+    backup: Arc<BackupWatch>,
+    commit_timer: Arc<CommitTimer>,
+    /// Commits that waited until the slots had allocated space.
+    space_waits: AtomicU64,
+    /// In a fork: it is held while an MTR is appended that changes pages of the parent.
+    first_writes: Mutex<()>,
+}
+
+impl Committer {
+    pub fn new(
+        core: Arc<WriterCore>,
+        replication: Arc<Replication>,
+        appender: Arc<Appender>,
+        cleaner: Arc<Cleaner>,
+        backup: Arc<BackupWatch>,
+        commit_timer: Arc<CommitTimer>,
+    ) -> Committer {
+        Committer {
+            core,
+            replication,
+            appender,
+            cleaner,
+            backup,
+            commit_timer,
+            space_waits: AtomicU64::new(0),
+            first_writes: Mutex::default(),
+        }
+    }
+
+    /// Appends an MTR, and waits for what that needs. Returns the MTR's end. Writing it to the slots is begun by
+    /// [`Committer::send`], by a wait for the commit, or by the background thread within 20 ms.
+    #[inline]
+    pub fn append(&self, content: &MtrContent) -> Result<Lsn, WriteError> {
+        if self.core.geometry.is_fork { fork_writes::append(self, content) } else { self.append_admitted(content) }
+    }
+
+    /// Begins to write what is appended.
+    pub fn send(&self) {
+        if self.replication.sends_at_once(self.appender.last_commit_us()) || self.core.is_driven() {
+            self.replication.poll_soon();
+        }
+        self.core.drive();
+    }
+
+    /// The commits that waited until the slots had allocated space.
+    pub fn space_waits(&self) -> u64 {
+        self.space_waits.load(Ordering::Relaxed)
+    }
+
+    fn append_admitted(&self, content: &MtrContent) -> Result<Lsn, WriteError> {
+        let mut admission = AppendAdmission::new(&self.core, content);
+        loop {
+            let turn = self.core.progress.turn();
+            if let Some(reason) = admission.must_wait(
+                &self.appender,
+                self.cleaner.throttle(),
+                &self.backup,
+                self.replication.slow_slots(),
+            ) {
+                self.wait(reason, turn)?;
+                match admission.after_wait(reason, &self.backup) {
+                    AppendVerdict::Go => (),
+                    AppendVerdict::Wait(_) => continue,
+                    AppendVerdict::Refuse(e) => return Err(e),
+                }
+            }
+            let failure = match self.appender.prepare(content) {
+                Ok(prepared) => {
+                    let begin = prepared.begin();
+                    self.commit_timer.appended(begin, admission.begun);
+                    let end = self.appender.finish(prepared);
+                    self.cleaner.throttle().appended(end - begin);
+                    self.core.log_buffer.wait_published(end, self.core.options.stall_max);
+                    self.appender.note_commit(self.core.clock.now());
+                    self.core.background.wake();
+                    return Ok(end);
+                }
+                Err(failure) => failure,
+            };
+            match admission.after_failure(failure, &self.space_waits, self) {
+                AppendVerdict::Go => (),
+                AppendVerdict::Wait(reason) => {
+                    self.wait(reason, turn)?;
+                    if let AppendVerdict::Refuse(e) = admission.after_wait(reason, &self.backup) {
+                        return Err(e);
+                    }
+                }
+                AppendVerdict::Refuse(e) => return Err(e),
+            }
+        }
+    }
+
+    /// Wakes the thread that can end the reason, and waits once.
+    fn wait(&self, reason: AppendWait, turn: u64) -> Result<(), WriteError> {
+        match reason {
+            AppendWait::Credit | AppendWait::Pause | AppendWait::Ring | AppendWait::Space => {
+                self.core.background.wake()
+            }
+            AppendWait::Overlay => self.core.background.wake_now(),
+            AppendWait::Backup | AppendWait::SlowSlot | AppendWait::Publication => (),
+        }
+        match reason {
+            AppendWait::Publication => {
+                self.core.log_buffer.wait_published(self.core.log_buffer.tail(), reason.longest());
+            }
+            AppendWait::Ring => self.replication.wait_decided(self.core.tickets.vdl() + 1, reason.longest()),
+            _ => self.core.wait_for_progress(turn, reason.longest()),
+        }
+        match reason {
+            // The admission has checked before these waits.
+            AppendWait::Ring | AppendWait::Space => Ok(()),
+            _ => self.core.check_open(),
+        }
+    }
+}
+
+impl SpaceSupply for Committer {
+    fn check_writable(&self) -> Result<(), WriteError> {
+        self.core.check_open()
+    }
+
+    fn want_space(&self, end: Lsn, uses_set_aside: bool) -> bool {
+        self.replication.lock().want_space(end, uses_set_aside, self.core.clock.now())
+    }
+
+    fn commit_waits(&self) {
+        self.replication.lock().commit_waits_for_space();
+    }
+
+    fn has_full_disk(&self) -> bool {
+        self.replication.lock().has_full_disk()
+    }
+
+    fn request_free_space(&self) {
+        self.cleaner.request_free_space();
+    }
+
+    fn may_reclaim(&self) -> bool {
+        self.cleaner.may_reclaim()
+    }
+
+    fn mark_exhausted(&self) -> bool {
+        self.appender.mark_exhausted()
+    }
+
+    fn volume_full(&self) -> WriteError {
+        self.replication.volume_full(self.core.log_buffer.tail())
+    }
+}

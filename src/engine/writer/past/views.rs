@@ -1,0 +1,198 @@
+//! Makes views of the present state and of past ones. Revokes views that are too old, and the oldest ones while views
+//! keep too much memory or space.
+
+use crate::base::lsn::Lsn;
+use crate::base::states::Moment;
+use crate::base::time::NEVER;
+use crate::engine::log::buffer::AppendGuard;
+use crate::engine::page::views::ReadPoint;
+use crate::engine::snapshots::find::{FoundState, StateFinder};
+use crate::engine::writer::append::Appender;
+use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::shared::WriterCore;
+use crate::error::HistoryError;
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+use std::any::Any;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// The longest time for which readers share a view, or a hundredth of the age at which views are revoked.
+const SHARED_MAX: Duration = Duration::from_millis(100);
+
+/// A view that readers share while it is the newest durable one, in the form that they have given it.
+pub(crate) struct SharedView {
+    pub since: Duration,
+    pub view: ReadPoint,
+    pub state: Box<dyn Any + Send + Sync>,
+}
+
+/// The views of a writer, and their limits.
+pub(crate) struct WriterViews {
+    core: Arc<WriterCore>,
+    timeline: Arc<Timeline>,
+    cleaner_state: Arc<Mutex<CleanerState>>,
+    /// Views were taken: the background thread wakes when one may have been kept for too long.
+    taken: AtomicBool,
+    shared: ArcSwapOption<SharedView>,
+}
+
+impl WriterViews {
+    pub fn new(core: Arc<WriterCore>, timeline: Arc<Timeline>, cleaner_state: Arc<Mutex<CleanerState>>) -> WriterViews {
+        WriterViews { core, timeline, cleaner_state, taken: AtomicBool::new(false), shared: ArcSwapOption::empty() }
+    }
+
+    /// Pins the newest durable state.
+    pub fn view(&self) -> ReadPoint {
+        self.pin(|append| append.vdl())
+    }
+
+    /// Pins the newest published state, which may not be durable yet. Once the volume has ended it is the durable one.
+    pub fn newest(&self, appender: &Appender) -> ReadPoint {
+        self.pin(|append| match self.core.tickets.is_over() {
+            true => append.vdl(),
+            // A volume that ends from now on revokes the view, because that takes the append lock as well.
+            false => appender.appended().min(self.core.log_buffer.published()),
+        })
+    }
+
+    /// Pins the state below the address that `at` returns under the append lock.
+    fn pin(&self, at: impl FnOnce(&AppendGuard<'_>) -> Lsn) -> ReadPoint {
+        let now = self.core.clock.now();
+        if !self.core.reads.is_here() {
+            // Its reads tell that this process was forked.
+            return self.core.reads.view_at(Lsn::NONE, now);
+        }
+        // Under the append lock no version is dropped between reading the address and pinning it.
+        let append = self.core.log_buffer.lock();
+        let view = self.core.reads.view_at(self.timeline.cap(at(&append)), now);
+        drop(append);
+        // From the first view on the background thread watches them.
+        if !self.taken.swap(true, Ordering::SeqCst) {
+            self.core.background.wake_now();
+        }
+        view
+    }
+
+    /// Calls `look` with a finder of past states, while no log that they need can be freed.
+    pub fn look_back<R>(
+        &self,
+        look: impl FnOnce(&StateFinder<'_>, u64) -> Result<R, HistoryError>,
+    ) -> Result<R, HistoryError> {
+        self.core.reads.check_open()?;
+        // This view keeps log from being freed until `look` is done.
+        let held = self.view();
+        let (past, generation, durable) = {
+            let append = self.core.log_buffer.lock();
+            // Under the append lock all three belong to one timeline.
+            let durable = self.timeline.cap(append.vdl());
+            (self.timeline.retention().clone(), self.core.reads.pages.map().generation, durable)
+        };
+        let history = self.core.reads.pages.reader.history();
+        let found = look(
+            &StateFinder { reader: &self.core.reads.pages.reader, history: &history, past: &past, durable },
+            generation,
+        );
+        drop(held);
+        found
+    }
+
+    /// Finds a past state.
+    pub fn find(
+        &self,
+        find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
+    ) -> Result<FoundState, HistoryError> {
+        self.look_back(|finder, _| find(finder))
+    }
+
+    /// A view of a past state.
+    pub fn view_of(
+        &self,
+        find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
+    ) -> Result<(ReadPoint, Moment), HistoryError> {
+        self.look_back(|finder, generation| {
+            let found = find(finder)?;
+            let map = Arc::new(finder.map(&found, generation)?);
+            let view = self.core.reads.view_of(map, found.moment.lsn, self.core.clock.now());
+            Ok((view, found.moment))
+        })
+    }
+
+    /// The view that readers share.
+    #[inline]
+    pub fn shared(&self) -> arc_swap::Guard<Option<Arc<SharedView>>> {
+        self.shared.load()
+    }
+
+    /// Has readers share this view from now on.
+    pub fn share(&self, view: SharedView) {
+        if self.shared.swap(Some(Arc::new(view))).is_none() {
+            self.core.background.wake();
+        }
+    }
+
+    /// The shared view must not keep log from being freed once its readers have ended.
+    pub fn drop_shared(&self) {
+        if self.shared.load().is_some() {
+            self.shared.store(None);
+        }
+    }
+
+    /// Ends views that passed a limit. Returns how long until the next one is too old.
+    pub fn enforce(&self, now: Duration) -> Option<Duration> {
+        let most = SHARED_MAX.min(self.core.options.view_time / 100);
+        let shared = self.shared.load().as_ref().map(|shared| (shared.since + most).saturating_sub(now));
+        if shared == Some(Duration::ZERO) {
+            self.drop_shared();
+        }
+        shared.filter(|left| !left.is_zero()).into_iter().chain(self.revoke(now)).min()
+    }
+
+    fn revoke(&self, now: Duration) -> Option<Duration> {
+        if !self.taken.load(Ordering::SeqCst) {
+            return None;
+        }
+        // A view that is taken from now on is not too old before this time has passed.
+        let in_time = Some(self.core.options.view_time).filter(|time| *time < NEVER);
+        let views = self.core.reads.views.lock().oldest();
+        if views.is_empty() {
+            return in_time;
+        }
+        let (old, views): (Vec<_>, Vec<_>) =
+            views.into_iter().partition(|view| now.saturating_sub(view.since()) >= self.core.options.view_time);
+        old.iter().for_each(|view| self.core.reads.revoke(view));
+        // One view at a time: only the next turn shows how much log this one kept.
+        if self.cleaner_state.lock().held_by_views() > self.core.options.view_bytes
+            && let Some(oldest) = views.first()
+        {
+            self.core.reads.revoke(oldest);
+        }
+        let map = self.core.reads.pages.map();
+        let mut seen: Vec<*const crate::engine::page::overlay::Layer> = vec![Arc::as_ptr(&map.current)];
+        seen.extend(map.frozen.as_ref().map(Arc::as_ptr));
+        let mut held = 0;
+        // Newest first, so that the oldest views are beyond the limit.
+        for view in views.iter().rev() {
+            let Some(layers) = view.map() else { continue };
+            for layer in layers.frozen.iter().chain([&layers.current]) {
+                if !seen.contains(&Arc::as_ptr(layer)) {
+                    seen.push(Arc::as_ptr(layer));
+                    held += layer.bytes();
+                }
+            }
+            if held > self.core.options.overlay_bytes {
+                self.core.reads.revoke(view);
+            }
+        }
+        // Old versions that only views need make the current layer grow.
+        if map.current.bytes() > 2 * self.core.options.overlay_bytes
+            && let Some(oldest) = views.first()
+        {
+            self.core.reads.revoke(oldest);
+        }
+        let oldest = views.iter().map(|view| view.since()).min();
+        in_time.map(|time| oldest.map_or(time, |oldest| (oldest + time).saturating_sub(now)))
+    }
+}

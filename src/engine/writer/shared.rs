@@ -1,0 +1,157 @@
+//! The state that all parts of a writer share.
+
+use crate::Options;
+use crate::base::lsn::{PageId, format};
+use crate::base::page::Page;
+use crate::engine::format::superblock::Geometry;
+use crate::engine::log::buffer::LogBuffer;
+use crate::engine::page::views::Reads;
+use crate::engine::seal::key_store::KeyStore;
+use crate::engine::writer::WriterParts;
+#[cfg(feature = "sim")]
+use crate::engine::writer::clock::Driver;
+use crate::engine::writer::clock::VolumeClock;
+use crate::engine::writer::tickets::{CommitTickets, EndReason};
+use crate::engine::writer::wake::{BackgroundWaker, Progress};
+use crate::error::{KeyError, ReadError, WriteError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// The state that all parts of a writer share. It leads to none of them.
+pub(crate) struct WriterCore {
+    pub geometry: Geometry,
+    /// This writer's epoch.
+    pub epoch: u64,
+    pub opened_at: Duration,
+    pub options: Options,
+    pub clock: Arc<dyn VolumeClock>,
+    /// The log in memory.
+    pub log_buffer: Arc<LogBuffer>,
+    /// The reading side: pages and views.
+    pub reads: Arc<Reads>,
+    /// Commits that wait for VDL.
+    pub tickets: Arc<CommitTickets>,
+    /// Tells waiting threads that something moved.
+    pub progress: Progress,
+    pub background: BackgroundWaker,
+    /// Commits wait while it is set, for a hand-over. They read it under the append lock.
+    gate: AtomicBool,
+    /// None on real disks, where threads bring what is waited for.
+    #[cfg(feature = "sim")]
+    driver: Option<Arc<dyn Driver>>,
+}
+
+impl WriterCore {
+    pub fn new(parts: &WriterParts) -> WriterCore {
+        WriterCore {
+            geometry: parts.geometry,
+            epoch: parts.epoch,
+            opened_at: parts.clock.now(),
+            options: parts.options.clone(),
+            clock: parts.clock.clone(),
+            log_buffer: parts.log_buffer.clone(),
+            reads: parts.reads.clone(),
+            tickets: parts.tickets.clone(),
+            progress: Progress::new(),
+            background: BackgroundWaker::new(),
+            gate: AtomicBool::new(false),
+            #[cfg(feature = "sim")]
+            driver: parts.driver.clone(),
+        }
+    }
+
+    pub fn is_gate_closed(&self) -> bool {
+        self.gate.load(Ordering::SeqCst)
+    }
+
+    pub fn set_gate(&self, is_closed: bool) {
+        self.gate.store(is_closed, Ordering::SeqCst);
+    }
+
+    /// Lets a simulated world go on by one step. False on real disks, where threads do the work.
+    #[cfg(feature = "sim")]
+    pub fn drive(&self) -> bool {
+        self.driver.as_ref().map(|driver| driver.step()).is_some()
+    }
+
+    #[cfg(not(feature = "sim"))]
+    pub fn drive(&self) -> bool {
+        false
+    }
+
+    /// The volume is simulated.
+    pub fn is_driven(&self) -> bool {
+        #[cfg(feature = "sim")]
+        return self.driver.is_some();
+        #[cfg(not(feature = "sim"))]
+        false
+    }
+
+    /// Waits until something moves after `turn`, for at most `most`. In a simulated volume it may return early: callers
+    /// look again.
+    pub fn wait_for_progress(&self, turn: u64, most: Duration) {
+        if !self.drive() {
+            self.progress.wait(turn, most);
+        }
+    }
+
+    /// Fails if the volume takes no writes.
+    pub fn check_open(&self) -> Result<(), WriteError> {
+        self.reads.check_open().map_err(|e| match e {
+            ReadError::Forked => WriteError::Forked,
+            _ => WriteError::Closed,
+        })?;
+        match self.tickets.ended() {
+            None => Ok(()),
+            Some(EndReason::Closed) => Err(WriteError::Closed),
+            Some(EndReason::Fenced(_)) if self.is_gate_closed() => Err(WriteError::Moved),
+            Some(ended) => Err(WriteError::ReadOnly(ended.to_string())),
+        }
+    }
+
+    /// The page's newest published version, which may not be durable yet. After the volume turned read-only, the
+    /// version at VDL.
+    pub fn read_newest(&self, page: PageId) -> Result<Page, ReadError> {
+        self.reads.check_open()?;
+        self.reads.read(page, || if self.tickets.is_over() { self.tickets.vdl() } else { self.log_buffer.published() })
+    }
+
+    /// The time until which a call waits for its checkpoint.
+    pub fn history_deadline(&self) -> Duration {
+        self.clock.now().saturating_add(self.options.stall_max)
+    }
+
+    /// The bytes of memory that ring, cache, overlay and write buffer take, and the most that they may take.
+    pub fn memory(&self) -> (u64, u64) {
+        let map = self.reads.pages.map();
+        let layers = map.current.bytes() + map.frozen.as_ref().map_or(0, |l| l.bytes());
+        let layers = layers + map.root.pending.bytes();
+        let used = self.log_buffer.ring.bytes() + self.reads.memory() + layers;
+        let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
+        let cache = self.reads.pages.cache_max();
+        // Two layers, versions for views, and pending changes of the page table.
+        let overlay = 4 * self.options.overlay_bytes;
+        // Those of the newest state, of the past state that was read last, and of all other states.
+        let write_buffers = 3 * self.options.write_buffer();
+        (used, ring + cache + write_buffers + overlay)
+    }
+
+    pub fn key_store(&self) -> &Arc<KeyStore> {
+        &self.reads.pages.reader.key_store
+    }
+
+    /// A named fork is opened with the same key as its parent, so the keys of neither may change alone.
+    pub fn check_keys_may_change(&self) -> Result<(), KeyError> {
+        if self.geometry.is_fork {
+            return Err(KeyError::Limit("a fork has the keys of its parent; clone it into a volume of its own"));
+        }
+        Ok(())
+    }
+
+    /// Both layers of the overlay are full: nothing may be appended until the older one is in the page table.
+    pub fn overlay_is_full(&self) -> bool {
+        let map = self.reads.pages.map();
+        map.frozen.is_some() && map.current.bytes() > self.options.overlay_bytes
+    }
+}
