@@ -418,4 +418,19 @@ pub(crate) mod tests {
         let store = Store::over(volume).unwrap();
         assert!(Arc::ptr_eq(&store.inner, &thread) && !thread.lifetime.is_over());
     }
+
+    #[test]
+    fn a_thread_that_works_on_one_part_keeps_the_whole_store() {
+        let (_dir, store) = store();
+        let volume = store.volume().clone();
+        let locks = Arc::downgrade(&store.inner.locks);
+        let unpinned = store.inner.lifetime.unpinned(&store.inner.freeing);
+        let pinned = unpinned.pin().unwrap();
+        drop(store);
+        let store = Store::over(volume).unwrap();
+        assert!(Arc::ptr_eq(&store.inner.freeing, &pinned));
+        drop((store, pinned));
+        crate::waits::until(|| locks.strong_count() == 0);
+        assert!(unpinned.pin().is_none());
+    }
 }
