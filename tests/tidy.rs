@@ -5,6 +5,7 @@ mod messages;
 mod os;
 mod rules;
 mod scaffolding;
+mod side_files;
 mod store;
 
 use std::path::{Path, PathBuf};

@@ -3,8 +3,8 @@
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::slot::condition_files;
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::condition_files;
 use crate::health::condition::ConditionKind;
 
 /// Records the result of [`Archive::drill`](super::Archive::drill) in the volume that the backup belongs to. A `failure`

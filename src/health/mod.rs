@@ -11,6 +11,7 @@ mod keys;
 pub(crate) mod members;
 pub(crate) mod metrics;
 pub(crate) mod panics;
+pub(crate) mod side_facts;
 pub(crate) mod status;
 pub(crate) mod verification;
 

@@ -57,6 +57,8 @@ mod run;
 #[cfg(test)]
 mod scenario;
 mod shrink;
+#[cfg(test)]
+mod side_files;
 mod stage;
 #[cfg(all(test, feature = "backup"))]
 mod standbys;

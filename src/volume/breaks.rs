@@ -2,7 +2,7 @@
 
 use super::Volume;
 use crate::base::states::HistoryBreak;
-use crate::engine::slot::break_files;
+use crate::engine::slot::side::break_files;
 
 impl Volume {
     /// The newest break of each kind, oldest first. Their numbers rise, and a rewind does not take them back. So a program that

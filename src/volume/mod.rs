@@ -14,6 +14,7 @@ mod opening;
 pub(crate) mod reader;
 pub(crate) mod requests;
 mod shipping;
+pub mod side_files;
 mod status;
 #[cfg(test)]
 mod undecodable_tests;
@@ -315,7 +316,12 @@ impl Volume {
     /// The state of the slots, the log, repair and memory, as plain numbers.
     pub fn health(&self) -> Health {
         self.notice_successor();
-        self.handle.health()
+        let mut health = self.handle.health();
+        if let Some(azs) = self.handle.azs().filter(|_| self.is_here()) {
+            let forks = side_files::fork_names(&self.handle.writer.timeline.retention());
+            side_files::add_conditions(&mut health, azs, forks);
+        }
+        health
     }
 
     /// Changes [`Options::cache_bytes`] for this handle.
@@ -341,6 +347,7 @@ impl Volume {
         if !writer.reads.is_here() {
             return;
         }
+        side_files::fill_live_slots(&self.handle);
         writer.replicator().scrub_now(writer.clock.wall_us());
         writer.poll();
         writer.background.wake_now();
@@ -478,6 +485,7 @@ impl Volume {
 impl From<OpenVolume> for Volume {
     fn from(handle: OpenVolume) -> Volume {
         let handle = Arc::new(handle);
+        side_files::fill_live_slots(&handle);
         shipping::begin(&handle);
         requests::open_door(&handle);
         Volume { handle }

@@ -145,6 +145,10 @@ impl Reader {
         #[cfg(feature = "backup")]
         self.add_lost_upstream(&mut health);
         super::status::add_to(&mut health);
+        // A child of the process that has opened the volume knows no slots.
+        if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
+            super::side_files::add_conditions(&mut health, azs, super::side_files::fork_names(self.inner.past()));
+        }
         health
     }
 

@@ -2,8 +2,8 @@
 
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
-use crate::engine::slot::backup_files;
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::backup_files;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{OpenError, RemoteError};
 use crate::health::event::Action;
@@ -63,7 +63,7 @@ pub(super) fn begin(volume: &OpenVolume) {
     #[cfg(feature = "backup")]
     if let Some(backup) = w.options.backup.clone() {
         use crate::engine::shipping::{error::BackupError, origin::OwnWriter, shipper::Shipper};
-        use crate::engine::slot::condition_files;
+        use crate::engine::slot::side::condition_files;
         use crate::health::condition::ConditionKind;
         use crate::health::panics;
         let note = crate::engine::format::backup_note::BackupNote::of(&backup, azs.backup.note.as_deref());

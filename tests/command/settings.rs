@@ -2,7 +2,7 @@
 
 use super::{command, fails, json, ok, run, text};
 use crate::common::{self, Child, let_time_pass};
-use quorate::{Options, Volume};
+use quorate::{Health, Options, Slot, Volume};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -74,6 +74,79 @@ fn settings_outlive_each_disk_a_replacement_a_move_and_a_rewind() {
     ok(&["replace", &three, "2", text(&new), "--wait"]);
     assert!(new.join("settings").exists());
     assert_eq!([value(&three, "port"), value(&three, "sleep_after")], ["8", "5m"]);
+}
+
+#[test]
+fn a_program_that_replaces_disks_keeps_the_settings_the_breaks_and_the_keys_for_tls() {
+    let dir = common::dir();
+    let azs = common::make_azs(dir.path());
+    let three = azs.each_ref().map(|az| text(az)).join(",");
+    let open = || Volume::open(azs.clone(), &Options::default()).unwrap();
+    ok(&["create", &three]);
+    ok(&["settings", &three, "port=7"]);
+    azs.iter().for_each(|az| fs::write(az.join("tls.keys"), "keys").unwrap());
+    let volume = open();
+    volume.snapshot("before").unwrap();
+    volume.backtrack("before").unwrap();
+    let breaks = volume.history_breaks();
+    assert_eq!(breaks.len(), 1);
+    volume.close().unwrap();
+    let repaired = |volume: &Volume| common::until(|| volume.health().conditions.is_empty());
+
+    // New disks while the volume is closed.
+    for az in &azs {
+        fs::remove_dir_all(az).unwrap();
+        fs::create_dir(az).unwrap();
+        let volume = open();
+        repaired(&volume);
+        volume.close().unwrap();
+    }
+    // New directories while it is open.
+    let volume = open();
+    for slot in 0..6 {
+        let new = dir.path().join(format!("new-{slot}"));
+        volume.replace(Slot(slot), &new).unwrap();
+        common::until(|| new.join("settings").exists());
+        repaired(&volume);
+    }
+    assert_eq!(volume.history_breaks(), breaks);
+    volume.close().unwrap();
+    assert!(azs.iter().all(|az| fs::read(az.join("tls.keys")).unwrap() == b"keys"));
+    assert_eq!(value(&three, "port"), "7");
+}
+
+#[test]
+fn health_and_the_check_list_the_same_conditions() {
+    let dir = common::dir();
+    let at = text(dir.path());
+    let volume = Volume::create(dir.path(), &Options::default()).unwrap();
+    let expect = |expected: &[&str]| {
+        let listed = |health: Health| Vec::from_iter(health.conditions.into_iter().map(|it| [it.name, it.cause]));
+        let check = json(&run(&["info", at, "--check", "--json"]).out);
+        let field = |it: &Value| ["name", "cause"].map(|key| it[key].as_str().unwrap().to_string());
+        let checked = Vec::from_iter(check["conditions"].as_array().unwrap().iter().map(field));
+        assert_eq!(Vec::from_iter(checked.iter().map(|[name, _]| name)), expected);
+        assert_eq!(listed(volume.health()), checked);
+        assert_eq!(listed(Volume::open_read_only(dir.path(), &Options::default()).unwrap().health()), checked);
+    };
+    ok(&["settings", at, "port=7"]);
+    expect(&[]);
+    let files = files(dir.path());
+    fs::remove_file(&files[0]).unwrap();
+    expect(&["copies_damaged"]);
+    volume.scrub();
+    expect(&[]);
+    files.iter().for_each(|file| fs::write(file, "x").unwrap());
+    expect(&["copies_damaged"]);
+    files.iter().for_each(|file| fs::remove_file(file).unwrap());
+    ok(&["settings", at, "stale-peers=slot:far", &format!("backup=file://{at}/bucket")]);
+    expect(&["backup_stopped", "peers_stale"]);
+    ok(&["settings", at, "stale-peers=", "backup="]);
+    volume.create_fork("trial", None).unwrap();
+    expect(&[]);
+    (0..3).for_each(|az| fs::remove_dir_all(dir.path().join(format!("az-{az}/forks"))).unwrap());
+    expect(&["slot_unavailable"]);
+    volume.close().unwrap();
 }
 
 #[test]

@@ -13,14 +13,12 @@ mod command_table;
 mod commands;
 mod context;
 mod dev;
-mod disk_jobs;
 mod help;
 mod input;
 #[cfg(feature = "mount")]
 mod memory;
 mod output;
 mod request_loop;
-mod secrets;
 mod server_files;
 mod signals;
 mod store;

@@ -109,10 +109,7 @@ pub fn peer(kind: &str, name: &str) -> String {
 }
 
 pub fn stale_peers_message(peers: &BTreeSet<String>) -> Option<String> {
-    let names = Vec::from_iter(peers.iter().map(String::as_str)).join(", ");
-    (!peers.is_empty()).then(|| {
-        format!("the database has a new history, so replication has ended for these until they are made anew: {names}")
-    })
+    quorate::side_files::of_stale_peers(peers).map(|condition| condition.cause)
 }
 
 /// The name among the stored files, if the path leads through a mount point of this volume.

@@ -7,6 +7,10 @@ use std::time::{Duration, Instant};
 /// Once enough disks have answered, the others get as long again, and at least this time.
 const GRACE: Duration = Duration::from_millis(50);
 
+/// A long wait for the disks that are needed, and after them for the others.
+const LONG_MAX: Duration = Duration::from_secs(30);
+const LONG_GRACE: Duration = Duration::from_secs(1);
+
 thread_local! {
     static IS_ON: Cell<bool> = const { Cell::new(false) };
 }
@@ -32,12 +36,27 @@ pub struct AnswerDeadline {
     at: Instant,
     asked: Instant,
     missing: usize,
+    /// The time that the others get after enough answers, without the short timeout.
+    grace: Duration,
 }
 
 impl AnswerDeadline {
     pub fn new(enough: usize) -> AnswerDeadline {
         let asked = Instant::now();
-        AnswerDeadline { at: asked + ANSWER_MAX, asked, missing: enough }
+        AnswerDeadline { at: asked + ANSWER_MAX, asked, missing: enough, grace: ANSWER_MAX }
+    }
+
+    /// For flushes on disks that may be busy.
+    pub fn long(enough: usize) -> AnswerDeadline {
+        let usual = AnswerDeadline::new(enough);
+        let most = if enough == 0 {
+            LONG_GRACE
+        } else if is_on() {
+            ANSWER_MAX
+        } else {
+            LONG_MAX
+        };
+        AnswerDeadline { at: usual.asked + most, grace: LONG_GRACE, ..usual }
     }
 
     pub fn left(&self) -> Duration {
@@ -47,8 +66,9 @@ impl AnswerDeadline {
     /// Counts a good answer.
     pub fn answered(&mut self) {
         self.missing = self.missing.saturating_sub(1);
-        if self.missing == 0 && is_on() {
-            self.at = self.at.min(Instant::now() + self.asked.elapsed().max(GRACE));
+        if self.missing == 0 {
+            let grace = if is_on() { self.asked.elapsed().max(GRACE) } else { self.grace };
+            self.at = self.at.min(Instant::now() + grace);
         }
     }
 }

@@ -14,7 +14,15 @@ pub const CONDITION: &str = "condition-";
 /// The beginning of the name of a break in the history.
 pub const BREAK: &str = "break-";
 /// The secrets that the command `serve` keeps there. They end in `.new` while they are written.
-const SECRETS: [&str; 3] = ["password", "token.key", "tls.keys"];
+const SECRETS: [&str; 3] = [PASSWORD, TOKEN_KEY, TLS_KEYS];
+/// The password that `serve` has made.
+pub const PASSWORD: &str = "password";
+/// The key that signs its tokens.
+pub const TOKEN_KEY: &str = "token.key";
+/// Its certificate authority, and its certificate.
+pub const TLS_KEYS: &str = "tls.keys";
+/// The file of the settings in a slot.
+pub const SETTINGS: &str = "settings";
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
 pub fn is_beside_slots(name: &str) -> bool {

@@ -13,6 +13,7 @@ pub(crate) mod pack;
 pub(crate) mod patch;
 pub(crate) mod record;
 pub(crate) mod sealed;
+pub(crate) mod settings;
 pub(crate) mod stripe;
 pub(crate) mod superblock;
 pub(crate) mod tail_file;

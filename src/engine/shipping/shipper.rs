@@ -21,7 +21,7 @@ use crate::engine::shipping::cutter::{CutPiece, Cutter, Label};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::origin::{Order, Origin};
 use crate::engine::shipping::{Outcome, drill, wall_seconds};
-use crate::engine::slot::condition_files;
+use crate::engine::slot::side::condition_files;
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::error::RemoteError;
 use crate::error::older_releases::NOT_DELETED;

@@ -1,11 +1,14 @@
 //! The files that a writer has in each AZ's directory beside the slots: its lock, and the door by which others ask it.
 
+use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::disk::control_socket;
 use crate::engine::disk::control_socket::ControlServer;
-use crate::engine::slot::backup_files;
 use crate::engine::slot::locks::Locks;
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::{backup_files, new_disks};
 use parking_lot::Mutex;
 use std::path::Path;
+use uuid::Uuid;
 
 /// The files of one writer in its AZs.
 pub(crate) struct AzFiles {
@@ -21,9 +24,16 @@ impl AzFiles {
         AzFiles { epoch, file_mode, locks, door: Mutex::new(None) }
     }
 
+    /// Gives a slot that has rejoined, and its AZ, the files that they lack.
+    pub fn rejoined(&self, azs: &Azs, slot: Slot, volume: Uuid) {
+        self.renew(&azs.paths[slot.az()]);
+        // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
+        drop(new_disks::fill(&azs.slots(), SlotSet::NONE.with(slot), volume, self.file_mode));
+    }
+
     /// Makes the files again that an AZ lacks, because another directory is in its place. Otherwise nobody would find the
     /// writer once all three AZs were replaced.
-    pub fn renew(&self, az: &Path) {
+    fn renew(&self, az: &Path) {
         Locks::renew(&self.locks, az);
         let all = self.locks.lock().azs();
         // After a failure the other AZs still have the note, and the next open or upload tries again.

@@ -8,18 +8,16 @@
 //! | `writer_disk`, `real`, `uring`, `submit_queue`, `shared_flush`, `workers`, `in_memory` | the writer's way to the slots: log writes, and jobs for the workers |
 //! | `job` | the jobs; `rejoin`, `merge`, `punch` and `frames` (repair) do the longer ones |
 //! | `cold` | fragments in place of copies: the jobs for a stripe, and their order |
+//! | `side` | small files beside the log: settings, the notes of a backup, conditions, breaks and secrets |
 //! | `reserve` | space that a full disk gives back to an open |
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
 //! | `evidence`, `set_aside` | what a slot witnesses of the volume's history; making space for another one |
 
 pub(crate) mod access;
 pub(crate) mod az_files;
-pub(crate) mod backup_files;
 pub(crate) mod blank;
 mod boxed_answer;
-pub(crate) mod break_files;
 pub(crate) mod cold;
-pub(crate) mod condition_files;
 pub(crate) mod earlier_writes;
 pub(crate) mod evidence;
 pub(crate) mod fork_places;
@@ -43,6 +41,8 @@ pub(crate) mod replace;
 pub(crate) mod reserve;
 pub(crate) mod set_aside;
 pub(crate) mod shared_flush;
+pub(crate) mod side;
+mod side_by_side;
 pub(crate) mod slot_files;
 pub(crate) mod submit_queue;
 pub(crate) mod superblock_io;

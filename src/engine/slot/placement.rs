@@ -5,14 +5,15 @@
 use crate::base::lsn::{SLOTS, Slot, SlotSet, format};
 use crate::config::placement::Placement;
 use crate::engine::disk::file_system;
-use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner;
+use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock;
 use crate::engine::format::superblock::ColdSetting;
-use crate::engine::slot::backup_files::BackupFiles;
-use crate::engine::slot::boxed_answer::BoxedAnswer;
 use crate::engine::slot::left_over;
+use crate::engine::slot::side::backup_files::BackupFiles;
+use crate::engine::slot::side::dirs::SideDirs;
+use crate::engine::slot::side_by_side::side_by_side;
 use crate::error::OpenError;
 use crate::health::{AzHealth, ColdHealth};
 use crate::os::{self, DirectIo};
@@ -22,8 +23,6 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 /// The three AZs of a volume, checked.
 #[derive(Clone, Debug)]
@@ -114,7 +113,7 @@ impl Azs {
         let mut probes = [const { None }; 3];
         let check = move |path: &Path| {
             must_be_directory(path)?;
-            Ok((probe(path, allow_volatile, allow_remote)?, superblock_mode(path), BackupFiles::read(path)))
+            Ok((probe(path, allow_volatile, allow_remote)?, superblock_mode(path), BackupFiles::load(path)))
         };
         let (answers, silent) = each_az(paths.each_ref().map(Some), check);
         let (mut refused, mut modes, mut notes) = (None, Vec::new(), Vec::new());
@@ -197,6 +196,11 @@ impl Azs {
         std::array::from_fn(|az| self.probes[az].as_ref().map(|_| &self.paths[az]))
     }
 
+    /// The AZs that were found, as the places of side files.
+    pub fn side_dirs(&self) -> SideDirs {
+        SideDirs::of_azs(self.present())
+    }
+
     /// The smallest block that all devices write directly: 4 KiB or more.
     pub fn block(&self) -> u32 {
         self.probes.iter().flatten().filter_map(|p| p.direct).max().unwrap_or(4096).clamp(4096, 64 << 10)
@@ -221,36 +225,11 @@ pub(crate) fn each_az<T: Send + 'static>(
     azs: [Option<&PathBuf>; 3],
     call: impl Fn(&Path) -> T + Send + Sync + 'static,
 ) -> ([Option<T>; 3], SlotSet) {
-    let (answers, silent) = ask_azs(azs, Arc::new(move |path| BoxedAnswer::new(call(path))));
-    (answers.map(|answer| answer.map(BoxedAnswer::into_inner)), silent)
-}
-
-/// The part of [`each_az`] that is the same for all types of answers.
-fn ask_azs(
-    azs: [Option<&PathBuf>; 3],
-    call: Arc<dyn Fn(&Path) -> BoxedAnswer + Send + Sync>,
-) -> ([Option<BoxedAnswer>; 3], SlotSet) {
-    let (send, answers) = std::sync::mpsc::sync_channel(3);
-    let mut silent = SlotSet::NONE;
-    for (az, path) in azs.into_iter().enumerate() {
-        let Some(path) = path.cloned() else { continue };
-        silent = Slot::ALL.into_iter().filter(|s| s.az() == az).fold(silent, SlotSet::with);
-        let (send, call) = (send.clone(), call.clone());
-        // An answer that comes too late is dropped, and with it a lock that it holds.
-        let ask = move || drop(send.send((az, call(&path))));
-        if let Err(none) = start_thread("quorate-az", 256 << 10, Duration::ZERO, ask) {
-            (none.work)();
-        }
-    }
-    drop(send);
-    let mut deadline = crate::engine::disk::short_timeout::AnswerDeadline::new(2);
-    let mut out = [const { None }; 3];
-    while let Ok((az, answer)) = answers.recv_timeout(deadline.left()) {
-        deadline.answered();
-        out[az] = Some(answer);
-        silent = silent.iter().filter(|s| s.az() != az).collect();
-    }
-    (out, silent)
+    let asked = azs.map(|az| az.is_some());
+    let paths = azs.map(|az| az.cloned().unwrap_or_default());
+    let mut answers = side_by_side(&asked, AnswerDeadline::new(2), move |az| call(&paths[az]), |_| true);
+    let silent = Slot::ALL.into_iter().filter(|slot| asked[slot.az()] && answers[slot.az()].is_none()).collect();
+    (std::array::from_fn(|az| answers[az].take()), silent)
 }
 
 /// Finds out what a directory lies on. Refuses volatile and remote file systems unless they are allowed.

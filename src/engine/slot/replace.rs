@@ -14,8 +14,9 @@ use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::{mount, owner};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock};
+use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::{Azs, probe};
-use crate::engine::slot::{backup_files, condition_files, fork_places};
+use crate::engine::slot::side::new_disks;
 use crate::error::{OpenError, ReplaceError};
 use crate::os;
 use std::ffi::OsString;
@@ -31,6 +32,8 @@ fn io_at(path: &Path) -> impl Fn(io::Error) -> ReplaceError + '_ {
 /// A replacement that was checked and can be carried out.
 #[derive(Debug)]
 pub(crate) struct Replacement {
+    volume: Uuid,
+    file_mode: u32,
     /// The slot's path in its AZ, or the AZ's.
     place: PathBuf,
     /// The new directory, absolute and without links.
@@ -73,7 +76,12 @@ impl Azs {
         // Without its disk a mount point would look like a blank slot, so the slot lies below it.
         let is_mount_point = fs::File::open(&target).is_ok_and(mount::is_mount_point);
         let name = place.file_name().filter(|_| is_mount_point);
-        Ok(Replacement { target: name.map(|name| target.join(name)).unwrap_or(target), place })
+        Ok(Replacement {
+            target: name.map(|name| target.join(name)).unwrap_or(target),
+            place,
+            volume,
+            file_mode: self.file_mode,
+        })
     }
 
     /// Checks whether `directory` can take the place of an AZ's directory: both of its slots must lie there. Changes
@@ -100,7 +108,7 @@ impl Azs {
             }
         }
         let is_there = fs::canonicalize(&place).is_ok_and(|old| old == target);
-        Ok((!is_there).then_some(Replacement { place, target }))
+        Ok((!is_there).then_some(Replacement { place, target, volume, file_mode: self.file_mode }))
     }
 
     /// The directory's file system must be one that an AZ may have, and must take the volume's direct I/O.
@@ -137,9 +145,7 @@ impl Replacement {
             let above = self.target.parent().unwrap_or(&self.target);
             sync_dir(above).map_err(io_at(above))?;
         }
-        backup_files::carry_over(place, &self.target).map_err(io_at(&self.target))?;
-        super::break_files::carry_over(place, &self.target).map_err(io_at(&self.target))?;
-        condition_files::carry_over(place, &self.target).map_err(io_at(&self.target))?;
+        new_disks::carry_over(place, &self.target, self.volume, self.file_mode).map_err(io_at(&self.target))?;
         if link.is_symlink() {
             // A replacement that was cut short has left it.
             fs::remove_file(&link).map_err(io_at(&link))?;

@@ -11,7 +11,7 @@ use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Arg, Command};
-use quorate::{Condition, ConditionKind, Fork, ForkError, Reader};
+use quorate::{Condition, Fork, ForkError, Reader};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -143,26 +143,10 @@ fn warn_of_unfinished(on_disks: &BTreeSet<String>, forks: &[Fork]) {
     }
 }
 
-/// A condition for each fork whose state the volume holds, although its files are gone.
-pub fn missing(reader: &Reader) -> Vec<Condition> {
-    let condition = |name: String| {
-        let cause = format!("the fork {name} has no files: they are lost, or a restore or a standby has left them out");
-        let mut condition = Condition::new(ConditionKind::SlotUnavailable, cause);
-        condition.action =
-            format!("`quorate fork VOLUME {name} --remove` releases its state, also on standbys that have its files");
-        condition
-    };
-    reader
-        .forks()
-        .into_iter()
-        .filter(|fork| fork.device_bytes == Some(0))
-        .filter_map(|fork| fork.name)
-        .map(condition)
-        .collect()
-}
-
+/// Warns of each fork whose state the volume holds, although its files are gone.
 pub fn warn_of_missing(reader: &Reader) {
-    for Condition { cause, action, .. } in missing(reader) {
+    let names = reader.forks().into_iter().filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| fork.name);
+    for Condition { cause, action, .. } in names.filter_map(|name| quorate::side_files::of_missing_forks(&[name])) {
         warn(format!("{cause}; {action}"));
     }
 }

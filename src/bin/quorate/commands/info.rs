@@ -40,8 +40,8 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
     match Volume::open_read_only(path.0.clone(), &ctx.options)
         .map(|reader| crate::input::unsettled::choose(ctx, reader))
     {
-        Ok(reader) if ctx.json => ctx.print(facts(&reader, &health(ctx, path, &reader)), ""),
-        Ok(reader) => print_as_text(ctx, &reader, &health(ctx, path, &reader)),
+        Ok(reader) if ctx.json => ctx.print(facts(&reader, &health(&reader)), ""),
+        Ok(reader) => print_as_text(ctx, &reader, &health(&reader)),
         Err(e) if path.url().is_some() => Err(misnamed::explain(path, e)),
         Err(e) => {
             print_slots_of_unreadable_volume(ctx, path, &e)?;
@@ -50,9 +50,8 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
     }
 }
 
-fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
+fn health(reader: &Reader) -> Health {
     let mut health = reader.health();
-    crate::commands::settings::add_conditions(ctx, path, &mut health);
     super::ties::add_conditions(reader, &mut health);
     health
 }

@@ -3,7 +3,6 @@
 mod copies;
 #[cfg(feature = "mount")]
 pub mod history_notes;
-mod record;
 #[cfg(feature = "mount")]
 #[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` changes them"))]
 mod server_choice;
@@ -23,7 +22,6 @@ use crate::context::{Context, note};
 use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
-use quorate::{Condition, ConditionKind, Health};
 use serde_json::{Map, Value};
 
 /// Show or change the settings that are kept with the volume
@@ -95,44 +93,6 @@ fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), 
         return Err(CliError::usage("a fork cannot be backed up: make a volume of it with `quorate clone`"));
     }
     Ok(())
-}
-
-/// Adds what only the settings can tell: that they are damaged or lack copies, or that their backup has not begun.
-pub fn add_conditions(ctx: &Context, path: &VolumePath, health: &mut Health) {
-    let settings = match read(ctx, path) {
-        Ok(settings) => settings,
-        // Too few slots answer, and a condition says so.
-        Err(_) if health.rescue.is_some() => return,
-        Err(e) => {
-            let action = "`quorate settings` works again once that is done";
-            return add_condition(health, ConditionKind::CopiesDamaged, e.message, action);
-        }
-    };
-    // A volume without settings needs no second look, which waits for a disk that hangs.
-    let lacking = if settings == Settings::default() { 0 } else { copies::lacking(path, health) };
-    if lacking > 0 {
-        let cause = format!("the settings are missing or damaged on {lacking} of six slots");
-        add_condition(health, ConditionKind::CopiesDamaged, cause, "run `quorate repair`");
-    }
-    if let Some(cause) = crate::server_files::stale_peers_message(&settings.stale_peers()) {
-        add_condition(health, ConditionKind::PeersStale, cause, ConditionKind::PeersStale.action());
-    }
-    let own = health.backup.as_ref().map(|backup| backup.bucket.as_str());
-    let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-    if let Some(url) = settings.get(Setting::Backup).filter(|url| own != Some(url) && !is_standby) {
-        let cause = format!("the settings name a backup in {url}, which has not begun");
-        let action = "start `quorate serve`, whose messages tell of a failure, or remove the setting `backup`";
-        add_condition(health, ConditionKind::BackupStopped, cause, action);
-    }
-}
-
-pub fn add_condition(health: &mut Health, kind: ConditionKind, cause: String, action: &str) {
-    if health.condition(kind).is_none() {
-        let mut condition = Condition::new(kind, cause);
-        condition.action = action.into();
-        health.conditions.push(condition);
-        health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
-    }
 }
 
 fn split(change: &str) -> Result<(Setting, &str), CliError> {

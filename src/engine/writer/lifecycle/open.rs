@@ -509,8 +509,8 @@ impl OpenVolume {
             guard.run(move || background::run(&mine, &surroundings))
         })
         .map_err(|none| OpenError::Io { path: "a thread".into(), source: none.into() })?;
-        let (files, paths) = (az_files.clone(), azs.paths.clone());
-        let _ = workers.rejoined.set(Box::new(move |slot| files.renew(&paths[slot.az()])));
+        let (files, places, volume) = (az_files.clone(), azs.clone(), writer.geometry.volume);
+        let _ = workers.rejoined.set(Box::new(move |slot| files.rejoined(&places, slot, volume)));
         let real = Some(RealParts { azs, workers, az_files, replacing: Mutex::new(()), listener, background });
         Ok(OpenVolume {
             writer,

@@ -3,8 +3,8 @@
 
 use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::limits::ProcessLimits;
-use crate::engine::slot::condition_files;
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::condition_files;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::members::server::MemberServer;
 use crate::engine::writer::monitor::backup_watch::BackupWatch;

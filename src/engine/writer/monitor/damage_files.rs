@@ -3,8 +3,9 @@
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::repair::damage::KnownDamage;
-use crate::engine::slot::condition_files::{self, OF_DAMAGE};
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::condition_files::OF_DAMAGE;
 use crate::health::condition::{Condition, ConditionKind};
 
 #[derive(Default)]

@@ -6,7 +6,8 @@
 use super::certificate::ServerCertificate;
 use crate::cluster::error::ClusterError;
 use crate::context::warn;
-use crate::secrets::{self, TLS_KEYS};
+use crate::output::render::path_error;
+use quorate::side_files::{self, TLS_KEYS};
 use quorate::{Store, Table};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -86,7 +87,8 @@ impl AuthorityPlace<'_> {
 
         let store = || {
             if copies != vec![issued.clone(); self.directories.len()] {
-                secrets::write(self.directories, TLS_KEYS, &issued.encode()).map_err(ClusterError::new)?;
+                side_files::write_secret(self.directories, TLS_KEYS, issued.encode() + "\n")
+                    .map_err(ClusterError::new)?;
             }
             if published.as_ref() != Some(&issued.authority) {
                 self.publish(&issued.authority, published.is_some())?;
@@ -103,12 +105,13 @@ impl AuthorityPlace<'_> {
 
     /// The good copies. Fails if there is none, and a new authority would replace one that only cannot be read.
     fn read_files(&self) -> Result<Vec<Issued>, ClusterError> {
-        let files = secrets::read(self.directories, TLS_KEYS);
-        let good: Vec<Issued> =
-            files.iter().flatten().flatten().filter_map(|file| Issued::decode(&file.text)).collect();
+        let files = side_files::read_secret(self.directories, TLS_KEYS);
+        let good: Vec<Issued> = files.iter().flatten().flatten().filter_map(|file| Issued::decode(file)).collect();
         let absent = files.iter().filter(|file| matches!(file, Ok(None))).count();
         if good.is_empty() && 2 * absent < files.len() {
-            return Err(unusable(files.into_iter().find_map(Result::err).unwrap_or_else(|| "it is damaged".into())));
+            let mut named = files.iter().zip(self.directories);
+            let failure = named.find_map(|(file, at)| Some(path_error(&at.join(TLS_KEYS), file.as_ref().err()?)));
+            return Err(unusable(failure.unwrap_or_else(|| "it is damaged".into())));
         }
         Ok(good)
     }

@@ -2,8 +2,8 @@
 
 use crate::cluster::error::{ClusterError, at_path};
 use crate::context::warn;
-use crate::secrets::{self, PASSWORD};
 use encoding_rs::{Encoding, UTF_8};
+use quorate::side_files::{self, PASSWORD};
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
@@ -30,9 +30,9 @@ impl Password {
         let text = random_secret()?;
         let mut failure = String::from("the volume has no directory");
         for directory in directories {
-            match secrets::write(std::slice::from_ref(directory), PASSWORD, &text) {
+            match side_files::write_secret(std::slice::from_ref(directory), PASSWORD, format!("{text}\n")) {
                 Ok(()) => return Ok(Password { text, file: directory.join(PASSWORD) }),
-                Err(why) => failure = why,
+                Err(why) => failure = why.to_string(),
             }
         }
         Err(ClusterError::new(failure))

@@ -2,8 +2,8 @@
 
 use super::password::{hex, random_secret};
 use crate::cluster::error::ClusterError;
-use crate::secrets::{self, TOKEN_KEY};
 use hmac::{Hmac, KeyInit, Mac};
+use quorate::side_files::{self, TOKEN_KEY};
 use sha2::Sha256;
 use std::path::PathBuf;
 
@@ -24,15 +24,15 @@ pub fn is_valid(directories: &[PathBuf], user: &[u8], token: &[u8], now: i64) ->
 /// Writes a new key into each directory that takes it, so that tokens outlast the loss of a disk.
 fn make_key(directories: &[PathBuf]) -> Result<String, ClusterError> {
     let key = random_secret()?;
-    secrets::write(directories, TOKEN_KEY, &key).map_err(ClusterError::new)?;
+    side_files::write_secret(directories, TOKEN_KEY, format!("{key}\n")).map_err(ClusterError::new)?;
     Ok(key)
 }
 
 /// A directory whose disk has failed has none.
 fn keys(directories: &[PathBuf]) -> impl Iterator<Item = String> {
-    let files = secrets::read(directories, TOKEN_KEY).into_iter().flatten().flatten();
+    let files = side_files::read_secret(directories, TOKEN_KEY).into_iter().flatten().flatten();
     // Anybody could sign with a file that was emptied.
-    files.map(|file| file.text.trim().to_owned()).filter(|key| key.len() >= 32)
+    files.map(|file| file.trim().to_owned()).filter(|key| key.len() >= 32)
 }
 
 fn mac(key: &str, bytes: &[u8]) -> Hmac<Sha256> {

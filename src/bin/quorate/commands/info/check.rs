@@ -36,12 +36,7 @@ fn with_those_of_forks(ctx: &Context, path: &VolumePath) -> Vec<Condition> {
         Ok(reader) => reader,
         Err(e) => return vec![unreadable(&e.message, e.is_of_key)],
     };
-    let health = super::health(ctx, path, &reader);
-    let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-    let mut all = conditions_of(health);
-    if !is_standby {
-        all.extend(forks::missing(&reader));
-    }
+    let mut all = conditions_of(super::health(&reader));
     let forks = forks::with_files(&reader, path).unwrap_or_else(|e| {
         all.push(unreadable(&e.message, false));
         Vec::new()

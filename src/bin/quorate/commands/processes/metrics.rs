@@ -8,7 +8,6 @@ pub mod page;
 pub use http::Resource;
 
 use crate::cli_error::CliError;
-use crate::commands::settings;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::shared::VOLUME;
@@ -65,10 +64,9 @@ impl<'a> Meter<'a> {
 
     /// A volume that cannot be opened gives a reading, too.
     pub fn read(&mut self) -> Reading {
-        let mut health = self.health();
-        let (mut conditions, on_slots, is_writer_asked) = match &mut health {
+        let health = self.health();
+        let (mut conditions, on_slots, is_writer_asked) = match &health {
             Ok(health) => {
-                settings::add_conditions(self.ctx, self.path, health);
                 let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
                 let is_asked = !is_standby && health.condition(ConditionKind::WriterSilent).is_none();
                 (health.conditions.clone(), health.prometheus(), is_asked)

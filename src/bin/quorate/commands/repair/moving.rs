@@ -14,8 +14,8 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
-use crate::secrets::{self, PASSWORD, TLS_KEYS, TOKEN_KEY};
 use quorate::Slot;
+use quorate::side_files::{self, PASSWORD, TLS_KEYS, TOKEN_KEY};
 use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -56,7 +56,7 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
     finish_interrupted_step(ctx, path, old, &new)?;
     ctx.with_any_writer(path, |writer| move_azs(ctx, path, &new, writer))?;
     for (name, to) in [(PASSWORD, &new[..1]), (TOKEN_KEY, &new[..]), (TLS_KEYS, &new[..])] {
-        secrets::copy(path.0.paths(), to, name).map_err(CliError::new)?;
+        side_files::copy_secret(path.0.paths(), to, name).map_err(CliError::new)?;
     }
     let health = ctx.open_reader(path)?.health();
     if let Some(shared) = render::shared_device(&health.shared_devices) {

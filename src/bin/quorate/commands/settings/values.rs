@@ -317,4 +317,21 @@ mod tests {
             assert_eq!(settings(old).loss_by(&settings(new), has_backup).is_some(), is_loss, "{old:?} to {new:?}");
         }
     }
+
+    #[test]
+    fn any_stored_value_is_refused_or_kept() {
+        for text in
+            crate::dev::random::mutations(b"readers=1..5\nsleep-after=5m\ncache=1.5GiB\nserver-options=-c 'a=b c'\n")
+        {
+            let text = String::from_utf8_lossy(&text);
+            let lines = text.lines().filter_map(|line| line.split_once('='));
+            let stored = Settings(lines.map(|(name, value)| (name.into(), value.into())).collect());
+            let mut settings = Settings::default();
+            for &setting in Setting::ALL {
+                let is_taken = stored.get(setting).is_some_and(|value| settings.set(setting, value).is_ok());
+                assert_eq!(is_taken, settings.get(setting).is_some());
+            }
+            assert!(settings.0.values().all(|value| !value.contains(char::is_control)), "{text:?}");
+        }
+    }
 }

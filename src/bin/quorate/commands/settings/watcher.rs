@@ -1,11 +1,12 @@
 //! Tells a running process of changed settings, and gives the settings to new slots meanwhile.
 
-use super::copies::{FILE, is_uneven};
+use super::copies::is_uneven;
 use super::{Settings, mend, read};
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::backoff::Backoff;
+use quorate::side_files::{READ_MIN, SETTINGS};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use std::io::{PipeReader, PipeWriter};
@@ -83,7 +84,7 @@ fn add_watches(events: &OwnedFd, path: &VolumePath) -> bool {
         let _ = slot.parent().map(|az| inotify::add_watch(events, az, flags));
         inotify::add_watch(events, *slot, flags).is_ok()
     };
-    path.slots().iter().filter(add).count() >= super::record::READ_MIN
+    path.slots().iter().filter(add).count() >= READ_MIN
 }
 
 /// Waits until the settings may have changed. Returns false if the watch is to end.
@@ -112,7 +113,7 @@ fn has_news(events: &OwnedFd) -> bool {
     let mut has_news = false;
     while let Ok(event) = reader.next() {
         let name = event.file_name().map(|name| name.to_string_lossy());
-        has_news |= name.is_none_or(|name| name == FILE || name.starts_with("epoch-") || name.starts_with("slot-"));
+        has_news |= name.is_none_or(|name| name == SETTINGS || name.starts_with("epoch-") || name.starts_with("slot-"));
     }
     has_news
 }

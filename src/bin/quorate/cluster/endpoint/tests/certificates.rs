@@ -3,8 +3,8 @@
 use super::super::authority::{self, AUTHORITY_FILE, AuthorityPlace, OLD_ENTRY, OLD_TABLE};
 use super::super::certificate::ServerCertificate;
 use crate::cluster::server::account::Account;
-use crate::secrets::TLS_KEYS;
 use quorate::Store;
+use quorate::side_files::TLS_KEYS;
 use rcgen::{CertificateParams, KeyPair};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;

@@ -1,0 +1,90 @@
+//! Records that a volume's history was broken: an empty file `break-<kind>-<volume>-<number>` in each AZ. A rewind takes all
+//! contents back, so only a file beside the log can report it to a program.
+
+use super::dir::{Access, SideDir, WriteMode};
+use super::dirs::{SideDirs, SideError};
+use super::{SideCopy, SideFile};
+use crate::base::states::HistoryBreak;
+use crate::base::time::{micros_of, wall_now};
+use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::format::file_name::BREAK;
+use crate::engine::slot::placement::Azs;
+use crate::error::OpenError;
+use std::io;
+use uuid::Uuid;
+
+const KINDS: [(HistoryBreak, &str); 3] =
+    [(HistoryBreak::Rewind, "rewind"), (HistoryBreak::Promotion, "promotion"), (HistoryBreak::Switch, "switch")];
+
+/// The number of the newest break of each kind.
+type Breaks = [Option<u64>; 3];
+
+#[derive(Clone, Copy)]
+pub(crate) struct BreakFiles {
+    pub volume: Uuid,
+    pub mode: u32,
+}
+
+impl BreakFiles {
+    fn prefixes(self) -> [String; 3] {
+        KINDS.map(|(_, name)| format!("{BREAK}{name}-{}-", self.volume))
+    }
+
+    fn list(self, dir: &dyn SideDir) -> io::Result<Breaks> {
+        let names = dir.names()?;
+        Ok(self.prefixes().map(|prefix| names.iter().filter_map(|name| name.strip_prefix(&prefix)?.parse().ok()).max()))
+    }
+
+    /// Records a break in the place of the last one of its kind, with a number of at least `least`.
+    pub fn add(self, dirs: &SideDirs, kind: HistoryBreak, least: u64) -> Result<(), SideError> {
+        let earlier = with_short_timeout(|| self.read(dirs)).into_iter().flatten().flatten().max();
+        let number = earlier.unwrap_or(0).saturating_add(1).max(least);
+        self.write(dirs, KINDS.map(|(known, _)| (known == kind).then_some(number)))
+    }
+}
+
+impl SideFile for BreakFiles {
+    type Value = Breaks;
+
+    fn load(&self, dir: &dyn SideDir) -> SideCopy<Breaks> {
+        match self.list(dir) {
+            Ok([None, None, None]) => SideCopy::Absent,
+            listed => listed.map_or(SideCopy::Away, SideCopy::Good),
+        }
+    }
+
+    /// A number only rises.
+    fn store(&self, dir: &dyn SideDir, breaks: &Breaks) -> io::Result<()> {
+        for ((prefix, old), new) in self.prefixes().into_iter().zip(self.list(dir)?).zip(*breaks) {
+            let Some(name) = new.filter(|_| new > old).map(|number| format!("{prefix}{number}")) else { continue };
+            match old {
+                Some(old) => dir.rename(&format!("{prefix}{old}"), &name)?,
+                None => dir.write(&name, &[], Access::Mode(self.mode), WriteMode::New)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Each break is in two AZs at least, so any two have all.
+    fn choose(&self, copies: &[SideCopy<Breaks>]) -> Option<Breaks> {
+        copies.iter().filter_map(SideCopy::good).copied().reduce(|a, b| [0, 1, 2].map(|kind| a[kind].max(b[kind])))
+    }
+
+    fn is_lacking(&self, copy: &SideCopy<Breaks>, chosen: &Breaks) -> bool {
+        copy.good() != Some(chosen)
+    }
+}
+
+/// The newest break of each kind with its number, oldest first.
+pub(crate) fn read(azs: &Azs, volume: Uuid) -> Vec<(u64, HistoryBreak)> {
+    let breaks = with_short_timeout(|| BreakFiles { volume, mode: azs.file_mode }.read(&azs.side_dirs()));
+    let numbered = breaks.into_iter().flatten().zip(KINDS).filter_map(|(number, (kind, _))| Some((number?, kind)));
+    let mut all: Vec<_> = numbered.collect();
+    all.sort_by_key(|(number, _)| *number);
+    all
+}
+
+/// Records a break durably. By the clock its number is also above those on disks that are away.
+pub(crate) fn add(azs: &Azs, volume: Uuid, kind: HistoryBreak) -> Result<(), OpenError> {
+    Ok(BreakFiles { volume, mode: azs.file_mode }.add(&azs.side_dirs(), kind, micros_of(wall_now()))?)
+}

@@ -1,0 +1,176 @@
+//! Conditions that outlive the process that found them: a file `condition-<name>` in each AZ, with the cause as its text.
+//!
+//! A process that should keep running writes its condition ahead, and locks the files. It counts once the locks are
+//! gone, or while the process is stopped.
+
+use super::dir::{Access, DiskDir, SideDir, WriteMode};
+use super::{SideCopy, SideFile, in_half};
+use crate::base::time::wall_now;
+use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::format::file_name::CONDITION;
+use crate::engine::slot::placement::Azs;
+use crate::error::OpenError;
+use crate::health::condition::{Condition, ConditionKind, TEXT_CHARS_MAX};
+use crate::os;
+use crate::os::process::{has_open, is_stopped};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+
+/// The conditions of a backup that are kept in files. They end with it.
+pub(crate) const KEPT: [ConditionKind; 3] =
+    [ConditionKind::BackupStopped, ConditionKind::DrillFailed, ConditionKind::VerifyFailed];
+
+/// The conditions of the log that are kept in files. Only the writer records and ends them.
+pub(crate) const OF_DAMAGE: [ConditionKind; 2] = [ConditionKind::NoGoodCopy, ConditionKind::CopiesDiffer];
+
+/// The conditions that `quorate verify` records.
+pub(crate) const OF_VERIFY: [ConditionKind; 2] = [ConditionKind::CopiesDamaged, ConditionKind::TablesDamaged];
+
+#[derive(Clone, Copy)]
+pub(crate) struct ConditionFile {
+    pub kind: ConditionKind,
+    pub mode: u32,
+}
+
+#[derive(Clone)]
+pub(crate) struct Recorded {
+    condition: Condition,
+    /// A process that runs has the file locked.
+    is_locked: bool,
+}
+
+impl ConditionFile {
+    fn name(self) -> String {
+        format!("{CONDITION}{}", self.kind.name())
+    }
+
+    /// Writes the file, and returns it with this process's lock.
+    fn arm(self, dir: &dyn SideDir, cause: &str) -> io::Result<File> {
+        let dir = DiskDir::open(dir.path())?;
+        let (file, _) = dir.open_to_write(&self.name(), Access::Mode(self.mode), WriteMode::InPlace)?;
+        os::lock::share(&file)?;
+        write_cause(cause, |bytes| dir.overwrite(&file, bytes, true))?;
+        Ok(file)
+    }
+}
+
+/// On a full disk the name alone tells the condition.
+fn write_cause(cause: &str, write: impl Fn(&[u8]) -> io::Result<()>) -> io::Result<()> {
+    match write(cause.chars().take(TEXT_CHARS_MAX).collect::<String>().as_bytes()) {
+        Err(e) if e.kind() == io::ErrorKind::StorageFull => write(&[]),
+        written => written,
+    }
+}
+
+impl SideFile for ConditionFile {
+    type Value = Recorded;
+
+    /// A file that is empty or torn counts as well.
+    fn load(&self, dir: &dyn SideDir) -> SideCopy<Recorded> {
+        let kind = self.kind;
+        SideCopy::of(dir, &self.name(), 4 * TEXT_CHARS_MAX, |file| {
+            // The number may be one of another namespace.
+            if let Some((pid, metadata)) = &file.locker
+                && is_stopped(*pid)
+                && has_open(*pid, &self.name(), metadata) != Some(false)
+            {
+                let condition = Condition::new(kind, format!("process {pid} ships the log, and is stopped"));
+                return Some(Recorded { condition, is_locked: false });
+            }
+            let text = file.bytes.ok().filter(|text| !text.is_empty());
+            let cause = text.as_deref().map_or(kind.meaning().into(), String::from_utf8_lossy);
+            // The time of a death is not known.
+            let since = if kind == ConditionKind::BackupStopped { wall_now() } else { file.modified };
+            Some(Recorded { condition: Condition::at(kind, since, cause), is_locked: file.locker.is_some() })
+        })
+    }
+
+    fn store(&self, dir: &dyn SideDir, recorded: &Recorded) -> io::Result<()> {
+        let write = |bytes: &[u8]| dir.write(&self.name(), bytes, Access::Mode(self.mode), WriteMode::InPlace);
+        write_cause(&recorded.condition.cause, write)
+    }
+
+    fn choose(&self, copies: &[SideCopy<Recorded>]) -> Option<Recorded> {
+        in_half(copies).filter(|_| !copies.iter().filter_map(SideCopy::good).any(|copy| copy.is_locked)).cloned()
+    }
+}
+
+/// The conditions of a backup that hold.
+pub(crate) fn read(azs: &Azs) -> Vec<Condition> {
+    read_of(azs, KEPT)
+}
+
+/// Those of the conditions that hold. Each AZ is asked once for all.
+pub(crate) fn read_of<const N: usize>(azs: &Azs, kinds: [ConditionKind; N]) -> Vec<Condition> {
+    let files = kinds.map(|kind| ConditionFile { kind, mode: azs.file_mode });
+    let answers = with_short_timeout(|| azs.side_dirs().each(move |dir| Ok(files.map(|file| file.load(&**dir)))));
+    let copies = |i: usize| answers.iter().flatten().map(|of_az| of_az[i].clone()).collect::<Vec<_>>();
+    (0..N).filter_map(|i| Some(files[i].choose(&copies(i))?.condition)).collect()
+}
+
+/// Records the condition durably, or ends it if there is no `cause`.
+pub(crate) fn set(azs: &Azs, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
+    let file = ConditionFile { kind, mode: azs.file_mode };
+    Ok(match cause {
+        Some(cause) => {
+            file.write(&azs.side_dirs(), Recorded { condition: Condition::new(kind, cause), is_locked: false })
+        }
+        None => azs.side_dirs().change(move |dir| dir.remove(&file.name())).map(drop),
+    }?)
+}
+
+/// Ends all conditions of a backup.
+pub(crate) fn clear(azs: &Azs) -> Result<(), OpenError> {
+    let names = KEPT.map(|kind| ConditionFile { kind, mode: azs.file_mode }.name());
+    Ok(azs.side_dirs().change(move |dir| names.iter().try_for_each(|name| dir.remove(name))).map(drop)?)
+}
+
+/// A condition that begins when this is dropped or its process dies, unless another process has one of the same kind.
+pub(crate) struct Armed {
+    kind: ConditionKind,
+    cause: String,
+    files: Vec<File>,
+}
+
+impl Armed {
+    pub fn new(azs: &Azs, kind: ConditionKind, cause: String) -> Result<Armed, OpenError> {
+        let file = ConditionFile { kind, mode: azs.file_mode };
+        let text = cause.clone();
+        let files = azs.side_dirs().change(move |dir| file.arm(&**dir, &text))?;
+        Ok(Armed { kind, cause, files: files.into_iter().flatten().collect() })
+    }
+
+    /// Writes and locks the file in each AZ that has a slot and not this process's file, because it was moved or is new.
+    pub fn renew(&mut self, azs: &Azs) -> Result<(), OpenError> {
+        let file = ConditionFile { kind: self.kind, mode: azs.file_mode };
+        let id = |file: fs::Metadata| (file.dev(), file.ino());
+        let own: Vec<_> = self.files.iter().flat_map(File::metadata).map(id).collect();
+        let own_id = move |dir: &dyn SideDir| {
+            fs::symlink_metadata(dir.path().join(file.name())).map(id).ok().filter(|id| own.contains(id))
+        };
+        let is_own = own_id.clone();
+        let lacking =
+            with_short_timeout(|| azs.side_dirs().each(move |dir| Ok(is_own(&**dir).is_none() && dir.has_slots())));
+        if !lacking.into_iter().flatten().any(|lacks| lacks) {
+            return Ok(());
+        }
+        // A file that is locked is not opened again, because closing either descriptor would unlock it.
+        let text = self.cause.clone();
+        let found = azs.side_dirs().change(move |dir| match own_id(&**dir) {
+            Some(id) => Ok((Some(id), None)),
+            None => file.arm(&**dir, &text).map(|file| (None, Some(file))),
+        })?;
+        let is_kept = |file| found.iter().flatten().any(|(kept, _)| *kept == Some(file));
+        self.files.retain(|file| file.metadata().map(id).is_ok_and(is_kept));
+        self.files.extend(found.into_iter().flatten().filter_map(|(_, new)| new));
+        Ok(())
+    }
+
+    /// The process ends: in order, or with the `failure` that becomes the cause. Nothing changes while another process has
+    /// the files locked.
+    pub fn end(self, azs: &Azs, failure: Option<String>) -> Result<(), OpenError> {
+        let is_alone = self.files.iter().all(|file| os::lock::is_only_sharer(file).unwrap_or(true));
+        if is_alone { set(azs, self.kind, failure) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,205 @@
+//! One directory with side files, and its implementation on a file system.
+
+use crate::engine::disk::owner;
+use crate::os;
+use rustix::fs::{AtFlags, Mode, OFlags};
+use rustix::io::Errno;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+/// A file as it was read.
+pub(crate) struct Contents {
+    pub bytes: io::Result<Vec<u8>>,
+    pub owner: u32,
+    pub modified: SystemTime,
+    /// Another process that has it locked, and the file by which that process can be recognized.
+    pub locker: Option<(u32, fs::Metadata)>,
+}
+
+/// The owner and the mode of a new file.
+#[derive(Clone, Copy)]
+pub(crate) enum Access {
+    /// This mode. A file that root makes belongs to the owner of the directory.
+    Mode(u32),
+    /// Only this user may read it.
+    Owner(u32),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WriteMode {
+    /// Fails if the file exists.
+    New,
+    /// Overwrites the file, so a crash may leave a mix of old and new bytes.
+    InPlace,
+    /// The same, but only a file that had to be created is durable.
+    Unflushed,
+}
+
+/// A directory with side files. Each call may block for as long as the device likes. A change is durable when it returns,
+/// and no link is followed.
+pub(crate) trait SideDir: Send + Sync {
+    fn path(&self) -> &Path;
+
+    fn names(&self) -> io::Result<Vec<String>>;
+
+    /// Reads at most `most` bytes. None if there is no such file.
+    fn read(&self, name: &str, most: usize) -> io::Result<Option<Contents>>;
+
+    fn write(&self, name: &str, bytes: &[u8], access: Access, mode: WriteMode) -> io::Result<()>;
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+
+    /// No error if there is no such file.
+    fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Excludes other holders of the lock until this is dropped. `WouldBlock` if there is one.
+    fn try_lock(&self) -> io::Result<()>;
+
+    /// Whether it has a slot or an AZ. A directory without one may be the mount point of a missing disk.
+    fn has_slots(&self) -> bool;
+}
+
+impl dyn SideDir + '_ {
+    /// The first step of replacing a file at once: writes the new one under another name.
+    pub fn stage(&self, name: &str, bytes: &[u8], access: Access) -> io::Result<()> {
+        self.remove(&staged(name))?;
+        self.write(&staged(name), bytes, access, WriteMode::New)
+    }
+
+    /// The second step.
+    pub fn publish(&self, name: &str) -> io::Result<()> {
+        self.rename(&staged(name), name)
+    }
+}
+
+fn staged(name: &str) -> String {
+    format!("{name}.new")
+}
+
+/// A directory of a file system. It stays the same one if another takes its path.
+pub(crate) struct DiskDir {
+    path: PathBuf,
+    directory: File,
+}
+
+impl DiskDir {
+    pub fn open(path: &Path) -> io::Result<DiskDir> {
+        let directory = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        Ok(DiskDir { path: path.into(), directory: directory.into() })
+    }
+
+    fn open_file(&self, name: &str, flags: OFlags, mode: u32) -> Result<File, Errno> {
+        let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        rustix::fs::openat(&self.directory, name, flags, os::mode(mode)).map(File::from)
+    }
+
+    /// Opens a file for reading and writing, and creates it if it is missing. Also returns whether it is new.
+    pub fn open_to_write(&self, name: &str, access: Access, mode: WriteMode) -> io::Result<(File, bool)> {
+        let bits = if let Access::Mode(bits) = access { bits } else { 0o600 };
+        let file = match self.open_file(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL, bits) {
+            Err(Errno::EXIST) if mode != WriteMode::New => return Ok((self.open_file(name, OFlags::RDWR, 0)?, false)),
+            created => created?,
+        };
+        let made = file.metadata()?;
+        // The umask of this process must not shut out the volume's readers. Some file systems have no modes.
+        if made.mode() & bits != bits {
+            match rustix::fs::fchmod(&file, os::mode(bits)) {
+                Err(Errno::PERM | Errno::OPNOTSUPP) => (),
+                changed => changed?,
+            }
+        }
+        match access {
+            Access::Mode(_) => owner::inherit(&file, &self.directory)?,
+            Access::Owner(user) if user != made.uid() => std::os::unix::fs::fchown(&file, Some(user), None)?,
+            Access::Owner(_) => (),
+        }
+        Ok((file, true))
+    }
+
+    /// Replaces the contents of a file of this directory.
+    pub fn overwrite(&self, file: &File, bytes: &[u8], is_durable: bool) -> io::Result<()> {
+        file.write_all_at(bytes, 0)?;
+        if file.metadata()?.len() > bytes.len() as u64 {
+            file.set_len(bytes.len() as u64)?;
+        }
+        if is_durable {
+            os::file::sync_all(file)?;
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        Ok(os::file::sync_all(&self.directory)?)
+    }
+
+    fn has(&self, name: &str) -> io::Result<bool> {
+        match rustix::fs::statat(&self.directory, name, AtFlags::SYMLINK_NOFOLLOW) {
+            Err(Errno::NOENT) => Ok(false),
+            found => Ok(found.map(|_| true)?),
+        }
+    }
+}
+
+impl SideDir for DiskDir {
+    fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn names(&self) -> io::Result<Vec<String>> {
+        self.path.read_dir()?.map(|entry| Ok(entry?.file_name().to_string_lossy().into())).collect()
+    }
+
+    fn read(&self, name: &str, most: usize) -> io::Result<Option<Contents>> {
+        let file = match self.open_file(name, OFlags::RDONLY, 0) {
+            Err(Errno::NOENT) => return Ok(None),
+            opened => opened?,
+        };
+        let locker = os::lock::sharer(&file).unwrap_or_default();
+        // A process removes its file before it unlocks it.
+        if !self.has(name)? {
+            return Ok(None);
+        }
+        let metadata = file.metadata()?;
+        let mut bytes = Vec::new();
+        Ok(Some(Contents {
+            bytes: file.take(most as u64).read_to_end(&mut bytes).map(|_| bytes),
+            owner: metadata.uid(),
+            modified: metadata.modified()?,
+            locker: locker.map(|pid| (pid, metadata)),
+        }))
+    }
+
+    fn write(&self, name: &str, bytes: &[u8], access: Access, mode: WriteMode) -> io::Result<()> {
+        let (file, is_new) = self.open_to_write(name, access, mode)?;
+        self.overwrite(&file, bytes, is_new || mode != WriteMode::Unflushed)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        rustix::fs::renameat(&self.directory, from, &self.directory, to)?;
+        self.flush()
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        // On a read-only file system the removal of a missing file fails, too.
+        if !self.has(name)? {
+            return Ok(());
+        }
+        match rustix::fs::unlinkat(&self.directory, name, AtFlags::empty()) {
+            Ok(()) | Err(Errno::NOENT) => self.flush(),
+            Err(e) => Err(e.into()),
+        }
+    }
+
+    fn try_lock(&self) -> io::Result<()> {
+        Ok(self.directory.try_lock()?)
+    }
+
+    fn has_slots(&self) -> bool {
+        let mut names = (0..6).map(|slot| format!("slot-{slot}")).chain((0..3).map(|az| format!("az-{az}")));
+        names.any(|name| self.path.join(name).exists())
+    }
+}

@@ -1,0 +1,173 @@
+//! The directories that hold the copies of a side file. A call runs in all of them, so a disk that hangs only does not
+//! answer.
+
+use super::dir::{DiskDir, SideDir};
+use crate::base::lsn::SlotSet;
+use crate::engine::disk::short_timeout::AnswerDeadline;
+use crate::engine::slot::side_by_side::side_by_side;
+use crate::error::OpenError;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Too few directories have taken a change. It has the error of one of the others.
+#[derive(Debug)]
+pub(crate) struct SideError {
+    pub path: PathBuf,
+    pub source: io::Error,
+}
+
+impl From<SideError> for OpenError {
+    fn from(SideError { path, source }: SideError) -> OpenError {
+        OpenError::Io { path, source }
+    }
+}
+
+#[derive(Clone)]
+enum Place {
+    /// It is opened for each call.
+    Path(PathBuf),
+    Open(Arc<dyn SideDir>),
+}
+
+/// How a call waits for its directories.
+#[derive(Clone, Copy)]
+enum Waiting {
+    /// As for the calls of an open.
+    Usual,
+    /// For changes that a user makes while the disks may be busy.
+    Long,
+    /// It runs in this thread, in one directory after the other.
+    InTurn,
+}
+
+#[derive(Clone)]
+pub(crate) struct SideDirs {
+    /// None for a directory that is left out.
+    places: Vec<Option<Place>>,
+    /// The directories that must take a change.
+    needed: usize,
+    /// Only a directory with slots is changed.
+    needs_slots: bool,
+    waiting: Waiting,
+}
+
+impl SideDirs {
+    fn new(paths: impl IntoIterator<Item = Option<PathBuf>>, needed: usize, waiting: Waiting) -> SideDirs {
+        SideDirs {
+            places: paths.into_iter().map(|path| path.map(Place::Path)).collect(),
+            needed,
+            needs_slots: true,
+            waiting,
+        }
+    }
+
+    /// The AZs. A change needs two.
+    pub fn of_azs(azs: [Option<&PathBuf>; 3]) -> SideDirs {
+        SideDirs::new(azs.map(Option::<&PathBuf>::cloned), 2, Waiting::Usual)
+    }
+
+    /// The slots. A change needs four.
+    pub fn of_slots(slots: [PathBuf; 6]) -> SideDirs {
+        SideDirs { needs_slots: false, ..SideDirs::new(slots.map(Some), 4, Waiting::Long) }
+    }
+
+    /// Any directories with slots or AZs. A change needs one.
+    pub fn of_any(paths: &[PathBuf]) -> SideDirs {
+        SideDirs::new(paths.iter().cloned().map(Some), 1, Waiting::Long)
+    }
+
+    /// Directories that never hang.
+    #[cfg(test)]
+    pub fn simulated(dirs: impl IntoIterator<Item = Arc<dyn SideDir>>, needed: usize) -> SideDirs {
+        let places = dirs.into_iter().map(|dir| Some(Place::Open(dir))).collect();
+        SideDirs { places, needed, needs_slots: false, waiting: Waiting::InTurn }
+    }
+
+    /// Without threads, for a caller that waits for these disks anyway.
+    pub fn in_turn(self) -> SideDirs {
+        SideDirs { waiting: Waiting::InTurn, ..self }
+    }
+
+    pub fn needing(self, needed: usize) -> SideDirs {
+        SideDirs { needed, ..self }
+    }
+
+    /// Leaves out the directories at whose positions `is_kept` is false.
+    pub fn only(&self, is_kept: impl Fn(usize) -> bool) -> SideDirs {
+        let places = self.places.iter().enumerate().map(|(i, place)| place.clone().filter(|_| is_kept(i))).collect();
+        SideDirs { places, ..*self }
+    }
+
+    pub fn only_slots(&self, slots: SlotSet) -> SideDirs {
+        self.only(|i| slots.iter().any(|slot| slot.index() == i))
+    }
+
+    /// The directories that are not left out.
+    pub fn count(&self) -> usize {
+        self.places.iter().flatten().count()
+    }
+
+    /// The answer of each directory, in their order.
+    pub fn each<T: Send + 'static>(
+        &self,
+        call: impl Fn(&Arc<dyn SideDir>) -> io::Result<T> + Send + Sync + 'static,
+    ) -> Vec<io::Result<T>> {
+        let places = self.places.clone();
+        let run = move |i: usize| match &places[i] {
+            Some(Place::Path(path)) => call(&(Arc::new(DiskDir::open(path)?) as _)),
+            Some(Place::Open(dir)) => call(dir),
+            None => Err(io::ErrorKind::NotFound.into()),
+        };
+        let deadline = match self.waiting {
+            Waiting::Usual => AnswerDeadline::new(self.needed),
+            Waiting::Long => AnswerDeadline::long(self.needed),
+            Waiting::InTurn => return (0..self.places.len()).map(run).collect(),
+        };
+        let asked: Vec<bool> = self.places.iter().map(Option::is_some).collect();
+        let answers = side_by_side(&asked, deadline, run, Result::is_ok);
+        let silent = || Err(io::Error::new(io::ErrorKind::TimedOut, "its disk does not answer"));
+        answers.into_iter().map(|answer| answer.unwrap_or_else(silent)).collect()
+    }
+
+    /// Makes a change in each directory, and fails unless enough have taken it. Returns the results, in their order.
+    pub fn change<T: Send + 'static>(
+        &self,
+        change: impl Fn(&Arc<dyn SideDir>) -> io::Result<T> + Send + Sync + 'static,
+    ) -> Result<Vec<Option<T>>, SideError> {
+        let needs_slots = self.needs_slots;
+        let answers = self.each(move |dir| match needs_slots && !dir.has_slots() {
+            true => Err(io::ErrorKind::NotFound.into()),
+            false => change(dir),
+        });
+        if answers.iter().flatten().count() >= self.needed {
+            return Ok(answers.into_iter().map(Result::ok).collect());
+        }
+        let failures = answers
+            .into_iter()
+            .zip(&self.places)
+            .filter_map(|(answer, place)| Some(SideError { path: place.as_ref()?.path(), source: answer.err()? }));
+        // A lock that is busy may be free at the next try.
+        let failure = failures.min_by_key(|failure| failure.source.kind() != io::ErrorKind::WouldBlock);
+        let path = self.places.iter().flatten().next().map(Place::path).unwrap_or_default();
+        Err(failure.unwrap_or(SideError { path, source: io::ErrorKind::TimedOut.into() }))
+    }
+
+    /// The directories that have taken a change. They stay open, and keep their locks.
+    pub fn after(
+        &self,
+        change: impl Fn(&dyn SideDir) -> io::Result<()> + Send + Sync + 'static,
+    ) -> Result<SideDirs, SideError> {
+        let changed = self.change(move |dir| change(&**dir).map(|()| Place::Open(dir.clone())))?;
+        Ok(SideDirs { places: changed, ..*self })
+    }
+}
+
+impl Place {
+    fn path(&self) -> PathBuf {
+        match self {
+            Place::Path(path) => path.clone(),
+            Place::Open(dir) => dir.path().into(),
+        }
+    }
+}

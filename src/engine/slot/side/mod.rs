@@ -1,0 +1,133 @@
+//! Side files: small files beside the log. They can be read without a key, and a rewind does not take them back.
+//!
+//! Each is a [`SideFile`]: it loads and stores its copy in one directory, and has a rule for copies that differ. Reading,
+//! writing and filling a new disk are the same for all, and go through [`SideDir`], which the simulator implements.
+//!
+//! | file | lies in | is written to | the copy that counts |
+//! |---|---|---|---|
+//! | settings | each slot | four | has the highest version |
+//! | backup note | each AZ | two | is the newest |
+//! | fence, conditions | each AZ | two | is in half of the AZs that answer |
+//! | breaks | each AZ | two | has the highest number of its kind |
+//! | secrets | the directories that the user names | one | is the first |
+
+pub(crate) mod backup_files;
+pub(crate) mod break_files;
+pub(crate) mod condition_files;
+pub(crate) mod dir;
+pub(crate) mod dirs;
+pub(crate) mod new_disks;
+pub(crate) mod secret_files;
+pub(crate) mod settings_file;
+
+use dir::SideDir;
+use dirs::{SideDirs, SideError};
+use std::io;
+
+/// The copy of a side file in one directory.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum SideCopy<T> {
+    /// The directory is missing, or does not answer.
+    Away,
+    Absent,
+    /// The file cannot be read, or decoded.
+    Damaged,
+    Good(T),
+}
+
+impl<T> SideCopy<T> {
+    /// Reads and decodes a file of at most `most` bytes.
+    fn of(dir: &dyn SideDir, name: &str, most: usize, decode: impl FnOnce(dir::Contents) -> Option<T>) -> SideCopy<T> {
+        match dir.read(name, most) {
+            Ok(Some(contents)) => decode(contents).map_or(SideCopy::Damaged, SideCopy::Good),
+            Ok(None) => SideCopy::Absent,
+            Err(e) if matches!(e.raw_os_error(), Some(libc::EACCES | libc::ELOOP)) => SideCopy::Damaged,
+            Err(_) => SideCopy::Away,
+        }
+    }
+
+    pub fn good(&self) -> Option<&T> {
+        if let SideCopy::Good(value) = self { Some(value) } else { None }
+    }
+
+    pub fn is_away(&self) -> bool {
+        matches!(self, SideCopy::Away)
+    }
+}
+
+/// The first good copy, if at least half of the directories that answer have one. A directory that was away may have a
+/// file that the others have removed.
+fn in_half<T>(copies: &[SideCopy<T>]) -> Option<&T> {
+    let answers = copies.iter().filter(|copy| !copy.is_away()).count();
+    let good = || copies.iter().filter_map(SideCopy::good);
+    good().next().filter(|_| 2 * good().count() >= answers)
+}
+
+/// One side file. An implementation gives its form and its rule, and gets the other methods.
+pub(crate) trait SideFile: Clone + Send + Sync + 'static {
+    type Value: Clone + Send + Sync + 'static;
+
+    fn load(&self, dir: &dyn SideDir) -> SideCopy<Self::Value>;
+
+    /// Replaces the copy in one directory.
+    fn store(&self, dir: &dyn SideDir, value: &Self::Value) -> io::Result<()>;
+
+    /// The value that counts. It is pure.
+    fn choose(&self, copies: &[SideCopy<Self::Value>]) -> Option<Self::Value>;
+
+    /// Whether filling replaces this copy. Usually one that is there stays, because its writer may just have made it.
+    fn is_lacking(&self, copy: &SideCopy<Self::Value>, _chosen: &Self::Value) -> bool {
+        matches!(copy, SideCopy::Absent)
+    }
+
+    fn copies(&self, dirs: &SideDirs) -> Vec<SideCopy<Self::Value>> {
+        let file = self.clone();
+        dirs.each(move |dir| Ok(file.load(&**dir))).into_iter().map(|copy| copy.unwrap_or(SideCopy::Away)).collect()
+    }
+
+    fn read(&self, dirs: &SideDirs) -> Option<Self::Value> {
+        self.choose(&self.copies(dirs))
+    }
+
+    /// Fails unless enough directories have the value afterwards.
+    fn write(&self, dirs: &SideDirs, value: Self::Value) -> Result<(), SideError> {
+        let file = self.clone();
+        dirs.change(move |dir| file.store(&**dir, &value)).map(drop)
+    }
+
+    /// Gives the value that counts in `from` to the directories of `to` that lack it. Returns whether there was one.
+    fn fill(&self, from: &SideDirs, to: &SideDirs) -> Result<bool, SideError> {
+        let Some(value) = self.read(from) else { return Ok(false) };
+        let file = self.clone();
+        let filled = to.change(move |dir| match file.is_lacking(&file.load(&**dir), &value) {
+            true => file.store(&**dir, &value),
+            false => Ok(()),
+        });
+        filled.map(|_| true)
+    }
+
+    /// Copies the file of a directory to the one that takes its place.
+    fn carry_over(&self, old: &dyn SideDir, new: &dyn SideDir) -> io::Result<()> {
+        self.load(old).good().map_or(Ok(()), |value| self.store(new, value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SideCopy::{Absent, Away, Damaged, Good};
+    use super::*;
+
+    #[test]
+    fn half_of_those_that_answer_are_enough() {
+        let table = [
+            ([Good(1), Good(2), Absent], Some(1)),
+            ([Away, Good(2), Absent], Some(2)),
+            ([Away, Away, Good(3)], Some(3)),
+            ([Good(1), Absent, Damaged], None),
+            ([Away, Away, Away], None),
+        ];
+        for (copies, expected) in table {
+            assert_eq!(in_half(&copies).copied(), expected, "{copies:?}");
+        }
+    }
+}

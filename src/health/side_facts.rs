@@ -1,0 +1,77 @@
+//! Derives conditions from the settings and the named forks. It is pure, and the same for writers and readers.
+
+use crate::health::Health;
+use crate::health::condition::{Condition, ConditionKind};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The setting with the URL of the backup that `quorate serve` keeps.
+const BACKUP: &str = "backup";
+/// The setting with the names of those that have not followed a rewind of the database.
+const STALE_PEERS: &str = "stale-peers";
+
+/// The default is a volume without settings and forks.
+#[derive(Default)]
+pub(crate) struct SideFacts {
+    pub settings: BTreeMap<String, String>,
+    /// Why they cannot be read, although enough slots answer.
+    pub settings_lost: Option<String>,
+    /// The good slots on which they are missing or damaged.
+    pub settings_lacking: usize,
+    /// The named forks whose states the volume holds, although their files are gone.
+    pub forks_missing: Vec<String>,
+}
+
+fn with_action(kind: ConditionKind, cause: String, action: impl Into<String>) -> Condition {
+    Condition { action: action.into(), ..Condition::new(kind, cause) }
+}
+
+/// The condition of named forks without files.
+pub fn of_missing_forks(names: &[String]) -> Option<Condition> {
+    let (subject, name) = match names {
+        [] => return None,
+        [name] => (format!("the fork {name} has"), name.as_str()),
+        _ => (format!("the forks {} have", names.join(", ")), "NAME"),
+    };
+    let cause = format!("{subject} no files: they are lost, or a restore or a standby has left them out");
+    let action =
+        format!("`quorate fork VOLUME {name} --remove` releases its state, also on standbys that have its files");
+    Some(with_action(ConditionKind::SlotUnavailable, cause, action))
+}
+
+/// The condition of a database's standbys and subscribers that a rewind has cut off.
+pub fn of_stale_peers(peers: &BTreeSet<String>) -> Option<Condition> {
+    let names = Vec::from_iter(peers.iter().map(String::as_str)).join(", ");
+    let cause =
+        format!("the database has a new history, so replication has ended for these until they are made anew: {names}");
+    (!peers.is_empty()).then(|| Condition::new(ConditionKind::PeersStale, cause))
+}
+
+impl SideFacts {
+    pub fn conditions(&self, health: &Health) -> Vec<Condition> {
+        let mut found = Vec::new();
+        if let Some(cause) = self.settings_lost.clone() {
+            found.push(with_action(
+                ConditionKind::CopiesDamaged,
+                cause,
+                "`quorate settings` works again once that is done",
+            ));
+        } else if self.settings_lacking > 0 {
+            let cause = format!("the settings are missing or damaged on {} of six slots", self.settings_lacking);
+            found.push(with_action(ConditionKind::CopiesDamaged, cause, "run `quorate repair`"));
+        }
+        let peers = self.settings.get(STALE_PEERS).into_iter().flat_map(|names| names.split(','));
+        found.extend(of_stale_peers(&peers.map(|name| name.trim().into()).collect()));
+        // A standby has no backup of its own, and no files of forks.
+        if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
+            return found;
+        }
+        let running = health.backup.as_ref().map(|backup| &backup.bucket);
+        if let Some(url) = self.settings.get(BACKUP).filter(|url| running != Some(url)) {
+            let cause = format!("the settings name a backup in {url}, which has not begun");
+            let action = "start `quorate serve`, whose messages report a failure, or remove the setting `backup`";
+            found.push(with_action(ConditionKind::BackupStopped, cause, action));
+        }
+        found.extend(of_missing_forks(&self.forks_missing));
+        found
+    }
+}

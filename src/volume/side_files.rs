@@ -1,0 +1,153 @@
+//! The settings and the secrets of a volume. The library stores, checks and repairs them as names and values, and the
+//! command gives them their meanings.
+
+use crate::base::lsn::{Slot, SlotSet};
+use crate::base::time::micros_of;
+use crate::engine::checkpoint::retention::Retention;
+use crate::engine::slot::fork_places;
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::dirs::SideDirs;
+use crate::engine::slot::side::secret_files::{SecretFile, SecretText};
+use crate::engine::slot::side::settings_file::{self, SettingsCopy, SettingsFile};
+use crate::engine::slot::side::{SideCopy, SideFile, new_disks};
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::OpenError;
+use crate::health::condition::in_order;
+use crate::health::side_facts::SideFacts;
+use crate::health::{Away, Health};
+use crate::volume::reader::Reader;
+use std::io;
+use std::path::PathBuf;
+use std::time::SystemTime;
+use uuid::Uuid;
+
+pub use crate::engine::format::file_name::{PASSWORD, SETTINGS, TLS_KEYS, TOKEN_KEY};
+pub use crate::engine::format::settings::SettingValues;
+pub use crate::engine::slot::side::settings_file::READ_MIN;
+pub use crate::error::SettingsError;
+pub use crate::health::side_facts::{of_missing_forks, of_stale_peers};
+
+/// The files of settings in six slots, as they were at one time. The volume need not be fit to be opened.
+pub struct SettingsCopies(Vec<SettingsCopy>);
+
+impl SettingsCopies {
+    /// Reads the files in the slots' directories.
+    pub fn read(slots: [PathBuf; 6]) -> SettingsCopies {
+        SettingsCopies(SettingsFile { volume: None }.copies(&SideDirs::of_slots(slots)))
+    }
+
+    /// The settings, if enough slots are in reach and all have the same.
+    pub fn agreed(&self) -> Option<SettingValues> {
+        Some(settings_file::agreed(&self.0)?.good().map(|record| record.settings.clone()).unwrap_or_default())
+    }
+
+    /// The newest settings of this volume, or of any.
+    ///
+    /// # Errors
+    /// Too few slots are in reach, or only damaged files may have the newest change.
+    pub fn newest(&self, volume: Option<Uuid>) -> Result<SettingValues, SettingsError> {
+        Ok(SettingsFile { volume }.newest(&self.0)?.map(|record| record.settings).unwrap_or_default())
+    }
+
+    /// Whether a slot in reach has a file, good or not.
+    pub fn may_exist(&self) -> bool {
+        self.0.iter().any(|copy| !matches!(copy, SideCopy::Away | SideCopy::Absent))
+    }
+
+    /// Whether a slot in reach lacks settings that another has.
+    pub fn is_uneven(&self) -> bool {
+        self.agreed().is_none() && self.0.iter().any(|copy| copy.good().is_some())
+    }
+}
+
+/// The slots that are known to be this volume's, and that answer.
+fn own_slots(health: &Health) -> SlotSet {
+    let own = health.slots.iter().filter(|slot| slot.fault.is_none() && matches!(slot.away, None | Some(Away::Full)));
+    own.map(|slot| slot.slot).collect()
+}
+
+/// Changes the settings durably, and returns the new ones. The inner error is that of `edit`, and nothing is changed then.
+///
+/// # Errors
+/// The settings cannot be read, or four slots do not take them.
+pub fn change_settings<E>(
+    slots: [PathBuf; 6],
+    health: &Health,
+    edit: impl FnOnce(&mut SettingValues) -> Result<(), E>,
+) -> Result<Result<SettingValues, E>, SettingsError> {
+    let now = micros_of(SystemTime::now());
+    settings_file::change(&SideDirs::of_slots(slots), own_slots(health), health.volume, now, edit)
+}
+
+/// Gives the side files to the good slots that lack them. A writer does that by itself.
+///
+/// # Errors
+/// A slot does not take them.
+pub fn fill(reader: &Reader) -> Result<(), OpenError> {
+    let health = reader.inner.health();
+    let Some(azs) = reader.inner.azs() else { return Ok(()) };
+    Ok(new_disks::fill(&azs.slots(), own_slots(&health), health.volume, azs.file_mode)?)
+}
+
+/// The same for a volume that is open for writing.
+pub(super) fn fill_live_slots(volume: &OpenVolume) {
+    let Some(azs) = volume.azs() else { return };
+    let live = volume.writer.replicator().quorum().live();
+    // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
+    drop(new_disks::fill(&azs.slots(), live, volume.writer.geometry.volume, azs.file_mode));
+}
+
+/// Adds the conditions of the settings and the named forks.
+pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Vec<String>) {
+    let file = SettingsFile { volume: Some(health.volume) };
+    let own = own_slots(health);
+    // The sizes of these directories have just been read in this thread.
+    let copies = file.copies(&SideDirs::of_slots(azs.slots()).only_slots(own).in_turn());
+    let mut facts = SideFacts::default();
+    match file.newest(&copies) {
+        Ok(Some(newest)) => {
+            let lacks = |slot: &Slot| matches!(copies[slot.index()], SideCopy::Absent | SideCopy::Damaged);
+            facts.settings_lacking = own.iter().filter(lacks).count();
+            facts.settings = newest.settings;
+        }
+        // Another condition reports slots that are away.
+        Ok(None) | Err(SettingsError::Away) => (),
+        Err(e) => facts.settings_lost = Some(e.to_string()),
+    }
+    facts.forks_missing = forks.into_iter().filter(|name| fork_places::bytes_of(azs, name) == 0).collect();
+    let found = facts.conditions(health);
+    health.conditions = in_order(std::mem::take(&mut health.conditions).into_iter().chain(found));
+}
+
+pub(super) fn fork_names(past: &Retention) -> Vec<String> {
+    past.forks().filter_map(|(fork, _)| fork.name).collect()
+}
+
+/// The text of a secret in each directory, or none if it has none. A disk that hangs gives an error soon after another one
+/// has the file.
+pub fn read_secret(directories: &[PathBuf], name: &'static str) -> Vec<io::Result<Option<String>>> {
+    let answers = SideDirs::of_any(directories)
+        .each(move |dir| SecretFile(name).try_load(&**dir)?.ok_or(io::ErrorKind::NotFound.into()));
+    let text = |answer: io::Result<SecretText>| match answer {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        answer => answer.map(|secret| Some(secret.text)),
+    };
+    answers.into_iter().map(text).collect()
+}
+
+/// Writes a secret durably into each directory that takes it.
+///
+/// # Errors
+/// None does.
+pub fn write_secret(directories: &[PathBuf], name: &'static str, text: String) -> Result<(), OpenError> {
+    let secret = SecretText { text, owner: rustix::process::geteuid().as_raw() };
+    Ok(SecretFile(name).write(&SideDirs::of_any(directories), secret)?)
+}
+
+/// Copies a secret from one of `from` to those of `to` that lack it.
+///
+/// # Errors
+/// None of them has it afterwards.
+pub fn copy_secret(from: &[PathBuf], to: &[PathBuf], name: &'static str) -> Result<(), OpenError> {
+    Ok(SecretFile(name).fill(&SideDirs::of_any(from), &SideDirs::of_any(to)).map(drop)?)
+}
