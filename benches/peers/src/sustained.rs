@@ -62,7 +62,7 @@ impl<'a> Run<'a> {
         let quarter = self.plan.sustained_time / 4;
         let flight = self.warm_up(&*peer, quarter)?;
         let before = peer.log_bytes();
-        let mut took = self.commit(&*peer, flight, 3 * quarter, 0)?;
+        let took = self.commit(&*peer, flight, 3 * quarter, 0)?;
         let logged = before.zip(peer.log_bytes()).map(|(from, to)| to - from);
         peer.close()?;
         let inserts = took.count() * if matches!(self.load, Load::Cached | Load::Large) { CHANGES } else { 1 };

@@ -425,7 +425,7 @@ impl Bench<'_> {
             peer.commit(key, value)
         };
         if self.plan.wants(&["commit_1"]) {
-            let mut took = threads(1, time, seed, commit).context("commit_1")?;
+            let took = threads(1, time, seed, commit).context("commit_1")?;
             self.tell("commit_1", "p50", took.us(0.5));
             self.tell("commit_1", "p99", took.us(0.99));
         }
@@ -465,7 +465,7 @@ impl Bench<'_> {
                 let batch: Vec<_> = (first..first + PUT).map(|key| (key, pool.value(random.next(), PAGE))).collect();
                 peer.commit_batch(&batch)
             };
-            let mut took = threads(1, time, seed, put).context("put_8_pages")?;
+            let took = threads(1, time, seed, put).context("put_8_pages")?;
             self.tell("put_8_pages", "p50", took.us(0.5));
             self.tell("put_8_pages", "p99", took.us(0.99));
         }
