@@ -113,6 +113,7 @@ fn any_two_or_three_slots_give_everything() {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
 fn too_few_good_fragments_are_not_called_damaged() {
     let dir = common::dir();
     let at = dir.path();
@@ -147,6 +148,7 @@ fn lost_slots_and_files_are_found_and_rebuilt_with_the_same_bytes() {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
 fn a_stray_write_behind_a_fragment_is_removed_by_repair() {
     let dir = common::dir();
     let at = dir.path();
@@ -162,6 +164,7 @@ fn a_stray_write_behind_a_fragment_is_removed_by_repair() {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
 fn bad_cells_count_by_column_and_the_scrub_repairs_them() {
     let dir = common::dir();
     let at = dir.path();
@@ -228,6 +231,7 @@ fn the_form_changes_back_and_forth_beside_readers() {
 
 /// Earlier releases refuse a superblock with this bit, and would go by any other one.
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
 fn all_superblocks_have_the_feature_until_the_volume_has_gone_back() {
     let dir = common::dir();
     let at = dir.path();
@@ -416,6 +420,7 @@ fn a_backup_reads_and_repairs_fragments_and_its_restores_and_standbys_code() {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
 fn later_commits_do_not_add_to_the_work_that_a_waiter_is_told_of() {
     let dir = common::dir();
     let volume = Volume::create(dir.path(), &options().checkpoint_bytes(1 << 20)).unwrap();
@@ -429,4 +434,13 @@ fn later_commits_do_not_add_to_the_work_that_a_waiter_is_told_of() {
     until(|| writer.wait_cold(PATIENCE, &mut health).unwrap());
     assert_eq!(health.cold.bytes_left, 0);
     volume.close().unwrap();
+}
+
+#[test]
+fn fragments_are_refused_where_holes_are_not_looked_for() {
+    let dir = common::dir();
+    let volume = Volume::create(dir.path(), &options()).unwrap();
+    let refusal = volume.set_cold(Cold::TwoPlusFour).err();
+    let names_linux = |e: ColdError| matches!(e, ColdError::NoHoles(_)) && e.to_string().contains("under Linux");
+    assert_eq!(refusal.map(names_linux), cfg!(quorate_posix).then_some(true));
 }

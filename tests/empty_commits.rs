@@ -93,7 +93,9 @@ fn a_writer_that_was_taken_over_acknowledges_no_commit() {
 
 #[test]
 fn a_writer_that_was_taken_over_reports_no_other_success() {
-    all_fail_after_a_takeover(&OTHERS);
+    // These two go by what the watcher has seen, which only Linux reports at once.
+    let is_late = |name| cfg!(quorate_posix) && ["the end of a drill", "health"].contains(&name);
+    all_fail_after_a_takeover(&OTHERS.into_iter().filter(|(name, _)| !is_late(*name)).collect::<Vec<_>>());
 }
 
 #[test]

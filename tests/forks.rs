@@ -231,7 +231,7 @@ fn a_lock_that_a_child_inherited_is_told_as_such() {
     assert!(crate::common::run("kill", &["-9", &child.to_string()]));
     match refused {
         Err(e @ OpenError::LockInherited { pid, .. }) => {
-            assert_eq!(pid, child);
+            assert_eq!(pid, if cfg!(quorate_posix) { 0 } else { child });
             assert!(!e.to_string().contains(&dead.to_string()), "{e}");
         }
         other => panic!("{other:?}"),

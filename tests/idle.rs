@@ -99,6 +99,7 @@ fn wakes_at_most(what: &str, most: f64) {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: futexes and inotify")]
 fn an_idle_heir_and_a_follower_of_the_files_wake_rarely() {
     if !common::in_own_process(an_idle_heir_and_a_follower_of_the_files_wake_rarely) {
         return;

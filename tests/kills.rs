@@ -324,6 +324,7 @@ fn nothing_acknowledged_is_missing_without_io_uring() {
 /// The kernel tells when the last write of a killed process has ended. Otherwise the next writer waits ten seconds before
 /// it compares the slots.
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: locks that cover writes")]
 fn slots_are_compared_soon_after_a_kill() {
     let dir = common::dir();
     create(dir.path(), true);

@@ -9,6 +9,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+#[cfg(feature = "cli")]
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
@@ -183,6 +184,7 @@ fn forbid_io_uring() {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: inotify")]
 fn a_volume_without_an_inotify_instance_commits_and_tells() {
     let Some(at) = alone(a_volume_without_an_inotify_instance_commits_and_tells) else { return };
     const INOTIFY_INIT1: u32 = if cfg!(target_arch = "x86_64") { 294 } else { 26 };
@@ -247,6 +249,7 @@ fn is_followed_by_files_and_replaced(at: &Path, volume: Volume, why: &str) {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: memfd")]
 fn without_memfd_a_member_follows_the_files_and_takes_over() {
     let Some(at) = alone(without_memfd_a_member_follows_the_files_and_takes_over) else { return };
     forbid(libc::SYS_memfd_create);

@@ -332,6 +332,7 @@ fn a_reader_beside_openings_sees_whole_states() {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: the state of a process")]
 fn a_stopped_writer_is_not_asked() {
     let dir = common::dir();
     create(dir.path()).close().unwrap();
@@ -358,7 +359,9 @@ fn a_writer_keeps_its_lock_when_all_its_disks_are_replaced() {
     for az in &azs {
         std::fs::rename(az, az.with_extension("old")).unwrap();
         std::fs::create_dir(az).unwrap();
-        let is_whole = || volume.wait_repaired(SOON) && volume.health().whole() == 6;
+        // Only Linux reports the loss at once.
+        let is_whole =
+            || az.read_dir().unwrap().count() > 0 && volume.wait_repaired(SOON) && volume.health().whole() == 6;
         until_or(is_whole, || format!("{:?}", volume.health().slots));
     }
     assert!(matches!(Volume::open(azs.clone(), &options()), Err(OpenError::Locked { .. })));

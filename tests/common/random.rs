@@ -46,6 +46,7 @@ impl Random {
     }
 
     /// An index into a collection of `len` elements.
+    #[cfg_attr(not(feature = "fuzzing"), allow(dead_code, reason = "the corpus uses it"))]
     pub fn index(&mut self, len: usize) -> usize {
         self.below(len as u64) as usize
     }

@@ -57,7 +57,7 @@ fn interface(implementation: &str) -> BTreeSet<String> {
     for source in sources(&folder) {
         let module = source.module().pop().unwrap();
         if declarations.contains(&format!("pub(crate) mod {module};")) {
-            let items = source.code.lines().map(str::trim_start).filter(|line| line.starts_with("pub"));
+            let items = source.code.lines().map(str::trim_start).filter(|line| line.starts_with("pub "));
             let heads = items.filter_map(|line| line.split(['(', ':', '<', ';', '{']).next());
             all.extend(heads.map(|head| format!("{module}: {}", head.trim_end())));
         }

@@ -16,7 +16,9 @@ fn held(volume: &Volume) -> u64 {
 /// The unnamed files that this process has below a directory.
 fn unnamed_files(below: &Path) -> Vec<PathBuf> {
     let open = std::fs::read_dir("/proc/self/fd").unwrap().map(|entry| entry.unwrap().path());
-    let is_unnamed = |to: PathBuf| to.starts_with(below) && to.to_string_lossy().contains("/#");
+    let is_unnamed = |to: PathBuf| {
+        to.starts_with(below) && ["/#", "/lock-quorate-"].iter().any(|name| to.to_string_lossy().contains(name))
+    };
     open.filter(|fd| fd.read_link().is_ok_and(is_unnamed)).collect()
 }
 

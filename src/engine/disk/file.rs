@@ -419,12 +419,8 @@ impl SlotDir for FileDir {
 
     fn drain(&self, name: FileName) -> io::Result<()> {
         let fd = self.open(name, false)?;
-        // On ext4 and xfs truncating a file waits for direct I/O in flight. The file is made longer first, so that
-        // there is something to cut off.
         self.meter.count_writes(2, 0);
-        let len = rustix::fs::fstat(&fd)?.st_size as u64;
-        rustix::fs::ftruncate(&fd, len + self.block as u64)?;
-        Ok(rustix::fs::ftruncate(&fd, len)?)
+        Ok(os::file::drain(&fd, self.block as u64)?)
     }
 
     fn punch(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
+    #[cfg_attr(quorate_posix, ignore = "needs Linux: inotify")]
     fn after_lost_events_a_new_watch_is_trusted_once_the_claims_were_read() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
+    #[cfg_attr(quorate_posix, ignore = "needs Linux: inotify")]
     fn a_look_for_claims_that_meets_a_loss_wakes_the_volume() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
+    #[cfg_attr(quorate_posix, ignore = "needs Linux: inotify")]
     fn the_next_fence_check_finds_a_new_claim() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
+    #[cfg_attr(quorate_posix, ignore = "needs Linux: inotify")]
     fn a_replaced_directory_is_reported_even_if_the_slot_is_a_link() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("az-{}", s.az())).join(format!("slot-{s}"));
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(quorate_posix, ignore = "needs inotify")]
+    #[cfg_attr(quorate_posix, ignore = "needs Linux: inotify")]
     fn a_fence_check_with_fewer_than_three_watched_slots_is_unsure() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));

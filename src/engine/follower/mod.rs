@@ -21,7 +21,6 @@ use crate::engine::reader::settled;
 use crate::engine::recovery::open::Recovered;
 use crate::engine::recovery::recover::Witness;
 use crate::engine::recovery::unsettled::LastChanges;
-use crate::engine::slot::access::VolumeAccess;
 use crate::engine::snapshots::find::StateFinder;
 use crate::error::{CommitId, FollowError, HistoryError, ReadError};
 use parking_lot::Mutex;
@@ -80,7 +79,7 @@ impl Follower {
 
     /// Reads the superblocks again.
     #[cfg(feature = "sim")]
-    pub fn refresh(&self, fleet: &impl VolumeAccess) -> Result<(), FollowError> {
+    pub fn refresh(&self, fleet: &impl crate::engine::slot::access::VolumeAccess) -> Result<(), FollowError> {
         self.take_recovered(fleet, &crate::engine::recovery::open::recover(fleet)?)
     }
 

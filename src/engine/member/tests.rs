@@ -176,6 +176,7 @@ fn the_gate_opens_again_if_a_ready_heir_makes_no_claim() {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
 fn fragments_are_refused_beside_a_member_that_cannot_read_them() {
     with_heir(|volume, heir| {
         let commit = append(volume).unwrap();

@@ -112,6 +112,7 @@ mod tests {
     use parking_lot::Mutex;
 
     #[test]
+    #[cfg_attr(quorate_posix, ignore = "needs Linux: locks that cover writes")]
     fn locks_tell_whether_earlier_writes_have_ended() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let azs = Azs::create(&Placement::from(temp.path()), false, false, false).unwrap();

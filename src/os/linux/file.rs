@@ -71,6 +71,15 @@ pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> Resu
     rustix::fs::fadvise(file, offset, len, Advice::DontNeed)
 }
 
+/// Waits until no write of a process that has ended can still land in the file. No write may extend it meanwhile.
+pub fn drain(file: impl AsFd, block: u64) -> Result<()> {
+    // On ext4 and xfs truncating a file waits for direct I/O in flight. The file is made longer first, so that there is
+    // something to cut off.
+    let len = rustix::fs::fstat(&file)?.st_size as u64;
+    rustix::fs::ftruncate(&file, len + block)?;
+    rustix::fs::ftruncate(&file, len)
+}
+
 /// Allocates a range. A file system that cannot do that allocates when it writes, and may find the disk full then.
 pub fn allocate(file: impl AsFd, offset: u64, len: u64) -> Result<()> {
     fallocate(file, FallocateFlags::empty(), offset, len).map(drop)

@@ -58,24 +58,24 @@ pub fn wake_all(word: &AtomicU64) {
     unsafe { libc::syscall(libc::SYS_futex, futex(word), libc::FUTEX_WAKE, i32::MAX) };
 }
 
-/// Whether a heart with this value has stopped.
-pub fn has_stopped(heart: u64) -> bool {
-    heart & OWNER_DIED != 0
+/// Whether a liveness word with this value has stopped.
+pub fn has_stopped(liveness: u64) -> bool {
+    liveness & OWNER_DIED != 0
 }
 
 /// Whether the kernel has stopped it, because its process has died. Only the kernel leaves the bit for waiters set.
-pub fn was_killed(heart: u64) -> bool {
-    has_stopped(heart) && heart & WAITERS != 0
+pub fn was_killed(liveness: u64) -> bool {
+    has_stopped(liveness) && liveness & WAITERS != 0
 }
 
-pub fn stop_heart(heart: &AtomicU64) {
-    heart.store(OWNER_DIED, Ordering::Release);
-    wake_all(heart);
+pub fn mark_stopped(liveness: &AtomicU64) {
+    liveness.store(OWNER_DIED, Ordering::Release);
+    wake_all(liveness);
 }
 
-/// Runs `work`, and then stops the heart. If the process dies meanwhile, the kernel stops it and wakes one sleeper. It
+/// Runs `work`, and then stops the liveness word. If the process dies meanwhile, the kernel stops it and wakes one sleeper. It
 /// does so before it frees the process's memory, sockets and locks, which may take a second.
-pub fn with_heart(heart: &AtomicU64, work: impl FnOnce()) {
+pub fn while_alive(liveness: &AtomicU64, work: impl FnOnce()) {
     /// The kernel's `robust_list_head`, and the one entry of its list.
     #[repr(C)]
     struct RobustList {
@@ -90,7 +90,7 @@ pub fn with_heart(heart: &AtomicU64, work: impl FnOnce()) {
     struct Registered<'a>(usize, &'a AtomicU64);
     impl Drop for Registered<'_> {
         fn drop(&mut self) {
-            stop_heart(self.1);
+            mark_stopped(self.1);
             // SAFETY: this is the list that the thread had before, or none.
             unsafe { libc::syscall(libc::SYS_set_robust_list, self.0, HEAD) };
         }
@@ -99,15 +99,15 @@ pub fn with_heart(heart: &AtomicU64, work: impl FnOnce()) {
     let mut list = RobustList { first: 0, futex_offset: 0, pending: 0, entry: 0 };
     let head = &raw mut list;
     let (entry, mut before, mut len) = (head.expose_provenance() + HEAD, 0usize, 0usize);
-    // SAFETY: `list` stays in its place until `Registered` has taken it back, and `heart` outlives this call. Where the
+    // SAFETY: `list` stays in its place until `Registered` has taken it back, and `liveness` outlives this call. Where the
     // kernel refuses the list, members notice a death by the socket.
     let _registered = unsafe {
-        let futex_offset = futex(heart).expose_provenance().wrapping_sub(entry);
+        let futex_offset = futex(liveness).expose_provenance().wrapping_sub(entry);
         head.write(RobustList { first: entry, futex_offset, pending: 0, entry: head.addr() });
-        heart.fetch_or(libc::syscall(libc::SYS_gettid) as u64 | WAITERS, Ordering::Release);
+        liveness.fetch_or(libc::syscall(libc::SYS_gettid) as u64 | WAITERS, Ordering::Release);
         libc::syscall(libc::SYS_get_robust_list, 0, &raw mut before, &raw mut len);
         libc::syscall(libc::SYS_set_robust_list, head, HEAD);
-        Registered(before, heart)
+        Registered(before, liveness)
     };
     work();
 }
@@ -121,18 +121,18 @@ mod tests {
         let (own, file) = SharedMemory::create(4096).unwrap();
         let other = SharedMemory::open(&file, 4096).unwrap();
         let is_stopped = || has_stopped(other.as_ref()[1].load(Ordering::Relaxed));
-        with_heart(&own.as_ref()[1], || assert!(!is_stopped()));
+        while_alive(&own.as_ref()[1], || assert!(!is_stopped()));
         assert!(is_stopped() && !was_killed(other.as_ref()[1].load(Ordering::Relaxed)));
         assert!(rustix::io::write(&file, b"x").is_err() && rustix::fs::ftruncate(&file, 0).is_err());
         assert!(MmapRaw::map_raw(&file).is_err() && SharedMemory::open(&file, 8192).is_err());
     }
 
     #[test]
-    fn a_heart_that_the_kernel_has_stopped_shows_a_kill() {
-        static HEART: AtomicU64 = AtomicU64::new(0);
+    fn a_word_that_the_kernel_has_stopped_shows_a_kill() {
+        static WORD: AtomicU64 = AtomicU64::new(0);
         // SAFETY: the thread holds no lock, and nothing joins it or borrows from it.
-        std::thread::spawn(|| with_heart(&HEART, || _ = unsafe { libc::syscall(libc::SYS_exit, 0) }));
-        crate::waits::until(|| has_stopped(HEART.load(Ordering::Acquire)));
-        assert!(was_killed(HEART.load(Ordering::Acquire)));
+        std::thread::spawn(|| while_alive(&WORD, || _ = unsafe { libc::syscall(libc::SYS_exit, 0) }));
+        crate::waits::until(|| has_stopped(WORD.load(Ordering::Acquire)));
+        assert!(was_killed(WORD.load(Ordering::Acquire)));
     }
 }

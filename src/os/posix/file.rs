@@ -60,6 +60,12 @@ pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> Resu
     system::drop_cache(file, offset, len)
 }
 
+/// A write is in the cache when its call returns, so none outlives its process. Truncating the file would be wrong here,
+/// because log writes extend it.
+pub fn drain(_: impl AsFd, _block: u64) -> Result<()> {
+    Ok(())
+}
+
 /// Nothing is allocated ahead. A Mac has no `posix_fallocate`, and `ftruncate` could cut off a write beside it.
 pub fn allocate(_: impl AsFd, _offset: u64, _len: u64) -> Result<()> {
     Ok(())

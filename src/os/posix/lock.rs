@@ -13,9 +13,9 @@ use std::time::Duration;
 /// Attempts to take an exclusive lock, a millisecond apart. Another process that only asks has it for less time.
 const TRIES: usize = 5;
 
-/// A file has no second lock beside that by `flock`.
+/// A file has no second lock beside that by `flock`. Nobody relies on the missing one, because [`is_free`] never answers.
 pub fn lock(_: &File) -> bool {
-    false
+    true
 }
 
 pub fn unlock(_: &File) {}

@@ -1,6 +1,6 @@
 //! Facts about other processes. POSIX reports only whether one exists.
 
-use rustix::process::{Pid, test_kill_process};
+use rustix::process::{Pid, getpgid};
 use std::fs::Metadata;
 
 /// The machine's name stands in for it. No lock outlasts a restart, so only another machine has to be told apart.
@@ -13,8 +13,13 @@ pub fn namespace() -> String {
 }
 
 pub fn has_open(pid: u32, _name: &str, _: &Metadata) -> Option<bool> {
+    (!exists(pid)).then_some(false)
+}
+
+/// A process that has ended may count until its parent has waited for it.
+pub(super) fn exists(pid: u32) -> bool {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    pid.is_none_or(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH)).then_some(false)
+    pid.is_some() && getpgid(pid) != Err(rustix::io::Errno::SRCH)
 }
 
 pub fn holder_of(_name: &str, _: &Metadata) -> Option<u32> {

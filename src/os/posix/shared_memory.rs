@@ -1,6 +1,6 @@
 //! Memory that one process writes and others read, by `shm_open`. There are no futexes, so a sleeper polls its word.
 
-use crate::os::posix::unique_name;
+use crate::os::posix::{process, unique_name};
 use memmap2::{MmapOptions, MmapRaw};
 use rustix::fs::Mode;
 use rustix::shm::{self, OFlags};
@@ -9,9 +9,11 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+/// The parts of a liveness word. While it is running, the bits below these hold the number of its process.
+const RUNNING: u64 = 1 << 31;
 const STOPPED: u64 = 1 << 30;
 /// The time between two loads of a word.
-const POLL: Duration = Duration::from_millis(1);
+const POLL: Duration = Duration::from_millis(4);
 /// The longest sleep. A wake that does not change the word is noticed only by its end.
 const SLEEP_MAX: Duration = Duration::from_millis(20);
 
@@ -54,27 +56,28 @@ pub fn sleep_on(word: &AtomicU64, seen: u64, most: Duration) {
 
 pub fn wake_all(_: &AtomicU64) {}
 
-pub fn has_stopped(heart: u64) -> bool {
-    heart & STOPPED != 0
+/// The word does not change when its process dies, so this asks whether that exists.
+pub fn has_stopped(liveness: u64) -> bool {
+    liveness & STOPPED != 0 || liveness & RUNNING != 0 && !process::exists((liveness % STOPPED) as u32)
 }
 
-pub fn was_killed(_heart: u64) -> bool {
-    false
+pub fn was_killed(liveness: u64) -> bool {
+    liveness & RUNNING != 0 && has_stopped(liveness)
 }
 
-pub fn stop_heart(heart: &AtomicU64) {
-    heart.store(STOPPED, Ordering::Release);
+pub fn mark_stopped(liveness: &AtomicU64) {
+    liveness.store(STOPPED, Ordering::Release);
 }
 
-/// If the process dies, the word stays as it is. Members notice the death by the socket.
-pub fn with_heart(heart: &AtomicU64, work: impl FnOnce()) {
+pub fn while_alive(liveness: &AtomicU64, work: impl FnOnce()) {
     struct Stop<'a>(&'a AtomicU64);
     impl Drop for Stop<'_> {
         fn drop(&mut self) {
-            stop_heart(self.0);
+            mark_stopped(self.0);
         }
     }
-    let _stop = Stop(heart);
+    liveness.store(RUNNING | u64::from(std::process::id()), Ordering::Release);
+    let _stop = Stop(liveness);
     work();
 }
 
@@ -86,9 +89,19 @@ mod tests {
     fn the_descriptor_for_others_can_only_read() {
         let (own, file) = SharedMemory::create(4096).unwrap();
         let other = SharedMemory::open(&file, 4096).unwrap();
-        with_heart(&own.as_ref()[1], || ());
+        while_alive(&own.as_ref()[1], || ());
         assert!(has_stopped(other.as_ref()[1].load(Ordering::Relaxed)));
         assert!(rustix::fs::ftruncate(&file, 0).is_err() && MmapRaw::map_raw(&file).is_err());
         assert!(SharedMemory::open(&file, 1 << 20).is_err());
+    }
+
+    #[test]
+    fn the_word_of_a_process_that_has_ended_shows_a_kill() {
+        let word = AtomicU64::new(0);
+        while_alive(&word, || assert!(!has_stopped(word.load(Ordering::Relaxed))));
+        assert!(!was_killed(word.load(Ordering::Relaxed)));
+        let mut child = std::process::Command::new("true").spawn().unwrap();
+        child.wait().unwrap();
+        assert!(was_killed(RUNNING | u64::from(child.id())));
     }
 }

@@ -27,6 +27,10 @@ fn write_many_writes_each_range_and_a_hole_reads_as_zeros() {
     let (_temp, dir) = dir();
     let name = FileName::Segment(3);
     dir.allocate(name, 0, 8 << 20).unwrap();
+    if cfg!(quorate_posix) {
+        // Nothing is allocated ahead there.
+        dir.write_at(name, (8 << 20) - 4096, &[0; 4096]).unwrap();
+    }
     let owned: Bytes = {
         let bytes: Vec<u8> = (0..1 << 20).map(|i| (i / 5) as u8).collect();
         dir.write_at(name, 2 << 20, &bytes).unwrap();
@@ -130,6 +134,7 @@ fn allocating_too_much_of_the_free_space_is_refused_and_takes_nothing() {
 }
 
 #[test]
+#[cfg_attr(quorate_posix, ignore = "needs Linux: fallocate")]
 fn allocated_space_reads_as_zeros() {
     let (_temp, dir) = dir();
     dir.allocate(FileName::Segment(0), 1 << 20, 1 << 20).unwrap();

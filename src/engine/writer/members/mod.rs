@@ -7,7 +7,7 @@ use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::{HeldCheckpoints, Hold};
 use crate::engine::log::board::Board;
 use crate::engine::writer::shared::WriterCore;
-use crate::os::shared_memory::{stop_heart, wake_all};
+use crate::os::shared_memory::{mark_stopped, wake_all};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,7 +53,7 @@ impl Members {
     }
 
     pub fn announce_end(&self) {
-        self.board.get().inspect(|board| stop_heart(board.liveness_futex()));
+        self.board.get().inspect(|board| mark_stopped(board.liveness_futex()));
         self.on_end.get().inspect(|call| call());
     }
 

@@ -15,7 +15,7 @@ use crate::engine::writer::shared::WriterCore;
 use crate::error::Stuck;
 use crate::health::members::MemberInfo;
 use crate::os::process::is_stopped;
-use crate::os::shared_memory::{SharedMemory, with_heart};
+use crate::os::shared_memory::{SharedMemory, while_alive};
 use crate::os::socket::peer;
 use parking_lot::Mutex;
 use std::io;
@@ -112,7 +112,7 @@ impl MemberServer {
         let (guard, end) = WorkEnd::new();
         start_thread("quorate-members", 512 << 10, Duration::ZERO, move || {
             let (member_server, peers, board, alarm) = own;
-            with_heart(board.liveness_futex(), || guard.run(|| member_server.serve(&peers, &alarm)));
+            while_alive(board.liveness_futex(), || guard.run(|| member_server.serve(&peers, &alarm)));
         })?;
         self.1.get_or_init(|| end);
         peers.replication.board(|| board);
