@@ -270,8 +270,10 @@ fn every_public_error_has_a_kind() {
     }
     names.retain(|name| !inner.contains(&name.as_str()));
     assert!(names.len() >= 20, "{names:?}");
+    let all: String = library().into_iter().map(|(_, text)| text).collect();
     for name in names {
-        assert!(kinds.contains(&format!("\nimpl {name} {{\n")), "{name} has no `kind` in src/error_kind.rs");
+        let has_kind = |block: &str| block.split("\n}\n").next().unwrap().contains("fn kind(");
+        assert!(all.split(&format!("\nimpl {name} {{\n")).skip(1).any(has_kind), "{name} has no `kind`");
         let is_found = found_by_of.split([' ', ',', ')']).any(|word| word == name);
         assert!(is_found, "`ErrorKind::of` does not know {name}");
     }
