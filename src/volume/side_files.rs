@@ -21,10 +21,13 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 use uuid::Uuid;
 
+#[cfg(feature = "cli")]
 pub use crate::engine::format::file_name::{PASSWORD, SETTINGS, TLS_KEYS, TOKEN_KEY};
 pub use crate::engine::format::settings::SettingValues;
+#[cfg(feature = "cli")]
 pub use crate::engine::slot::side::settings_file::READ_MIN;
 pub use crate::error::SettingsError;
+#[cfg(feature = "cli")]
 pub use crate::health::side_facts::{of_missing_forks, of_stale_peers};
 
 /// The files of settings in six slots, as they were at one time. The volume need not be fit to be opened.
