@@ -22,7 +22,7 @@ use crate::engine::slot::superblock_io;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::clock::VolumeClock;
-use crate::engine::writer::lifecycle::open::build;
+use crate::engine::writer::lifecycle::build::build;
 use crate::error::{OpenError, ReadError, SlotFaults};
 use crate::sim::dir::{SimDir, SimDisk, do_job};
 use crate::sim::faults::Fault;

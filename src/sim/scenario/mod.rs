@@ -37,7 +37,7 @@ use crate::engine::slot::superblock_io;
 use crate::engine::slot::writer_disk::Completion;
 use crate::engine::writer::Writer;
 use crate::engine::writer::clock::VolumeClock;
-use crate::engine::writer::lifecycle::open::build;
+use crate::engine::writer::lifecycle::build::build;
 use crate::error::{OpenError, ReadError};
 use crate::sim::file::{BLOCK, SimFile, block_hash};
 use crate::sim::fragments::StripeBlocks;

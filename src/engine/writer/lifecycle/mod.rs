@@ -1,5 +1,6 @@
 //! Opens, closes, clones and rekeys a volume.
 
+pub(crate) mod build;
 pub(crate) mod close;
 pub(crate) mod close_copies;
 #[cfg(test)]

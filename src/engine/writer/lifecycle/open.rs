@@ -1,67 +1,41 @@
-//! Creates, opens and closes a volume on real disks, and puts the parts of a writer together.
+//! An open volume, and its open for writing on real disks.
 
+mod assemble;
+mod create;
+mod health;
 pub(crate) mod if_missing;
+mod shutdown;
 mod temporary;
 
-use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
-use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
-use crate::base::time::NEVER;
+use crate::base::lsn::{Lsn, Slot};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::disk::Fleet;
 use crate::engine::disk::control_socket::{self, ControlServer};
-use crate::engine::disk::file::IoMeter;
-use crate::engine::disk::limits::{PATIENCE, start_thread};
-use crate::engine::disk::watch::DirectoryWatch;
-use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
-use crate::engine::format::superblock::{Durability, Geometry, Superblock};
-use crate::engine::log::buffer::LogBuffer;
-use crate::engine::page::cache::Pages;
-use crate::engine::page::fork_base::ForkBase;
-use crate::engine::page::views::Reads;
-use crate::engine::quorum::cursors::{FenceCheck, QuorumState};
-use crate::engine::quorum::epochs::log_limit;
+use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::reader::parent::base_of;
 use crate::engine::recovery::choose::explain;
-use crate::engine::recovery::open::{self, Opened, RecoveredState};
-use crate::engine::recovery::redo::redo_map;
+use crate::engine::recovery::open;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::az_files::AzFiles;
-use crate::engine::slot::earlier_writes::{EarlierProcesses, EarlierWriters};
 use crate::engine::slot::locks::{self, Locks};
-use crate::engine::slot::placement::{Azs, az_health, device_bytes, each_az};
-use crate::engine::slot::real::{LogWrites, RealDisk};
+use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::slot::workers::{Workers, start};
-use crate::engine::slot::writer_disk::WriterDisk;
-use crate::engine::slot::{fork_places, left_over, superblock_io, uring};
-use crate::engine::snapshots::report;
-use crate::engine::writer::clock::{SystemClock, VolumeClock};
+use crate::engine::slot::{fork_places, left_over};
+use crate::engine::writer::Writer;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode, refusal};
-use crate::engine::writer::lifecycle::rekey::KeysAtOpen;
-use crate::engine::writer::members::hand_over::hand_over;
 use crate::engine::writer::members::server::{MemberServer, ServerPeers};
 use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::past::retention_change::RetentionChange;
-use crate::engine::writer::replicator::{Replicator, ReplicatorParts};
-use crate::engine::writer::tickets::{CommitStatus, CommitTickets, EndReason};
-use crate::engine::writer::{Writer, WriterParts, background};
-use crate::error::{
-    CloseError, ColdError, ErrorKind, HandOverError, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError,
-};
+use crate::error::{ColdError, ErrorKind, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError};
 use crate::health::condition::Condition;
 use crate::health::status::{ProcessStatus, STATUS};
-use crate::health::{DURABILITY, Gap, Health, Holder, SlotHealth};
 use parking_lot::Mutex;
 use std::any::Any;
-use std::os::fd::RawFd;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use uuid::Uuid;
-
-/// How long dropping the last handle may take.
-const DROP_MAX: Duration = Duration::from_secs(1);
 
 /// An open volume: the writer, and everything that only opening, closing and replacing need.
 pub(crate) struct OpenVolume {
@@ -86,13 +60,6 @@ pub(crate) struct OpenVolume {
 }
 
 type CommitQueued = dyn Fn() -> Result<(), WriteError> + Send + Sync;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum NewVolume {
-    Plain,
-    Clone,
-    Fork,
-}
 
 /// The parts that only a volume on real disks has.
 struct RealParts {
@@ -121,62 +88,6 @@ fn refused_cold(e: ColdError) -> OpenError {
 }
 
 impl OpenVolume {
-    pub fn create(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
-        OpenVolume::create_as(at, options, NewVolume::Plain)
-    }
-
-    /// Creates the volume of a clone. It is marked as unfinished until [`Writer::finish_clone`].
-    pub fn create_clone(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
-        OpenVolume::create_as(at, options, NewVolume::Clone)
-    }
-
-    /// Creates the volume of a named fork. It has no base until it is opened again.
-    pub fn create_fork(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
-        OpenVolume::create_as(at, options, NewVolume::Fork)
-    }
-
-    fn create_as(at: &Placement, options: &Options, kind: NewVolume) -> Result<OpenVolume, OpenError> {
-        options.check()?;
-        let clone = kind == NewVolume::Clone;
-        let volume = new_id()?;
-        let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
-        let (azs, locks) = new_directories(at, options, 1, clone)?;
-        let workers = start(&azs, options)?;
-        let geometry = Geometry {
-            volume,
-            log: volume,
-            page_size: options.page_size,
-            block_size: azs.block(),
-            pg_size: options.pg_size,
-            is_fork: kind == NewVolume::Fork,
-        };
-        let locks = Mutex::new(locks);
-        let create = if clone { open::create_clone::<Workers> } else { open::create::<Workers> };
-        let opened = create(&workers, geometry, Durability::Dsync)?;
-        // There was no earlier writer. It is told only now, so that the lock also proves that a volume was here.
-        Locks::tell_quiet(&locks);
-        let volume = OpenVolume::assemble(opened, azs.clone(), workers, locks, options, false, None)?;
-        if let Err(e) = volume.check_holes(options.cold.unwrap_or_default()) {
-            drop(volume);
-            azs.remove(at).map_err(|(path, source)| OpenError::Io { path, source })?;
-            return Err(refused_cold(e));
-        }
-        volume.begin_new(keyring, options)
-    }
-
-    /// Gives a new volume its keys, page 0 and its history window.
-    fn begin_new(self, keyring: Option<Keyring>, options: &Options) -> Result<OpenVolume, OpenError> {
-        if let Some(keyring) = keyring {
-            self.writer.keys.rekey_to(&keyring).map_err(|e| refusal(format!("the keys could not be written: {e}")))?;
-        }
-        if !self.writer.geometry.is_fork {
-            self.make_root()?;
-        }
-        self.set_window(options)?;
-        self.set_cold_of(options)?;
-        Ok(self)
-    }
-
     pub fn open(at: &Placement, options: &Options, force: bool) -> Result<OpenVolume, OpenError> {
         OpenVolume::open_as(
             at,
@@ -397,258 +308,10 @@ impl OpenVolume {
         }
     }
 
-    /// Creates page 0, which always exists.
-    pub fn make_root(&self) -> Result<(), OpenError> {
-        let mut content = crate::engine::writer::append::content::MtrContent::default();
-        content.changes.push(crate::engine::writer::append::content::MtrChange {
-            page: crate::PageId::ROOT,
-            what: crate::engine::writer::append::content::ChangeKind::Zero,
-            fresh: true,
-        });
-        let failed = |e: &dyn std::fmt::Display| refusal(format!("page 0 could not be written: {e}"));
-        let end = match self.writer.append(&content) {
-            Err(crate::WriteError::OutOfSpace { .. }) => {
-                let first = self.real.as_ref().map(|real| real.azs.paths[0].clone());
-                return Err(OpenError::OutOfSpace(first.unwrap_or_default()));
-            }
-            other => other.map_err(|e| failed(&e))?,
-        };
-        loop {
-            self.writer.replication.wait_decided(end, NEVER);
-            match self.writer.tickets.status(end) {
-                CommitStatus::Durable => return Ok(()),
-                CommitStatus::Waiting => (),
-                CommitStatus::Ended(ended) => return Err(failed(&ended)),
-            }
-        }
-    }
-
-    fn assemble(
-        opened: Opened,
-        azs: Azs,
-        workers: Arc<Workers>,
-        locks: Mutex<Locks>,
-        options: &Options,
-        is_heir: bool,
-        base: Option<Arc<ForkBase>>,
-    ) -> Result<OpenVolume, OpenError> {
-        let weak = Arc::new(std::sync::OnceLock::<std::sync::Weak<Writer>>::new());
-        let bell = weak.clone();
-        let ring = move || {
-            if let Some(writer) = bell.get().and_then(std::sync::Weak::upgrade) {
-                writer.background.wake_now();
-            }
-        };
-        // It is set only once, because the workers belong to this volume.
-        let _ = workers.limits().bell.set(Box::new(ring.clone()));
-        // From here on inotify reports every claim. Reading the claims once more finds those made before.
-        let watch = DirectoryWatch::begin(opened.number, |slot| azs.slot(slot), workers.limits().clone(), ring);
-        let listener = watch.listener.clone();
-        let claims = workers.each(opened.recovered.survey.claimable(), |_, dir| superblock_io::highest_claim(dir));
-        let claims = claims.map(|c| c.and_then(Result::ok).filter(|c| *c > 0));
-        if let FenceCheck::Claimed(epoch) = FenceCheck::judge(opened.number, &claims) {
-            return Err(OpenError::Outbid { epoch });
-        }
-        let obsolete = opened.obsolete_below();
-        let previous = opened.recovered.choice.decision.number;
-        let recovery_bytes = opened.recovered.bytes_read;
-        let (writes, io) = writes(&workers, &azs, &locks.lock().writes(), options, opened.geometry.pg_size)?;
-        let disk = Box::new(RealDisk::new(workers.clone(), writes, watch));
-        let clock: Arc<dyn VolumeClock> = Arc::new(SystemClock::new());
-        let dirs = opened.recovered.survey.own_dirs(&*workers);
-        let (mut parts, engine) = build(opened, dirs, disk, clock, options);
-        let number = parts.epoch;
-        let az_files = Arc::new(AzFiles::new(number, azs.file_mode, locks));
-        let files = az_files.clone();
-        parts.earlier = Box::new(EarlierProcesses { azs: azs.clone(), previous, own: number, files });
-        let writer = Arc::new(Writer::new(parts, engine));
-        writer.begin_with_base(base);
-        writer.backup.hold_at_open(options, azs.backup.note.as_deref());
-        if is_heir {
-            writer.members.freed(0, writer.checkpointer.redo(), writer.opened_at);
-        }
-        // Repair can begin once another thread reaches the writer. Without the fetcher it would give a part up.
-        if workers.fallback.exists() {
-            let started =
-                crate::engine::writer::replication::fetcher::start(&writer.replication, workers.fallback.clone());
-            started.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
-        }
-        let _ = weak.set(Arc::downgrade(&writer));
-        let weak = Arc::downgrade(&writer);
-        let hook = move || {
-            if let Some(writer) = weak.upgrade() {
-                writer.poll();
-            }
-        };
-        let _ = workers.completions.hook.set(Box::new(hook));
-        workers.finish_open();
-        workers.wait_for_descriptors();
-        writer.replicator().remove_old_epochs(obsolete);
-        {
-            let mut locks = az_files.locks.lock();
-            // The lock of the last writer may still have to tell that its writes have ended.
-            let kept = (!locks.is_quiet()).then_some(previous);
-            locks.remove_old(number, kept);
-        }
-        writer.poll();
-        let weak = Arc::downgrade(&writer);
-        writer.reads.pages.reader.source.on_bad_copy(move || {
-            if let Some(writer) = weak.upgrade() {
-                writer.background.wake_now();
-            }
-        });
-        let mine = writer.clone();
-        let member_server = Arc::<MemberServer>::default();
-        let surroundings = Surroundings {
-            member_server: member_server.clone(),
-            limits: workers.limits().clone(),
-            azs: Some(azs.clone()),
-        };
-        let (guard, background) = WorkEnd::new();
-        start_thread("quorate-bg", 512 << 10, PATIENCE, move || {
-            guard.run(move || background::run(&mine, &surroundings))
-        })
-        .map_err(|none| OpenError::Io { path: "a thread".into(), source: none.into() })?;
-        let (files, places, volume) = (az_files.clone(), azs.clone(), writer.geometry.volume);
-        let _ = workers.rejoined.set(Box::new(move |slot| files.rejoined(&places, slot, volume)));
-        let real = Some(RealParts { azs, workers, az_files, replacing: Mutex::new(()), listener, background });
-        Ok(OpenVolume {
-            writer,
-            real,
-            memory: None,
-            closing: AtomicBool::new(false),
-            member_server,
-            retired: Mutex::default(),
-            io,
-            recovery_bytes,
-            structure: Mutex::default(),
-            mounted: Mutex::default(),
-            queued: Mutex::default(),
-            leaving: AtomicUsize::new(0),
-        })
-    }
-
-    /// See [`Volume::close`](crate::Volume::close).
-    pub fn close(&self, most: Duration) -> Result<(), CloseError> {
-        if !self.writer.reads.is_here() {
-            // The volume is the parent's.
-            return Ok(());
-        }
-        self.leaving.fetch_add(1, Ordering::SeqCst);
-        let lost = |e| CloseError::NotDurable(format!("the mount cannot commit writes that it has answered ({e})"));
-        let queued = self.commit_queued().map_err(lost);
-        if self.closing.swap(true, Ordering::SeqCst) {
-            let is_first = *self.retired.lock() && !self.writer.reads.closed.swap(true, Ordering::SeqCst);
-            if is_first {
-                self.free_disks(|| ());
-            }
-            let is_handed_over = is_first && self.writer.is_gate_closed();
-            return if is_handed_over { queued } else { Err(CloseError::Closed) };
-        }
-        self.close_door();
-        // Nobody can commit until the close has ended, and an heir merges, frees and codes beside its commits.
-        if self.member_server.has_heir() {
-            self.writer.cleaner.set_free_step(None);
-            self.writer.replicator().hold_coding(true);
-        }
-        let was_open = !self.writer.tickets.is_over();
-        let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
-        let result = if is_gone { self.writer.close_for_good(most) } else { self.writer.close(most) };
-        if let Some(azs) = self.azs() {
-            let is_fenced = matches!(self.writer.tickets.ended(), Some(EndReason::Fenced(_)));
-            self.writer.conditions.keep_damage(azs, was_open && !is_fenced);
-        }
-        let shipped = self.writer.backup.finish(most).map_err(CloseError::NotShipped);
-        let is_quiet = result.is_ok() && self.writer.replicator().leaves_work();
-        // A job that is under way must end before another process can open the volume.
-        self.free_disks(|| self.release(is_quiet));
-        queued.and(result).and(shipped)
-    }
-
-    /// Waits until no thread has a file of the volume open, so that its disks can be unmounted. A disk may hang, so
-    /// this takes [`FILES_CLOSED_MAX`] at most. `release` is called once the slots' files are closed.
-    fn free_disks(&self, release: impl FnOnce()) {
-        if self.writer.reads.check_open().is_err() {
-            self.writer.reads.base.store(None);
-        }
-        let Some(real) = &self.real else {
-            release();
-            return self.memory.iter().for_each(|memory| memory.free(&self.writer.replication));
-        };
-        let deadline = std::time::Instant::now() + FILES_CLOSED_MAX;
-        self.writer.background.stop();
-        self.writer.tickets.end(EndReason::Closed);
-        let writes = self.writer.replicator().close_disk();
-        self.writer.views.drop_shared();
-        // Views of a writer that was replaced can be read until they are dropped.
-        if self.writer.reads.check_open().is_err() || self.writer.reads.views.lock().count() == 0 {
-            real.workers.close(deadline);
-        }
-        release();
-        let removal = real.az_files.locks.lock().removal();
-        for end in [writes, removal, self.member_server.end(), Some(real.background.clone())].into_iter().flatten() {
-            end.wait(deadline);
-        }
-    }
-
-    fn close_door(&self) {
-        // Not under the lock, because a request that is under way may close the volume as well.
-        let door = self.real.as_ref().and_then(|real| real.az_files.door.lock().take());
-        drop(door);
-    }
-
-    /// Ends the threads, and gives up the locks. `is_quiet`: no write is in flight, and the next writer should know.
-    fn release(&self, is_quiet: bool) {
-        self.writer.background.stop();
-        self.writer.tickets.end(EndReason::Closed);
-        self.writer.replication.notify();
-        self.writer.replication.deliver_events();
-        if let Some(real) = &self.real {
-            real.az_files.locks.lock().release(is_quiet);
-            real.listener.lock().take();
-        }
-        self.member_server.stop();
-    }
-
-    /// See [`Volume::hand_over`](crate::Volume::hand_over).
-    pub fn hand_over(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
-        self.writer.check_open()?;
-        self.leaving.fetch_add(1, Ordering::SeqCst);
-        let result = self.hand_over_with_queued(to, most);
-        self.leaving.fetch_sub(1, Ordering::SeqCst);
-        result
-    }
-
-    fn hand_over_with_queued(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
-        self.commit_queued()?;
-        let alone = self.retired.try_lock_for(most).ok_or(HandOverError::Late)?;
-        let result = hand_over(&self.writer.core, &self.writer.replication, &self.member_server, to, most);
-        drop(alone);
-        self.writer.record(
-            crate::health::event::Action::HandedOver,
-            "",
-            result.as_ref().err().map(ToString::to_string),
-        );
-        self.retire();
-        result
-    }
-
     /// Appends the writes that a mount has answered from its queue.
     pub fn commit_queued(&self) -> Result<(), WriteError> {
         let commit = self.writer.reads.is_here().then(|| self.queued.lock().clone());
         commit.flatten().map_or(Ok(()), |commit| commit())
-    }
-
-    /// Makes way for the next writer, if this one has ended. Its views can still be read.
-    pub fn retire(&self) {
-        let mut retired = self.retired.lock();
-        if self.writer.tickets.is_over() && !self.closing.swap(true, Ordering::SeqCst) {
-            *retired = true;
-            drop(retired);
-            self.close_door();
-            self.writer.replicator().close_disk();
-            self.release(false);
-        }
     }
 
     /// All conditions that hold now.
@@ -659,119 +322,6 @@ impl OpenVolume {
     fn surroundings(&self) -> Surroundings {
         let limits = self.real.as_ref().map(|real| real.workers.limits().clone()).unwrap_or_default();
         Surroundings { member_server: self.member_server.clone(), limits, azs: self.azs().cloned() }
-    }
-
-    pub fn health(&self) -> Health {
-        let writer = &self.writer;
-        if !writer.reads.is_here() {
-            return Health::in_forked_child(writer.geometry.volume, writer.epoch);
-        }
-        // It is no open view once its readers have ended.
-        writer.views.drop_shared();
-        let tail = writer.log_buffer.tail();
-        let (log_bytes, log_bytes_max) = writer.replication.log_bytes(tail);
-
-        let checkpointing = writer.checkpointer.is_running();
-        let (space, members) = (writer.space(), self.member_server.members(writer.tickets.vdl()));
-        let engine = writer.replicator();
-        let slots = Slot::ALL.map(|slot| {
-            let meter = self.real.as_ref().map(|real| &real.workers.dir(slot).meter);
-            let meter = meter.or(self.memory.as_ref().map(|memory| &memory.slots.meters[slot.index()]));
-            let count = |of: fn(&IoMeter) -> &AtomicU64| meter.map_or(0, |m| of(m).load(Ordering::Relaxed));
-            SlotHealth {
-                slot,
-                path: self.slot_path(slot),
-                away: engine.away(slot),
-                fault: engine.fault(slot),
-                scl: engine.quorum().cursor(slot),
-                gaps: engine.quorum().gaps(slot),
-                full: engine.seen_full().contains(slot),
-                write_calls: count(|m| &m.writes),
-                bytes_written: count(|m| &m.bytes_written),
-                bytes_read: count(|m| &m.bytes_read),
-                punches_refused: count(|m| &m.punches_refused),
-            }
-        });
-        let (manifest, redo) = engine.manifest();
-        let (memory_bytes, memory_bytes_max) = writer.memory();
-        let sealing = report::sealing(writer.key_store(), engine.kept(), &writer.timeline.retention(), tail);
-        let mut health = Health {
-            conditions: Vec::new(),
-            caught_up: None,
-            sealing,
-            members,
-            commits: writer.commit_timer.times(),
-            slots: slots.to_vec(),
-            azs: self.real.as_ref().map(|real| az_health(&real.azs)).unwrap_or_default(),
-            shared_devices: self.real.as_ref().map(|real| real.azs.shared_devices()).unwrap_or_default(),
-            holder: (!writer.tickets.is_over()).then(|| Holder {
-                pid: std::process::id(),
-                epoch: writer.epoch,
-                inherited: false,
-            }),
-            volume: writer.geometry.volume,
-            epoch: writer.epoch,
-            vcl: engine.quorum().vcl(),
-            vdl: engine.quorum().vdl(),
-            tail,
-            manifest,
-            redo,
-            page_size: writer.geometry.page_size,
-            block_size: writer.geometry.block_size,
-            pg_size: writer.geometry.pg_size,
-            io: self.io,
-            durability: DURABILITY,
-            memory_bytes,
-            memory_bytes_max,
-            log_bytes,
-            log_bytes_max,
-            space_waits: writer.committer.space_waits(),
-            checkpointing,
-            space,
-            device_bytes: 0,
-            cold: Default::default(),
-            history: report::health(&writer.timeline.retention()),
-            views: writer.reads.views.lock().count(),
-            bad_copies: writer.reads.pages.reader.source.bad_copies.load(Ordering::Relaxed),
-            repair: engine.repair_health(),
-            recovery_bytes: self.recovery_bytes,
-            rescue: None,
-            limits: self.real.as_ref().map_or_else(Vec::new, |real| real.workers.limits().now()),
-            ended: writer.tickets.ended().map(|e| e.to_string()),
-            backup: None,
-            upstream: engine.upstream(),
-        };
-        let kept = engine.kept().to_vec();
-        // A disk may hang, so no lock is held here.
-        drop(engine);
-        health.backup = writer.backup.health(&kept);
-        health.upstream.iter_mut().for_each(|upstream| upstream.trouble = writer.replication.fetch_trouble());
-        health.conditions = self.conditions();
-        health.cold = self.cold_health();
-        health.device_bytes = match &self.memory {
-            Some(memory) => memory.slots.files.iter().map(|files| files.bytes()).sum(),
-            None => Slot::ALL.iter().map(|s| device_bytes(&self.slot_path(*s))).sum(),
-        };
-        health
-    }
-}
-
-impl Drop for OpenVolume {
-    fn drop(&mut self) {
-        // The result is dropped: a caller that needs it calls `close`.
-        if !*self.retired.get_mut() {
-            let _ = self.close(DROP_MAX);
-        } else if self.writer.reads.check_open().is_ok() {
-            self.free_disks(|| ());
-        }
-        if !self.writer.reads.is_here() {
-            // Only the copies of the locks' descriptors are closed. The rest may be locked by threads of the parent.
-            let real = self.real.take();
-            if let Some(mut locks) = real.as_ref().and_then(|real| real.az_files.locks.try_lock()) {
-                locks.release(false);
-            }
-            std::mem::forget((self.writer.clone(), real));
-        }
     }
 }
 
@@ -805,120 +355,4 @@ pub(crate) fn new_directories(
     }
     left_over::clear(&azs.slots()).map_err(|(path, source)| OpenError::Io { path, source })?;
     Ok((azs, locks))
-}
-
-fn writes(
-    workers: &Arc<Workers>,
-    azs: &Azs,
-    locks: &[RawFd],
-    options: &Options,
-    pg_size: u64,
-) -> Result<(LogWrites, &'static str), OpenError> {
-    if options.io_uring
-        && azs.probes.iter().flatten().all(|probe| crate::os::ring::writes_side_by_side(probe.file_system))
-        && let Ok(uring) = uring::UringWriter::new(pg_size, workers.clone(), locks)
-    {
-        return Ok((LogWrites::Uring(Box::new(uring)), "io_uring"));
-    }
-    match LogWrites::threads(workers, pg_size) {
-        Ok(writes) => Ok((writes, "threads")),
-        Err(source) => Err(OpenError::Io { path: "a thread".into(), source }),
-    }
-}
-
-/// Earlier writers of which nothing is known yet.
-struct UnknownWriters;
-
-impl EarlierWriters for UnknownWriters {
-    fn are_gone(&self) -> bool {
-        false
-    }
-
-    fn have_no_writes(&self) -> bool {
-        false
-    }
-}
-
-/// Makes the parts of a writer from an open's result. Real disks and the simulator share this.
-pub(crate) fn build(
-    opened: Opened,
-    dirs: [Option<Arc<dyn crate::engine::disk::SlotDir>>; SLOTS],
-    disk: Box<dyn WriterDisk>,
-    clock: Arc<dyn VolumeClock>,
-    options: &Options,
-) -> (WriterParts, Replicator) {
-    let Opened { geometry, number, history, begin, took_part, superblocks, covering, recovered, sealer } = opened;
-    let log_buffer = Arc::new(LogBuffer::new(geometry.seed(), number, geometry.block(), begin));
-    let map = redo_map(&recovered, Lsn::MAX, Lsn::MAX);
-    // Page ids that were allocated before a rewind are not allocated again, because the rewind may be undone.
-    let used = recovered.changes.iter().map(|c| c.page.0 + 1).max().unwrap_or(0);
-    let reader = recovered.survey.reader(dirs, &history);
-    let gaps: Vec<(Slot, Gap)> = superblocks.iter().flatten().next().map(|s| s.gaps.clone()).unwrap_or_default();
-    let mut writer = QuorumState::new(begin, took_part);
-    for slot in Slot::ALL {
-        gaps.iter().filter(|(s, _)| *s == slot).for_each(|(_, gap)| writer.mark_possible_gap(slot, *gap));
-    }
-    let pages = Pages::new(reader, Some(log_buffer.clone()), options.cache_bytes, map);
-    let tickets = Arc::new(CommitTickets::new(begin));
-    // A slot that took no part in the open gets a superblock when it rejoins.
-    let Some(any) = superblocks.iter().flatten().next().cloned() else { unreachable!("four slots took part") };
-    let all = Slot::ALL.map(|slot| match &superblocks[slot.index()] {
-        Some(superblock) => superblock.clone(),
-        None => Superblock { slot, ..any.clone() },
-    });
-    // A slot that was not reached may have tail files as well. And if there are possible gaps, writes of earlier
-    // processes may still be in flight.
-    let doubts = !any.gaps.is_empty() || !any.unchecked.is_empty();
-    seeded_bug!(QuietAfterClean: doubts = false);
-    let (tails, all_seen) = (recovered.survey.has_tails(), recovered.survey.ours() == SlotSet::ALL);
-    // Before the first epoch there was no writer.
-    let merges = number > 1 && (!recovered.clean || tails || !all_seen || doubts);
-    let RecoveredState { manifest, .. } = recovered.newest();
-    let mut past = recovered.newest().past();
-    let age_us = past.resume(clock.wall_us());
-    let freed = recovered.freed.clone();
-    seeded_bug!(FreedUnnamed: freed = manifest.freed.clone());
-    let kept = freed.kept(&history);
-    past.retain_unnamed(&manifest.freed, &kept);
-    log_buffer.set_limit(log_limit(&kept, options.extents_max()));
-    let replicator = ReplicatorParts {
-        quorum: writer,
-        log: log_buffer.clone(),
-        tickets: tickets.clone(),
-        disk,
-        superblocks: all,
-        history,
-        freed,
-        epoch: number,
-        covering,
-    };
-    let mut replicator = Replicator::new(replicator, options);
-    let parts = WriterParts {
-        geometry,
-        epoch: number,
-        options: Options { reclaim: options.reclaim && !recovered.survey.key_store.is_locked(), ..options.clone() },
-        keys: KeysAtOpen::new(&recovered.survey.key_store, sealer),
-        follows_clean: recovered.clean,
-        log_buffer,
-        reads: Arc::new(Reads::new(pages)),
-        tickets,
-        next_page: manifest.next_page.max(used),
-        pages: manifest.pages,
-        redo: recovered.named.1.max(Lsn(format::BLOCK_MIN)),
-        retention: past,
-        unnamed: recovered.newest().lsn != recovered.named.0,
-        stamps: recovered.stamps,
-        age_us,
-        merge: merges.then(|| {
-            let from = recovered.log_end.vcl.max(recovered.log_end.end).ceil(geometry.block());
-            (from.min(begin), begin)
-        }),
-        clock,
-        earlier: Box::new(UnknownWriters),
-        #[cfg(feature = "sim")]
-        driver: None,
-    };
-    replicator.set_drained(parts.merge.is_none());
-    recovered.survey.faults().0.iter().for_each(|(slot, fault)| replicator.found_apart(*slot, fault));
-    (parts, replicator)
 }

@@ -1,0 +1,119 @@
+//! Makes the parts of a writer from the result of an open. Real disks and the simulator share this.
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use crate::config::options::Options;
+use crate::engine::format::superblock::Superblock;
+use crate::engine::log::buffer::LogBuffer;
+use crate::engine::page::cache::Pages;
+use crate::engine::page::views::Reads;
+use crate::engine::quorum::cursors::QuorumState;
+use crate::engine::quorum::epochs::log_limit;
+use crate::engine::recovery::open::{Opened, RecoveredState};
+use crate::engine::recovery::redo::redo_map;
+use crate::engine::slot::earlier_writes::EarlierWriters;
+use crate::engine::slot::writer_disk::WriterDisk;
+use crate::engine::writer::WriterParts;
+use crate::engine::writer::clock::VolumeClock;
+use crate::engine::writer::lifecycle::rekey::KeysAtOpen;
+use crate::engine::writer::replicator::{Replicator, ReplicatorParts};
+use crate::engine::writer::tickets::CommitTickets;
+use crate::health::Gap;
+use std::sync::Arc;
+
+/// Earlier writers of which nothing is known yet.
+struct UnknownWriters;
+
+impl EarlierWriters for UnknownWriters {
+    fn are_gone(&self) -> bool {
+        false
+    }
+
+    fn have_no_writes(&self) -> bool {
+        false
+    }
+}
+
+/// Makes the parts of a writer from an open's result.
+pub(crate) fn build(
+    opened: Opened,
+    dirs: [Option<Arc<dyn crate::engine::disk::SlotDir>>; SLOTS],
+    disk: Box<dyn WriterDisk>,
+    clock: Arc<dyn VolumeClock>,
+    options: &Options,
+) -> (WriterParts, Replicator) {
+    let Opened { geometry, number, history, begin, took_part, superblocks, covering, recovered, sealer } = opened;
+    let log_buffer = Arc::new(LogBuffer::new(geometry.seed(), number, geometry.block(), begin));
+    let map = redo_map(&recovered, Lsn::MAX, Lsn::MAX);
+    // Page ids that were allocated before a rewind are not allocated again, because the rewind may be undone.
+    let used = recovered.changes.iter().map(|c| c.page.0 + 1).max().unwrap_or(0);
+    let reader = recovered.survey.reader(dirs, &history);
+    let gaps: Vec<(Slot, Gap)> = superblocks.iter().flatten().next().map(|s| s.gaps.clone()).unwrap_or_default();
+    let mut writer = QuorumState::new(begin, took_part);
+    for slot in Slot::ALL {
+        gaps.iter().filter(|(s, _)| *s == slot).for_each(|(_, gap)| writer.mark_possible_gap(slot, *gap));
+    }
+    let pages = Pages::new(reader, Some(log_buffer.clone()), options.cache_bytes, map);
+    let tickets = Arc::new(CommitTickets::new(begin));
+    // A slot that took no part in the open gets a superblock when it rejoins.
+    let Some(any) = superblocks.iter().flatten().next().cloned() else { unreachable!("four slots took part") };
+    let all = Slot::ALL.map(|slot| match &superblocks[slot.index()] {
+        Some(superblock) => superblock.clone(),
+        None => Superblock { slot, ..any.clone() },
+    });
+    // A slot that was not reached may have tail files as well. And if there are possible gaps, writes of earlier
+    // processes may still be in flight.
+    let doubts = !any.gaps.is_empty() || !any.unchecked.is_empty();
+    seeded_bug!(QuietAfterClean: doubts = false);
+    let (tails, all_seen) = (recovered.survey.has_tails(), recovered.survey.ours() == SlotSet::ALL);
+    // Before the first epoch there was no writer.
+    let merges = number > 1 && (!recovered.clean || tails || !all_seen || doubts);
+    let RecoveredState { manifest, .. } = recovered.newest();
+    let mut past = recovered.newest().past();
+    let age_us = past.resume(clock.wall_us());
+    let freed = recovered.freed.clone();
+    seeded_bug!(FreedUnnamed: freed = manifest.freed.clone());
+    let kept = freed.kept(&history);
+    past.retain_unnamed(&manifest.freed, &kept);
+    log_buffer.set_limit(log_limit(&kept, options.extents_max()));
+    let replicator = ReplicatorParts {
+        quorum: writer,
+        log: log_buffer.clone(),
+        tickets: tickets.clone(),
+        disk,
+        superblocks: all,
+        history,
+        freed,
+        epoch: number,
+        covering,
+    };
+    let mut replicator = Replicator::new(replicator, options);
+    let parts = WriterParts {
+        geometry,
+        epoch: number,
+        options: Options { reclaim: options.reclaim && !recovered.survey.key_store.is_locked(), ..options.clone() },
+        keys: KeysAtOpen::new(&recovered.survey.key_store, sealer),
+        follows_clean: recovered.clean,
+        log_buffer,
+        reads: Arc::new(Reads::new(pages)),
+        tickets,
+        next_page: manifest.next_page.max(used),
+        pages: manifest.pages,
+        redo: recovered.named.1.max(Lsn(format::BLOCK_MIN)),
+        retention: past,
+        unnamed: recovered.newest().lsn != recovered.named.0,
+        stamps: recovered.stamps,
+        age_us,
+        merge: merges.then(|| {
+            let from = recovered.log_end.vcl.max(recovered.log_end.end).ceil(geometry.block());
+            (from.min(begin), begin)
+        }),
+        clock,
+        earlier: Box::new(UnknownWriters),
+        #[cfg(feature = "sim")]
+        driver: None,
+    };
+    replicator.set_drained(parts.merge.is_none());
+    recovered.survey.faults().0.iter().for_each(|(slot, fault)| replicator.found_apart(*slot, fault));
+    (parts, replicator)
+}

@@ -1,0 +1,154 @@
+//! Connects an opened volume to real disks, and starts its threads.
+
+use crate::config::options::Options;
+use crate::engine::disk::Fleet;
+use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::watch::DirectoryWatch;
+use crate::engine::disk::work_end::WorkEnd;
+use crate::engine::page::fork_base::ForkBase;
+use crate::engine::quorum::cursors::FenceCheck;
+use crate::engine::recovery::open::Opened;
+use crate::engine::slot::az_files::AzFiles;
+use crate::engine::slot::earlier_writes::EarlierProcesses;
+use crate::engine::slot::locks::Locks;
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::real::{LogWrites, RealDisk};
+use crate::engine::slot::workers::Workers;
+use crate::engine::slot::{superblock_io, uring};
+use crate::engine::writer::clock::{SystemClock, VolumeClock};
+use crate::engine::writer::lifecycle::build::build;
+use crate::engine::writer::lifecycle::open::{OpenVolume, RealParts};
+use crate::engine::writer::members::server::MemberServer;
+use crate::engine::writer::monitor::conditions::Surroundings;
+use crate::engine::writer::{Writer, background};
+use crate::error::OpenError;
+use parking_lot::Mutex;
+use std::os::fd::RawFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
+impl OpenVolume {
+    pub(super) fn assemble(
+        opened: Opened,
+        azs: Azs,
+        workers: Arc<Workers>,
+        locks: Mutex<Locks>,
+        options: &Options,
+        is_heir: bool,
+        base: Option<Arc<ForkBase>>,
+    ) -> Result<OpenVolume, OpenError> {
+        let weak = Arc::new(std::sync::OnceLock::<std::sync::Weak<Writer>>::new());
+        let bell = weak.clone();
+        let ring = move || {
+            if let Some(writer) = bell.get().and_then(std::sync::Weak::upgrade) {
+                writer.background.wake_now();
+            }
+        };
+        // It is set only once, because the workers belong to this volume.
+        let _ = workers.limits().bell.set(Box::new(ring.clone()));
+        // From here on inotify reports every claim. Reading the claims once more finds those made before.
+        let watch = DirectoryWatch::begin(opened.number, |slot| azs.slot(slot), workers.limits().clone(), ring);
+        let listener = watch.listener.clone();
+        let claims = workers.each(opened.recovered.survey.claimable(), |_, dir| superblock_io::highest_claim(dir));
+        let claims = claims.map(|c| c.and_then(Result::ok).filter(|c| *c > 0));
+        if let FenceCheck::Claimed(epoch) = FenceCheck::judge(opened.number, &claims) {
+            return Err(OpenError::Outbid { epoch });
+        }
+        let obsolete = opened.obsolete_below();
+        let previous = opened.recovered.choice.decision.number;
+        let recovery_bytes = opened.recovered.bytes_read;
+        let (writes, io) = writes(&workers, &azs, &locks.lock().writes(), options, opened.geometry.pg_size)?;
+        let disk = Box::new(RealDisk::new(workers.clone(), writes, watch));
+        let clock: Arc<dyn VolumeClock> = Arc::new(SystemClock::new());
+        let dirs = opened.recovered.survey.own_dirs(&*workers);
+        let (mut parts, engine) = build(opened, dirs, disk, clock, options);
+        let number = parts.epoch;
+        let az_files = Arc::new(AzFiles::new(number, azs.file_mode, locks));
+        let files = az_files.clone();
+        parts.earlier = Box::new(EarlierProcesses { azs: azs.clone(), previous, own: number, files });
+        let writer = Arc::new(Writer::new(parts, engine));
+        writer.begin_with_base(base);
+        writer.backup.hold_at_open(options, azs.backup.note.as_deref());
+        if is_heir {
+            writer.members.freed(0, writer.checkpointer.redo(), writer.opened_at);
+        }
+        // Repair can begin once another thread reaches the writer. Without the fetcher it would give a part up.
+        if workers.fallback.exists() {
+            let started =
+                crate::engine::writer::replication::fetcher::start(&writer.replication, workers.fallback.clone());
+            started.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
+        }
+        let _ = weak.set(Arc::downgrade(&writer));
+        let weak = Arc::downgrade(&writer);
+        let hook = move || {
+            if let Some(writer) = weak.upgrade() {
+                writer.poll();
+            }
+        };
+        let _ = workers.completions.hook.set(Box::new(hook));
+        workers.finish_open();
+        workers.wait_for_descriptors();
+        writer.replicator().remove_old_epochs(obsolete);
+        {
+            let mut locks = az_files.locks.lock();
+            // The lock of the last writer may still have to tell that its writes have ended.
+            let kept = (!locks.is_quiet()).then_some(previous);
+            locks.remove_old(number, kept);
+        }
+        writer.poll();
+        let weak = Arc::downgrade(&writer);
+        writer.reads.pages.reader.source.on_bad_copy(move || {
+            if let Some(writer) = weak.upgrade() {
+                writer.background.wake_now();
+            }
+        });
+        let mine = writer.clone();
+        let member_server = Arc::<MemberServer>::default();
+        let surroundings = Surroundings {
+            member_server: member_server.clone(),
+            limits: workers.limits().clone(),
+            azs: Some(azs.clone()),
+        };
+        let (guard, background) = WorkEnd::new();
+        start_thread("quorate-bg", 512 << 10, PATIENCE, move || {
+            guard.run(move || background::run(&mine, &surroundings))
+        })
+        .map_err(|none| OpenError::Io { path: "a thread".into(), source: none.into() })?;
+        let (files, places, volume) = (az_files.clone(), azs.clone(), writer.geometry.volume);
+        let _ = workers.rejoined.set(Box::new(move |slot| files.rejoined(&places, slot, volume)));
+        let real = Some(RealParts { azs, workers, az_files, replacing: Mutex::new(()), listener, background });
+        Ok(OpenVolume {
+            writer,
+            real,
+            memory: None,
+            closing: AtomicBool::new(false),
+            member_server,
+            retired: Mutex::default(),
+            io,
+            recovery_bytes,
+            structure: Mutex::default(),
+            mounted: Mutex::default(),
+            queued: Mutex::default(),
+            leaving: AtomicUsize::new(0),
+        })
+    }
+}
+
+fn writes(
+    workers: &Arc<Workers>,
+    azs: &Azs,
+    locks: &[RawFd],
+    options: &Options,
+    pg_size: u64,
+) -> Result<(LogWrites, &'static str), OpenError> {
+    if options.io_uring
+        && azs.probes.iter().flatten().all(|probe| crate::os::ring::writes_side_by_side(probe.file_system))
+        && let Ok(uring) = uring::UringWriter::new(pg_size, workers.clone(), locks)
+    {
+        return Ok((LogWrites::Uring(Box::new(uring)), "io_uring"));
+    }
+    match LogWrites::threads(workers, pg_size) {
+        Ok(writes) => Ok((writes, "threads")),
+        Err(source) => Err(OpenError::Io { path: "a thread".into(), source }),
+    }
+}

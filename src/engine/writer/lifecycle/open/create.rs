@@ -1,0 +1,103 @@
+//! Creates a volume on real disks, and gives a new volume its first contents.
+
+use crate::base::time::NEVER;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::format::superblock::{Durability, Geometry};
+use crate::engine::recovery::open;
+use crate::engine::seal::keyring::Keyring;
+use crate::engine::slot::locks::Locks;
+use crate::engine::slot::workers::{Workers, start};
+use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
+use crate::engine::writer::lifecycle::locking::refusal;
+use crate::engine::writer::lifecycle::open::{OpenVolume, new_directories, new_id, refused_cold};
+use crate::engine::writer::tickets::CommitStatus;
+use crate::error::OpenError;
+use parking_lot::Mutex;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NewVolume {
+    Plain,
+    Clone,
+    Fork,
+}
+
+impl OpenVolume {
+    pub fn create(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
+        OpenVolume::create_as(at, options, NewVolume::Plain)
+    }
+
+    /// Creates the volume of a clone. It is marked as unfinished until [`finish_clone`](crate::engine::writer::Writer::finish_clone).
+    pub fn create_clone(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
+        OpenVolume::create_as(at, options, NewVolume::Clone)
+    }
+
+    /// Creates the volume of a named fork. It has no base until it is opened again.
+    pub fn create_fork(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
+        OpenVolume::create_as(at, options, NewVolume::Fork)
+    }
+
+    fn create_as(at: &Placement, options: &Options, kind: NewVolume) -> Result<OpenVolume, OpenError> {
+        options.check()?;
+        let clone = kind == NewVolume::Clone;
+        let volume = new_id()?;
+        let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
+        let (azs, locks) = new_directories(at, options, 1, clone)?;
+        let workers = start(&azs, options)?;
+        let geometry = Geometry {
+            volume,
+            log: volume,
+            page_size: options.page_size,
+            block_size: azs.block(),
+            pg_size: options.pg_size,
+            is_fork: kind == NewVolume::Fork,
+        };
+        let locks = Mutex::new(locks);
+        let create = if clone { open::create_clone::<Workers> } else { open::create::<Workers> };
+        let opened = create(&workers, geometry, Durability::Dsync)?;
+        // There was no earlier writer. It is told only now, so that the lock also proves that a volume was here.
+        Locks::tell_quiet(&locks);
+        let volume = OpenVolume::assemble(opened, azs.clone(), workers, locks, options, false, None)?;
+        if let Err(e) = volume.check_holes(options.cold.unwrap_or_default()) {
+            drop(volume);
+            azs.remove(at).map_err(|(path, source)| OpenError::Io { path, source })?;
+            return Err(refused_cold(e));
+        }
+        volume.begin_new(keyring, options)
+    }
+
+    /// Gives a new volume its keys, page 0 and its history window.
+    pub(super) fn begin_new(self, keyring: Option<Keyring>, options: &Options) -> Result<OpenVolume, OpenError> {
+        if let Some(keyring) = keyring {
+            self.writer.keys.rekey_to(&keyring).map_err(|e| refusal(format!("the keys could not be written: {e}")))?;
+        }
+        if !self.writer.geometry.is_fork {
+            self.make_root()?;
+        }
+        self.set_window(options)?;
+        self.set_cold_of(options)?;
+        Ok(self)
+    }
+
+    /// Creates page 0, which always exists.
+    pub fn make_root(&self) -> Result<(), OpenError> {
+        let mut content = MtrContent::default();
+        content.changes.push(MtrChange { page: crate::PageId::ROOT, what: ChangeKind::Zero, fresh: true });
+        let failed = |e: &dyn std::fmt::Display| refusal(format!("page 0 could not be written: {e}"));
+        let end = match self.writer.append(&content) {
+            Err(crate::WriteError::OutOfSpace { .. }) => {
+                let first = self.real.as_ref().map(|real| real.azs.paths[0].clone());
+                return Err(OpenError::OutOfSpace(first.unwrap_or_default()));
+            }
+            other => other.map_err(|e| failed(&e))?,
+        };
+        loop {
+            self.writer.replication.wait_decided(end, NEVER);
+            match self.writer.tickets.status(end) {
+                CommitStatus::Durable => return Ok(()),
+                CommitStatus::Waiting => (),
+                CommitStatus::Ended(ended) => return Err(failed(&ended)),
+            }
+        }
+    }
+}

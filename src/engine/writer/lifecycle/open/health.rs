@@ -1,0 +1,105 @@
+//! Gathers the health of an open volume from its parts and its disks.
+
+use crate::base::lsn::Slot;
+use crate::engine::disk::file::IoMeter;
+use crate::engine::slot::placement::{az_health, device_bytes};
+use crate::engine::snapshots::report;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::health::{DURABILITY, Health, Holder, SlotHealth};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+impl OpenVolume {
+    pub fn health(&self) -> Health {
+        let writer = &self.writer;
+        if !writer.reads.is_here() {
+            return Health::in_forked_child(writer.geometry.volume, writer.epoch);
+        }
+        // It is no open view once its readers have ended.
+        writer.views.drop_shared();
+        let tail = writer.log_buffer.tail();
+        let (log_bytes, log_bytes_max) = writer.replication.log_bytes(tail);
+
+        let checkpointing = writer.checkpointer.is_running();
+        let (space, members) = (writer.space(), self.member_server.members(writer.tickets.vdl()));
+        let engine = writer.replicator();
+        let slots = Slot::ALL.map(|slot| {
+            let meter = self.real.as_ref().map(|real| &real.workers.dir(slot).meter);
+            let meter = meter.or(self.memory.as_ref().map(|memory| &memory.slots.meters[slot.index()]));
+            let count = |of: fn(&IoMeter) -> &AtomicU64| meter.map_or(0, |m| of(m).load(Ordering::Relaxed));
+            SlotHealth {
+                slot,
+                path: self.slot_path(slot),
+                away: engine.away(slot),
+                fault: engine.fault(slot),
+                scl: engine.quorum().cursor(slot),
+                gaps: engine.quorum().gaps(slot),
+                full: engine.seen_full().contains(slot),
+                write_calls: count(|m| &m.writes),
+                bytes_written: count(|m| &m.bytes_written),
+                bytes_read: count(|m| &m.bytes_read),
+                punches_refused: count(|m| &m.punches_refused),
+            }
+        });
+        let (manifest, redo) = engine.manifest();
+        let (memory_bytes, memory_bytes_max) = writer.memory();
+        let sealing = report::sealing(writer.key_store(), engine.kept(), &writer.timeline.retention(), tail);
+        let mut health = Health {
+            conditions: Vec::new(),
+            caught_up: None,
+            sealing,
+            members,
+            commits: writer.commit_timer.times(),
+            slots: slots.to_vec(),
+            azs: self.real.as_ref().map(|real| az_health(&real.azs)).unwrap_or_default(),
+            shared_devices: self.real.as_ref().map(|real| real.azs.shared_devices()).unwrap_or_default(),
+            holder: (!writer.tickets.is_over()).then(|| Holder {
+                pid: std::process::id(),
+                epoch: writer.epoch,
+                inherited: false,
+            }),
+            volume: writer.geometry.volume,
+            epoch: writer.epoch,
+            vcl: engine.quorum().vcl(),
+            vdl: engine.quorum().vdl(),
+            tail,
+            manifest,
+            redo,
+            page_size: writer.geometry.page_size,
+            block_size: writer.geometry.block_size,
+            pg_size: writer.geometry.pg_size,
+            io: self.io,
+            durability: DURABILITY,
+            memory_bytes,
+            memory_bytes_max,
+            log_bytes,
+            log_bytes_max,
+            space_waits: writer.committer.space_waits(),
+            checkpointing,
+            space,
+            device_bytes: 0,
+            cold: Default::default(),
+            history: report::health(&writer.timeline.retention()),
+            views: writer.reads.views.lock().count(),
+            bad_copies: writer.reads.pages.reader.source.bad_copies.load(Ordering::Relaxed),
+            repair: engine.repair_health(),
+            recovery_bytes: self.recovery_bytes,
+            rescue: None,
+            limits: self.real.as_ref().map_or_else(Vec::new, |real| real.workers.limits().now()),
+            ended: writer.tickets.ended().map(|e| e.to_string()),
+            backup: None,
+            upstream: engine.upstream(),
+        };
+        let kept = engine.kept().to_vec();
+        // A disk may hang, so no lock is held here.
+        drop(engine);
+        health.backup = writer.backup.health(&kept);
+        health.upstream.iter_mut().for_each(|upstream| upstream.trouble = writer.replication.fetch_trouble());
+        health.conditions = self.conditions();
+        health.cold = self.cold_health();
+        health.device_bytes = match &self.memory {
+            Some(memory) => memory.slots.files.iter().map(|files| files.bytes()).sum(),
+            None => Slot::ALL.iter().map(|s| device_bytes(&self.slot_path(*s))).sum(),
+        };
+        health
+    }
+}

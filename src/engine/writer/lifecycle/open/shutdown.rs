@@ -1,0 +1,150 @@
+//! Ends an open volume: closes it or hands it over, and then gives up its threads, files and locks.
+
+use crate::engine::disk::work_end::FILES_CLOSED_MAX;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::engine::writer::members::hand_over::hand_over;
+use crate::engine::writer::tickets::EndReason;
+use crate::error::{CloseError, HandOverError};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// How long dropping the last handle may take.
+const DROP_MAX: Duration = Duration::from_secs(1);
+
+impl OpenVolume {
+    /// See [`Volume::close`](crate::Volume::close).
+    pub fn close(&self, most: Duration) -> Result<(), CloseError> {
+        if !self.writer.reads.is_here() {
+            // The volume is the parent's.
+            return Ok(());
+        }
+        self.leaving.fetch_add(1, Ordering::SeqCst);
+        let lost = |e| CloseError::NotDurable(format!("the mount cannot commit writes that it has answered ({e})"));
+        let queued = self.commit_queued().map_err(lost);
+        if self.closing.swap(true, Ordering::SeqCst) {
+            let is_first = *self.retired.lock() && !self.writer.reads.closed.swap(true, Ordering::SeqCst);
+            if is_first {
+                self.free_disks(|| ());
+            }
+            let is_handed_over = is_first && self.writer.is_gate_closed();
+            return if is_handed_over { queued } else { Err(CloseError::Closed) };
+        }
+        self.close_door();
+        // Nobody can commit until the close has ended, and an heir merges, frees and codes beside its commits.
+        if self.member_server.has_heir() {
+            self.writer.cleaner.set_free_step(None);
+            self.writer.replicator().hold_coding(true);
+        }
+        let was_open = !self.writer.tickets.is_over();
+        let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
+        let result = if is_gone { self.writer.close_for_good(most) } else { self.writer.close(most) };
+        if let Some(azs) = self.azs() {
+            let is_fenced = matches!(self.writer.tickets.ended(), Some(EndReason::Fenced(_)));
+            self.writer.conditions.keep_damage(azs, was_open && !is_fenced);
+        }
+        let shipped = self.writer.backup.finish(most).map_err(CloseError::NotShipped);
+        let is_quiet = result.is_ok() && self.writer.replicator().leaves_work();
+        // A job that is under way must end before another process can open the volume.
+        self.free_disks(|| self.release(is_quiet));
+        queued.and(result).and(shipped)
+    }
+
+    /// Waits until no thread has a file of the volume open, so that its disks can be unmounted. A disk may hang, so
+    /// this takes [`FILES_CLOSED_MAX`] at most. `release` is called once the slots' files are closed.
+    fn free_disks(&self, release: impl FnOnce()) {
+        if self.writer.reads.check_open().is_err() {
+            self.writer.reads.base.store(None);
+        }
+        let Some(real) = &self.real else {
+            release();
+            return self.memory.iter().for_each(|memory| memory.free(&self.writer.replication));
+        };
+        let deadline = std::time::Instant::now() + FILES_CLOSED_MAX;
+        self.writer.background.stop();
+        self.writer.tickets.end(EndReason::Closed);
+        let writes = self.writer.replicator().close_disk();
+        self.writer.views.drop_shared();
+        // Views of a writer that was replaced can be read until they are dropped.
+        if self.writer.reads.check_open().is_err() || self.writer.reads.views.lock().count() == 0 {
+            real.workers.close(deadline);
+        }
+        release();
+        let removal = real.az_files.locks.lock().removal();
+        for end in [writes, removal, self.member_server.end(), Some(real.background.clone())].into_iter().flatten() {
+            end.wait(deadline);
+        }
+    }
+
+    fn close_door(&self) {
+        // Not under the lock, because a request that is under way may close the volume as well.
+        let door = self.real.as_ref().and_then(|real| real.az_files.door.lock().take());
+        drop(door);
+    }
+
+    /// Ends the threads, and gives up the locks. `is_quiet`: no write is in flight, and the next writer should know.
+    fn release(&self, is_quiet: bool) {
+        self.writer.background.stop();
+        self.writer.tickets.end(EndReason::Closed);
+        self.writer.replication.notify();
+        self.writer.replication.deliver_events();
+        if let Some(real) = &self.real {
+            real.az_files.locks.lock().release(is_quiet);
+            real.listener.lock().take();
+        }
+        self.member_server.stop();
+    }
+
+    /// See [`Volume::hand_over`](crate::Volume::hand_over).
+    pub fn hand_over(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
+        self.writer.check_open()?;
+        self.leaving.fetch_add(1, Ordering::SeqCst);
+        let result = self.hand_over_with_queued(to, most);
+        self.leaving.fetch_sub(1, Ordering::SeqCst);
+        result
+    }
+
+    fn hand_over_with_queued(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
+        self.commit_queued()?;
+        let alone = self.retired.try_lock_for(most).ok_or(HandOverError::Late)?;
+        let result = hand_over(&self.writer.core, &self.writer.replication, &self.member_server, to, most);
+        drop(alone);
+        self.writer.record(
+            crate::health::event::Action::HandedOver,
+            "",
+            result.as_ref().err().map(ToString::to_string),
+        );
+        self.retire();
+        result
+    }
+
+    /// Makes way for the next writer, if this one has ended. Its views can still be read.
+    pub fn retire(&self) {
+        let mut retired = self.retired.lock();
+        if self.writer.tickets.is_over() && !self.closing.swap(true, Ordering::SeqCst) {
+            *retired = true;
+            drop(retired);
+            self.close_door();
+            self.writer.replicator().close_disk();
+            self.release(false);
+        }
+    }
+}
+
+impl Drop for OpenVolume {
+    fn drop(&mut self) {
+        // The result is dropped: a caller that needs it calls `close`.
+        if !*self.retired.get_mut() {
+            let _ = self.close(DROP_MAX);
+        } else if self.writer.reads.check_open().is_ok() {
+            self.free_disks(|| ());
+        }
+        if !self.writer.reads.is_here() {
+            // Only the copies of the locks' descriptors are closed. The rest may be locked by threads of the parent.
+            let real = self.real.take();
+            if let Some(mut locks) = real.as_ref().and_then(|real| real.az_files.locks.try_lock()) {
+                locks.release(false);
+            }
+            std::mem::forget((self.writer.clone(), real));
+        }
+    }
+}
