@@ -391,13 +391,10 @@ impl ScriptedWriter {
 
     fn change_retention(&self, ask: RetentionChange) -> Passed {
         let checkpointer = &self.shared.checkpointer;
-        let begun = checkpointer
-            .begin_alone(|| Checkpoint::begin_with(checkpointer, ask))
-            .map_err(|e| format!("script: {e}"))?;
-        ensure(begun.is_some(), "script: a checkpoint is under way")?;
-
+        let begun = Checkpoint::begin_with(checkpointer, ask).map_err(|e| format!("script: {e}"))?;
+        checkpointer.replace_running(begun.ok_or("script: a checkpoint is under way")?);
         self.checkpoint("ABCDEF")?;
-        ensure(self.shared.checkpointer.running().is_none(), "L1: a checkpoint does not end")
+        ensure(checkpointer.running().is_none(), "L1: a checkpoint does not end")
     }
 
     /// Takes a snapshot of the newest state.

@@ -120,6 +120,12 @@ impl Checkpointer {
         self.running.lock()
     }
 
+    /// Makes this the checkpoint under way, also in place of a rewind that waits to be named.
+    #[cfg(all(test, feature = "sim"))]
+    pub fn replace_running(&self, checkpoint: Checkpoint) {
+        *self.running.lock() = Some(checkpoint);
+    }
+
     /// Whether a checkpoint is under way. It does not wait for a thread that drives one.
     pub fn is_running(&self) -> bool {
         self.running.try_lock().is_none_or(|running| running.is_some())
