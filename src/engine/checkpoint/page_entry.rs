@@ -15,7 +15,7 @@ pub struct PageEntry(u64);
 
 impl PageEntry {
     pub fn new(lsn: Lsn, depth: u8) -> PageEntry {
-        debug_assert!(lsn.0.is_multiple_of(8));
+        assert!(lsn.0.is_multiple_of(8), "the depth does not overwrite the address");
         PageEntry(lsn.0 | u64::from(depth.min(ENTRY_DEPTH_MAX)))
     }
 

@@ -53,6 +53,13 @@ impl ChainSteps {
         })
     }
 
+    /// Whether the steps down from `from` end at an address that a record can have.
+    #[inline]
+    pub fn stay_in_log(&self, from: Lsn) -> bool {
+        let all: u64 = self.steps[..self.len()].iter().map(|step| u64::from(*step)).sum();
+        all * 8 + format::BLOCK_MIN <= from.0
+    }
+
     /// Writes the steps to the beginning of `out`, and returns their length.
     pub fn encode(&self, out: &mut [u8]) -> usize {
         let len = ChainSteps::encoded_len(self.len());
@@ -68,8 +75,8 @@ impl ChainSteps {
         let (raw, rest) = <[U32]>::ref_from_prefix_with_elems(bytes, count).ok()?;
         let mut steps = ChainSteps { count: count as u8, ..ChainSteps::NONE };
         steps.steps.get_mut(..count)?.iter_mut().zip(raw).for_each(|(step, raw)| *step = raw.get());
-        let all: u64 = raw.iter().map(|step| u64::from(step.get()) * 8).sum();
-        let is_possible = count > 0 && raw.iter().all(|step| step.get() > 0) && all + format::BLOCK_MIN <= from.0;
+
+        let is_possible = count > 0 && raw.iter().all(|step| step.get() > 0) && steps.stay_in_log(from);
         is_possible.then_some((steps, rest))
     }
 }

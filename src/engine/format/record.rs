@@ -166,6 +166,25 @@ pub fn encoded_len(payload: usize, cpl: bool) -> u64 {
     (HEADER + if cpl { CPL } else { 0 } + payload).next_multiple_of(8) as u64
 }
 
+/// Panics if [`decode`] or a read of the page would refuse a record that is about to be encoded at `lsn`.
+///
+/// The encoder does not call this, because tests encode such records to see them refused.
+#[inline]
+pub fn assert_readable(lsn: Lsn, fields: &RecordFields, cpl: Option<Cpl>) {
+    assert!(lsn.0 < format::NUMBER_LIMIT && fields.page < PageId::LIMIT, "a volume can have the address and the page");
+    // An opener takes missing log below this VDL for a loss, and refuses the volume.
+    assert!(cpl.is_none_or(|cpl| cpl.vdl <= lsn), "a record is not durable before it is written");
+    if fields.kind == RecordKind::Delta {
+        assert!(!fields.prev.is_none(), "a delta has a record below it");
+        assert!(fields.ranges == 0 || fields.offset == 0, "a delta has an offset or a table of ranges");
+        assert!(fields.steps.len() == 0 || fields.steps.stay_in_log(fields.prev), "a chain stays in the log");
+    } else {
+        assert!(fields.ranges == 0 && fields.steps.len() == 0, "only a delta has ranges and steps");
+        let is_plain = !fields.packed && fields.original_lsn.is_none();
+        assert!(is_plain || fields.kind == RecordKind::Image, "only contents are packed or relocated");
+    }
+}
+
 /// Encodes a record into `out`. The record is as long as `out`.
 ///
 /// # Panics
@@ -540,5 +559,17 @@ mod tests {
         fn decoding_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode(&bytes, Lsn(0), 0);
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "a delta has a record below it")]
+    fn a_delta_without_an_image_is_not_written() {
+        assert_readable(Lsn(8192), &RecordFields { prev: Lsn::NONE, ..sample() }, None);
+    }
+
+    #[test]
+    #[should_panic(expected = "not durable before it is written")]
+    fn a_record_with_a_vdl_above_itself_is_not_written() {
+        assert_readable(Lsn(8192), &sample(), Some(Cpl { wall_us: 0, vdl: Lsn(8200) }));
     }
 }

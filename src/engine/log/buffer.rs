@@ -298,6 +298,7 @@ impl LogBuffer {
     /// VDL has moved: the ring may reuse the frames below.
     pub fn set_vdl(&self, vdl: Lsn) {
         let mut state = self.state.lock();
+        assert!(state.vdl <= vdl && vdl <= state.tail, "VDL never goes back, and stays within the log");
         state.vdl = vdl;
         self.vdl.store(vdl.0, Ordering::Release);
     }
@@ -315,6 +316,9 @@ impl LogBuffer {
     /// Closes a group at `end`: writes its header, and a filler from `filler_at` on unless that is the end already.
     fn close_group_at(&self, state: &mut BufferState, group: OpenGroup, filler_at: Lsn, end: Lsn) {
         let OpenGroup { begin, cpl } = group;
+        assert!((begin.0 | end.0).is_multiple_of(format::BLOCK_MIN), "a group is whole blocks");
+        assert!(begin < end && end <= begin.floor(format::FRAME) + format::FRAME, "a group lies in one frame");
+        assert!(cpl.is_none_or(|cpl| begin < cpl && cpl <= end), "a group's consistency point lies in it");
         let Some(frame) = self.ring.get(begin) else { unreachable!("the newest frame is in the ring") };
         let filler = (end - filler_at) as usize;
         // SAFETY: the holder of the append lock alone writes both ranges, because no reservation covers headers and
@@ -695,5 +699,14 @@ mod tests {
             log.publish(first);
         });
         assert!(begun.elapsed() < std::time::Duration::from_secs(60), "the wait ended by its timeout");
+    }
+
+    #[test]
+    #[should_panic(expected = "VDL never goes back")]
+    fn no_record_gets_a_lower_vdl_than_the_one_before() {
+        let log = log_buffer();
+        log.publish(append(&log, &[100]).unwrap());
+        log.set_vdl(log.tail());
+        log.set_vdl(Lsn(BLOCK));
     }
 }

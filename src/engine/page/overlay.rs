@@ -97,7 +97,7 @@ impl Layer {
             self.pages.fetch_add(1, Ordering::Relaxed);
             Versions::with_capacity(1)
         });
-        debug_assert!(versions.last().is_none_or(|v| v.lsn < version.lsn));
+        assert!(versions.last().is_none_or(|v| v.lsn < version.lsn), "the versions of a page are in order");
         let before = versions.len();
         versions.push(version);
         seeded_bug!(PruneEarly: (vdl, pins) = (Lsn::MAX, [].as_slice()));

@@ -189,6 +189,7 @@ impl QuorumState {
                 let vdl = self.closed.iter().take(n).rev().find_map(|g| g.cpl);
                 let before = self.vdl;
                 self.vdl = self.vdl.max(vdl.unwrap_or(before));
+                assert!(self.vdl <= self.vcl, "only log that four slots have is acknowledged");
                 while self.closed.front().is_some_and(|g| g.end <= self.vdl) {
                     self.closed.pop_front();
                 }

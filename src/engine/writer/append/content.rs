@@ -202,4 +202,33 @@ impl MtrContent {
         }
         now.freeze()
     }
+
+    /// Panics if a read of a page would refuse one of the changes. Relocated deltas are copies of what was read, so a
+    /// damaged one stays an error of its page.
+    #[inline]
+    pub fn assert_fits(&self, page_size: usize) {
+        for change in &self.changes {
+            match &change.what {
+                ChangeKind::Put(image) => assert!(image.len() == page_size, "an image is as long as a page"),
+                ChangeKind::Patch { patch, .. } => {
+                    assert!(patch.end() <= page_size || !self.moved.is_empty(), "a delta lies within its page");
+                }
+                ChangeKind::Zero | ChangeKind::Free | ChangeKind::Packed(..) => (),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "a delta lies within its page")]
+    fn a_delta_past_the_end_of_its_page_is_not_appended() {
+        let volume = crate::engine::writer::lifecycle::open::OpenVolume::temporary(&Default::default()).unwrap();
+        let patch = Patch::one(volume.writer.geometry.page_size - 1, &[1, 2]);
+        let change = MtrChange { page: PageId::ROOT, what: ChangeKind::Patch { patch, after: None }, fresh: false };
+        volume.writer.append(&MtrContent { changes: vec![change], ..MtrContent::default() }).unwrap();
+    }
 }

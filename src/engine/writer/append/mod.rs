@@ -3,7 +3,6 @@
 pub(crate) mod alloc;
 pub(crate) mod content;
 pub(crate) mod fold;
-
 pub(crate) mod packer;
 pub(crate) mod prepare;
 mod recently_dead;
@@ -38,7 +37,6 @@ pub(crate) struct Appender {
     made_pages: AtomicU64,
     /// Pages freed since the volume was opened.
     freed_pages: AtomicU64,
-
     /// When the last commit was appended, microseconds of the volume's clock.
     last_commit_us: AtomicU64,
     /// The end of the last MTR that was published: `sync` waits for it.
@@ -69,7 +67,6 @@ impl Appender {
             alloc: Mutex::new(Alloc::new(next_page)),
             made_pages: AtomicU64::new(0),
             freed_pages: AtomicU64::new(0),
-
             last_commit_us: AtomicU64::new(0),
             end: AtomicU64::new(begin.0),
             filler_covers: AtomicU64::new(begin.0),

@@ -210,6 +210,7 @@ impl Appender {
 
     /// Plans an MTR, checks it, and gives it its addresses.
     pub fn prepare(&self, content: &MtrContent) -> Result<PreparedMtr, AppendError> {
+        content.assert_fits(self.core.geometry.page_size as usize);
         let map = self.core.reads.pages.map();
         match self.prepare_by(&map, content) {
             // The old page table pointed to log that was freed meanwhile.
@@ -399,6 +400,7 @@ impl Appender {
         spans::mark(At::Placed);
         for (i, p) in planned.iter().enumerate() {
             let (fields, cpl) = (&p.fields, (i == last).then_some(cpl));
+            record::assert_readable(reservation.records[i].0, fields, cpl);
             match &sealer {
                 None => self.core.log_buffer.fill(&reservation, i, fields, cpl, p.logged()),
                 Some(sealer) => self.core.log_buffer.fill_with(&reservation, i, |out, seed, lsn| {

@@ -7,6 +7,7 @@
 //! Leaves with few changes are not written: their changes go into a run, see [`pending`].
 
 use crate::base::bugs::seeded_bug;
+use crate::base::lsn::format;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::checkpoint::manifest::Manifest;
@@ -251,9 +252,7 @@ impl Checkpoint {
                 if self.rewinds() && !self.taken_up {
                     self.take_up(owner);
                 }
-                let mut engine = owner.replication.lock();
-                if engine.can_begin_round() {
-                    engine.begin_round(Some((at, self.redo)), None);
+                if self.begin_naming(owner, at) {
                     self.phase = CheckpointPhase::Naming { at };
                 }
                 Ok(CheckpointStep::Wait)
@@ -268,15 +267,28 @@ impl Checkpoint {
                     }
                     // Fewer than four slots took it: try again, when slots may have rejoined.
                     Some(false) => {
-                        let mut engine = owner.replication.lock();
-                        if engine.can_begin_round() {
-                            engine.begin_round(Some((at, self.redo)), None);
-                        }
+                        self.begin_naming(owner, at);
                         Ok(CheckpointStep::Wait)
                     }
                 }
             }
         }
+    }
+
+    /// Begins to write superblocks that name the manifest at `at`. False if the slots cannot take them now.
+    fn begin_naming(&self, owner: &Checkpointer, at: Lsn) -> bool {
+        let mut replicator = owner.replication.lock();
+        if !replicator.can_begin_round() {
+            return false;
+        }
+        let is_durable = at < replicator.quorum().vdl();
+        seeded_bug!(ManifestAboveVdl: is_durable = true);
+        assert!(is_durable, "superblocks name only a durable manifest");
+        assert!(self.redo <= at, "a scan from the redo point finds the manifest");
+        let (named, redo) = replicator.manifest();
+        assert!(named <= at && redo <= self.redo, "the manifest and the redo point never go back");
+        replicator.begin_round(Some((at, self.redo)), None);
+        true
     }
 
     /// Searches some upper nodes for leaves in emptied ranges. A node that the table points to is live, so it must be
@@ -307,6 +319,9 @@ impl Checkpoint {
 
     /// Decides which leaves are written, and which changes go into a run.
     fn choose(&mut self, owner: &Checkpointer) -> Result<(), WriteError> {
+        assert!(self.changes.is_sorted_by(|a, b| a.0 < b.0), "each page has one change, and leaves can search them");
+        // An open replays the log from the redo point on, on top of this table.
+        assert!(self.changes.iter().all(|(_, entry)| entry.lsn() < self.redo), "entries lie below the redo point");
         let (options, root) = (&owner.core.options, &self.root);
         let (cheap, most) = (options.checkpoint_bytes / options.leaves_share, options.overlay_bytes);
         let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, most);
@@ -440,6 +455,7 @@ impl Checkpoint {
             past,
             cold: owner.replication.lock().cold().wanted,
         };
+        assert_can_be_opened(&manifest, owner.core.epoch);
         let ring = owner.core.key_store().ring();
         let keyring = ring.as_ref().map(|ring| ring.encode(owner.replication.kept_from())).transpose()?;
         self.keys = ring.map(|ring| ring.list.clone());
@@ -465,7 +481,8 @@ impl Checkpoint {
         let append = owner.core.log_buffer.lock();
         let map = owner.core.reads.pages.map();
         if !self.rewinds() {
-            debug_assert!(matches!((&map.frozen, &self.frozen), (Some(a), Some(b)) if Arc::ptr_eq(a, b)));
+            let is_written = matches!((&map.frozen, &self.frozen), (Some(a), Some(b)) if Arc::ptr_eq(a, b));
+            assert!(is_written, "only the layer that was written is dropped");
             self.replace(owner, &map, map.current.clone());
         }
         owner.redo.store(self.redo.0, Ordering::Relaxed);
@@ -506,7 +523,7 @@ impl Checkpoint {
         let mut reclaim = owner.cleaner_state.lock();
         let append = owner.core.log_buffer.lock();
         let map = owner.core.reads.pages.map();
-        debug_assert!(map.frozen.is_none() && map.current.pages() == 0);
+        assert!(map.frozen.is_none() && map.current.pages() == 0, "nothing is appended during a rewind");
         self.replace(owner, &map, Arc::new(Layer::new()));
         reclaim.reset_after_rewind();
         owner.appender.reset_after_rewind();
@@ -548,5 +565,35 @@ fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option
             Ok(None)
         }
         Err(AppendError::Wrong(e)) => Err(e),
+    }
+}
+
+/// Panics if an open could not go on from a manifest that the writer of `epoch` is about to append.
+fn assert_can_be_opened(manifest: &Manifest, epoch: u64) {
+    let Manifest { redo, history, root, freed, .. } = manifest;
+    let starts_group = redo.0.is_multiple_of(format::BLOCK_MIN);
+    seeded_bug!(RedoNotAtGroup: starts_group = true);
+    assert!(starts_group, "a scan can begin at the redo point");
+    assert!(history.last().is_some_and(|own| own.epoch == epoch && own.begin <= *redo), "its own epoch is listed last");
+    assert!(freed.ranges().last().is_none_or(|range| range.to <= *redo), "no log above the redo point is freed");
+    let keeps_nodes = root.top.iter().chain(&root.runs).all(|node| node.is_none() || !freed.holds(*node));
+    seeded_bug!(NodesStay: keeps_nodes = true);
+    seeded_bug!(DeadByLsn: keeps_nodes = true);
+    assert!(keeps_nodes, "no node of the page table is freed");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::quorum::epochs::EpochEntry;
+
+    #[test]
+    #[should_panic(expected = "no node of the page table is freed")]
+    fn a_manifest_that_frees_its_own_table_is_not_appended() {
+        let mut manifest = Manifest::first(Lsn(4 * format::FRAME));
+        manifest.history.push(EpochEntry { epoch: 1, begin: Lsn(format::BLOCK_MIN), end: Lsn::MAX });
+        manifest.freed.add(LogRange { from: Lsn(format::FRAME), to: Lsn(2 * format::FRAME) });
+        manifest.root.top.push(Lsn(format::FRAME + 64));
+        assert_can_be_opened(&manifest, 1);
     }
 }

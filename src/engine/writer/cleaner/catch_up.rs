@@ -9,13 +9,10 @@ use std::time::Duration;
 
 /// How long a close reclaims space first, if far too much log is kept.
 const CATCH_UP: Duration = Duration::from_secs(1);
-
 /// The same, after it waited for writes of a killed process and has to check the slots.
 const CATCH_UP_CHECKED: Duration = Duration::from_secs(5);
-
 /// The same at an open, after a process that was killed.
 const CATCH_UP_OPEN: Duration = Duration::from_millis(500);
-
 /// The dead log that such an open leaves alone, and so does the close of a process that lived only shortly.
 const DEAD_LEFT: u64 = format::EXTENT / 4;
 

@@ -119,7 +119,6 @@ pub(crate) struct Cleaner {
     state: Arc<Mutex<CleanerState>>,
     /// Slows down appends while reclaiming lags behind.
     throttle: WriteThrottle,
-
     unfinished: Mutex<Option<compact::Unfinished>>,
     /// See [`Cleaner::free_unused`].
     free_step: Mutex<Option<compact::UnusedPagesStep>>,

@@ -12,10 +12,8 @@ const WORTH_ASKING: u64 = 256 << 10;
 /// Turns for which a writer without space waits for a checkpoint. Only a checkpoint frees log above the redo point, and
 /// log that the history window no longer keeps.
 const CHECKPOINT_TURNS: u32 = 200;
-
 /// A writer without space waits for a checkpoint only if this much log lies above the redo point.
 const WORTH_A_CHECKPOINT: u64 = format::EXTENT;
-
 /// The same on full disks, which are cleaned frame by frame. Small ones may hold less than an extent.
 const WORTH_A_CHECKPOINT_LOW_SPACE: u64 = 4 * format::FRAME;
 

@@ -19,7 +19,6 @@ pub(crate) struct Members {
     board: OnceLock<Arc<Board>>,
     /// The value of the bell for which sleepers were last woken.
     announced: AtomicU64,
-
     /// Called when the volume ends.
     on_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// By the number of the member.

@@ -1,6 +1,7 @@
 //! Writes the log: groups are closed when enough slots are idle, and each slot gets one write at a time, from its
 //! cursor on.
 
+use crate::base::lsn::format;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::base::spans;
 use crate::engine::log::ring;
@@ -29,6 +30,9 @@ impl Replicator {
             };
             match self.replicas.log.ring.get(from) {
                 Some(frame) => {
+                    assert!(to <= self.replicas.log.published(), "only encoded records are written");
+                    // The next epoch begins above this limit.
+                    assert!(to <= self.replicas.quorum.vcl() + format::LAL, "no write passes the limit ahead of VCL");
                     self.replicas.quorum.submitted(slot, from, to);
                     spans::sent(to);
                     let is_over_zeros = self.replicas.quorum.is_zeroed(slot, from, to);

@@ -10,6 +10,7 @@ mod completions;
 mod drill;
 mod fence;
 mod gather;
+mod job_bounds;
 mod log_writes;
 mod merge;
 mod punching;

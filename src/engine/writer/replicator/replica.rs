@@ -15,6 +15,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::mounts::SlotMounts;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::writer_disk::WriterDisk;
+use crate::engine::writer::replicator::job_bounds::assert_in_bounds;
 use crate::engine::writer::replicator::rejoin::BACKOFF;
 use crate::engine::writer::replicator::space::ALLOCATION_MAX;
 use crate::engine::writer::tickets::CommitTickets;
@@ -150,6 +151,7 @@ impl ReplicaSet {
     /// Hands a job to the slot's worker, unless one of its kind is outstanding there.
     pub fn give(&mut self, slot: Slot, job: Job) {
         if !std::mem::replace(&mut self[slot].jobs[job.kind() as usize], true) {
+            assert_in_bounds(&job, slot, &self.quorum, &self.history);
             self.disk.job(slot, job);
         }
     }

@@ -49,6 +49,7 @@ impl Superblocks {
         clean: Option<Lsn>,
         scrub: ScrubMark,
     ) {
+        assert!(clean.is_none_or(|end| end <= replicas.quorum.vdl()), "the clean mark lies within the durable log");
         for replica in &mut replicas.slots {
             if let Some((manifest, redo)) = manifest {
                 (replica.superblock.manifest, replica.superblock.redo) = (manifest, redo);

@@ -27,7 +27,8 @@ impl OpenVolume {
         OpenVolume::create_as(at, options, NewVolume::Plain)
     }
 
-    /// Creates the volume of a clone. It is marked as unfinished until [`finish_clone`](crate::engine::writer::Writer::finish_clone).
+    /// Creates the volume of a clone. It is marked as unfinished until
+    /// [`finish_clone`](crate::engine::writer::Writer::finish_clone).
     pub fn create_clone(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
         OpenVolume::create_as(at, options, NewVolume::Clone)
     }

@@ -18,7 +18,6 @@ impl OpenVolume {
         writer.views.drop_shared();
         let tail = writer.log_buffer.tail();
         let (log_bytes, log_bytes_max) = writer.replication.log_bytes(tail);
-
         let checkpointing = writer.checkpointer.is_running();
         let (space, members) = (writer.space(), self.member_server.members(writer.tickets.vdl()));
         let engine = writer.replicator();
