@@ -7,6 +7,7 @@ mod rules;
 mod scaffolding;
 mod side_files;
 mod store;
+mod writer;
 
 use std::path::{Path, PathBuf};
 
