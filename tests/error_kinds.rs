@@ -253,8 +253,9 @@ fn library() -> Vec<(String, String)> {
 
 #[test]
 fn every_public_error_has_a_kind() {
-    // These are `pub` in modules that are private.
-    let inner = ["Lost", "NoDecision", "InvalidHistory", "RecordFault", "HistoryTooLong", "CodingTrouble"];
+    // These are `pub` in modules that are private, or only for the command.
+    let inner =
+        ["Lost", "NoDecision", "InvalidHistory", "RecordFault", "HistoryTooLong", "CodingTrouble", "SettingsError"];
     let kinds = std::fs::read_to_string(root().join("src/error_kind.rs")).unwrap();
     let found_by_of: String = kinds.lines().filter(|line| line.contains("return_kind_of!(")).collect();
     let word_at = |text: &str| text.chars().take_while(|c| c.is_alphanumeric()).collect::<String>();
