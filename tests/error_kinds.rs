@@ -256,7 +256,9 @@ fn every_public_error_has_a_kind() {
     // These are `pub` in modules that are private, or only for the command.
     let inner =
         ["Lost", "NoDecision", "InvalidHistory", "RecordFault", "HistoryTooLong", "CodingTrouble", "SettingsError"];
-    let kinds = std::fs::read_to_string(root().join("src/error_kind.rs")).unwrap();
+    let kinds = ["src/error_kind.rs", "src/error/chain.rs"]
+        .map(|file| std::fs::read_to_string(root().join(file)).unwrap())
+        .concat();
     let found_by_of: String = kinds.lines().filter(|line| line.contains("return_kind_of!(")).collect();
     let word_at = |text: &str| text.chars().take_while(|c| c.is_alphanumeric()).collect::<String>();
     let mut names = Vec::new();

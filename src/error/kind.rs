@@ -87,7 +87,7 @@ impl From<ErrorKind> for io::ErrorKind {
 
 /// The kind of a call on the operating system that this crate has made for its own needs.
 pub(crate) fn of_own_call(error: &io::Error) -> ErrorKind {
-    Some(ErrorKind::of(error)).filter(|kind| matches!(kind, Full | Invalid)).unwrap_or(Unavailable)
+    Some(ErrorKind::of_chain(error, |_| None)).filter(|kind| matches!(kind, Full | Invalid)).unwrap_or(Unavailable)
 }
 
 impl OpenError {

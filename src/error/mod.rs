@@ -2,6 +2,7 @@
 
 mod ask;
 mod backup;
+pub(crate) mod chain;
 mod history;
 mod key;
 pub(crate) mod kind;
