@@ -110,7 +110,7 @@ impl SignalState {
     }
 
     /// The health now. The events are left to the thread.
-    fn look(&mut self) -> StandbyHealth {
+    fn health(&mut self) -> StandbyHealth {
         let mut list = self.list.clone();
         list.update(self.found());
         StandbyHealth { conditions: list.now(), ..self.health.clone() }
@@ -195,7 +195,7 @@ fn open_promoted(at: &Placement, options: &Options, bucket: &str, end: Option<Ls
 impl Standby {
     /// How it stands.
     pub fn health(&self) -> StandbyHealth {
-        self.signal.state.lock().look()
+        self.signal.state.lock().health()
     }
 
     /// Has it ask the bucket now, because you know of a commit.
@@ -278,11 +278,11 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
     let mut backoff = Backoff::new(options.poll.0, options.poll.1);
     let mut poll_at = Instant::now();
     let mut check_at = Instant::now() + SLOT_CHECK;
-    let (mut level, mut trouble, mut door, mut has_filled) = (None, None, (0, None), true);
+    let (mut level, mut trouble, mut server, mut has_filled) = (None, None, (0, None), true);
     loop {
-        if door.0 != following.mirror.shown.number && options.door {
-            drop(door.1.take());
-            door = (following.mirror.shown.number, open_door(&following, signal));
+        if server.0 != following.mirror.shown.number && options.door {
+            drop(server.1.take());
+            server = (following.mirror.shown.number, open_control_socket(&following, signal));
         }
         let (begun, before) = (crate::base::time::wall_now(), following.mirror.end);
         let is_due = std::mem::take(&mut signal.state.lock().is_woken) || Instant::now() >= poll_at;
@@ -326,7 +326,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
         match stop {
             Some(Asker::Handle) => return Some(following),
             Some(Asker::OtherProcess) => {
-                drop((door, following));
+                drop((server, following));
                 signal.change(|state| (state.health.stopped, state.health.trouble) = (true, None));
                 return None;
             }
@@ -335,9 +335,9 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
     }
 }
 
-/// Lets other processes ask how the standby stands, and one that wants to promote it stop it. It follows without a door as
-/// well.
-fn open_door(following: &Following, signal: &Arc<Signal>) -> Option<ControlServer> {
+/// Lets other processes ask how the standby stands, and one that wants to promote it stop it. It follows without a
+/// control socket as well.
+fn open_control_socket(following: &Following, signal: &Arc<Signal>) -> Option<ControlServer> {
     let (azs, epoch, signal) = (&following.mirror.azs, following.mirror.shown.number, signal.clone());
     let (sockets, _) = crate::engine::slot::placement::each_az(azs.present(), {
         let mode = azs.file_mode;
@@ -350,7 +350,7 @@ fn open_door(following: &Following, signal: &Arc<Signal>) -> Option<ControlServe
             Ok(String::new())
         }
         Request::Status => {
-            let health = signal.state.lock().look();
+            let health = signal.state.lock().health();
             Ok(ProcessStatus { conditions: health.conditions, caught_up: health.level }.encode())
         }
         _ => Err(Refusal::new(ErrorKind::NotWriter, ONLY)),

@@ -540,7 +540,7 @@ bugs! {
     /// An heir gives way to the old writer's lock.
     LockAwaited,
     /// An open in haste has no second try.
-    HasteOnce,
+    ShortTimeoutOnce,
     /// A member keeps its history when a new epoch begins.
     HistoryStale,
     /// A member reports a slot that lags as a bad copy.

@@ -1,4 +1,4 @@
-//! The units that all rooms share: log addresses ([`Lsn`]), page ids, slots and sets of slots, and the format's
+//! The units that all modules share: log addresses ([`Lsn`]), page ids, slots and sets of slots, and the format's
 //! constants.
 
 use std::fmt;

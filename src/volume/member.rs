@@ -253,7 +253,7 @@ impl Member {
     }
 
     /// The epoch and the [name](Volume::writer_name) of the writer in another process, and the directories with its
-    /// doors.
+    /// control sockets.
     #[cfg(feature = "sqlite")]
     pub(crate) fn other_writer(&self) -> Option<(u64, String, [std::path::PathBuf; 3])> {
         let Err(NotHere::Elsewhere { epoch, .. }) = self.inner().writer() else { return None };

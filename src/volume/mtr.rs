@@ -48,7 +48,7 @@ impl super::Volume {
     }
 
     /// Whether the log can probably grow by so many bytes: within its limit, and on four slots. It waits for no disk.
-    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+    pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
         let tail = w.log_buffer.tail();
         let (held, most) = w.replication.log_bytes(tail);
@@ -56,12 +56,12 @@ impl super::Volume {
         let shares = Slot::ALL.map(|slot| self.handle.disk_free(slot).map_or(u64::MAX, |free| free / SLOTS as u64));
         let engine = w.replicator();
         let live = engine.quorum().live();
-        let has_room = |slot: &Slot| {
+        let has_space = |slot: &Slot| {
             let ahead = engine.quorum().allocated_to(*slot).0.saturating_sub(tail.0);
             ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_space(tail)
         };
-        let with_room = live.minus(engine.full()).iter().filter(has_room).count();
-        held + bytes <= most && with_room >= WRITE_QUORUM.min(live.len())
+        let with_space = live.minus(engine.full()).iter().filter(has_space).count();
+        held + bytes <= most && with_space >= WRITE_QUORUM.min(live.len())
     }
 
     /// Frees unused pages while the log is in the last extent that its limit allows, for `stall_max` at most.

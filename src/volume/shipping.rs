@@ -90,7 +90,7 @@ pub(super) fn begin(volume: &OpenVolume) {
         }
         return;
     }
-    // A writer without a door would never hear that the backup has gone on.
+    // A writer without a control socket would never hear that the backup has gone on.
     if let Some(note) = azs.backup.note.as_deref().cloned().filter(|_| w.options.door) {
         w.backup.set(Some(crate::engine::format::backup_note::BackupNote { is_paused: false, ..note }));
     }

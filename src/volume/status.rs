@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 /// A process that has not answered after this time hangs. Twice this time is less than a usual limit of a scrape.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
-/// The pause between two looks for the control socket of a process that opens or closes the volume.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// The pause between two checks for the control socket of a process that opens or closes the volume.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The end of the log that two slots of a busy writer may not have got yet: a few staggered writes.
 const IN_FLIGHT_BYTES: u64 = 256 << 10;
 
@@ -83,7 +83,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
         }
         let mut failure = "takes no requests: it is opening or closing the volume".to_string();
         for az in azs {
-            let left = SILENT_AFTER.saturating_sub(begun.elapsed()).max(LOOK_AGAIN);
+            let left = SILENT_AFTER.saturating_sub(begun.elapsed()).max(POLL_INTERVAL);
             match control::ask::<String>(az, holder.epoch, &Request::Status, left) {
                 Ok(Ok(text)) => {
                     return ProcessStatus::decode(&text)
@@ -98,16 +98,16 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
                 Err(e) => failure = format!("cannot be asked: {e}"),
             }
         }
-        let promises_door = |az: &&Path| {
+        let promises_socket = |az: &&Path| {
             let lock = locks::highest_in(az).filter(|(epoch, _)| *epoch == holder.epoch);
-            lock.is_some_and(|(_, text)| text.is_some_and(|text| text.door))
+            lock.is_some_and(|(_, text)| text.is_some_and(|text| text.takes_requests))
         };
-        if !azs.iter().any(promises_door) {
+        if !azs.iter().any(promises_socket) {
             return Ok(None);
         } else if begun.elapsed() >= SILENT_AFTER {
             return Err(format!("holds the volume, and {failure}"));
         }
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -135,11 +135,11 @@ mod tests {
         let asks = |epoch| ask(Holder { pid: std::process::id(), epoch, inherited: false }, &[az]);
         // It has ended, it takes no requests, and it runs a release without this one.
         assert_eq!(asks(1), Ok(None));
-        let _without_door = Locks::take(&azs, 2, false, "").unwrap();
+        let _without_socket = Locks::take(&azs, 2, false, "").unwrap();
         assert_eq!(asks(2), Ok(None));
         let _older = Locks::take(&azs, 3, true, "").unwrap();
         let refuses = |_: &str| Err("this process knows no such request".into());
-        let _door =
+        let _server =
             ControlServer::open(vec![control_socket::listen(az, 3, 0o600).unwrap()], refuses, |_, _| Ok(())).unwrap();
         assert_eq!(asks(3), Ok(None));
         // Nothing accepts the connection, as in a process that is frozen.

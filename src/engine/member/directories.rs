@@ -23,7 +23,7 @@ pub(super) struct Directories {
 pub(super) struct FoundWriter {
     pub epoch: u64,
     pub address: String,
-    pub has_door: bool,
+    pub has_control_socket: bool,
     /// See [`LockText::marks`](crate::engine::slot::lock_holder::LockText::marks).
     pub marks: bool,
     /// The AZs in which it has its lock.
@@ -71,7 +71,7 @@ impl Directories {
             locks.iter().max_by_key(|(epoch, text, _)| (*epoch, text.is_some())).map(|(epoch, text, _)| FoundWriter {
                 epoch: *epoch,
                 address: text.as_ref().map(|text| text.address.clone()).unwrap_or_default(),
-                has_door: text.as_ref().is_none_or(|text| text.door),
+                has_control_socket: text.as_ref().is_none_or(|text| text.takes_requests),
                 marks: text.as_ref().is_none_or(|text| text.marks),
                 azs: locks.iter().filter(|lock| lock.0 == *epoch).map(|lock| lock.2.clone()).collect(),
             });

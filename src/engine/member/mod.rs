@@ -58,7 +58,7 @@ pub(crate) struct Membership {
     pub options: Options,
     pub azs: Azs,
     workers: Arc<Workers>,
-    /// Opens the door of a volume that this member has opened.
+    /// Opens the control socket of a volume that this member has opened.
     publish: fn(OpenVolume) -> Arc<OpenVolume>,
     joined: Instant,
     status: Mutex<Status>,

@@ -31,7 +31,8 @@ const TIER_WAIT: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(100);
 /// After a writer's end the members leave the disks to the heir for this time.
 const HEIR_FIRST: Duration = Duration::from_millis(250);
-/// An opener that has no door after this time, and after `silent_after`, is overruled. The time doubles until one has.
+/// An opener that has no control socket after this time, and after `silent_after`, is overruled. The time doubles until
+/// one has.
 const OPENER_MAX: Duration = Duration::from_secs(2);
 
 /// The time of the next attempt. The pauses double.
@@ -70,7 +71,7 @@ pub(super) struct Supervisor {
     found_at: Duration,
     /// The member's state at the last check for a board.
     seen: Lsn,
-    /// A writer has had a door here, so one without a door is still opening the volume.
+    /// A writer has had a control socket here, so one without a control socket is still opening the volume.
     knows_doors: bool,
     /// The volume that this member has written, while the follower has not reached its last state.
     unreached: Option<Arc<OpenVolume>>,
@@ -312,16 +313,17 @@ impl Supervisor {
         let last = m.follower.history().last();
         let seen = m.follower.seen();
         let is_mute = why.kind() == ErrorKind::WouldBlock;
-        let has_no_door = matches!(why.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
-        // A door that is busy with a long request is mute, too.
-        if !has_no_door && (!is_mute || seen != self.seen) {
+        let has_no_socket = matches!(why.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
+        // A control socket that is busy with a long request is mute, too.
+        if !has_no_socket && (!is_mute || seen != self.seen) {
             self.found_at = m.now();
         }
-        // A writer that has written is no opener any more. Nor is one that has decided, where no door may be possible.
-        let works = has_no_door && last.epoch == claim && (seen > last.begin || !self.knows_doors);
+        // A writer that has written is no opener any more. Nor is one that has decided, where no control socket may be
+        // possible.
+        let works = has_no_socket && last.epoch == claim && (seen > last.begin || !self.knows_doors);
         let is_overdue = |most| m.now() > self.found_at + most;
         let mut status = m.status.lock();
-        status.expects_board = is_mute || has_no_door && !(works && is_overdue(OPENER_MAX));
+        status.expects_board = is_mute || has_no_socket && !(works && is_overdue(OPENER_MAX));
         status.trouble = Some(match is_mute {
             true => "the writer shares no log tail: it does not answer".into(),
             false => format!("the writer shares no log tail: {why}"),
@@ -338,7 +340,7 @@ impl Supervisor {
         if writer.epoch < claim {
             return Err(io::Error::new(ErrorKind::NotFound, "another process has claimed the volume"));
         }
-        if !writer.has_door || !m.options.door {
+        if !writer.has_control_socket || !m.options.door {
             return Err(io::Error::other("its control socket is off (`Options::door`), or it is an older release"));
         }
         let (link, history) = Link::connect(m, writer)?;
@@ -420,7 +422,7 @@ impl Supervisor {
         let mode = OpenMode { overrules, claim_by, heir: Some((&m.follower, &m.azs)), ..OpenMode::default() };
         let inherit = |opened: &OpenVolume| opened.writer.reads.inherit_structure(&m.follower.reads);
         let open = || OpenVolume::open_as(&m.at, &m.options, mode).inspect(inherit).map(m.publish);
-        seeded_bug!(HasteOnce: return with_short_timeout(open));
+        seeded_bug!(ShortTimeoutOnce: return with_short_timeout(open));
         let opened = match m.follower.board_vdl().map(|_| with_short_timeout(open)) {
             Some(result @ (Ok(_) | Err(OpenError::Locked { .. } | OpenError::Outbid { .. }))) => result,
             _ => open(),

@@ -27,7 +27,7 @@ fn options() -> Options {
 fn linked(at: Placement) -> Leaves {
     let publish = |volume| {
         let volume: Arc<OpenVolume> = Arc::new(volume);
-        volume.open_door(|_| Err(String::new()));
+        volume.open_control_socket(|_| Err(String::new()));
         volume
     };
     let heir = Leaves(Membership::join(at, &options().heir(0).silent_after(MOST), publish).unwrap());
@@ -111,7 +111,7 @@ fn a_commit_during_a_hand_over_is_acknowledged_or_not_logged() {
 }
 
 #[test]
-fn an_heir_that_has_missed_a_writer_opens_without_haste_and_beside_its_lock() {
+fn an_heir_that_has_missed_a_writer_opens_with_the_long_timeout_and_beside_its_lock() {
     with_heir(|_, heir| {
         let mut supervisor = heir.supervisor.lock();
         let missed = Volume::take_over(heir.at.clone(), &Options::default()).unwrap();
@@ -225,9 +225,9 @@ fn a_forked_child_cannot_reach_the_board() {
 
 crate::base::bugs::noticed! {
     GateOpen by the_gate_is_closed_when_the_heir_is_told_to_claim
-    LockAwaited by an_heir_that_has_missed_a_writer_opens_without_haste_and_beside_its_lock
-    HasteOnce by an_heir_that_has_missed_a_writer_opens_without_haste_and_beside_its_lock
-    HistoryStale by an_heir_that_has_missed_a_writer_opens_without_haste_and_beside_its_lock
+    LockAwaited by an_heir_that_has_missed_a_writer_opens_with_the_long_timeout_and_beside_its_lock
+    ShortTimeoutOnce by an_heir_that_has_missed_a_writer_opens_with_the_long_timeout_and_beside_its_lock
+    HistoryStale by an_heir_that_has_missed_a_writer_opens_with_the_long_timeout_and_beside_its_lock
     LagReported by a_slot_that_lags_has_no_bad_copy
     ForkUnnoticed by a_forked_child_cannot_reach_the_board
 }

@@ -1,4 +1,5 @@
-//! The files that a writer has in each AZ's directory beside the slots: its lock, and the door by which others ask it.
+//! The files that a writer has in each AZ's directory beside the slots: its lock, and the control socket by which
+//! others ask it.
 
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::disk::control_socket;
@@ -16,12 +17,12 @@ pub(crate) struct AzFiles {
     file_mode: u32,
     pub locks: Mutex<Locks>,
     /// None if it is switched off, or could not be made.
-    pub door: Mutex<Option<ControlServer>>,
+    pub server: Mutex<Option<ControlServer>>,
 }
 
 impl AzFiles {
     pub fn new(epoch: u64, file_mode: u32, locks: Mutex<Locks>) -> AzFiles {
-        AzFiles { epoch, file_mode, locks, door: Mutex::new(None) }
+        AzFiles { epoch, file_mode, locks, server: Mutex::new(None) }
     }
 
     /// Gives a slot that has rejoined, and its AZ, the files that they lack.
@@ -38,13 +39,13 @@ impl AzFiles {
         let all = self.locks.lock().azs();
         // After a failure the other AZs still have the note, and the next open or upload tries again.
         drop(backup_files::renew(az, &all, self.file_mode));
-        if self.door.lock().is_none() || control_socket::is_in(az, self.epoch) {
+        if self.server.lock().is_none() || control_socket::is_in(az, self.epoch) {
             return;
         }
-        // The disk may hang, so the door is not locked meanwhile.
+        // The disk may hang, so the control socket is not locked meanwhile.
         let Ok(socket) = control_socket::listen(az, self.epoch, self.file_mode) else { return };
-        if let Some(door) = &*self.door.lock() {
-            door.add(socket);
+        if let Some(server) = &*self.server.lock() {
+            server.add(socket);
         }
     }
 }

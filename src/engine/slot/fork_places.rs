@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// Those who lock and those who look reach so many AZs, and so have one in common.
+/// Those who lock and those who check reach so many AZs, and so have one in common.
 const AZS_NEEDED: usize = 2;
 /// How long the creation or removal of a fork waits for another one.
 const TURN_MAX: Duration = Duration::from_secs(60);
@@ -114,8 +114,8 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
         return ids;
     }
     let asked = ids.clone();
-    let look = move |az: &Path| NumberLock::are_free(az, asked.iter().copied().map(number_of));
-    let answers = with_short_timeout(|| each_az(parent.paths.each_ref().map(Some), look)).0;
+    let check = move |az: &Path| NumberLock::are_free(az, asked.iter().copied().map(number_of));
+    let answers = with_short_timeout(|| each_az(parent.paths.each_ref().map(Some), check)).0;
     let answers: Vec<Vec<bool>> = answers.into_iter().flatten().flatten().collect();
     let is_free = |i: usize| answers.len() >= AZS_NEEDED && answers.iter().all(|free| free[i]);
     ids.into_iter().enumerate().filter(|(i, _)| is_free(*i)).map(|(_, id)| id).collect()

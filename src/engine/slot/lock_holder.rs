@@ -17,7 +17,7 @@ pub(crate) struct LockText {
     /// Empty in locks of older releases.
     namespace: String,
     /// The process takes requests as soon as it has opened the volume.
-    pub door: bool,
+    pub takes_requests: bool,
     /// No write of an earlier process is in flight, and a record lock on this file covers those of this one.
     pub quiet: bool,
     /// Each commit of SQLite gives the first block of its file a new version.
@@ -25,8 +25,8 @@ pub(crate) struct LockText {
     pub address: String,
 }
 
-/// The word for [`LockText::door`].
-const DOOR: &str = "door";
+/// The word for [`LockText::takes_requests`].
+const TAKES_REQUESTS: &str = "door";
 /// The word for [`LockText::quiet`].
 const QUIET: &str = "quiet";
 /// The word for [`LockText::marks`].
@@ -39,7 +39,7 @@ impl LockText {
             pid: std::process::id(),
             boot: process::boot(),
             namespace: process::namespace(),
-            door: false,
+            takes_requests: false,
             quiet: false,
             marks: true,
             address: String::new(),
@@ -47,7 +47,7 @@ impl LockText {
     }
 
     pub fn encode(&self, epoch: u64) -> String {
-        let words = [(self.door, DOOR), (self.marks, MARKS), (self.quiet, QUIET)];
+        let words = [(self.takes_requests, TAKES_REQUESTS), (self.marks, MARKS), (self.quiet, QUIET)];
         let words: String = words.iter().filter(|(said, _)| *said).map(|(_, word)| format!(" {word}")).collect();
         let line = format!("{} {epoch} {} {}{words}\n", self.pid, self.boot, self.namespace);
         if self.address.is_empty() { line } else { format!("{line}{}\n", self.address) }
@@ -58,13 +58,13 @@ impl LockText {
         let pid = words.next()?.parse().ok()?;
         let (boot, namespace) = (words.nth(1).unwrap_or_default(), words.next().unwrap_or_default());
         let words: Vec<&str> = words.collect();
-        let (door, quiet) = (words.contains(&DOOR), words.contains(&QUIET));
+        let (takes_requests, quiet) = (words.contains(&TAKES_REQUESTS), words.contains(&QUIET));
         let address = text.split_once('\n').and_then(|(_, rest)| rest.strip_suffix('\n')).unwrap_or_default().into();
         Some(LockText {
             pid,
             boot: boot.into(),
             namespace: namespace.into(),
-            door,
+            takes_requests,
             quiet,
             marks: words.contains(&MARKS),
             address,
@@ -129,8 +129,8 @@ mod tests {
         let named = |pid, inherited| Holder { pid, epoch: 7, inherited };
         assert_eq!(LockText::decode(&own.encode(7)), Some(own.clone()));
         assert_eq!(LockText::decode("12 7 boot 99 /an address/of more words\n").unwrap().namespace, "99");
-        for (door, quiet) in [(true, false), (false, true), (true, true)] {
-            let text = LockText { door, quiet, ..own.clone() };
+        for (takes_requests, quiet) in [(true, false), (false, true), (true, true)] {
+            let text = LockText { takes_requests, quiet, ..own.clone() };
             assert_eq!(LockText::decode(&text.encode(7)), Some(text));
         }
         assert_eq!(holder(&own), named(own.pid, false));

@@ -47,7 +47,7 @@ struct HeldLock {
 /// open fails.
 const LOCK_TRIES: usize = 20;
 
-/// Looks, a millisecond apart, at the lock of another opener that should give way.
+/// Checks, a millisecond apart, of the lock of another opener that should give way.
 const GIVE_WAY_TRIES: usize = 50;
 
 /// A close waits this long for its lock files to be removed. After that they are removed in the background, or by the
@@ -55,11 +55,11 @@ const GIVE_WAY_TRIES: usize = 50;
 const REMOVAL_MAX: Duration = Duration::from_millis(500);
 
 impl Locks {
-    /// Takes the locks of `epoch` in every AZ that is present. Their text tells whether this process will have a `door`.
+    /// Takes the locks of `epoch` in every AZ that is present. Their text tells whether this process `takes_requests`.
     /// Also returns the slots of the AZs that did not answer.
-    pub fn take(azs: &Azs, epoch: u64, door: bool, address: &str) -> Result<(Locks, SlotSet), OpenError> {
+    pub fn take(azs: &Azs, epoch: u64, takes_requests: bool, address: &str) -> Result<(Locks, SlotSet), OpenError> {
         let mut text = LockText::own();
-        (text.door, text.address) = (door, address.into());
+        (text.takes_requests, text.address) = (takes_requests, address.into());
         let mut held = Vec::new();
         let line = text.encode(epoch);
         let (answers, silent) = each_az(azs.present(), move |az| take_in(az, epoch, &line));
@@ -244,9 +244,9 @@ pub(crate) fn is_held_below(azs: &Azs, epoch: u64) -> bool {
     silent != SlotSet::NONE || held.contains(&Some(true))
 }
 
-/// How long ago the lock of `epoch` in an AZ was taken, if its holder said that it would have a door. None if nobody
-/// holds the lock, and if the clock went back since.
-pub(crate) fn promised_door(az: &Path, epoch: u64) -> Option<Duration> {
+/// How long ago the lock of `epoch` in an AZ was taken, if its holder said that it would have a control socket. None if
+/// nobody holds the lock, and if the clock went back since.
+pub(crate) fn promised_socket(az: &Path, epoch: u64) -> Option<Duration> {
     let mut file = File::open(lock_path(az, epoch)).ok()?;
     if file.try_lock_shared().is_ok() {
         return None;
@@ -254,7 +254,7 @@ pub(crate) fn promised_door(az: &Path, epoch: u64) -> Option<Duration> {
     let mut text = String::new();
     file.read_to_string(&mut text).ok()?;
     let taken = file.metadata().and_then(|file| file.modified()).ok()?;
-    LockText::decode(&text).filter(|text| text.door).and_then(|_| taken.elapsed().ok())
+    LockText::decode(&text).filter(|text| text.takes_requests).and_then(|_| taken.elapsed().ok())
 }
 
 /// The holder of the highest lock that is held in an AZ, of the epochs that `counts` accepts.

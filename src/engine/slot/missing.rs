@@ -94,11 +94,11 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
 /// The frames before gaps whose groups do not verify. A file that is older than the log has no hole where its writer
 /// had zeroed ahead.
 fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
-    let mut looks = 0..ZEROED_MAX;
+    let mut probes = 0..ZEROED_MAX;
     let mut found = Vec::new();
     for gap in gaps.iter().rev() {
         let mut at = gap.from;
-        while looks.next().is_some()
+        while probes.next().is_some()
             && let Some(own) = parts.get(parts.partition_point(|part| part.end <= at))
             && let Some(part) = parts[..parts.partition_point(|part| part.begin < at)].last()
         {

@@ -164,7 +164,7 @@ impl Azs {
             fs::remove_dir(&slot).map_err(|e| (slot, e))?;
         }
         for az in self.paths.iter().filter(|_| placement.is_single()) {
-            // An earlier creation that was killed may have left its lock, and its door.
+            // An earlier creation that was killed may have left its lock, and its control socket.
             let left =
                 fs::read_dir(az).map_err(|e| (az.clone(), e))?.flatten().filter(|entry| is_left_over(entry, &[]));
             left.for_each(|entry| drop(fs::remove_file(entry.path())));

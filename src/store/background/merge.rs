@@ -196,7 +196,7 @@ impl MergeWorker {
             },
         };
         // The freeing reports its own errors.
-        if !self.volume.has_room_for(SPACE_FOR_STEP) && matches!(self.freeing.free_some(), Ok(true)) {
+        if !self.volume.has_space_for(SPACE_FOR_STEP) && matches!(self.freeing.free_some(), Ok(true)) {
             return Ok(MergeStep::Moved);
         }
         let steps = self.freeing.steps();

@@ -154,7 +154,7 @@ impl Journals {
         }
         let sizes = self.closed.iter().map(BufferLayer::size).chain(self.open.as_ref().map(|open| open.end.size));
         let buffered: u64 = sizes.chain([more]).map(|size| u64::from(size.bytes)).sum();
-        let has_space = volume.has_room_for(4 * (buffered + SPACE_CHECKED_FOR));
+        let has_space = volume.has_space_for(4 * (buffered + SPACE_CHECKED_FOR));
         self.has_space_until = if has_space { now + SPACE_CHECKED_FOR } else { Lsn::NONE };
         has_space
     }

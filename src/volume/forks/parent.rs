@@ -190,7 +190,7 @@ impl<'a> Parent<'a> {
                 Some(writer) => match there(&writer) {
                     Ok(()) => return Ok(()),
                     Err(e) => {
-                        // A writer that gives up its lock during the look seems to refuse, too, but only once.
+                        // A writer that gives up its lock during the check seems to refuse, too, but only once.
                         let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
                         let is_lasting = refuses.is_some() && refuses == refused_by;
                         refused_by = refuses;

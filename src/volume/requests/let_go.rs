@@ -104,15 +104,15 @@ impl Volume {
         };
         let Some((epoch, Some(text), _)) = highest_lock(&azs) else { return };
         let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
-        let with_door = || azs.present().into_iter().flatten().find(|az| control_socket::is_in(az, epoch));
+        let with_socket = || azs.present().into_iter().flatten().find(|az| control_socket::is_in(az, epoch));
         let begun = Instant::now();
-        // Without a door the process is opening the volume or closing it, or will never have one.
+        // Without a control socket the process is opening the volume or closing it, or will never have one.
         let mut most = TURN;
         while text.address == LETS_GO
             && begun.elapsed() < most
             && with_short_timeout(|| locks::holder(&azs)).0.is_some_and(works)
         {
-            if let Some(az) = with_door() {
+            if let Some(az) = with_socket() {
                 if control::ask::<bool>(az, epoch, &Request::LetGo { only_if_idle: true }, TURN).is_ok()
                     || control_socket::is_in(az, epoch)
                 {

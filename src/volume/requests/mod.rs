@@ -27,9 +27,9 @@ use std::time::Duration;
 const TURN: Duration = Duration::from_millis(500);
 
 /// Opens the volume's control socket, which does not keep the volume open.
-pub(super) fn open_door(volume: &Arc<OpenVolume>) {
+pub(super) fn open_control_socket(volume: &Arc<OpenVolume>) {
     let weak = Arc::downgrade(volume);
-    volume.open_door(move |text| {
+    volume.open_control_socket(move |text| {
         control::answer(text, |request| perform(Volume { handle: weak.upgrade().ok_or(WriteError::Closed)? }, request))
     });
 }

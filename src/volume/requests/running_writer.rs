@@ -28,9 +28,9 @@ use std::time::{Duration, Instant};
 
 /// How long the other process may take to answer. A snapshot waits for a checkpoint, at most for `stall_max`.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
-/// How long after it took its lock the other process may need to open its door. A request waits until then.
+/// How long after it took its lock the other process may need to open its control socket. A request waits until then.
 const OPENING_MAX: Duration = Duration::from_secs(10);
-/// The pause between two checks for that door.
+/// The pause between two checks for that control socket.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The process that has a volume open for writing, seen from another process. It does what the methods of the same names
@@ -86,7 +86,7 @@ impl RunningWriter {
     pub fn refuses_requests(&self) -> bool {
         let mut locks = self.azs.iter().filter_map(|az| locks::highest_in(az));
         self.holder.inherited
-            || locks.any(|(epoch, text)| epoch == self.holder.epoch && text.is_some_and(|text| !text.door))
+            || locks.any(|(epoch, text)| epoch == self.holder.epoch && text.is_some_and(|text| !text.takes_requests))
     }
 
     /// See [`Health::members`].
@@ -265,7 +265,8 @@ impl RunningWriter {
         self.ask_within(&request, ANSWER_MAX)
     }
 
-    /// Asks through the first door that opens. Waits for the door of a process that is still opening the volume.
+    /// Asks through the first control socket that opens. Waits for the control socket of a process that is still
+    /// opening the volume.
     fn ask_within<R: Reply>(&self, request: &Request, most: Duration) -> Result<R, AskError> {
         let pid = self.holder.pid;
         request.encode().map_err(|refusal| refusal.by(pid))?;
@@ -274,10 +275,10 @@ impl RunningWriter {
         }
         let (begun, epoch) = (Instant::now(), self.holder.epoch);
         for tries in 0.. {
-            let opening = self.azs.iter().filter_map(|az| locks::promised_door(az, epoch)).min();
+            let opening = self.azs.iter().filter_map(|az| locks::promised_socket(az, epoch)).min();
             for az in &self.azs {
                 let answer = control::ask(az, epoch, request, most);
-                // There is no door in this AZ, or nobody behind it.
+                // There is no control socket in this AZ, or nobody behind it.
                 let is_shut =
                     |e: &std::io::Error| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
                 if !answer.as_ref().is_err_and(is_shut) {
@@ -329,8 +330,9 @@ mod tests {
         asks(7).unwrap();
         drop(opens.join().unwrap());
 
-        // No door comes: none was promised, the process has had the time, the clock went back, or the lock is free.
-        let (without_door, _) = Locks::take(&azs, 8, false, "").unwrap();
+        // No control socket comes: none was promised, the process has had the time, the clock went back, or the lock is
+        // free.
+        let (without_socket, _) = Locks::take(&azs, 8, false, "").unwrap();
         assert!(matches!(asks(8), Err(AskError::NoDoor { .. })));
         let now = SystemTime::now();
         for time in [now - Duration::from_secs(60), now + Duration::from_secs(60)] {
@@ -339,7 +341,7 @@ mod tests {
             }
             assert!(matches!(asks(7), Err(AskError::NoDoor { .. })));
         }
-        drop(without_door);
+        drop(without_socket);
         assert!(matches!(asks(8), Err(AskError::NoDoor { .. })));
     }
 }

@@ -7,18 +7,18 @@ use std::sync::{Once, mpsc};
 use std::time::Duration;
 
 /// The longest wait for a look at the directories. A disk may hang.
-const LOOK_MAX: Duration = Duration::from_secs(1);
+const CHECK_MAX: Duration = Duration::from_secs(1);
 
 /// The AZs that have no directory of a slot. Empty if a disk does not answer.
 pub fn azs_without_slots(path: &VolumePath) -> Vec<usize> {
     let slots = path.slots();
     let (send, answer) = mpsc::sync_channel(1);
-    let look = move || {
+    let check = move || {
         let is_bare = |az: &usize| slots[2 * az..][..2].iter().all(|slot| slot.symlink_metadata().is_err());
         drop(send.send((0..3).filter(is_bare).collect()));
     };
-    let looking = std::thread::Builder::new().name("quorate-look".into()).spawn(look);
-    looking.ok().and_then(|_| answer.recv_timeout(LOOK_MAX).ok()).unwrap_or_default()
+    let checking = std::thread::Builder::new().name("quorate-look".into()).spawn(check);
+    checking.ok().and_then(|_| answer.recv_timeout(CHECK_MAX).ok()).unwrap_or_default()
 }
 
 /// Names each of these AZs in which the open has made slots.

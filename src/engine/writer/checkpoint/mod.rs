@@ -30,7 +30,7 @@ use std::time::Duration;
 const ACTIVE: Duration = Duration::from_millis(100);
 /// Bytes of a checkpoint that may be appended beside commits before they are durable.
 const BESIDE: u64 = 32 << 10;
-/// How often a thread that waits for a checkpoint looks again.
+/// How often a thread that waits for a checkpoint checks again.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The changes that a checkpoint writes to the page table.

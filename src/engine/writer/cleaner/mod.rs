@@ -68,7 +68,7 @@ const SAMPLES_MIN: usize = 16;
 const STEPS: usize = 16;
 /// The time after which a turn ends.
 const TURN: Duration = Duration::from_millis(5);
-/// With nothing to do, the cleaner looks again after 1/`IDLE` of an extent was appended.
+/// With nothing to do, the cleaner checks again after 1/`IDLE` of an extent was appended.
 const IDLE: u64 = 16;
 /// How soon the cleaner checks again whether tail files are merged.
 const SETTLING: Duration = Duration::from_millis(5);

@@ -42,7 +42,7 @@ pub(super) enum AppendWait {
 }
 
 impl AppendWait {
-    /// The time after which the append looks again.
+    /// The time after which the append checks again.
     pub fn longest(self) -> Duration {
         Duration::from_millis(match self {
             Self::Publication => 1,

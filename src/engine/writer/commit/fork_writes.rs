@@ -56,9 +56,9 @@ pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn,
 }
 
 fn has_record(core: &WriterCore, page: PageId) -> Result<bool, ReadError> {
-    let look = || core.reads.pages.newest(page, || Lsn::MAX).map(|head| head.is_some());
-    // A checkpoint may have freed the node that the first look was led to.
-    look().or_else(|_| look())
+    let check = || core.reads.pages.newest(page, || Lsn::MAX).map(|head| head.is_some());
+    // A checkpoint may have freed the node that the first lookup was led to.
+    check().or_else(|_| check())
 }
 
 /// The pages of the parent that the MTR names, and that the fork has neither written nor freed.

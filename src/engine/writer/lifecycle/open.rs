@@ -276,8 +276,8 @@ impl OpenVolume {
         old
     }
 
-    /// Lets other processes ask this one, unless [`Options::door`] is off. A volume works without a door as well.
-    pub fn open_door(&self, answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static) {
+    /// Lets other processes ask this one, unless [`Options::door`] is off. A volume works without a control socket as well.
+    pub fn open_control_socket(&self, answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static) {
         let Some(real) = self.real.as_ref().filter(|_| self.writer.options.door) else { return };
         let (epoch, mode) = (self.writer.epoch, real.azs.file_mode);
         // An AZ without a lock may be a mount point without its disk, where nothing may be made.
@@ -304,7 +304,7 @@ impl OpenVolume {
                 }
                 None => answer(request),
             };
-            *real.az_files.door.lock() = ControlServer::open(sockets, answer, admit).ok();
+            *real.az_files.server.lock() = ControlServer::open(sockets, answer, admit).ok();
         }
     }
 
@@ -348,7 +348,7 @@ pub(crate) fn new_directories(
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }
     let (locks, _) = Locks::take(&azs, epoch, options.door, &options.address)?;
-    // Another process may have made a volume since the first look, or be opening one.
+    // Another process may have made a volume since the first check, or be opening one.
     locks::give_way(&azs, epoch, 0)?;
     if !left_over::may_be_cleared(&azs.slots(), clone) {
         return Err(OpenError::NotEmpty(at.paths()[0].clone()));

@@ -97,7 +97,7 @@ impl BackupWatch {
         BackupWatch { core, replication, checkpointer, state, gate, bell: Progress::new(), wanted, is_closing }
     }
 
-    /// Holds log by the note that the open has found. A writer without a door gets no later one.
+    /// Holds log by the note that the open has found. A writer without a control socket gets no later one.
     pub fn hold_at_open(&self, options: &Options, found: Option<&BackupNote>) {
         let own = options.backup.as_ref().map(|backup| BackupNote::of(backup, found));
         self.state.lock().hold = own.as_ref().or(found).map(|note| (note.position, note.hold));

@@ -25,7 +25,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 const FREE_LEAST: u64 = 256 << 20;
 /// The pause in which a slot gets a newer superblock.
 const SUPERBLOCK_PAUSE: Duration = Duration::from_millis(20);
-/// How often the background thread looks while there is work. Workers that end a task set no timer.
+/// How often the background thread polls while there is work. Workers that end a task set no timer.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Coding {

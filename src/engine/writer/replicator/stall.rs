@@ -55,7 +55,7 @@ impl StallWatch {
         self.stall.as_ref().map(|stall| stall.seen_at + self.max / STEPS)
     }
 
-    /// How long VCL had stood still at the last look.
+    /// How long VCL had stood still at the last check.
     pub fn lasted(&self) -> Duration {
         self.stall.as_ref().map_or(Duration::ZERO, |stall| stall.lasted)
     }

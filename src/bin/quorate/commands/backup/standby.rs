@@ -16,7 +16,7 @@ use serde_json::json;
 use std::time::{Duration, Instant};
 
 /// How often the command looks whether it is to stop.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest wait until a process that follows has stopped. It may be in a call to the bucket.
 const STOP_MAX: Duration = Duration::from_secs(60);
 
@@ -64,7 +64,7 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
     )?;
     let is_done = |health: &StandbyHealth| health.stopped || *once && health.level.is_some() && health.bytes_left == 0;
     while !is_done(&told) && !is_stopped() {
-        standby.wait(LOOK, is_done);
+        standby.wait(POLL_INTERVAL, is_done);
         let health = standby.health();
         if let Some((from, to)) = health.dropped.filter(|_| health.dropped != told.dropped) {
             warn(format!("the log from LSN {from} to {to} is not in the bucket's history, and was discarded"));

@@ -10,7 +10,7 @@ const SPARE_WITH_FRAGMENTS: u64 = 48 << 20;
 
 /// The file system of an AZ.
 #[derive(Clone, Copy)]
-struct AzRoom {
+struct AzSpace {
     device: u64,
     free: u64,
 }
@@ -21,7 +21,7 @@ pub fn measure(health: &Health) -> Option<u64> {
     for az in &health.azs {
         let disk = rustix::fs::statvfs(&az.path).ok().filter(|disk| disk.f_blocks > 0)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        azs.push(AzRoom { device: az.path.metadata().ok()?.dev(), free });
+        azs.push(AzSpace { device: az.path.metadata().ok()?.dev(), free });
     }
     // Subvolumes have device numbers of their own, and share their space.
     for &(first, second) in &health.shared_devices {
@@ -33,7 +33,7 @@ pub fn measure(health: &Health) -> Option<u64> {
 }
 
 /// The slot with the least room decides, because the volume is to stay whole.
-fn data_bytes(azs: &[AzRoom], cold: Cold, log_bytes_max: u64) -> u64 {
+fn data_bytes(azs: &[AzSpace], cold: Cold, log_bytes_max: u64) -> u64 {
     let slots_on = |device: u64| 2 * azs.iter().filter(|az| az.device == device).count() as u64;
     let room = azs.iter().map(|az| az.free / slots_on(az.device)).min().unwrap_or(0);
     let coded = room.saturating_sub(SPARE_WITH_FRAGMENTS).saturating_mul(Cold::Off.cost() / cold.cost());
@@ -60,7 +60,7 @@ mod tests {
             ([(1, 0); 3], Cold::TwoPlusFour, 0),
             ([(1, 900_000); 3], Cold::Off, 2000),
         ] {
-            let azs = disks.map(|(device, gib): (u64, u64)| AzRoom { device, free: gib << 30 });
+            let azs = disks.map(|(device, gib): (u64, u64)| AzSpace { device, free: gib << 30 });
             assert_eq!(data_bytes(&azs, cold, 3000 << 30).div_ceil(1 << 30), gib, "{disks:?} {cold}");
         }
     }

@@ -10,7 +10,7 @@ use quorate::{Condition, ConditionKind, Health, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A condition that is younger is shown without its time, which is then that of the look itself.
+/// A condition that is younger is shown without its time, which is then that of the check itself.
 const OLD_AFTER: Duration = Duration::from_secs(1);
 
 /// `quorate info --check`.

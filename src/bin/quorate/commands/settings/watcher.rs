@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The time between two looks without an event. No event tells of a disk that is mounted over a directory.
+/// The time between two checks without an event. No event reports a disk that is mounted over a directory.
 const QUIET_MAX: Duration = Duration::from_secs(600);
 /// The same if the kernel gives no watch, or the settings cannot be read.
 const BLIND_MAX: Duration = Duration::from_secs(2);

@@ -29,7 +29,7 @@ impl OpenVolume {
             let is_handed_over = is_first && self.writer.is_gate_closed();
             return if is_handed_over { queued } else { Err(CloseError::Closed) };
         }
-        self.close_door();
+        self.close_control_socket();
         // Nobody can commit until the close has ended, and an heir merges, frees and codes beside its commits.
         if self.member_server.has_heir() {
             self.writer.cleaner.set_free_step(None);
@@ -75,10 +75,10 @@ impl OpenVolume {
         }
     }
 
-    fn close_door(&self) {
+    fn close_control_socket(&self) {
         // Not under the lock, because a request that is under way may close the volume as well.
-        let door = self.real.as_ref().and_then(|real| real.az_files.door.lock().take());
-        drop(door);
+        let server = self.real.as_ref().and_then(|real| real.az_files.server.lock().take());
+        drop(server);
     }
 
     /// Ends the threads, and gives up the locks. `is_quiet`: no write is in flight, and the next writer should know.
@@ -123,7 +123,7 @@ impl OpenVolume {
         if self.writer.tickets.is_over() && !self.closing.swap(true, Ordering::SeqCst) {
             *retired = true;
             drop(retired);
-            self.close_door();
+            self.close_control_socket();
             self.writer.replicator().close_disk();
             self.release(false);
         }
