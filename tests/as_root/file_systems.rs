@@ -211,6 +211,20 @@ fn a_scrub_reads_the_disk_where_direct_io_goes_through_the_page_cache() {
     close(volume);
 }
 
+/// Waiting for the writes of a dead process truncates a segment to its length. A write that extended it meanwhile would be
+/// cut off.
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn no_log_write_extends_its_segment_on_ext2() {
+    let dir = common::dir();
+    let disk = Mount::of(dir.path(), "disk", 64, "ext2");
+    let volume = Volume::create(common::make_azs(&disk.path), &options()).unwrap();
+    common::patch(&volume, PageId::ROOT, 0, &[1]);
+    let length = |slot| common::slot(&disk.path, slot).join("seg-00000000").metadata().map_or(0, |file| file.len());
+    common::until(|| (0..6).all(|slot| length(slot) > volume.health().tail.0));
+    volume.close().unwrap();
+}
+
 /// ext2 writes a new file's inode only when the file itself is synced.
 #[test]
 #[ignore = "needs root: mounts file systems"]

@@ -80,9 +80,15 @@ pub fn drain(file: impl AsFd, block: u64) -> Result<()> {
     rustix::fs::ftruncate(&file, len)
 }
 
-/// Allocates a range. A file system that cannot do that allocates when it writes, and may find the disk full then.
+/// Allocates a range. A file system that cannot do that allocates when it writes, and may find the disk full then. The
+/// file gets its length all the same, because [`drain`] would cut off a write that extends it.
 pub fn allocate(file: impl AsFd, offset: u64, len: u64) -> Result<()> {
-    fallocate(file, FallocateFlags::empty(), offset, len).map(drop)
+    if fallocate(&file, FallocateFlags::empty(), offset, len)?
+        || rustix::fs::fstat(&file)?.st_size as u64 >= offset + len
+    {
+        return Ok(());
+    }
+    rustix::fs::ftruncate(&file, offset + len)
 }
 
 /// Frees the space of a range, which then reads as zeros. False if the file system cannot do that.
