@@ -108,6 +108,14 @@ fn threads_of_the_library_start_where_their_panics_are_recorded() {
     assert_eq!(found, ["health/panics.rs"]);
 }
 
+#[test]
+fn no_file_has_more_than_700_lines_without_its_tests() {
+    let lines =
+        |name: &String| without_tests(&std::fs::read_to_string(root().join("src").join(name)).unwrap()).lines().count();
+    let names = sources("").into_iter().chain(sources("bin")).map(|source| source.name);
+    assert_eq!(names.filter(|name| lines(name) > 700).collect::<Vec<_>>(), [""; 0]);
+}
+
 /// Private types may share a name, because their modules tell them apart.
 #[test]
 fn no_two_public_types_have_one_name() {
