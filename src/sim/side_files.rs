@@ -5,6 +5,7 @@ use crate::base::lsn::{Slot, SlotSet};
 use crate::base::states::HistoryBreak;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::file_name::{FENCE, SETTINGS};
+use crate::engine::format::settings::SettingsRecord;
 use crate::engine::slot::side::SideFile;
 use crate::engine::slot::side::backup_files::NoteFile;
 use crate::engine::slot::side::break_files::BreakFiles;
@@ -126,6 +127,10 @@ impl Possible {
     }
 }
 
+fn step_of(record: &SettingsRecord) -> u64 {
+    record.settings["step"].parse().unwrap()
+}
+
 /// Returns the number of acknowledged changes, or the first wrong read. Without `fills` a new disk stays empty.
 fn run(seed: u64, fills: bool) -> Result<usize, String> {
     let mut random = Random::new(seed);
@@ -184,9 +189,7 @@ fn run(seed: u64, fills: bool) -> Result<usize, String> {
         machine.lock().is_off = false;
         let wrong = |what: &str| Err(format!("seed {seed}, step {step}: {what}"));
         match SETTINGS_FILE.newest(&SETTINGS_FILE.copies(&slots)) {
-            Ok(read) if settings.0.contains(&read.as_ref().map(|record| record.settings["step"].parse().unwrap())) => {
-                ()
-            }
+            Ok(read) if settings.0.contains(&read.as_ref().map(step_of)) => (),
             // The only copy of a first change that was not acknowledged is damaged.
             Err(SettingsError::Damaged) if settings.0.contains(&None) => return Ok(acknowledged),
             read => return wrong(&format!("the settings are {read:?}, and not among {:?}", settings.0)),

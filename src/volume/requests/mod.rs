@@ -61,7 +61,10 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::SetUpstream { .. } => return Err(Request::unknown("upstream")),
         Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
         Request::WaitCold { most, to } => wait_cold(&volume, most.min(TURN), to)?.encode(),
-        Request::Scrub => volume.scrub().encode(),
+        Request::Scrub => {
+            volume.scrub();
+            String::new()
+        }
         Request::WaitRepaired { most } => {
             UpkeepProgress::of(volume.wait_repaired(most.min(TURN)), &volume.health()).encode()
         }
