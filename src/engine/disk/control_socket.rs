@@ -10,7 +10,7 @@ use crate::os;
 use crate::os::socket::peer;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags};
-use rustix::fs::{AtFlags, Mode, OFlags};
+use rustix::fs::{AtFlags, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::process::{Gid, Uid};
@@ -43,6 +43,8 @@ pub struct Listener {
     /// The AZ's directory.
     directory: OwnedFd,
     name: String,
+    /// The file under that name. A later socket may take its place.
+    file: Stat,
     /// This user and root may send requests.
     owner: u32,
 }
@@ -75,8 +77,8 @@ pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<Listener> {
         rustix::fs::chownat(&directory, &name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?;
     }
     rustix::net::listen(&socket, WAITING_MAX)?;
-    let owner = rustix::fs::statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW)?.st_uid;
-    Ok(Listener { socket, az: az.to_path_buf(), directory, name, owner })
+    let file = rustix::fs::statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW)?;
+    Ok(Listener { socket, az: az.to_path_buf(), directory, name, owner: file.st_uid, file })
 }
 
 /// Whether the socket of epoch `epoch` is in the AZ.
@@ -86,7 +88,10 @@ pub fn is_in(az: &Path, epoch: u64) -> bool {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        let _ = rustix::fs::unlinkat(&self.directory, &self.name, AtFlags::empty());
+        let now = rustix::fs::statat(&self.directory, &self.name, AtFlags::SYMLINK_NOFOLLOW);
+        if now.is_ok_and(|now| now.st_ino == self.file.st_ino) {
+            let _ = rustix::fs::unlinkat(&self.directory, &self.name, AtFlags::empty());
+        }
     }
 }
 
@@ -315,6 +320,16 @@ mod tests {
         }
         assert_eq!(ask(temp.path(), 1, "hello", MOST).unwrap(), Ok("HELLO".into()));
         drop(silent);
+    }
+
+    #[test]
+    fn a_socket_that_was_deleted_does_not_remove_its_successor() {
+        let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let deleted = listen(temp.path(), 3, 0o600).unwrap();
+        std::fs::remove_file(temp.path().join(name_of(3))).unwrap();
+        let _open = server(temp.path(), 3);
+        drop(deleted);
+        assert_eq!(ask(temp.path(), 3, "hello", MOST).unwrap(), Ok("HELLO".into()));
     }
 
     #[test]
