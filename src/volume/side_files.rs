@@ -89,7 +89,8 @@ pub fn change_settings<E>(
 pub fn fill(reader: &Reader) -> Result<(), OpenError> {
     let health = reader.inner.health();
     let Some(azs) = reader.inner.azs() else { return Ok(()) };
-    Ok(new_disks::fill(&azs.slots(), own_slots(&health), health.volume, azs.file_mode)?)
+    let own = own_slots(&health);
+    Ok(new_disks::fill(&azs.slots(), own, own, health.volume, azs.file_mode)?)
 }
 
 /// The same for a volume that is open for writing.
@@ -97,7 +98,7 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
     let Some(azs) = volume.azs() else { return };
     let live = volume.writer.replicator().quorum().live();
     // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
-    drop(new_disks::fill(&azs.slots(), live, volume.writer.geometry.volume, azs.file_mode));
+    drop(new_disks::fill(&azs.slots(), live, live, volume.writer.geometry.volume, azs.file_mode));
 }
 
 /// Adds the conditions of the settings and the named forks.
@@ -152,5 +153,5 @@ pub fn write_secret(directories: &[PathBuf], name: &'static str, text: String) -
 /// # Errors
 /// None of them has it afterwards.
 pub fn copy_secret(from: &[PathBuf], to: &[PathBuf], name: &'static str) -> Result<(), OpenError> {
-    Ok(SecretFile(name).fill(&SideDirs::of_any(from), &SideDirs::of_any(to)).map(drop)?)
+    Ok(SecretFile(name).fill(&SideDirs::of_any(from), &SideDirs::of_any(to))?)
 }

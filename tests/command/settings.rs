@@ -116,6 +116,22 @@ fn a_program_that_replaces_disks_keeps_the_settings_the_breaks_and_the_keys_for_
 }
 
 #[test]
+fn a_recorded_condition_outlives_each_disk() {
+    let dir = common::dir();
+    let azs = common::make_azs(dir.path());
+    Volume::create(azs.clone(), &Options::default()).unwrap().close().unwrap();
+    azs.iter().for_each(|az| fs::write(az.join("condition-tables_damaged"), "a cause").unwrap());
+    for az in &azs {
+        fs::remove_dir_all(az).unwrap();
+        fs::create_dir(az).unwrap();
+        let volume = Volume::open(azs.clone(), &Options::default()).unwrap();
+        common::until(|| az.join("condition-tables_damaged").exists());
+        common::until(|| Vec::from_iter(volume.health().conditions.into_iter().map(|it| it.cause)) == ["a cause"]);
+        volume.close().unwrap();
+    }
+}
+
+#[test]
 fn health_and_the_check_list_the_same_conditions() {
     let dir = common::dir();
     let at = text(dir.path());

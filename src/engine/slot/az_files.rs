@@ -28,8 +28,10 @@ impl AzFiles {
     /// Gives a slot that has rejoined, and its AZ, the files that they lack.
     pub fn rejoined(&self, azs: &Azs, slot: Slot, volume: Uuid) {
         self.renew(&azs.paths[slot.az()]);
+        let locked = self.locks.lock().azs();
+        let sources = Slot::ALL.into_iter().filter(|slot| locked.contains(&azs.paths[slot.az()])).collect();
         // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
-        drop(new_disks::fill(&azs.slots(), SlotSet::NONE.with(slot), volume, self.file_mode));
+        drop(new_disks::fill(&azs.slots(), sources, SlotSet::NONE.with(slot), volume, self.file_mode));
     }
 
     /// Makes the files again that an AZ lacks, because another directory is in its place. Otherwise nobody would find the

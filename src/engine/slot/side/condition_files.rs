@@ -4,6 +4,7 @@
 //! gone, or while the process is stopped.
 
 use super::dir::{Access, DiskDir, SideDir, WriteMode};
+use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile, in_half};
 use crate::base::time::wall_now;
 use crate::engine::disk::short_timeout::with_short_timeout;
@@ -38,9 +39,15 @@ pub(crate) struct Recorded {
     condition: Condition,
     /// A process that runs has the file locked.
     is_locked: bool,
+    /// A process that is stopped has it locked.
+    is_of_process: bool,
 }
 
 impl ConditionFile {
+    pub fn all(mode: u32) -> Vec<ConditionFile> {
+        KEPT.into_iter().chain(OF_DAMAGE).chain(OF_VERIFY).map(|kind| ConditionFile { kind, mode }).collect()
+    }
+
     fn name(self) -> String {
         format!("{CONDITION}{}", self.kind.name())
     }
@@ -76,13 +83,17 @@ impl SideFile for ConditionFile {
                 && has_open(*pid, &self.name(), metadata) != Some(false)
             {
                 let condition = Condition::new(kind, format!("process {pid} ships the log, and is stopped"));
-                return Some(Recorded { condition, is_locked: false });
+                return Some(Recorded { condition, is_locked: false, is_of_process: true });
             }
             let text = file.bytes.ok().filter(|text| !text.is_empty());
             let cause = text.as_deref().map_or(kind.meaning().into(), String::from_utf8_lossy);
             // The time of a death is not known.
             let since = if kind == ConditionKind::BackupStopped { wall_now() } else { file.modified };
-            Some(Recorded { condition: Condition::at(kind, since, cause), is_locked: file.locker.is_some() })
+            Some(Recorded {
+                condition: Condition::at(kind, since, cause),
+                is_locked: file.locker.is_some(),
+                is_of_process: false,
+            })
         })
     }
 
@@ -101,21 +112,43 @@ pub(crate) fn read(azs: &Azs) -> Vec<Condition> {
     read_of(azs, KEPT)
 }
 
-/// Those of the conditions that hold. Each AZ is asked once for all.
+/// The copies of each file. Each AZ is asked once for all.
+fn copies_of(dirs: &SideDirs, files: &[ConditionFile]) -> Vec<Vec<SideCopy<Recorded>>> {
+    let asked = files.to_vec();
+    let answers = dirs.each(move |dir| Ok(Vec::from_iter(asked.iter().map(|file| file.load(&**dir)))));
+    let copies =
+        |i: usize| answers.iter().map(|of_az| of_az.as_ref().map_or(SideCopy::Away, |it| it[i].clone())).collect();
+    (0..files.len()).map(copies).collect()
+}
+
+/// Those of the conditions that hold.
 pub(crate) fn read_of<const N: usize>(azs: &Azs, kinds: [ConditionKind; N]) -> Vec<Condition> {
     let files = kinds.map(|kind| ConditionFile { kind, mode: azs.file_mode });
-    let answers = with_short_timeout(|| azs.side_dirs().each(move |dir| Ok(files.map(|file| file.load(&**dir)))));
-    let copies = |i: usize| answers.iter().flatten().map(|of_az| of_az[i].clone()).collect::<Vec<_>>();
-    (0..N).filter_map(|i| Some(files[i].choose(&copies(i))?.condition)).collect()
+    let copies = with_short_timeout(|| copies_of(&azs.side_dirs(), &files));
+    files.iter().zip(copies).filter_map(|(file, copies)| Some(file.choose(&copies)?.condition)).collect()
+}
+
+/// Gives each condition that holds in `from` to the AZs of `to` that lacked it then. One that has had it may have ended it
+/// meanwhile.
+pub(super) fn fill(from: &SideDirs, to: &SideDirs, mode: u32) -> Result<(), SideError> {
+    let files = ConditionFile::all(mode);
+    for (file, copies) in files.iter().zip(copies_of(from, &files)) {
+        let lacking = to.only(|az| matches!(copies[az], SideCopy::Absent));
+        // The file of a stopped process is that process's to write.
+        let holds = file.choose(&copies).filter(|recorded| !recorded.is_of_process && lacking.count() > 0);
+        holds.map_or(Ok(()), |recorded| file.write(&lacking, recorded))?;
+    }
+    Ok(())
 }
 
 /// Records the condition durably, or ends it if there is no `cause`.
 pub(crate) fn set(azs: &Azs, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
     let file = ConditionFile { kind, mode: azs.file_mode };
     Ok(match cause {
-        Some(cause) => {
-            file.write(&azs.side_dirs(), Recorded { condition: Condition::new(kind, cause), is_locked: false })
-        }
+        Some(cause) => file.write(
+            &azs.side_dirs(),
+            Recorded { condition: Condition::new(kind, cause), is_locked: false, is_of_process: false },
+        ),
         None => azs.side_dirs().change(move |dir| dir.remove(&file.name())).map(drop),
     }?)
 }

@@ -95,15 +95,15 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
         dirs.change(move |dir| file.store(&**dir, &value)).map(drop)
     }
 
-    /// Gives the value that counts in `from` to the directories of `to` that lack it. Returns whether there was one.
-    fn fill(&self, from: &SideDirs, to: &SideDirs) -> Result<bool, SideError> {
-        let Some(value) = self.read(from) else { return Ok(false) };
+    /// Gives the value that counts in `from` to the directories of `to` that lack it.
+    fn fill(&self, from: &SideDirs, to: &SideDirs) -> Result<(), SideError> {
+        let Some(value) = self.read(from) else { return Ok(()) };
         let file = self.clone();
         let filled = to.change(move |dir| match file.is_lacking(&file.load(&**dir), &value) {
             true => file.store(&**dir, &value),
             false => Ok(()),
         });
-        filled.map(|_| true)
+        filled.map(drop)
     }
 
     /// Copies the file of a directory to the one that takes its place.

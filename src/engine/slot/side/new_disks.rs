@@ -3,7 +3,7 @@
 use super::SideFile;
 use super::backup_files::NoteFile;
 use super::break_files::BreakFiles;
-use super::condition_files::{ConditionFile, KEPT, OF_DAMAGE, OF_VERIFY};
+use super::condition_files::{self, ConditionFile};
 use super::dir::DiskDir;
 use super::dirs::{SideDirs, SideError};
 use super::secret_files::SecretFile;
@@ -15,27 +15,34 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Gives the settings to the slots of `own`, and the breaks and the keys for TLS to their AZs. Only slots that are known to
-/// be this volume's may be among them. It writes nothing if nothing is lacking.
-pub(crate) fn fill(slots: &[PathBuf; 6], own: SlotSet, volume: Uuid, mode: u32) -> Result<(), SideError> {
+/// Gives the settings to the slots of `own`, and the breaks, the conditions and the keys for TLS to their AZs. Only slots
+/// that are known to be this volume's may be among them. The same holds for the AZs of `sources`. It writes nothing if
+/// nothing is lacking.
+pub(crate) fn fill(
+    slots: &[PathBuf; 6],
+    sources: SlotSet,
+    own: SlotSet,
+    volume: Uuid,
+    mode: u32,
+) -> Result<(), SideError> {
     let paths = [0, 2, 4].map(|slot| slots[slot].parent().map(PathBuf::from).unwrap_or_default());
-    let azs = SideDirs::of_azs(paths.each_ref().map(Some));
-    let is_own = |az: usize| own.iter().any(|slot| slot.az() == az);
-    let own_azs = azs.only(is_own).needing(1);
+    let azs_of =
+        |set: SlotSet| SideDirs::of_azs(paths.each_ref().map(Some)).only(|az| set.iter().any(|it| it.az() == az));
+    let from = azs_of(sources);
+    let to = azs_of(own).needing(1);
     let slots = SideDirs::of_slots(slots.clone());
     let settings = SettingsFile { volume: Some(volume) };
     let copies = with_short_timeout(|| settings.copies(&slots));
-    let breaks = with_short_timeout(|| BreakFiles { volume, mode }.fill(&azs, &own_azs));
-    let Some(newest) = settings.choose(&copies) else { return breaks.map(drop) };
-    if own.iter().any(|slot| settings.is_lacking(&copies[slot.index()], &newest)) {
-        // The settings come last, so that a crash leaves them lacking. An AZ with them is this volume's.
-        let has_settings =
-            |az: usize| copies[2 * az..][..2].iter().any(|copy| copy.good().is_some_and(|it| it.volume == volume));
-        let keys = SecretFile(TLS_KEYS).fill(&azs.only(has_settings), &own_azs);
+    let breaks = with_short_timeout(|| BreakFiles { volume, mode }.fill(&from, &to));
+    let conditions = with_short_timeout(|| condition_files::fill(&from, &to, mode));
+    let lacks = |newest| own.iter().any(|slot| settings.is_lacking(&copies[slot.index()], &newest));
+    if settings.choose(&copies).is_some_and(lacks) {
+        // The settings come last, so that a crash leaves them lacking.
+        let keys = SecretFile(TLS_KEYS).fill(&from, &to);
         settings.fill_slots(&slots, own)?;
         keys?;
     }
-    breaks.map(drop)
+    breaks.and(conditions)
 }
 
 /// Copies the side files of an AZ to the directory that takes its place. A lock cannot go along: see
@@ -46,6 +53,5 @@ pub(crate) fn carry_over(old: &Path, new: &Path, volume: Uuid, mode: u32) -> io:
     let new = DiskDir::open(new)?;
     NoteFile::both(mode).iter().try_for_each(|file| file.carry_over(&old, &new))?;
     BreakFiles { volume, mode }.carry_over(&old, &new)?;
-    let mut kinds = KEPT.into_iter().chain(OF_DAMAGE).chain(OF_VERIFY);
-    kinds.try_for_each(|kind| ConditionFile { kind, mode }.carry_over(&old, &new))
+    ConditionFile::all(mode).iter().try_for_each(|file| file.carry_over(&old, &new))
 }

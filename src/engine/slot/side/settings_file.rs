@@ -75,9 +75,10 @@ impl SettingsFile {
     }
 
     /// Gives the newest record to those slots of `own` that lack it. A slot that is locked gets it from the holder.
+    /// It fails unless four have it then, or all of fewer.
     pub fn fill_slots(self, slots: &SideDirs, own: SlotSet) -> Result<(), SideError> {
         let locked = slots.only_slots(own).needing(0).after(|dir| dir.try_lock())?;
-        self.fill(slots, &locked.clone().needing(locked.count())).map(drop)
+        self.fill(slots, &locked.clone().needing(locked.count().min(WRITTEN_MIN)))
     }
 }
 
