@@ -47,6 +47,7 @@ impl DerefMut for OwnRing {
 impl Drop for OwnRing {
     fn drop(&mut self) {
         if !self.is_here() {
+            #[allow(clippy::forget_non_drop, reason = "only a build without io_uring has nothing to drop")]
             std::mem::forget(self.ring.take());
         }
     }
