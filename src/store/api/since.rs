@@ -1,22 +1,27 @@
 //! The changes of a table between two states.
 
 use crate::base::lsn::PageId;
+use crate::error::ReadError;
 use crate::store::api::read::{Held, ReadTable, ReadTxn};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
 use crate::store::buffer::stored::StoredTable;
+use crate::store::catalogue::TableEntry;
 use crate::store::collections::ranges;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::{self, Diff, KeySpan};
+use crate::store::tree::node::Node;
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::range::Entries;
 use crate::store::tree::rescue::OwnedEntry;
 use crate::store::tree::{Stored, Tree};
 use crate::store::types::{Key, Table, Value};
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 /// An entry that is not the same in two states.
@@ -69,11 +74,19 @@ pub(crate) struct Comparison {
     new: TxnSnapshot,
     /// The pages that differ, once they were needed.
     pages: Option<Arc<BTreeSet<PageId>>>,
+    /// The [buffered keys](buffered_keys) of the tables that were compared, by their numbers in both states. Those of the whole
+    /// table are sorted for its second range, so that no further range passes over all entries.
+    buffered: BTreeMap<[Option<u32>; 2], Option<Vec<Vec<u8>>>>,
 }
+
+/// A table in the older and in the newer state.
+type TablePair = (Option<StoredTable>, Option<StoredTable>);
+/// The numbers of tables whose entries may differ, and the names that lead to other trees.
+type ChangedTables = (BTreeSet<u32>, Vec<String>);
 
 impl Comparison {
     pub fn new(old: &ReadTxn, new: &ReadTxn) -> Comparison {
-        Comparison { old: old.snapshot().clone(), new: new.snapshot().clone(), pages: None }
+        Comparison { old: old.snapshot().clone(), new: new.snapshot().clone(), pages: None, buffered: BTreeMap::new() }
     }
 
     pub fn is_of(&self, old: &ReadTxn, new: &ReadTxn) -> bool {
@@ -81,11 +94,76 @@ impl Comparison {
     }
 
     /// The entries that differ between the older and the newer state of a table.
-    pub fn entries(
+    pub fn entries(&mut self, tables: TablePair, keys: &KeySpan) -> Result<ChangedEntries, StoreError> {
+        let mut entries = self.of_trees(tables, keys)?;
+        let sorted = |keys: &KeySpan| {
+            let mut found: Vec<&[u8]> = buffered_keys(&entries.old, &entries.new, keys).collect();
+            found.sort_unstable();
+            found.dedup();
+            found.into_iter().map(<[u8]>::to_vec).collect::<Vec<_>>()
+        };
+        let mut buffered = match self.buffered.entry([tables.0, tables.1].map(|table| table.map(|table| table.number)))
+        {
+            Entry::Vacant(first) => {
+                first.insert(None);
+                sorted(keys)
+            }
+            Entry::Occupied(known) => {
+                let all = known.into_mut().get_or_insert_with(|| sorted(&KeySpan::default()));
+                let from_on = all[all.partition_point(|key| *key < keys.from)..].iter();
+                from_on.take_while(|key| keys.to.as_ref().is_none_or(|to| *key < to)).cloned().collect()
+            }
+        };
+        buffered.reverse();
+        entries.buffered = buffered;
+        Ok(entries)
+    }
+
+    /// Calls `each` with the keys that may differ, in no order and perhaps twice, until it breaks. It reads no long value.
+    pub fn visit_keys(
         &mut self,
-        (old, new): (Option<StoredTable>, Option<StoredTable>),
+        tables: TablePair,
         keys: &KeySpan,
-    ) -> Result<ChangedEntries, StoreError> {
+        mut each: impl FnMut(&[u8]) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, StoreError> {
+        let mut entries = self.of_trees(tables, keys)?;
+        let mut flow = buffered_keys(&entries.old, &entries.new, keys).try_for_each(&mut each);
+        while flow.is_continue()
+            && let Some(change) = entries.next_of_trees()?
+        {
+            flow = each(&change.key);
+        }
+        Ok(flow)
+    }
+
+    /// The entries of a name in the older and in the newer state.
+    pub fn table_entries(&self, name: &str) -> Result<[Option<TableEntry>; 2], StoreError> {
+        Ok([self.old.table(name)?.map(Cow::into_owned), self.new.table(name)?.map(Cow::into_owned)])
+    }
+
+    /// None if finding them would take more than `most` reads of pages.
+    pub fn changed_tables(&mut self, most: usize) -> Result<Option<ChangedTables>, StoreError> {
+        let Some(catalogue) = self.new.catalogue()? else { return Ok(None) };
+        let pages = self.pages()?;
+        if pages.len() > most || self.old.catalogue()? != Some(catalogue) {
+            return Ok(None);
+        }
+        let old = self.old.layers()?.unwrap_or_default();
+        let new = self.new.layers()?.unwrap_or_default();
+        let mut numbers = BTreeSet::new();
+        numbers.extend(old.tables_beyond(&new).chain(new.tables_beyond(&old)));
+        for page in pages.iter() {
+            match self.new.read(*page) {
+                // Its parent has changed, too.
+                Err(StoreError::Read(ReadError::NoSuchPage(_))) => (),
+                bytes => numbers.extend(Node::open(&bytes?).ok().map(|node| node.place().table)),
+            }
+        }
+        Ok(Some((numbers, catalogue.changed_names(&self.old, &self.new, pages)?)))
+    }
+
+    /// The entries in which the trees differ, without the buffered ones.
+    fn of_trees(&mut self, (old, new): TablePair, keys: &KeySpan) -> Result<ChangedEntries, StoreError> {
         let how = match (old.map(|table| table.tree), new.map(|table| table.tree)) {
             (Some(before), Some(after)) if before == after => {
                 let pages = self.pages()?;
@@ -98,7 +176,7 @@ impl Comparison {
         };
         let old = TableState::new(&self.old, old)?;
         let new = TableState::new(&self.new, new)?;
-        Ok(ChangedEntries { buffered: buffered_keys(&old, &new, keys), old, new, how, of_trees: None })
+        Ok(ChangedEntries { buffered: Vec::new(), old, new, how, of_trees: None })
     }
 
     fn pages(&mut self) -> Result<Arc<BTreeSet<PageId>>, StoreError> {
@@ -129,24 +207,20 @@ impl TableState {
     }
 }
 
-/// The keys that may differ although the trees agree on them, the highest one first.
-fn buffered_keys(old: &TableState, new: &TableState, keys: &KeySpan) -> Vec<Vec<u8>> {
+/// The keys that may differ although the trees agree on them, in no order and perhaps twice.
+fn buffered_keys<'s>(old: &'s TableState, new: &'s TableState, keys: &KeySpan) -> impl Iterator<Item = &'s [u8]> {
     let sides = [(old.table, &old.layers), (new.table, &new.layers)];
     let pairs = [(sides[0], sides[1].1), (sides[1], sides[0].1)];
     let hides = |((table, own), other): &((Option<StoredTable>, &Arc<BufferLayers>), &Arc<BufferLayers>)| {
         table.is_some_and(|table| own.hides_more_than(other, table.number))
     };
     let all = old.table != new.table || pairs.iter().any(hides);
-    let range = (keys.from.clone(), keys.to.clone());
-    let mut found = Vec::new();
-    for ((table, own), other) in pairs {
+    let found = pairs.into_iter().flat_map(move |((table, own), other)| {
         let number = table.map(|table| table.number);
-        let entries = own.entries_beyond(other, all).filter(|entry| Some(entry.table) == number);
-        found.extend(entries.map(|entry| entry.key).filter(|key| ranges::contains(&range, key)));
-    }
-    found.sort_unstable();
-    found.dedup();
-    found.into_iter().rev().map(<[u8]>::to_vec).collect()
+        own.entries_beyond(other, all).filter(move |entry| Some(entry.table) == number)
+    });
+    let range = (keys.from.clone(), keys.to.clone());
+    found.map(|entry| entry.key).filter(move |key| ranges::contains(&range, key))
 }
 
 /// [`Changes`] as bytes.
@@ -156,7 +230,7 @@ pub(crate) struct ChangedEntries {
     how: How,
     /// The next key in which the trees differ, once it was found.
     of_trees: Option<diff::ChangedKey>,
-    /// See [`buffered_keys`].
+    /// See [`buffered_keys`]. The highest one comes first.
     buffered: Vec<Vec<u8>>,
 }
 

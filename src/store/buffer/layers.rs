@@ -97,6 +97,12 @@ impl BufferLayers {
         versions.map(|version| version.entry).filter(|entry| entry.kind != JournalKind::HideRange)
     }
 
+    /// The table of each entry that `other` does not have.
+    pub fn tables_beyond(&self, other: &BufferLayers) -> impl Iterator<Item = u32> {
+        let versions = self.0.iter().flat_map(|layer| layer.buffer.versions(other.end_in(layer), layer.end));
+        versions.map(|version| version.entry.table)
+    }
+
     /// Whether it hides a range of this table that `other` does not.
     pub fn hides_more_than(&self, other: &BufferLayers, table: u32) -> bool {
         self.0.iter().any(|layer| {

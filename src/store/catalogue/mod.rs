@@ -18,12 +18,15 @@ use crate::error::{Undecodable, WriteError};
 use crate::store::catalogue::old_files::OldPart;
 use crate::store::error::StoreError;
 use crate::store::tree::blocks::{Blocks, Detached};
+use crate::store::tree::diff::{Diff, KeySpan};
 use crate::store::tree::node::{self, CellValue, Damage};
 use crate::store::tree::pages::{PagesMut, ReadPages, is_zero};
 use crate::store::tree::range::Entries;
 use crate::store::tree::{Stored, Tree, check};
 use crate::store::types::{DecodeError, decode_key, decode_value, own_key, own_prefix, own_value, prefix_end};
+use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::sync::Arc;
 
 /// The begin of page 0: the mark, the version of the layout, and the catalogue's root.
 const MARK: &[u8; 8] = b"QSTORE01";
@@ -292,6 +295,22 @@ impl Catalogue {
             all.push((name, TableEntry::decode(&self.inline(value)?)?));
         }
         Ok(all)
+    }
+
+    /// The names whose entries differ between two states that have this catalogue. `changed` are the pages that differ.
+    pub fn changed_names(
+        &self,
+        old: &impl ReadPages,
+        new: &impl ReadPages,
+        changed: Arc<BTreeSet<PageId>>,
+    ) -> Result<Vec<String>, StoreError> {
+        let from = own_prefix::<(u8,)>(&(TABLE,));
+        let mut diff = Diff::within(self.tree, new, changed, &KeySpan { to: prefix_end(from.clone()), from })?;
+        let mut names = Vec::new();
+        while let Some(change) = diff.next(old, new)? {
+            names.push(decode_key::<(u8, String)>(&change.key)?.1);
+        }
+        Ok(names)
     }
 
     /// A number that no table ever had.

@@ -1,5 +1,6 @@
 //! Collections of byte keys in memory. Pure.
 
+pub(crate) mod range_index;
 pub(crate) mod ranges;
 pub(crate) mod shared_map;
 pub(crate) mod small_bytes;

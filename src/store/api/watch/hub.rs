@@ -1,5 +1,10 @@
 //! The one thread that finds the changes for all watches of a store. It also moves on the watches that nobody waits for,
 //! so that they hold no old state.
+//!
+//! A watch either follows the [group](WatchGroup), or has a position of its own. It gets one when a commit concerns it, and gives
+//! it up when it has reached the group's state again. Only the watches with a position cost a round anything.
+//!
+//! The order of locks: the group, a position, an inbox, and then the group's state or the hub's.
 
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
@@ -7,11 +12,12 @@ use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::writer::tickets::Parked;
 use crate::health::panics;
 use crate::store::api::read::ReadTxn;
+use crate::store::api::watch::group::WatchGroup;
 use crate::store::api::watch::position::{WatchPosition, WatchRound, Watched};
 use crate::store::api::watch::unread::{EncodedBatch, Unread};
 use crate::store::error::StoreError;
 use crate::volume::feed::Feed;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
@@ -22,6 +28,8 @@ use std::time::{Duration, Instant};
 const AGAIN: Duration = Duration::from_millis(5);
 /// After a round the thread rests as long as the round took, and at most this long. So commits keep their processors.
 const REST_MAX: Duration = Duration::from_millis(20);
+/// After a round that has concerned no watch it rests this many times as long.
+const REST_IF_IDLE: u32 = 16;
 
 /// Lets a thread sleep until a waker wakes it.
 pub(super) struct Sleeper(pub Parked);
@@ -35,23 +43,44 @@ impl Wake for Sleeper {
 /// The watches of one store or member.
 pub(crate) struct WatchHub {
     pub(super) feed: Feed,
+    /// Held for a round, so never taken by a user.
+    group: Mutex<WatchGroup<Weak<Subscription>>>,
+    /// The state of the group, while it has members. It changes only after the watches that are concerned have left.
+    group_state: Mutex<Option<Arc<ReadTxn>>>,
     state: Mutex<HubState>,
     sleeper: Arc<Sleeper>,
+    /// The steps that rounds have made for single watches.
+    #[cfg(test)]
+    steps: Mutex<usize>,
 }
 
 #[derive(Default)]
 struct HubState {
-    watches: BTreeMap<u64, Weak<Subscription>>,
+    /// The number of watches.
+    count: usize,
+    /// Those that have a position.
+    single: BTreeMap<u64, Weak<Subscription>>,
+    /// Those that were dropped since the last round. The group may still have them.
+    dropped: Vec<u64>,
     next: u64,
     has_thread: bool,
+}
+
+/// The result of a round.
+struct RoundEnd {
+    /// An address that the watches have reached; none if all of them wait for their users.
+    seen: Option<Lsn>,
+    /// No watch had to be moved by itself.
+    was_idle: bool,
 }
 
 /// The part of a watch that its user and the thread share. The thread ends when the last one is dropped.
 pub(super) struct Subscription {
     pub hub: Arc<WatchHub>,
     number: u64,
-    /// Held while disks are read, so never taken by a future.
-    position: Mutex<WatchPosition>,
+    watched: Watched,
+    /// None while it follows the group. Held while disks are read, so never taken by a future.
+    position: Mutex<Option<WatchPosition>>,
     inbox: Mutex<Inbox>,
 }
 
@@ -61,12 +90,22 @@ struct Inbox {
     error: Option<StoreError>,
     /// There was an error. The thread tries again only when the user waits again.
     is_paused: bool,
+    /// The watch has no position, and no changes up to the group's state but the unread ones.
+    follows_group: bool,
     waker: Option<Waker>,
 }
 
 impl WatchHub {
     pub fn new(feed: Feed) -> Arc<WatchHub> {
-        Arc::new(WatchHub { feed, state: Mutex::default(), sleeper: Arc::new(Sleeper(Parked::new())) })
+        Arc::new(WatchHub {
+            feed,
+            group: Mutex::new(WatchGroup::new()),
+            group_state: Mutex::default(),
+            state: Mutex::default(),
+            sleeper: Arc::new(Sleeper(Parked::new())),
+            #[cfg(test)]
+            steps: Mutex::default(),
+        })
     }
 
     /// Begins to find the changes after a state.
@@ -75,8 +114,9 @@ impl WatchHub {
         watched: Watched,
         base: ReadTxn,
     ) -> Result<Arc<Subscription>, StoreError> {
-        let inbox = Inbox { unread: Unread::new(base.lsn()), error: None, is_paused: false, waker: None };
-        let position = WatchPosition::new(watched, Arc::new(base));
+        let inbox =
+            Inbox { unread: Unread::new(base.lsn()), error: None, is_paused: false, follows_group: false, waker: None };
+        let position = Mutex::new(Some(WatchPosition::new(watched.clone(), Arc::new(base))));
         let mut state = self.state.lock();
         if !state.has_thread {
             let hub = self.clone();
@@ -86,8 +126,9 @@ impl WatchHub {
         }
         let number = state.next;
         state.next += 1;
-        let new = Arc::new(Subscription { hub: self.clone(), number, position: position.into(), inbox: inbox.into() });
-        state.watches.insert(number, Arc::downgrade(&new));
+        let new = Arc::new(Subscription { hub: self.clone(), number, watched, position, inbox: inbox.into() });
+        state.count += 1;
+        state.single.insert(number, Arc::downgrade(&new));
         self.wake();
         Ok(new)
     }
@@ -98,20 +139,29 @@ impl WatchHub {
 
     /// Finds the changes that are durable now, before a close makes them unreadable.
     pub fn catch_up(&self) {
-        if self.feed.check_here().is_err() {
-            return;
-        }
-        let watches: Vec<_> = self.state.lock().watches.values().cloned().collect();
-        if !watches.is_empty() {
-            self.round(&watches);
+        if self.feed.check_here().is_ok() && self.state.lock().count > 0 {
+            self.round();
         }
     }
 
-    /// All watches. If there are none, the thread must end.
-    fn watches(&self) -> Option<Vec<Weak<Subscription>>> {
+    /// Whether any watch is left. If not, the thread must end.
+    fn keeps_thread(&self) -> bool {
+        let mut group = self.group.lock();
         let mut state = self.state.lock();
-        state.has_thread = !state.watches.is_empty();
-        state.has_thread.then(|| state.watches.values().cloned().collect())
+        state.has_thread = state.count > 0;
+        if state.has_thread {
+            return true;
+        }
+        state.dropped.clear();
+        drop(state);
+        *group = WatchGroup::new();
+        self.set_group_state(None);
+        false
+    }
+
+    fn set_group_state(&self, state: Option<Arc<ReadTxn>>) {
+        let earlier = std::mem::replace(&mut *self.group_state.lock(), state);
+        drop(earlier);
     }
 
     fn run(&self) {
@@ -120,12 +170,13 @@ impl WatchHub {
         let sleep_max = (self.feed.view_time() / 4).clamp(AGAIN, NEVER);
         let mut last = None;
         let mut has_slept = true;
-        while let Some(watches) = self.watches() {
+        while self.keeps_thread() {
             let begun = Instant::now();
-            let seen = self.round(&watches);
+            let RoundEnd { seen, was_idle } = self.round();
             let is_held_up = !has_slept && seen.is_some() && seen == last;
             last = seen;
-            std::thread::sleep(if is_held_up { AGAIN } else { begun.elapsed().min(REST_MAX) });
+            let rest = begun.elapsed() * if was_idle { REST_IF_IDLE } else { 1 };
+            std::thread::sleep(if is_held_up { AGAIN } else { rest.min(REST_MAX) });
             has_slept = match seen {
                 Some(seen) => self.feed.sleep(seen, &waker, || self.sleeper.0.park(sleep_max)),
                 None => {
@@ -136,18 +187,61 @@ impl WatchHub {
         }
     }
 
-    /// Moves each watch on. Returns an address that they have reached; none if all of them wait for their users.
-    fn round(&self, watches: &[Weak<Subscription>]) -> Option<Lsn> {
+    /// Moves the group on, and then each watch that has a position.
+    fn round(&self) -> RoundEnd {
+        let mut group = self.group.lock();
         let seen = self.feed.newest().lsn();
         let mut round = WatchRound::new(&self.feed);
-        let mut any_goes_on = false;
-        for watch in watches.iter().filter_map(Weak::upgrade) {
-            match panics::caught(|| watch.advance(&mut round)) {
-                Ok(goes_on) => any_goes_on |= goes_on,
+        let dropped = std::mem::take(&mut self.state.lock().dropped);
+        dropped.into_iter().for_each(|number| drop(group.remove(number)));
+        self.move_group(&mut group, &mut round);
+        let single: Vec<_> = self.state.lock().single.values().cloned().collect();
+        let mut any_goes_on = !group.is_empty();
+        for watch in single.iter().filter_map(Weak::upgrade) {
+            #[cfg(test)]
+            {
+                *self.steps.lock() += 1;
+            }
+            let step = || {
+                let mut position = watch.position.lock();
+                watch.advance(&mut position, &mut round).then(|| watch.join(&mut position, &mut group))
+            };
+            match panics::caught(step) {
+                Ok(moved) => any_goes_on |= moved.is_some(),
                 Err(why) => watch.deliver(|inbox| inbox.fail(StoreError::Other(why.into()))),
             }
         }
-        any_goes_on.then_some(seen)
+        RoundEnd { seen: any_goes_on.then_some(seen), was_idle: single.is_empty() }
+    }
+
+    /// Brings the group to the round's state. The watches that this concerns stay behind, with positions of their own.
+    fn move_group(&self, group: &mut WatchGroup<Weak<Subscription>>, round: &mut WatchRound<'_>) {
+        let Some(old) = self.group_state.lock().clone() else { return };
+        let mut concerned = Vec::new();
+        let compare = || {
+            round.feed_end().map_or(Ok(()), Err)?;
+            let new = round.newest()?;
+            if new.lsn() > old.lsn() && !group.is_empty() {
+                group.take_concerned(round.comparison(&old, &new), &mut concerned)?;
+            }
+            // A view is revoked at a certain age, even if nothing has changed.
+            Ok::<_, StoreError>(if new.lsn() < old.lsn() { old.clone() } else { new })
+        };
+        let new = panics::caught(compare).ok().and_then(Result::ok);
+        if new.is_none() {
+            // Each watch meets the error again, and gets past it or reports it.
+            group.take_all(&mut concerned);
+        }
+        concerned.iter().filter_map(Weak::upgrade).for_each(|watch| watch.leave_group(&mut watch.position.lock()));
+        self.set_group_state(new.filter(|_| !group.is_empty()));
+    }
+
+    /// The steps for single watches and the lookups of the group so far, if all watches follow it and it has reached an address.
+    #[cfg(test)]
+    pub(super) fn work_at(&self, lsn: Lsn) -> Option<(usize, usize)> {
+        let group = self.group.lock();
+        let is_there = self.group_state.lock().as_ref().is_some_and(|state| state.lsn() >= lsn);
+        (is_there && self.state.lock().single.is_empty()).then(|| (*self.steps.lock(), group.lookups))
     }
 }
 
@@ -159,10 +253,63 @@ impl Inbox {
 }
 
 impl Subscription {
+    /// The inbox, which knows how far the group has come.
+    fn inbox(&self) -> MutexGuard<'_, Inbox> {
+        let mut inbox = self.inbox.lock();
+        self.note_group_state(&mut inbox);
+        inbox
+    }
+
+    /// Returns the group's state, if the watch follows it.
+    fn note_group_state(&self, inbox: &mut Inbox) -> Option<Arc<ReadTxn>> {
+        let state = inbox.follows_group.then(|| self.hub.group_state.lock().clone())??;
+        inbox.unread.add(Vec::new(), Some(state.lsn()));
+        Some(state)
+    }
+
+    /// Takes the group's state as its own position, unless it has one.
+    fn leave_group(self: &Arc<Self>, position: &mut Option<WatchPosition>) {
+        let mut inbox = self.inbox.lock();
+        let Some(state) = self.note_group_state(&mut inbox) else { return };
+        inbox.follows_group = false;
+        *position = Some(WatchPosition::new(self.watched.clone(), state));
+        self.hub.state.lock().single.insert(self.number, Arc::downgrade(self));
+    }
+
+    /// Gives up its position, if that is the group's state or the group has none.
+    fn join(self: &Arc<Self>, position: &mut Option<WatchPosition>, group: &mut WatchGroup<Weak<Subscription>>) {
+        let Some(own) = position.as_ref().and_then(WatchPosition::reached) else { return };
+        let state = self.hub.group_state.lock().clone().unwrap_or_else(|| own.clone());
+        if state.lsn() != own.lsn() || self.inbox.lock().is_paused {
+            return;
+        }
+        // After an error it keeps its position, and its next step reports that.
+        if group.add(self.number, &self.watched, Arc::downgrade(self), &state).is_ok() {
+            self.hub.set_group_state(Some(state));
+            self.inbox.lock().follows_group = true;
+            self.hub.state.lock().single.remove(&self.number);
+            *position = None;
+        }
+    }
+
+    /// Finds the changes that are durable now, in the caller's thread.
+    pub fn catch_up(self: &Arc<Self>) {
+        let feed = &self.hub.feed;
+        let mut round = WatchRound::new(feed);
+        let newest = feed.newest().lsn();
+        let followed = self.note_group_state(&mut self.inbox.lock()).map(|state| state.lsn());
+        if followed.is_some_and(|lsn| lsn >= newest) && round.feed_end().is_none() {
+            return;
+        }
+        let mut position = self.position.lock();
+        self.leave_group(&mut position);
+        self.advance(&mut position, &mut round);
+    }
+
     /// Finds the changes up to the round's state, as far as there is space for them. It reads disks. Returns false if the watch
     /// cannot go on before its user has taken changes or an error.
-    pub fn advance(&self, round: &mut WatchRound<'_>) -> bool {
-        let mut position = self.position.lock();
+    fn advance(&self, position: &mut Option<WatchPosition>, round: &mut WatchRound<'_>) -> bool {
+        let Some(position) = position else { return true };
         loop {
             let inbox = self.inbox.lock();
             let free_space = inbox.unread.free_space();
@@ -208,7 +355,7 @@ impl Subscription {
     /// Takes the unread changes, or else the error. It never blocks.
     pub fn poll(&self, waker: &Waker) -> Poll<Result<EncodedBatch, StoreError>> {
         let is_resumed = self.resume();
-        let mut inbox = self.inbox.lock();
+        let mut inbox = self.inbox();
         let was_full = inbox.unread.free_space() == 0;
         let taken = inbox.unread.take().map(Ok).or_else(|| inbox.error.take().map(Err));
         let earlier = std::mem::replace(&mut inbox.waker, taken.is_none().then(|| waker.clone()));
@@ -226,7 +373,7 @@ impl Subscription {
     }
 
     pub fn taken(&self) -> Lsn {
-        self.inbox.lock().unread.taken()
+        self.inbox().unread.taken()
     }
 }
 
@@ -236,8 +383,10 @@ impl Drop for Subscription {
             return;
         }
         let mut state = self.hub.state.lock();
-        state.watches.remove(&self.number);
-        if state.watches.is_empty() {
+        state.count -= 1;
+        state.single.remove(&self.number);
+        state.dropped.push(self.number);
+        if state.count == 0 {
             self.hub.wake();
         }
     }

@@ -1,7 +1,10 @@
 //! Watches: waiting for the changes of a table.
 
+mod group;
 pub(crate) mod hub;
 mod position;
+#[cfg(test)]
+mod tests;
 mod unread;
 
 use crate::base::lsn::Lsn;
@@ -13,7 +16,7 @@ use crate::store::api::member::StoreMember;
 use crate::store::api::read::ReadTxn;
 use crate::store::api::since::{Change, EncodedChange, find_table};
 use crate::store::api::watch::hub::{Sleeper, Subscription, WatchHub};
-use crate::store::api::watch::position::{WatchRound, Watched, state_at};
+use crate::store::api::watch::position::{Watched, state_at};
 use crate::store::api::watch::unread::EncodedBatch;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::KeySpan;
@@ -188,12 +191,11 @@ impl<K: Key, V: Value> Watch<K, V> {
     /// Those of [`Watch::wait`].
     pub fn wait_for(&mut self, most: Duration) -> Result<Option<ChangeBatch<K, V>>, StoreError> {
         let begun = Instant::now();
-        let feed = &self.subscription.hub.feed;
-        feed.check_here()?;
+        self.subscription.hub.feed.check_here()?;
         if self.subscription.resume() {
             self.subscription.hub.wake();
         }
-        self.subscription.advance(&mut WatchRound::new(feed));
+        self.subscription.catch_up();
         let sleeper = Arc::new(Sleeper(Parked::new()));
         let waker = Waker::from(sleeper.clone());
         loop {

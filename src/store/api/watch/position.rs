@@ -41,21 +41,25 @@ impl<'f> WatchRound<'f> {
         if self.was_live { None } else { self.feed.check_live().err().map(StoreError::from) }
     }
 
-    fn newest(&mut self) -> Result<Arc<ReadTxn>, StoreError> {
+    pub fn newest(&mut self) -> Result<Arc<ReadTxn>, StoreError> {
         match &self.newest {
             Some(newest) => Ok(newest.clone()),
             None => Ok(self.newest.insert(Arc::new(ReadTxn::of(self.feed.newest())?)).clone()),
         }
     }
 
-    fn changes(&mut self, old: &ReadTxn, new: &ReadTxn, watched: &Watched) -> Result<ChangedEntries, StoreError> {
+    pub fn comparison(&mut self, old: &ReadTxn, new: &ReadTxn) -> &mut Comparison {
         let known = self.compared.iter().position(|comparison| comparison.is_of(old, new));
         if known.is_none() {
             self.compared.push(Comparison::new(old, new));
         }
         let at = known.unwrap_or(self.compared.len() - 1);
+        &mut self.compared[at]
+    }
+
+    fn changes(&mut self, old: &ReadTxn, new: &ReadTxn, watched: &Watched) -> Result<ChangedEntries, StoreError> {
         let tables = ((watched.find)(old, &watched.table)?, (watched.find)(new, &watched.table)?);
-        self.compared[at].entries(tables, &watched.keys)
+        self.comparison(old, new).entries(tables, &watched.keys)
     }
 }
 
@@ -127,6 +131,11 @@ fn renewed(feed: &Feed, state: &Arc<ReadTxn>) -> Result<Arc<ReadTxn>, StoreError
 impl WatchPosition {
     pub fn new(watched: Watched, base: Arc<ReadTxn>) -> WatchPosition {
         WatchPosition { watched, base, rest: None }
+    }
+
+    /// The state up to which it has found all changes, and none beyond.
+    pub fn reached(&self) -> Option<&Arc<ReadTxn>> {
+        self.rest.is_none().then_some(&self.base)
     }
 
     pub fn is_within_step(&self) -> bool {

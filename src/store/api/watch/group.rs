@@ -1,0 +1,138 @@
+//! The watches that are at the newest state that the thread knows. They move on together, and the changed keys lead to those
+//! that they concern. So the others cost nothing.
+
+use crate::store::api::read::ReadTxn;
+use crate::store::api::since::Comparison;
+use crate::store::api::watch::position::Watched;
+use crate::store::buffer::stored::StoredTable;
+use crate::store::collections::range_index::RangeIndex;
+use crate::store::error::StoreError;
+use crate::store::tree::diff::KeySpan;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+/// With more changed keys than this for each watch of a table, it costs less if each watch compares its own range.
+const KEYS_A_WATCH: usize = 64;
+
+/// The watches of one name.
+struct WatchedTable {
+    /// The number of the table that has the name in the group's state.
+    number: Option<u32>,
+    ranges: RangeIndex,
+    watches: BTreeSet<u64>,
+}
+
+/// Watches by their numbers, each with a handle `H`.
+pub(super) struct WatchGroup<H> {
+    members: BTreeMap<u64, (Watched, H)>,
+    tables: BTreeMap<String, WatchedTable>,
+    names: BTreeMap<u32, String>,
+    /// The tables and the keys that were looked up.
+    #[cfg(test)]
+    pub lookups: usize,
+}
+
+impl<H> WatchGroup<H> {
+    pub fn new() -> WatchGroup<H> {
+        WatchGroup {
+            members: BTreeMap::new(),
+            tables: BTreeMap::new(),
+            names: BTreeMap::new(),
+            #[cfg(test)]
+            lookups: 0,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    /// Adds a watch that has reached the group's state, unless it is a member.
+    pub fn add(&mut self, number: u64, watched: &Watched, handle: H, state: &ReadTxn) -> Result<(), StoreError> {
+        if self.members.contains_key(&number) {
+            return Ok(());
+        }
+        let stored = (watched.find)(state, &watched.table)?.map(|table| table.number);
+        let new = || WatchedTable { number: stored, ranges: RangeIndex::default(), watches: BTreeSet::new() };
+        let table = self.tables.entry(watched.table.clone()).or_insert_with(new);
+        table.ranges.insert((watched.keys.from.clone(), watched.keys.to.clone()), number);
+        table.watches.insert(number);
+        self.names.extend(stored.map(|stored| (stored, watched.table.clone())));
+        self.members.insert(number, (watched.clone(), handle));
+        Ok(())
+    }
+
+    pub fn remove(&mut self, number: u64) -> Option<H> {
+        let (watched, handle) = self.members.remove(&number)?;
+        if let Some(table) = self.tables.get_mut(&watched.table) {
+            table.ranges.remove(&watched.keys.from, number);
+            table.watches.remove(&number);
+            if table.watches.is_empty() {
+                table.number.and_then(|stored| self.names.remove(&stored));
+                self.tables.remove(&watched.table);
+            }
+        }
+        Some(handle)
+    }
+
+    pub fn take_all(&mut self, taken: &mut Vec<H>) {
+        self.tables.clear();
+        self.names.clear();
+        taken.extend(std::mem::take(&mut self.members).into_values().map(|(_, handle)| handle));
+    }
+
+    /// Takes out the watches that may have changes between the group's state and a newer one. After an error any may.
+    pub fn take_concerned(&mut self, comparison: &mut Comparison, taken: &mut Vec<H>) -> Result<(), StoreError> {
+        let names: BTreeSet<String> = match comparison.changed_tables(self.tables.len())? {
+            Some((numbers, names)) => {
+                numbers.iter().filter_map(|number| self.names.get(number).cloned()).chain(names).collect()
+            }
+            None => self.tables.keys().cloned().collect(),
+        };
+        for name in names {
+            // Each watch meets an error of its own range again, and reports it.
+            if !matches!(self.take_by_keys(comparison, &name, taken), Ok(ControlFlow::Continue(()))) {
+                let all = self.tables.get(&name).map(|table| table.watches.clone()).unwrap_or_default();
+                taken.extend(all.into_iter().filter_map(|number| self.remove(number)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes out the watches of a table's changed keys. It breaks if the other watches must compare for themselves, too.
+    fn take_by_keys(
+        &mut self,
+        comparison: &mut Comparison,
+        name: &str,
+        taken: &mut Vec<H>,
+    ) -> Result<ControlFlow<()>, StoreError> {
+        let Some(table) = self.tables.get(name) else { return Ok(ControlFlow::Continue(())) };
+        let Some((from, to)) = table.ranges.around_all() else { return Ok(ControlFlow::Continue(())) };
+        let mut keys_left = KEYS_A_WATCH * table.watches.len();
+        #[cfg(test)]
+        {
+            self.lookups += 1;
+        }
+        let [old, new] = comparison.table_entries(name)?;
+        // Another table has got the name, and may have other types.
+        if old.as_ref().map(|entry| entry.number) != new.as_ref().map(|entry| entry.number) {
+            return Ok(ControlFlow::Break(()));
+        }
+        let [old, new] = [old, new].map(|entry| entry.map(|entry| StoredTable::of(name, &entry)));
+        comparison.visit_keys((old, new), &KeySpan { from, to }, |key| {
+            #[cfg(test)]
+            {
+                self.lookups += 1;
+            }
+            while let Some(number) = self.tables.get(name).and_then(|table| table.ranges.find(key)) {
+                taken.extend(self.remove(number));
+            }
+            keys_left -= 1;
+            if keys_left > 0 && self.tables.contains_key(name) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })
+    }
+}

@@ -1,0 +1,174 @@
+//! Numbered ranges of keys that may overlap, found by a key. Pure.
+//!
+//! It is an interval tree: a treap in order of the ranges' begins, in which each node knows the highest end below it.
+
+use crate::store::collections::ranges::ByteRange;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+/// The first key behind a range.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum End {
+    Key(Arc<[u8]>),
+    Open,
+}
+
+impl End {
+    fn is_above(&self, key: &[u8]) -> bool {
+        match self {
+            End::Key(end) => key < &end[..],
+            End::Open => true,
+        }
+    }
+}
+
+type Link = Option<Box<Node>>;
+
+struct Node {
+    from: Vec<u8>,
+    number: u64,
+    to: End,
+    /// The highest end of this node and those below it.
+    reach: End,
+    left: Link,
+    right: Link,
+}
+
+impl Node {
+    fn order(&self) -> (&[u8], u64) {
+        (&self.from, self.number)
+    }
+
+    /// No node below it has a higher one. A hash keeps the tree low, in whatever order the ranges come.
+    fn priority(&self) -> u64 {
+        foldhash::quality::FixedState::default().hash_one(self.number)
+    }
+
+    /// The node after a change of its children.
+    fn updated(mut self: Box<Node>) -> Link {
+        let below = self.left.iter().chain(&self.right).map(|child| &child.reach);
+        self.reach = below.fold(&self.to, Ord::max).clone();
+        Some(self)
+    }
+}
+
+/// The nodes below a place in the order, and the others.
+fn split(link: Link, at: (&[u8], u64)) -> (Link, Link) {
+    let Some(mut node) = link else { return (None, None) };
+    if node.order() < at {
+        let (low, high) = split(node.right.take(), at);
+        node.right = low;
+        (node.updated(), high)
+    } else {
+        let (low, high) = split(node.left.take(), at);
+        node.left = high;
+        (low, node.updated())
+    }
+}
+
+/// All nodes of `low` come before those of `high`.
+fn join(low: Link, high: Link) -> Link {
+    match (low, high) {
+        (Some(mut low), Some(high)) if low.priority() > high.priority() => {
+            low.right = join(low.right.take(), Some(high));
+            low.updated()
+        }
+        (Some(low), Some(mut high)) => {
+            high.left = join(Some(low), high.left.take());
+            high.updated()
+        }
+        (low, high) => low.or(high),
+    }
+}
+
+/// Each call takes a time that grows with the logarithm of the number of ranges.
+#[derive(Default)]
+pub(crate) struct RangeIndex(Link);
+
+impl RangeIndex {
+    /// No other range has this number, which is below `u64::MAX`.
+    pub fn insert(&mut self, (from, to): ByteRange, number: u64) {
+        let to = to.map_or(End::Open, |to| End::Key(to.into()));
+        let (low, high) = split(self.0.take(), (&from, number));
+        let node = Node { from, number, reach: to.clone(), to, left: None, right: None };
+        self.0 = join(join(low, Some(Box::new(node))), high);
+    }
+
+    /// Removes the range with this begin and this number.
+    pub fn remove(&mut self, from: &[u8], number: u64) {
+        let (low, rest) = split(self.0.take(), (from, number));
+        let (_, high) = split(rest, (from, number + 1));
+        self.0 = join(low, high);
+    }
+
+    /// The number of one of the ranges that have this key.
+    pub fn find(&self, key: &[u8]) -> Option<u64> {
+        let reaches = |link: &Link| link.as_ref().is_some_and(|node| node.reach.is_above(key));
+        let mut node = self.0.as_ref().filter(|_| reaches(&self.0))?;
+        loop {
+            node = if key < &node.from[..] || reaches(&node.left) {
+                node.left.as_ref()?
+            } else if node.to.is_above(key) {
+                return Some(node.number);
+            } else {
+                node.right.as_ref()?
+            };
+        }
+    }
+
+    /// A range that has all others. None if there are none.
+    pub fn around_all(&self) -> Option<ByteRange> {
+        let root = self.0.as_ref()?;
+        let first = std::iter::successors(Some(root), |node| node.left.as_ref()).last()?;
+        let to = match &root.reach {
+            End::Key(end) => Some(end.to_vec()),
+            End::Open => None,
+        };
+        Some((first.from.clone(), to))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::collections::ranges::{around_both, contains, key_after};
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn ranges_that_come_in_order_make_a_low_tree() {
+        fn height(link: &Link) -> usize {
+            link.as_ref().map_or(0, |node| 1 + height(&node.left).max(height(&node.right)))
+        }
+        let mut index = RangeIndex::default();
+        for number in 0..4096_u64 {
+            let key = number.to_be_bytes();
+            index.insert((key.to_vec(), Some(key_after(&key))), number);
+        }
+        assert!(height(&index.0) < 48, "{}", height(&index.0));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+        #[test]
+        fn a_key_finds_the_ranges_that_have_it(steps in prop::collection::vec((0u8..4, 0u8..20, 0u8..21), 0..60)) {
+            let mut index = RangeIndex::default();
+            let mut model = BTreeMap::<u64, ByteRange>::new();
+            for (number, (kind, a, b)) in (0..).zip(steps) {
+                if kind > 0 {
+                    let range = (vec![a], (b < 20).then(|| vec![b]));
+                    index.insert(range.clone(), number);
+                    model.insert(number, range);
+                } else {
+                    while let Some(found) = index.find(&[a]) {
+                        let range = model.remove(&found).unwrap();
+                        prop_assert!(contains(&range, &[a]));
+                        index.remove(&range.0, found);
+                    }
+                    prop_assert!(!model.values().any(|range| contains(range, &[a])));
+                }
+                prop_assert_eq!(index.around_all(), model.values().cloned().reduce(around_both));
+            }
+        }
+    }
+}
