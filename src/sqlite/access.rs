@@ -4,7 +4,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::error::CommitId;
-use crate::sqlite::database::{Database, check_no_journal, hide_wal, says_wal, spoil_counter};
+use crate::sqlite::database::{Database, check_no_journal, hide_wal, spoil_counter};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;
 use crate::sqlite::overrun;
@@ -499,7 +499,6 @@ impl Access {
 
     pub fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<(), SqliteError> {
         let Some(joined) = self.following_mut() else { return self.writing()?.write_at(offset, bytes) };
-        joined.is_cache_stale |= says_wal(offset, bytes);
         let (changes, base) = joined.changes()?;
         changes.write_at(base, offset, bytes)
     }

@@ -273,8 +273,6 @@ impl Database {
 
     pub fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<(), SqliteError> {
         self.check_locked()?;
-        // The backup API copies the header of a database in WAL mode. SQLite must read it again.
-        self.is_cache_stale |= says_wal(offset, bytes);
         let written = self.with(|transaction, file| transaction.write_at(file, offset, bytes));
         if written.is_err() {
             (self.transaction, self.is_aborted) = (None, true);

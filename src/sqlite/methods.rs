@@ -4,6 +4,7 @@
 
 use crate::sqlite::access::Access;
 use crate::sqlite::attached;
+use crate::sqlite::database::{hide_wal, says_wal};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::vfs::Vfs;
 use libsqlite3_sys::{self as ffi, sqlite3_file};
@@ -126,9 +127,16 @@ unsafe extern "C" fn read(file: *mut sqlite3_file, out: *mut c_void, len: c_int,
 }
 
 unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
-    // SAFETY: SQLite passes `len` bytes.
-    let bytes = unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), len as usize) };
     let call = |file: &mut SqliteFile| {
+        // SAFETY: SQLite passes `len` bytes.
+        let passed = || unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), len as usize) };
+        // The backup API and a pragma for all attached databases write a header that says WAL. With exclusive locking SQLite never
+        // reads it again, and would ask for a WAL from then on. So the header is corrected in SQLite's cache.
+        if matches!(file, SqliteFile::Database(_)) && says_wal(offset as u64, passed()) {
+            // SAFETY: SQLite writes a database's header from a page that it has allocated, and waits for this call.
+            hide_wal(0, unsafe { std::slice::from_raw_parts_mut(bytes.cast_mut().cast(), len as usize) });
+        }
+        let bytes = passed();
         match file {
             SqliteFile::Database(db) => db.write_at(offset as u64, bytes)?,
             SqliteFile::Journal(journal) => {

@@ -137,6 +137,40 @@ fn a_database_in_wal_mode_comes_in_by_the_backup_api_or_as_a_file() {
 }
 
 #[test]
+fn wal_for_all_attached_databases_leaves_a_stored_one_usable() {
+    let (dir, store) = store();
+    let reader = open(&store, "CREATE TABLE t(n UNIQUE); INSERT INTO t VALUES (0)");
+    let mut count = 0;
+    for locking in ["normal", "exclusive"] {
+        let db = Connection::open(dir.path().join(locking)).unwrap();
+        db.execute_batch(&format!("ATTACH 'file:db?vfs={}' AS q", register(&store).unwrap())).unwrap();
+        db.execute_batch(&format!("PRAGMA locking_mode = {locking}")).unwrap();
+        for journal in ["wal", "wal", "delete", "wal"] {
+            db.execute_batch(&format!("PRAGMA journal_mode = {journal}; UPDATE q.t SET n = n + 1")).unwrap();
+            count += 1;
+            db.execute_batch("BEGIN; DELETE FROM q.t; ROLLBACK; VACUUM q").unwrap();
+            assert!(db.execute_batch("INSERT INTO q.t VALUES (-1), (-1)").is_err());
+            assert_eq!([&db, &reader].map(|db| number(db, "SELECT sum(n) FROM t")), [count; 2], "{locking} {journal}");
+        }
+        assert_eq!(number(&db, "SELECT journal_mode = 'wal' FROM pragma_journal_mode('main')"), 1);
+    }
+    let mut versions = [0; 2];
+    store.read().unwrap().file("db").unwrap().read_at(18, &mut versions).unwrap();
+    assert_eq!(versions, [1, 1], "a copy of the file needs no WAL");
+    check(&store);
+}
+
+#[test]
+fn a_backup_of_a_database_in_wal_mode_leaves_an_exclusive_connection_usable() {
+    let (dir, store) = store();
+    let plain = Connection::open(dir.path().join("plain")).unwrap();
+    plain.execute_batch("PRAGMA journal_mode = wal; CREATE TABLE t(n); INSERT INTO t VALUES (7)").unwrap();
+    let mut db = open(&store, "PRAGMA locking_mode = exclusive");
+    rusqlite::backup::Backup::new(&plain, &mut db).unwrap().run_to_completion(1, Duration::ZERO, None).unwrap();
+    assert_eq!(number(&db, "UPDATE t SET n = n + 1 RETURNING n"), 8);
+}
+
+#[test]
 fn a_rewind_ends_connections() {
     let (_dir, store) = store();
     let idle = open(&store, "CREATE TABLE t(n); INSERT INTO t VALUES (1)");
