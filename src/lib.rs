@@ -81,7 +81,7 @@ pub use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot};
 pub use crate::base::page::Page;
 pub use crate::base::secret::Secret;
 pub use crate::base::states::{
-    Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, RestoredState, Snapshot, Unsettled,
+    Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Relation, RestoredState, Snapshot, Unsettled,
 };
 pub use crate::config::keys::{KeyFault, KeyProvider, Keys};
 pub use crate::config::options::Options;
@@ -119,6 +119,7 @@ pub use crate::store::types::{
 };
 pub use crate::volume::Volume;
 pub use crate::volume::commit::Commit;
+pub use crate::volume::family::Relative;
 pub use crate::volume::history::{Point, RestorePoint};
 pub use crate::volume::member::{Member, News};
 pub use crate::volume::mtr::Mtr;

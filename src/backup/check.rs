@@ -166,7 +166,7 @@ impl Archive {
     /// # Errors
     /// [`BackupError::Mismatch`], and those of the bucket.
     pub fn check_volume(&self, volume: &Reader) -> Result<(), BackupError> {
-        let (log, health) = (&self.states.log, volume.health());
+        let (log, health) = (&self.states.log, volume.own_health());
         let bucket = log.calls.name();
         if log.line.geometry.log != volume.view().state().reads().pages.reader.geometry().log {
             return Err(BackupError::Mismatch(format!(

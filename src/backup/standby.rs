@@ -178,7 +178,7 @@ impl Volume {
     pub fn promote_alone(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         let upstream =
-            Volume::open_read_only(at.clone(), options)?.health().upstream.filter(|upstream| upstream.follows);
+            Volume::open_read_only(at.clone(), options)?.own_health().upstream.filter(|upstream| upstream.follows);
         let upstream = upstream.ok_or_else(|| OpenError::Options("the volume is no standby: open it".into()))?;
         open_promoted(&at, options, &upstream.url, None)
     }
@@ -226,7 +226,7 @@ impl Standby {
         let mut following = self.end().map_or_else(|| Following::start(&self.at, &calls, &self.options), Ok)?;
         let options = Options { upstream: Some(self.bucket.clone()), caretaker: false, ..self.options.clone() };
         // A wrong key must not fence the old writer.
-        let is_plain = Volume::open_read_only(self.at.clone(), &options)?.health().sealing.is_none();
+        let is_plain = Volume::open_read_only(self.at.clone(), &options)?.own_health().sealing.is_none();
         let backup = options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain));
         let options = options.backup(backup);
         Volume::check_backup(&options, !is_plain)?;

@@ -152,3 +152,25 @@ pub struct Backtrack {
     /// Going back to this address undoes the rewind: for 24 hours, and as long as the history window reaches.
     pub undo: Lsn,
 }
+
+/// How a volume is related to the one whose [family](crate::Volume::family) it belongs to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Relation {
+    /// It is that volume.
+    Itself,
+    /// Its parent (1), the parent of that (2), and so on.
+    Parent(usize),
+    /// Its named fork. The fork of a fork is named `PARENT/NAME`.
+    Fork(String),
+}
+
+impl std::fmt::Display for Relation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Relation::Itself => f.write_str("this volume"),
+            Relation::Parent(level) => write!(f, "{}parent", "parent's ".repeat(level.saturating_sub(1))),
+            Relation::Fork(name) => write!(f, "fork {name}"),
+        }
+    }
+}

@@ -8,6 +8,11 @@ pub(crate) const FORKS: &str = "forks";
 /// The most bytes of a fork's name.
 const FORK_NAME_MAX: usize = 64;
 
+pub(crate) fn is_fork_name(name: &str) -> bool {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+    is_plain && name.len() <= FORK_NAME_MAX && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+}
+
 /// The directories of a volume: one path, or three.
 ///
 /// In a single directory quorate makes the three AZs itself. That is good for trying out, but all copies then share one
@@ -40,8 +45,7 @@ impl Placement {
     /// # Errors
     /// [`ForkError::Name`]. Whether the fork exists is not checked.
     pub fn fork(&self, name: &str) -> Result<Placement, ForkError> {
-        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
-        if !is_plain || name.len() > FORK_NAME_MAX || !name.starts_with(|first: char| first.is_ascii_alphanumeric()) {
+        if !is_fork_name(name) {
             return Err(ForkError::Name(name.into()));
         }
         let azs = match &self.paths[..] {

@@ -109,6 +109,15 @@ const TRIES: usize = 8;
 
 /// Opens the volume at `at` for reading.
 pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
+    let volume = open_without_parent(at, options)?;
+    if let Some(azs) = volume.azs() {
+        volume.reads.base.store(parent::base_of(&volume.geometry(), azs, volume.key_store(), options)?);
+    }
+    Ok(volume)
+}
+
+/// The same, but a fork can read only its own pages, and does not count as in use.
+pub(crate) fn open_without_parent(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
     let workers = start(&azs, options)?;
     let highest_claims = || {
@@ -145,9 +154,7 @@ pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, 
     let missing = missing(&*workers, &recovered, recovered.survey.ours());
     workers.finish_open();
     let dirs = recovered.survey.own_dirs(&*workers);
-    let base = parent::base_of(&recovered.survey.geometry, &azs, &recovered.survey.key_store, options)?;
     let mut volume = ReadOnlyVolume::new(recovered, settled, dirs, ReaderSlots::Real { workers, azs }, options)?;
-    volume.reads.base.store(base);
     volume.reads.pages.reader.source.set_read_last(SlotSet::ALL.minus(volume.recovered.survey.ours()));
     volume.note_missing(missing);
     volume.is_rescue = is_rescue;

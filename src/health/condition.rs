@@ -4,6 +4,7 @@
 //! Tests then ask for its alert and its row in the manual.
 
 use crate::base::printable::steers;
+use crate::base::states::Relation;
 use std::fmt;
 use std::time::SystemTime;
 
@@ -181,6 +182,8 @@ pub struct Condition {
     pub cause: String,
     /// The steps that end it.
     pub action: String,
+    /// The volume of the family that has it. The cause of a parent's or a fork's condition begins with this, too.
+    pub relation: Relation,
 }
 
 impl Condition {
@@ -191,7 +194,14 @@ impl Condition {
 
     pub(crate) fn at(kind: ConditionKind, since: SystemTime, cause: impl fmt::Display) -> Condition {
         let cause = one_line(&cause.to_string());
-        Condition { name: kind.name().into(), severity: kind.severity(), since, cause, action: kind.action().into() }
+        Condition {
+            name: kind.name().into(),
+            severity: kind.severity(),
+            since,
+            cause,
+            action: kind.action().into(),
+            relation: Relation::Itself,
+        }
     }
 
     /// None if only a later release knows it.

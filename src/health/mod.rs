@@ -11,6 +11,7 @@ mod keys;
 pub(crate) mod members;
 pub(crate) mod metrics;
 pub(crate) mod panics;
+pub(crate) mod relatives;
 pub(crate) mod side_facts;
 pub(crate) mod status;
 pub(crate) mod verification;
@@ -153,7 +154,8 @@ pub struct Rescue {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Health {
-    /// All that is wrong now, the worst first. See [the manual](crate::manual::troubleshooting).
+    /// All that is wrong now, the worst first. See [the manual](crate::manual::troubleshooting). It includes the
+    /// conditions of named forks, and those of a fork's parents that put its data at risk: see [`Condition::relation`].
     pub conditions: Vec<Condition>,
     /// The six slots.
     pub slots: Vec<SlotHealth>,
@@ -305,7 +307,7 @@ impl Health {
         self.conditions.iter().map(|condition| condition.severity).max()
     }
 
-    /// The condition of this kind, if it holds.
+    /// The condition of this kind, if it holds. The volume's own comes before that of a parent or a fork.
     pub fn condition(&self, kind: ConditionKind) -> Option<&Condition> {
         self.conditions.iter().find(|condition| condition.name == kind.name())
     }

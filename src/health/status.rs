@@ -2,6 +2,7 @@
 //!
 //! Each line is a word and its fields, separated by tabs. A later release may add lines and fields.
 
+use crate::base::states::Relation;
 use crate::base::time::{micros_of, time_of};
 use crate::health::condition::{Condition, Severity, one_line};
 use std::time::SystemTime;
@@ -18,7 +19,7 @@ pub(crate) struct ProcessStatus {
 
 impl ProcessStatus {
     pub fn encode(&self) -> String {
-        let condition = |Condition { name, severity, since, cause, action }: &Condition| {
+        let condition = |Condition { name, severity, since, cause, action, .. }: &Condition| {
             format!("condition\t{name}\t{severity}\t{}\t{cause}\t{action}\n", micros_of(*since))
         };
         let caught_up = self.caught_up.map(|time| format!("caught_up\t{}\n", micros_of(time)));
@@ -42,6 +43,7 @@ impl ProcessStatus {
                         since: time_of(since.parse().ok()?),
                         cause: one_line(cause),
                         action: one_line(action),
+                        relation: Relation::Itself,
                     });
                 }
                 ["caught_up", time, ..] => status.caught_up = Some(time_of(time.parse().ok()?)),

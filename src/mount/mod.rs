@@ -142,7 +142,7 @@ impl Mount {
     /// # Errors
     /// The system gives no random bytes for a key.
     pub fn keep_temporary_files_apart(&self, directory: impl Into<PathBuf>) -> io::Result<()> {
-        let health = self.files.stored.store.volume().health();
+        let health = self.files.stored.store.volume().own_health();
         let directories = [directory.into()].into_iter().chain(health.azs.into_iter().map(|az| az.path));
         let space = TemporarySpace::new(directories.collect(), health.sealing.is_some())?;
         self.files.temporary.get_or_init(|| TemporaryTree::new(space));
@@ -194,7 +194,7 @@ impl std::fmt::Debug for Mount {
 /// ones. A copy of the volume's directories gets another name.
 #[must_use]
 pub fn source(store: &Store) -> String {
-    let health = store.volume().health();
+    let health = store.volume().own_health();
     let mut place = crc32fast::Hasher::new();
     place.update(health.volume.as_bytes());
     for az in &health.azs {

@@ -83,7 +83,7 @@ pub(super) fn lack(bytes: u64, free: u64, wanted: u64) -> Option<ConditionKind> 
 
 impl SpaceWatch {
     fn capacity(&self, volume: &Volume) -> Capacity {
-        let health = volume.health();
+        let health = volume.own_health();
         let slots = health.slots.iter().filter_map(|slot| {
             let disk = rustix::fs::statvfs(&slot.path).ok()?;
             Some((slot.path.metadata().ok()?.dev(), disk.f_bavail * disk.f_frsize))

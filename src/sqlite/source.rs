@@ -37,7 +37,11 @@ impl Source {
         };
         let options = Options::default().caretaker(true).allow_volatile(true).allow_remote(true);
         let named = Volume::open_read_only(Placement::new(paths), &options);
-        if named.is_ok_and(|named| own.is_of(named.health().volume)) { Ok(()) } else { Err(SqliteError::OtherVolume) }
+        if named.is_ok_and(|named| own.is_of(named.own_health().volume)) {
+            Ok(())
+        } else {
+            Err(SqliteError::OtherVolume)
+        }
     }
 }
 

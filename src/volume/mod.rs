@@ -4,6 +4,7 @@ mod breaks;
 pub(crate) mod clone;
 mod cold;
 pub(crate) mod commit;
+pub(crate) mod family;
 pub(crate) mod feed;
 mod forks;
 pub(crate) mod history;
@@ -314,7 +315,18 @@ impl Volume {
     }
 
     /// The state of the slots, the log, repair and memory, as plain numbers.
+    ///
+    /// Its conditions include those of the volume's [family](Volume::family), as a thread has last found them. A call
+    /// starts that thread if its result is older than 20 times its duration, 1 s at least and 60 s at most. It then waits
+    /// for up to 1 s, and a later call gets the result of a survey that takes longer.
     pub fn health(&self) -> Health {
+        let mut health = self.own_health();
+        self.add_relatives(&mut health);
+        health
+    }
+
+    /// The same without the conditions of parents and forks.
+    pub fn own_health(&self) -> Health {
         self.notice_successor();
         let mut health = self.handle.health();
         if let Some(azs) = self.handle.azs().filter(|_| self.is_here()) {

@@ -95,7 +95,7 @@ impl Reader {
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         self.inner.record_finding(kind, cause)?;
         // A running writer reads the findings when it is asked for its conditions.
-        self.health();
+        self.own_health();
         Ok(())
     }
 
@@ -140,15 +140,31 @@ impl Reader {
 
     /// The state of the slots and the log when the reader was opened, as plain numbers. A process that writes the
     /// volume or keeps the standby is asked for its present conditions. If it hangs, that takes four seconds.
+    ///
+    /// The conditions include those of the volume's [family](crate::Volume::family). Each call opens these volumes for
+    /// reading, one after the other.
     pub fn health(&self) -> Health {
-        let mut health = self.inner.health();
-        #[cfg(feature = "backup")]
-        self.add_lost_upstream(&mut health);
-        super::status::add_to(&mut health);
+        let mut health = self.own_health();
+        self.add_relatives(&mut health);
+        health
+    }
+
+    /// The same without the conditions of parents and forks.
+    pub fn own_health(&self) -> Health {
+        let mut health = self.health_of_log();
         // A child of the process that has opened the volume knows no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
             super::side_files::add_conditions(&mut health, azs, super::side_files::fork_names(self.inner.past()));
         }
+        health
+    }
+
+    /// The same without the conditions of settings and of forks without files.
+    pub(super) fn health_of_log(&self) -> Health {
+        let mut health = self.inner.health();
+        #[cfg(feature = "backup")]
+        self.add_lost_upstream(&mut health);
+        super::status::add_to(&mut health);
         health
     }
 

@@ -7,6 +7,7 @@ mod clocks;
 mod cold;
 mod conditions;
 mod escapes;
+mod family;
 mod files;
 mod first_hour;
 mod forks;

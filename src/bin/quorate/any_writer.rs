@@ -61,7 +61,7 @@ impl AnyWriter<'_> {
 
     pub fn members(&self) -> Result<Vec<MemberInfo>, AskError> {
         match self {
-            AnyWriter::Here(volume) => Ok(volume.health().members),
+            AnyWriter::Here(volume) => Ok(volume.own_health().members),
             AnyWriter::Elsewhere { writer, .. } => writer.members(),
         }
     }
@@ -69,14 +69,14 @@ impl AnyWriter<'_> {
     /// The health of another process's volume lacks what only the writer knows.
     pub fn health(&self) -> Result<Health, CliError> {
         match self {
-            AnyWriter::Here(volume) => Ok(volume.health()),
-            AnyWriter::Elsewhere { ctx, path, .. } => Ok(ctx.open_reader(path)?.health()),
+            AnyWriter::Here(volume) => Ok(volume.own_health()),
+            AnyWriter::Elsewhere { ctx, path, .. } => Ok(ctx.open_reader(path)?.own_health()),
         }
     }
 
     pub fn wait_repaired(&self, most: Duration) -> Result<(bool, Health), CliError> {
         let writer = match self {
-            AnyWriter::Here(volume) => return Ok((volume.wait_repaired(most), volume.health())),
+            AnyWriter::Here(volume) => return Ok((volume.wait_repaired(most), volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => writer,
         };
         let mut health = self.health()?;
@@ -90,7 +90,7 @@ impl AnyWriter<'_> {
 
     pub fn compact(&self, most: Duration) -> Result<(bool, Health), CliError> {
         match self {
-            AnyWriter::Here(volume) => Ok((volume.compact(most), volume.health())),
+            AnyWriter::Here(volume) => Ok((volume.compact(most), volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => {
                 let mut health = self.health()?;
                 Ok((writer.compact(most, &mut health)?, health))
@@ -101,7 +101,7 @@ impl AnyWriter<'_> {
     /// Another process is waited for only up to the end of the log in `health`, because it may go on writing.
     pub fn wait_cold(&self, most: Duration, mut health: Health) -> Result<(bool, Health), CliError> {
         let writer = match self {
-            AnyWriter::Here(volume) => return Ok((volume.wait_cold(most)?, volume.health())),
+            AnyWriter::Here(volume) => return Ok((volume.wait_cold(most)?, volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => writer,
         };
         let is_done = writer.wait_cold(most, &mut health)?;

@@ -4,6 +4,7 @@ pub mod backup;
 pub mod cluster;
 pub mod create;
 pub mod demo;
+pub mod family;
 pub mod files;
 pub mod forks;
 pub mod history;

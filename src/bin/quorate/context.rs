@@ -49,6 +49,8 @@ pub struct Context {
     pub audit: Option<quorate::backup::Audit>,
     /// The branch that is read, by the beginning of its name.
     branch: Option<String>,
+    /// Results are not printed.
+    is_quiet: bool,
 }
 
 impl Context {
@@ -67,11 +69,17 @@ impl Context {
             fork: None,
             audit: None,
             branch: None,
+            is_quiet: false,
         }
     }
 
     pub fn with_branch(self, branch: Option<String>) -> Context {
         Context { branch, ..self }
+    }
+
+    /// The context for work whose results are not part of the command's JSON. Its errors and warnings are printed.
+    pub fn without_json_results(&self) -> Context {
+        Context { is_quiet: self.json, ..self.clone() }
     }
 
     pub fn branch(&self) -> Option<&str> {
@@ -102,7 +110,9 @@ impl Context {
 
     /// The same for a result of several lines.
     pub fn print_lines(&self, json: Value, lines: impl IntoIterator<Item = impl Display>) -> Result<(), CliError> {
-        if self.json {
+        if self.is_quiet {
+            return Ok(());
+        } else if self.json {
             return print_line(json);
         }
         print_line(lines.into_iter().map(printable).collect::<Vec<_>>().join("\n"))
@@ -169,7 +179,7 @@ impl Context {
         // Slots may have fallen behind, the more so the longer the work took.
         progress::wait_for_copies(self, &volume, COPIES_MIN + 2 * begun.elapsed());
         if result.is_ok() {
-            copies::warn_of_missing(&volume.health());
+            copies::warn_of_missing(&volume.own_health());
         }
         close(volume);
         result
@@ -247,7 +257,7 @@ pub fn close(volume: Volume) {
 
 /// Tells what is certain, and what is not, if too few slots are good.
 fn warn_of_rescue(reader: &Reader) {
-    let Some(rescue) = reader.health().rescue else { return };
+    let Some(rescue) = reader.own_health().rescue else { return };
     let slots: Vec<String> = rescue.slots.iter().map(|slot| slot.to_string()).collect();
     let (settled, visible) = (reader.settled(), reader.visible());
     let mut text = format!(

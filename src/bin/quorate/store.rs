@@ -51,7 +51,7 @@ pub fn free_unused(store: &Store) -> Result<(), CliError> {
 fn wait_freed(store: &Store) -> Result<(), CliError> {
     store.wait_freed().map_err(|e| {
         let mut error = CliError::from(e);
-        if store.volume().health().condition(ConditionKind::MergeStuck).is_some() {
+        if store.volume().own_health().condition(ConditionKind::MergeStuck).is_some() {
             error.message = format!("the write buffer of the tables cannot be merged: {}", error.message);
         }
         error

@@ -4,7 +4,7 @@
 //! directories. Such a lock ends with its process.
 
 use crate::base::lsn::Slot;
-use crate::config::placement::{FORKS, Placement};
+use crate::config::placement::{FORKS, Placement, is_fork_name};
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
@@ -179,29 +179,50 @@ pub(crate) fn delete(parent: &Azs, fork: &Placement) -> Result<bool, OpenError> 
     Ok(was_there)
 }
 
-/// The entries of an AZ's directory of forks.
-fn entries(az: &Path) -> Result<Vec<fs::DirEntry>, OpenError> {
-    let forks = az.join(FORKS);
-    match fs::read_dir(&forks) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        listed => listed.and_then(Iterator::collect).map_err(io_at(&forks)),
+/// The names in an AZ's directory of forks.
+fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
+    match fs::read_dir(az.join(FORKS)) {
+        Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(BTreeSet::new()),
+        listed => listed?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
     }
 }
 
 /// Whether named forks lie in this AZ.
 pub(crate) fn has_forks(az: &Path) -> Result<bool, OpenError> {
-    Ok(!entries(az)?.is_empty())
+    Ok(!entries(az).map_err(io_at(&az.join(FORKS)))?.is_empty())
+}
+
+/// The forks among the entries of a volume's AZs.
+fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
+    listings.iter().flatten().filter(|name| is_fork_name(name)).cloned().collect()
+}
+
+/// The entries of the AZs that are in reach.
+fn listings(parent: &Azs) -> Result<Vec<BTreeSet<String>>, OpenError> {
+    parent.present().into_iter().flatten().map(|az| entries(az).map_err(io_at(&az.join(FORKS)))).collect()
 }
 
 /// The names of the forks that have a directory in an AZ that is in reach.
 pub(crate) fn names(parent: &Azs) -> Result<BTreeSet<String>, OpenError> {
-    let at = Placement::from(parent.paths.clone());
-    let mut names = BTreeSet::new();
-    for az in parent.present().into_iter().flatten() {
-        names.extend(entries(az)?.iter().filter_map(|entry| entry.file_name().into_string().ok()));
+    Ok(forks_among(&listings(parent)?))
+}
+
+/// The same for a volume that is not open. It bears one disk that fails or hangs.
+pub(crate) fn names_at(parent: &[PathBuf; 3]) -> Result<BTreeSet<String>, OpenError> {
+    let answers = with_short_timeout(|| each_az(parent.each_ref().map(Some), entries)).0;
+    let mut listings = Vec::new();
+    let mut has_failed = false;
+    for (az, answer) in parent.iter().zip(answers) {
+        match answer.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(listed) => listings.push(listed),
+            Err(e) if has_failed => {
+                let why = format!("the forks cannot be listed: {e}; check its disk and its permissions");
+                return Err(OpenError::Io { path: az.join(FORKS), source: io::Error::new(e.kind(), why) });
+            }
+            Err(_) => has_failed = true,
+        }
     }
-    names.retain(|name| at.fork(name).is_ok());
-    Ok(names)
+    Ok(forks_among(&listings))
 }
 
 /// The bytes that all copies of a fork take on the disks.

@@ -271,7 +271,7 @@ fn direct_io_below(path: &Path) -> io::Result<DirectIo> {
 
 /// The AZs' paths: the three that were given, or three below the single one. They are absolute, because the process may
 /// change its working directory while the volume is open.
-pub(super) fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError> {
+pub(crate) fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError> {
     let absolute = |path: &PathBuf| std::path::absolute(path).map_err(io_at(path));
     let paths = placement.paths().iter().map(absolute).collect::<Result<Vec<_>, _>>()?;
     match &paths[..] {

@@ -38,7 +38,7 @@ pub(super) fn open_control_socket(volume: &Arc<OpenVolume>) {
 fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
     Ok(match request {
         Request::Metrics => volume.health().prometheus(),
-        Request::Members => volume.health().members.encode(),
+        Request::Members => volume.own_health().members.encode(),
         Request::Snapshot { name } => {
             let Snapshot { lsn, time, held, .. } = volume.snapshot(&name)?;
             NewSnapshot { lsn, time, held }.encode()
@@ -66,9 +66,9 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
             String::new()
         }
         Request::WaitRepaired { most } => {
-            UpkeepProgress::of(volume.wait_repaired(most.min(TURN)), &volume.health()).encode()
+            UpkeepProgress::of(volume.wait_repaired(most.min(TURN)), &volume.own_health()).encode()
         }
-        Request::Compact { most } => UpkeepProgress::of(volume.compact(most.min(TURN)), &volume.health()).encode(),
+        Request::Compact { most } => UpkeepProgress::of(volume.compact(most.min(TURN)), &volume.own_health()).encode(),
         // The engine answers this itself for as long as it exists.
         Request::Status => return Err(WriteError::Closed.into()),
         Request::StopFollowing => return Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
@@ -95,7 +95,7 @@ fn name_of(point: Point) -> StateName {
 fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Refusal> {
     // The AZs' owner may ask a process of root, and must not get files made with root's rights.
     let me = rustix::process::geteuid().as_raw();
-    if volume.health().azs.iter().any(|az| az.path.metadata().is_ok_and(|az| az.uid() != me)) {
+    if volume.own_health().azs.iter().any(|az| az.path.metadata().is_ok_and(|az| az.uid() != me)) {
         return Ok(Lsn::NONE);
     }
     let view = at.map_or_else(|| Ok(volume.view()), |at| volume.view_at(at))?;
@@ -127,6 +127,6 @@ fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> 
 fn wait_cold(volume: &Volume, most: Duration, to: Lsn) -> Result<ColdProgress, Refusal> {
     let w = &volume.handle.writer;
     let is_done = w.cold.wait(to.min(w.appended()), most)?;
-    let Health { cold, device_bytes, .. } = volume.health();
+    let Health { cold, device_bytes, .. } = volume.own_health();
     Ok(ColdProgress { is_done, cold: ColdHealth { bytes_left: w.replication.bytes_to_code(to), ..cold }, device_bytes })
 }

@@ -124,7 +124,7 @@ pub fn find<E: From<ClusterError>>(open: impl Fn() -> Result<Reader, E>) -> Resu
             return Ok(None);
         };
         let holder = writer.holder();
-        match local_socket::connect(&name(&reader.health().volume.to_string(), holder.epoch), PATIENCE) {
+        match local_socket::connect(&name(&reader.own_health().volume.to_string(), holder.epoch), PATIENCE) {
             Ok(stream) => return Ok(Some(Served::greeted(stream, holder.pid)?)),
             Err(e) if e.kind() != ErrorKind::ConnectionRefused => return Err(failed(holder.pid, &e).into()),
             Err(_) if begun.elapsed() < OPENING_MAX => std::thread::sleep(RETRY_PAUSE),

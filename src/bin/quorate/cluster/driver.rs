@@ -228,7 +228,7 @@ impl ClusterDriver {
             }
             RoleNews::Lost => {
                 self.offered = None;
-                let health = self.term.as_ref().map(|term| term.volume.health());
+                let health = self.term.as_ref().map(|term| term.volume.own_health());
                 let no_quorum = health.as_ref().and_then(|health| health.condition(ConditionKind::NoWriteQuorum));
                 if let Some(Condition { cause, action, .. }) = no_quorum.filter(|_| self.is_stopping) {
                     self.error = Some(ClusterError::new(format!("the stop was not clean: {cause}; {action}")));
@@ -302,7 +302,7 @@ impl ClusterDriver {
                 self.failure = result.err();
                 if let Some((term, failure)) = self.term.as_mut().zip(self.failure.as_ref()) {
                     term.lacks_space |= failure.message.contains("No space left")
-                        || term.volume.health().condition(ConditionKind::MountFull).is_some();
+                        || term.volume.own_health().condition(ConditionKind::MountFull).is_some();
                 }
                 let was_asked = self.status.server == ServerState::Stopping && !self.decisions.is_fenced();
                 match self.failure.take_if(|_| was_asked) {

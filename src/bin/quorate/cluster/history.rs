@@ -60,7 +60,7 @@ pub struct FoundHistory {
 
 impl FoundHistory {
     pub fn read(store: &Store, kind: &ServerKind, notes: HistoryNotes) -> Result<FoundHistory, ClusterError> {
-        let health = store.volume().health();
+        let health = store.volume().own_health();
         let last =
             records::stored(store, kind, RECORD)?.and_then(|text| LastStart::decode(&String::from_utf8_lossy(&text)));
         let has_run = last.is_some() || !copies::volumes(store, kind)?.is_empty();

@@ -81,7 +81,7 @@ impl ClusterAccess {
 
     fn status(&self) -> Value {
         let mut facts = self.shared.status.lock().facts();
-        let members = self.volume.health().members;
+        let members = self.volume.own_health().members;
         facts["standbys"] = members.iter().filter(|member| member.can_take_over()).map(|member| member.pid).collect();
         facts
     }

@@ -208,7 +208,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
 
 /// Tells of a backup that this one displaces, of plain pages that go along without `plain`, and of forks that do not.
 pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket, plain: bool) -> Result<(), CliError> {
-    if let Some(other) = ctx.open_reader(volume)?.health().backup.filter(|other| other.bucket != bucket.name()) {
+    if let Some(other) = ctx.open_reader(volume)?.own_health().backup.filter(|other| other.bucket != bucket.name()) {
         warn(format!("the volume keeps log for one bucket, so the backup in {} may get a gap", other.bucket));
     }
     if !plain && has_plain_to_ship(ctx, volume, bucket) {
@@ -217,7 +217,7 @@ pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket,
              replaces them, and `quorate backup status` tells when the bucket has none",
         );
     }
-    crate::commands::forks::note_left_out(volume, "backed up: clone a fork to keep it");
+    crate::commands::forks::note_left_out(ctx, volume, "backed up: clone a fork to keep it");
     Ok(())
 }
 
@@ -234,7 +234,7 @@ fn has_plain_to_ship(ctx: &Context, volume: &VolumePath, bucket: &Bucket) -> boo
     // Only a reader without a key tells plain records from encrypted ones.
     let options = ctx.options.clone().keys(None).caretaker(true);
     let Ok(reader) = Volume::open_read_only(volume.0.clone(), &options) else { return false };
-    let health = reader.health();
+    let health = reader.own_health();
     let from = health.backup.filter(|own| own.bucket == bucket.name()).map_or(Lsn(0), |own| own.shipped);
     let mut is_plain = false;
     if health.sealing.is_some_and(|sealing| sealing.plain_bytes > 0) {
@@ -250,7 +250,7 @@ fn has_plain_to_ship(ctx: &Context, volume: &VolumePath, bucket: &Bucket) -> boo
 }
 
 fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) -> Result<(), CliError> {
-    let own = ctx.open_reader(volume)?.health().backup.map(|backup| backup.bucket);
+    let own = ctx.open_reader(volume)?.own_health().backup.map(|backup| backup.bucket);
     let bucket = bucket(&url.or(own.clone()).ok_or_else(|| no_backup(volume))?)?;
     let is_own = own.as_deref() == Some(bucket.name());
     if let Some(own) = own.filter(|_| !is_own) {

@@ -1,8 +1,8 @@
-//! The commands `fork` and `forks`, the global flag `--fork`, and the part of other commands that concerns forks.
+//! The commands `fork` and `forks`, the global flag `--fork`, and what other commands print about forks.
 
 use crate::cli_error::CliError;
 use crate::commands::protection::Protection;
-use crate::commands::settings;
+use crate::commands::{family, settings};
 use crate::context::{Context, note, warn};
 use crate::help::examples;
 use crate::input::past_state;
@@ -13,9 +13,6 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Arg, Command};
 use quorate::{Condition, Fork, ForkError, Reader};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
-use std::path::Path;
 
 /// Make a writable fork of a state, without a copy; or remove one
 ///
@@ -86,8 +83,7 @@ pub fn list(ctx: &Context, arguments: &ForksArguments) -> Result<(), CliError> {
         let name = fork.name.as_deref().unwrap_or("(scratch)");
         ctx.print(facts(fork), format_args!("{:>16}  {time}  {own:23}  {held:16}  {name}", fork.lsn.0))?;
     }
-    warn_of_unfinished(&on_disks(&arguments.volume)?, &forks);
-    Ok(())
+    family::check_own_forks(ctx, &arguments.volume)
 }
 
 pub fn facts(fork: &Fork) -> Value {
@@ -108,41 +104,6 @@ pub fn info_line(reader: &Reader) -> Option<String> {
     parts.into_iter().flatten().reduce(|all, part| format!("{all}; {part}"))
 }
 
-/// The names of the forks that have a directory. It needs no key, and bears one disk that fails.
-pub fn on_disks(path: &VolumePath) -> Result<BTreeSet<String>, CliError> {
-    let any = path.0.fork("any")?;
-    let mut names = BTreeSet::new();
-    let mut has_failed = false;
-    for directory in any.paths().iter().filter_map(|fork| fork.parent()) {
-        match names_in(directory) {
-            Ok(listed) => names.extend(listed.into_iter().filter(|name| path.0.fork(name).is_ok())),
-            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => (),
-            Err(e) if has_failed => {
-                let advice = "check its disk and its permissions";
-                return Err(CliError::new(format!(
-                    "{}: the forks cannot be listed: {e}; {advice}",
-                    directory.display()
-                )));
-            }
-            Err(_) => has_failed = true,
-        }
-    }
-    Ok(names)
-}
-
-fn names_in(directory: &Path) -> io::Result<Vec<String>> {
-    directory.read_dir()?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-}
-
-fn warn_of_unfinished(on_disks: &BTreeSet<String>, forks: &[Fork]) {
-    for name in on_disks.iter().filter(|name| !forks.iter().any(|fork| fork.name.as_ref() == Some(name))) {
-        warn(format!(
-            "the fork {name} cannot be opened, because it is unfinished or its state is of another history: \
-             `quorate fork VOLUME {name} --remove` deletes it"
-        ));
-    }
-}
-
 /// Warns of each fork whose state the volume holds, although its files are gone.
 pub fn warn_of_missing(reader: &Reader) {
     let names = reader.forks().into_iter().filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| fork.name);
@@ -152,8 +113,8 @@ pub fn warn_of_missing(reader: &Reader) {
 }
 
 /// Tells that a command leaves the named forks out. `what` ends the sentence "they are not".
-pub fn note_left_out(path: &VolumePath, what: &str) {
-    match on_disks(path).map(Vec::from_iter) {
+pub fn note_left_out(ctx: &Context, path: &VolumePath, what: &str) {
+    match family::fork_names(&ctx.options, path) {
         Ok(names) if names.is_empty() => (),
         Ok(names) => note(format!("the volume has forks ({}), and they are not {what}", names.join(", "))),
         Err(e) => warn(e.message),
@@ -166,55 +127,6 @@ fn existing(path: &VolumePath, name: &str) -> Result<VolumePath, ForkError> {
     // The open tells why a directory cannot be seen.
     let may_exist = fork.paths().iter().any(|az| !matches!(az.try_exists(), Ok(false)));
     if may_exist { Ok(VolumePath(fork)) } else { Err(ForkError::Missing(name.into())) }
-}
-
-/// The named forks that have files, each with its directories. Without a key unfinished ones are among them.
-pub fn with_files(reader: &Reader, path: &VolumePath) -> Result<Vec<(String, VolumePath)>, CliError> {
-    let mut names = on_disks(path)?;
-    if !names.is_empty() && is_readable(reader) {
-        let forks = reader.forks();
-        names.retain(|name| forks.iter().any(|fork| fork.name.as_ref() == Some(name)));
-    }
-    Ok(names.into_iter().filter_map(|name| Some((name.clone(), existing(path, &name).ok()?))).collect())
-}
-
-/// Whether the reader knows which forks the volume holds.
-fn is_readable(reader: &Reader) -> bool {
-    reader.health().sealing.is_none_or(|sealing| sealing.unlocked)
-}
-
-/// Runs `work` on a volume, and then on each of its named forks. It fails if one of them does.
-pub fn and_on_forks(
-    ctx: &Context,
-    path: &VolumePath,
-    work: &dyn Fn(&VolumePath) -> Result<(), CliError>,
-) -> Result<(), CliError> {
-    let result = work(path);
-    let names = match on_disks(path) {
-        Ok(names) if !names.is_empty() => names,
-        listed => return result.and(listed.map(drop)),
-    };
-    let reader = match ctx.open_reader(path) {
-        Ok(reader) => reader,
-        Err(e) => return result.and(Err(e)),
-    };
-    if is_readable(&reader) {
-        warn_of_unfinished(&names, &reader.forks());
-    }
-    let mut failures = Vec::new();
-    for (name, fork) in with_files(&reader, path)? {
-        ctx.print(json!({ "fork": name }), format_args!("fork {name}:"))?;
-        if let Err(e) = and_on_forks(ctx, &fork, work) {
-            failures.push(format!("fork {name}: {}", if e.message.is_empty() { "see above" } else { &e.message }));
-        }
-    }
-    match result {
-        Ok(()) if !failures.is_empty() => Err(CliError::new(failures.join("; "))),
-        result => {
-            failures.into_iter().for_each(warn);
-            result
-        }
-    }
 }
 
 /// Makes the argument VOLUME of all commands stand for a fork of that volume.

@@ -111,7 +111,7 @@ pub struct WindowArguments {
 pub fn set_window(ctx: &Context, arguments: &WindowArguments) -> Result<(), CliError> {
     let WindowArguments { volume: ref path, time, bytes } = *arguments;
     let is_smaller = || {
-        let old = ctx.open_reader(path)?.health().history;
+        let old = ctx.open_reader(path)?.own_health().history;
         Ok(old.window.is_some_and(|window| time < window || bytes < old.window_bytes))
     };
     Protection::read(ctx, path)?.check_if(is_smaller, "lower the time or the bytes of the history window")?;

@@ -91,7 +91,7 @@ pub fn run(mut ctx: Context, what: KeyCommand) -> Result<(), CliError> {
 /// `given` has the present keys.
 fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -> Result<(), CliError> {
     let keys = named(names)?.ok_or_else(|| CliError::usage("name a key"))?;
-    let before = keyless.open_reader(path)?.health();
+    let before = keyless.open_reader(path)?.own_health();
     if let Some(sealing) = &before.sealing {
         let is_removed = || Ok(!lock_out::removed(sealing, &keys.ids().map_err(CliError::new)?).is_empty());
         Protection::read(&keyless, path)?.check_if(is_removed, "remove a key")?;
@@ -111,7 +111,7 @@ fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -
         lock_out::warn_of_members(members, joining, || writer.members());
         Ok(())
     })?;
-    lock_out::warn_of_others(&before, &sealing(keyless.open_reader(path)?.health())?);
+    lock_out::warn_of_others(&before, &sealing(keyless.open_reader(path)?.own_health())?);
     list(&keyless, path)
 }
 
@@ -137,7 +137,7 @@ fn not_encrypted() -> CliError {
 fn sealing_at(ctx: &Context, path: &VolumePath) -> Result<Option<Sealing>, CliError> {
     match crate::commands::backup::of_url(ctx, path)? {
         Some(archive) => Ok(archive.sealing()?),
-        None => Ok(ctx.open_reader(path)?.health().sealing),
+        None => Ok(ctx.open_reader(path)?.own_health().sealing),
     }
 }
 
@@ -183,18 +183,19 @@ pub struct ResealArguments {
 
 pub fn reseal(ctx: Context, arguments: &ResealArguments) -> Result<(), CliError> {
     let ResealArguments { volume: path } = arguments;
-    sealing(ctx.open_reader(path)?.health())?;
+    sealing(ctx.open_reader(path)?.own_health())?;
     // The progress can be read without asking for the key each time.
     let mut keyless = ctx.clone();
     keyless.options = keyless.options.keys(None).caretaker(true);
     ctx.with_any_writer(path, |writer| {
-        let health =
-            || writer.here().map_or_else(|| keyless.open_reader(path).map(|it| it.health()), |it| Ok(it.health()));
+        let health = || {
+            writer.here().map_or_else(|| keyless.open_reader(path).map(|it| it.own_health()), |it| Ok(it.own_health()))
+        };
         wait(&ctx, || Ok((writer.reseal(TURN)?, health()?)))?;
         writer.here().into_iter().for_each(|volume| finish_coding(&ctx, volume));
         Ok(())
     })?;
-    let left = sealing(ctx.open_reader(path)?.health())?;
+    let left = sealing(ctx.open_reader(path)?.own_health())?;
     if left.old_bytes > 0 {
         note(format!(
             "{} stay under earlier keys or plain while a snapshot, the history window or the undo of a rewind (24 hours) \

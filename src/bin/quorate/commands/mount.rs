@@ -28,7 +28,7 @@ fn with_store(
 ) -> Result<(), CliError> {
     ctx.options = ctx.options.cache_bytes(cache).on_event(|event| note(event));
     let volume = ctx.open_writer(path)?;
-    crate::output::copies::warn_of_missing(&volume.health());
+    crate::output::copies::warn_of_missing(&volume.own_health());
     let store = Store::over(volume.clone()).map_err(CliError::from);
     let result = store.and_then(|store| freeing_after(&store, |store| work(&ctx, store)));
     crate::context::close(volume);

@@ -73,7 +73,7 @@ pub fn run(ctx: &Context, command: ProcessCommand) -> Result<(), CliError> {
             writer.members()?.iter().map(describe).try_for_each(|(facts, text)| ctx.print(facts, text))
         }
         ProcessCommand::HandOver { volume } => hand_over(ctx, &volume, None),
-        ProcessCommand::Promote { volume, pid, force, end } => match ctx.open_reader(&volume)?.health().upstream {
+        ProcessCommand::Promote { volume, pid, force, end } => match ctx.open_reader(&volume)?.own_health().upstream {
             Some(upstream) if upstream.follows => standby::promote(ctx, &volume, &upstream.url, end.map(Lsn), force),
             _ if end.is_some() => Err(CliError::new("the volume is no standby: `quorate follow` makes one")),
             _ if force => fence(ctx, &volume),
@@ -88,7 +88,7 @@ pub fn run(ctx: &Context, command: ProcessCommand) -> Result<(), CliError> {
 
 fn writer(ctx: &Context, path: &VolumePath) -> Result<RunningWriter, CliError> {
     ctx.running_writer(path)?.ok_or_else(|| {
-        let conditions = ctx.open_reader(path).map(|reader| reader.health().conditions).unwrap_or_default();
+        let conditions = ctx.open_reader(path).map(|reader| reader.own_health().conditions).unwrap_or_default();
         let why = match conditions.iter().find(|c| ["volume_fenced", "switch_unfinished"].contains(&&*c.name)) {
             Some(fence) => {
                 format!("no process writes the volume, because it is fenced: {}; {}", fence.cause, fence.action)
@@ -138,7 +138,7 @@ fn hand_over(ctx: &Context, path: &VolumePath, to: Option<u32>) -> Result<(), Cl
 fn fence(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let fenced = ctx.running_writer(path)?.map(|writer| writer.holder());
     let (volume, begun) = (quorate::Volume::take_over(path.0.clone(), &ctx.options)?, std::time::Instant::now());
-    while begun.elapsed() < HAND_OVER_MAX / 3 && !volume.health().members.iter().any(MemberInfo::can_take_over) {
+    while begun.elapsed() < HAND_OVER_MAX / 3 && !volume.own_health().members.iter().any(MemberInfo::can_take_over) {
         std::thread::sleep(Duration::from_millis(100));
     }
     let handed = volume.hand_over(HAND_OVER_MAX);

@@ -11,7 +11,7 @@ pub mod verify;
 use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
 use crate::commands::info::check;
-use crate::commands::{forks, info, settings};
+use crate::commands::{family, info, settings};
 use crate::context::{CHANGE_MAX, Context, close, warn};
 use crate::help::examples;
 use crate::input::shared::{DAY, VOLUME};
@@ -21,7 +21,7 @@ use crate::output::progress::{self, RepairProgress, wait_until_repaired};
 use crate::output::render;
 use compact::check_takes_writes;
 use quorate::backup::Bucket;
-use quorate::{Condition, ConditionKind, Event, Health, OpenError, SlotHealth, Volume};
+use quorate::{Condition, ConditionKind, Event, Health, OpenError, Relation, SlotHealth, Volume};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -79,7 +79,7 @@ impl RepairFindings {
 ///
 /// Exit status 0 means that all six copies are complete ("whole"). If another process has the volume open for writing,
 /// that process does the repair, and this command reports what is left. With --wait it has all copies compared now.
-/// Then each named fork is repaired.
+/// Each named fork is repaired, too, and so are the parents of a fork.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate repair /disk-a/db,/disk-b/db,/disk-c/db",
@@ -106,20 +106,30 @@ pub fn repair(ctx: &Context, arguments: &RepairArguments) -> Result<(), CliError
     upstream.iter().try_for_each(|url| set_upstream(ctx, path, url))?;
     let start = Instant::now();
     let left = || timeout.saturating_sub(start.elapsed());
-    with_settings_and_forks(ctx, path, &|path| repair_one(ctx, path, wait, &left))
+    with_settings_and_family(ctx, path, &|ctx, path| repair_one(ctx, path, wait, &left))
 }
 
 /// New slots get their settings before the next fork is begun, which may fail or wait.
-fn with_settings_and_forks(
+fn with_settings_and_family(
     ctx: &Context,
     path: &VolumePath,
-    work: &dyn Fn(&VolumePath) -> Result<(), CliError>,
+    work: &dyn Fn(&Context, &VolumePath) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    forks::and_on_forks(ctx, path, &|path| {
-        let result = work(path);
+    family::on_all(ctx, path, &|ctx, path, relation| {
+        // A fork stays in use on a parent that takes no writer.
+        if matches!(relation, Relation::Parent(_)) && takes_no_writer(&ctx.open_reader(path)?.own_health()) {
+            return watch_writer(ctx, path, false, Duration::ZERO, None);
+        }
+        let result = work(ctx, path);
         settings::mend(ctx, path);
         result
     })
+}
+
+fn takes_no_writer(health: &Health) -> bool {
+    let fences = [ConditionKind::VolumeFenced, ConditionKind::SwitchUnfinished];
+    health.upstream.as_ref().is_some_and(|upstream| upstream.follows)
+        || fences.into_iter().any(|kind| health.condition(kind).is_some())
 }
 
 fn repair_one(ctx: &Context, path: &VolumePath, wait: bool, left: &dyn Fn() -> Duration) -> Result<(), CliError> {
@@ -176,7 +186,7 @@ pub struct ScrubArguments {
 /// `quorate scrub`: compares all copies now, in the process that has the volume open for writing, or else in this one.
 pub fn scrub(ctx: &Context, arguments: &ScrubArguments) -> Result<(), CliError> {
     let ScrubArguments { volume: path } = arguments;
-    with_settings_and_forks(ctx, path, &|path| scrub_one(ctx, path))
+    with_settings_and_family(ctx, path, &|ctx, path| scrub_one(ctx, path))
 }
 
 fn scrub_one(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
@@ -273,9 +283,9 @@ fn finish(
 fn end_scrub(ctx: &Context, path: &VolumePath, health: &Health, repaired: bool) -> Result<Vec<Condition>, CliError> {
     let reader = ctx.open_reader(path)?;
     if repaired && health.slots.iter().all(|slot| slot.away.is_none()) {
-        verify::record(ctx, &reader, &reader.health(), ConditionKind::CopiesDamaged, None);
+        verify::record(ctx, &reader, &reader.own_health(), ConditionKind::CopiesDamaged, None);
     }
-    Ok(damage(&reader.health()))
+    Ok(damage(&reader.own_health()))
 }
 
 /// The conditions of damaged copies, which no superblock shows.
@@ -317,7 +327,7 @@ fn describe(slots: &[UnavailableSlot]) -> Vec<String> {
 
 /// The slots that are unavailable in `health`. The reasons come from a new reader, because it examines the directories.
 fn unavailable_slots(ctx: &Context, path: &VolumePath, health: &Health) -> Vec<UnavailableSlot> {
-    let examined = ctx.open_reader(path).map(|reader| reader.health().slots).unwrap_or_default();
+    let examined = ctx.open_reader(path).map(|reader| reader.own_health().slots).unwrap_or_default();
     let reason = |slot: &SlotHealth| {
         let fault = examined.iter().find(|s| s.slot == slot.slot).and_then(|s| s.fault.clone());
         fault.unwrap_or_else(|| info::render_slot_state(slot))
@@ -341,7 +351,7 @@ pub fn watch_writer(
     let mut told = Vec::new();
     loop {
         let health = match ctx.open_reader(path) {
-            Ok(reader) => reader.health(),
+            Ok(reader) => reader.own_health(),
             Err(e) if !wait || start.elapsed() > timeout => return Err(e),
             // While another writer opens the volume, a reader can fail for a moment.
             Err(_) => {

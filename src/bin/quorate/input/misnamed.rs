@@ -111,10 +111,28 @@ fn rightly_named(path: &VolumePath) -> Option<String> {
                 right[az_in(directory)?] = Some(directory.clone());
             }
             let right: Vec<PathBuf> = right.into_iter().collect::<Option<_>>()?;
-            let command = command(path, &VolumePath(Placement::new(right.clone())).to_argument());
-            (right != three).then(|| format!("the three directories are in the wrong order: {command}"))
+            if right == three {
+                return None;
+            }
+            // With `--fork` the command line names a parent.
+            let is_named = |path: &VolumePath| std::env::args_os().skip(1).any(|arg| names(&arg, path));
+            let both = (path.clone(), VolumePath(Placement::new(right)));
+            let above = |(path, right): &(VolumePath, VolumePath)| parent(path).zip(parent(right));
+            let named = std::iter::successors(Some(both.clone()), above).find(|(path, _)| is_named(path));
+            let (path, right) = named.unwrap_or(both);
+            Some(format!("the three directories are in the wrong order: {}", command(&path, &right.to_argument())))
         }
     }
+}
+
+/// The volume in whose directories a named fork at `path` would lie.
+fn parent(path: &VolumePath) -> Option<VolumePath> {
+    let above: Option<Vec<&Path>> = path.0.paths().iter().map(|az| az.parent()?.parent()).collect();
+    Some(VolumePath(Placement::new(above?)))
+}
+
+fn names(argument: &OsStr, path: &VolumePath) -> bool {
+    VolumePath::parse(argument).is_ok_and(|volume| volume == *path)
 }
 
 /// The volume's three directories, found beside the one that was named (`/data/a`, `/data/b`) or in the same place on
@@ -142,10 +160,9 @@ fn others(one: &Path, own: usize) -> Option<Vec<PathBuf>> {
 
 /// The present command line with another volume.
 fn command(path: &VolumePath, right: &OsStr) -> String {
-    let is_volume = |arg: &OsStr| VolumePath::parse(arg).is_ok_and(|volume| volume == *path);
     let mut replaced = false;
     let words = std::env::args_os().skip(1).map(|arg| {
-        let word = if !replaced && is_volume(&arg) { right } else { &arg };
+        let word = if !replaced && names(&arg, path) { right } else { &arg };
         replaced |= word == right;
         quoted(word)
     });

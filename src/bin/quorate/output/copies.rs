@@ -24,7 +24,7 @@ pub fn azs_without_slots(path: &VolumePath) -> Vec<usize> {
 /// Names each of these AZs in which the open has made slots.
 pub fn note_new_slots(azs: &[usize], volume: &Volume) {
     for &az in azs {
-        let health = volume.health();
+        let health = volume.own_health();
         if health.slots[2 * az..][..2].iter().any(|slot| matches!(slot.away, None | Some(Away::Behind))) {
             let directory = health.azs[az].path.display();
             note(format!("{directory} had no copy of the volume: two are made there, from the other directories"));

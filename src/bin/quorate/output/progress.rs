@@ -199,7 +199,7 @@ pub fn wait_for_copies(ctx: &Context, volume: &Volume, most: Duration) {
     let mut progress: Option<RepairProgress<'_>> = None;
     let (mut last_change, mut last_left) = (start, 0);
     while start.elapsed() < most && last_change.elapsed() < STUCK_TIMEOUT {
-        let health = volume.health();
+        let health = volume.own_health();
         let comes_back = |away| matches!(away, None | Some(Away::Behind));
         let lacks = |slot: &SlotHealth| comes_back(slot.away) && !slot.gaps.is_empty();
         if health.ended.is_some() || health.repair.paused || !health.slots.iter().any(lacks) {

@@ -29,6 +29,7 @@ use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::error::{ColdError, ErrorKind, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError};
 use crate::health::condition::Condition;
+use crate::health::relatives::RelativesSurvey;
 use crate::health::status::{ProcessStatus, STATUS};
 use parking_lot::Mutex;
 use std::any::Any;
@@ -53,6 +54,8 @@ pub(crate) struct OpenVolume {
     pub structure: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
     /// The directory at which the volume's files are mounted.
     pub mounted: Mutex<Option<std::path::PathBuf>>,
+    /// The conditions of its parents and its named forks.
+    pub relatives: Arc<RelativesSurvey>,
     /// See [`OpenVolume::commit_queued`].
     pub queued: Mutex<Option<Arc<CommitQueued>>>,
     /// The number of closes, and of hand-overs under way.
@@ -201,6 +204,7 @@ impl OpenVolume {
             recovery_bytes,
             structure: Mutex::default(),
             mounted: Mutex::default(),
+            relatives: Arc::default(),
             queued: Mutex::default(),
             leaving: AtomicUsize::new(0),
         }

@@ -92,7 +92,7 @@ impl ClusterDriver {
             driver: self.messages.clone(),
         };
         let answer = move |request: &_| requests::answer(&access, request);
-        let control = ControlSocket::open(&volume.health().volume.to_string(), epoch, answer);
+        let control = ControlSocket::open(&volume.own_health().volume.to_string(), epoch, answer);
         control.inspect_err(|e| warn(format!("commands cannot reach this process: {e}"))).ok()
     }
 

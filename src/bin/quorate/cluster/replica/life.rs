@@ -155,7 +155,7 @@ impl RunningReplica<'_> {
         let state = self.state;
         let limit = WaitLimit { until: Instant::now() + ANSWER_MAX, is_stopped: &|| state.is_stopped() };
         self.check_process()?;
-        state.own_bytes.store(self.fork.volume().health().space.allocated, Ordering::Relaxed);
+        state.own_bytes.store(self.fork.volume().own_health().space.allocated, Ordering::Relaxed);
         let taken = Instant::now();
         let mut trouble = None;
         match self.source.position(&*self.recipe, limit) {

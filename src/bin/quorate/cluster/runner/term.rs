@@ -52,7 +52,7 @@ pub struct RunnerTerm {
 impl RunnerTerm {
     pub fn new(config: Arc<ClusterConfig>, volume: Volume) -> RunnerTerm {
         if config.role == ServerRole::Own {
-            crate::output::copies::warn_of_missing(&volume.health());
+            crate::output::copies::warn_of_missing(&volume.own_health());
         }
         RunnerTerm {
             prepared: None,
@@ -245,7 +245,7 @@ impl RunnerTerm {
     pub fn release(mut self) -> Result<(), ClusterError> {
         self.endpoints = None;
         let unmounted = self.unmount();
-        let health = self.volume.health();
+        let health = self.volume.own_health();
         // The next writer frees unused pages in the background, and clients wait for it.
         let is_last = health.ended.is_none() && !health.members.iter().any(MemberInfo::can_take_over);
         match &self.store {

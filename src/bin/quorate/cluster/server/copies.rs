@@ -24,7 +24,7 @@ pub enum FileOrigin {
 
 impl FileOrigin {
     pub fn of(store: &Store, kind: &ServerKind, role: ServerRole) -> Result<FileOrigin, ClusterError> {
-        let volume = store.volume().health().volume.to_string();
+        let volume = store.volume().own_health().volume.to_string();
         let record = path_record(store, kind)?;
         let is_new_fork = store.volume().is_fork() && !record.names(&volume);
         Ok(if role != ServerRole::Own {
@@ -67,7 +67,7 @@ pub fn volumes(store: &Store, kind: &ServerKind) -> Result<Vec<String>, ClusterE
 pub fn take_over(launch: &Launch, store: &Store, site: &Site) -> Result<(), ClusterError> {
     let data = site.data(launch.kind);
     let earlier = PathRecord(volumes(store, launch.kind)?.iter().map(|volume| format!("{volume} \n")).collect());
-    let volume = store.volume().health().volume.to_string();
+    let volume = store.volume().own_health().volume.to_string();
     records::replace(&launch.account, &data.join(PathRecord::FILE), &earlier.with(&volume, &[]))?;
     super::child::output(std::process::Command::new("rm").arg("-f").arg(data.join(COPY))).map(drop)
 }
@@ -93,7 +93,7 @@ pub fn keep_apart(
     let Launch { kind, account, .. } = launch;
     let data = site.data(kind);
     let record = path_record(store, kind)?;
-    let volume = store.volume().health().volume.to_string();
+    let volume = store.volume().own_health().volume.to_string();
     let is_temporary = origin == FileOrigin::Temporary;
     // A temporary copy overrules its stored settings.
     let mut named = if is_temporary { Vec::new() } else { stored_paths(kind.writing_settings, setting) };

@@ -140,7 +140,7 @@ impl Launch {
             || self.isolation.network().is_some()
             || is_replica && kind.engine == Engine::Postgres;
         let mut volumes = if takes_links { copies::volumes(store, kind)? } else { Vec::new() };
-        volumes.push(store.volume().health().volume.to_string());
+        volumes.push(store.volume().own_health().volume.to_string());
         links::follow_mount(self, site, &volumes)?;
         let remembered = records::remembered_options(store, kind)?;
         let of_user = match origin {
@@ -198,7 +198,7 @@ impl Launch {
         }
         arguments.extend(origin.options_after(kind).map(OsString::from));
         let hides_sorts = kind.engine != Engine::Postgres
-            && store.volume().health().sealing.is_some()
+            && store.volume().own_health().sealing.is_some()
             && options::value_of(&of_user, "tmpdir").is_none();
         if hides_sorts {
             arguments.push(format!("--tmpdir={}", self.tmpdir_in_mount(site)?.display()).into());
@@ -259,7 +259,7 @@ impl Launch {
         let named = options::value_of(of_user, "tmpdir").and_then(|list| list.split(':').next().map(PathBuf::from));
         let parent =
             named.filter(|named| named.is_absolute()).map_or_else(|| site.temporary_directory(&self.account), Ok)?;
-        let own = parent.join(format!("quorate-tmp-{}", store.volume().health().volume));
+        let own = parent.join(format!("quorate-tmp-{}", store.volume().own_health().volume));
         output(self.account.command(Path::new("mkdir")).args(["-m", "700"]).arg(&own))?;
         Ok(TemporaryFiles(own))
     }

@@ -129,7 +129,7 @@ pub fn home_of(volume: &str) -> PathBuf {
 
 /// A copy of the volume's directories has the same identity. If that is mounted, the link must go on leading to it.
 fn own_home(store: &Store) -> Result<PathBuf, ClusterError> {
-    let volume = store.volume().health().volume;
+    let volume = store.volume().own_health().volume;
     let source = quorate::mount::source(store);
     let usual = home_of(&volume.to_string());
     let is_of_other = |mount: &FuseMount| {

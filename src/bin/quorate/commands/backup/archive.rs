@@ -68,7 +68,7 @@ impl Named {
             return Ok((open(ctx, url, &ctx.options)?, None));
         }
         let reader = ctx.open_reader(&self.target)?;
-        let health = reader.health();
+        let health = reader.own_health();
         let url = self.url.clone().or(health.backup.map(|b| b.bucket)).or(health.upstream.map(|upstream| upstream.url));
         Ok((open(ctx, &url.ok_or_else(|| no_backup(&self.target))?, &ctx.options)?, Some(reader)))
     }
@@ -79,7 +79,7 @@ impl Named {
             return None;
         }
         // The check tells why the volume cannot be opened.
-        let health = ctx.open_reader(&self.target).ok()?.health();
+        let health = ctx.open_reader(&self.target).ok()?.own_health();
         let own =
             health.backup.as_ref().map(|b| &b.bucket).or(health.upstream.as_ref().map(|upstream| &upstream.url))?;
         self.url.as_ref().is_none_or(|url| bucket(url).is_ok_and(|named| named.name() == own)).then_some(health)
@@ -188,13 +188,13 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     if matches!(waited, Ok(Some((_, true)))) {
         finish_coding(ctx, &volume);
     }
-    let health = volume.health();
+    let health = volume.own_health();
     close(volume);
     if waited?.is_some_and(|(_, is_whole)| !is_whole || health.whole() < 6) {
         let why = health.upstream.and_then(|upstream| upstream.trouble).unwrap_or("`quorate info` tells why".into());
         return Err(CliError::new(format!("the volume is there, but not whole: {why}; `quorate repair` goes on")));
     }
-    let is_whole = ctx.open_reader(target)?.health().upstream.is_none();
+    let is_whole = ctx.open_reader(target)?.own_health().upstream.is_none();
     if !is_whole {
         note("older pages come from the bucket while a program has the volume open; `quorate repair` fetches them now");
     }
@@ -214,7 +214,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     if let Some(outside) = reader.as_ref().and_then(|reader| ties::outside(reader.view())) {
         warn(format!("{outside}, so the backup lacks a part of the database"));
     }
-    let (status, own) = (archive.status()?, reader.and_then(|reader| reader.health().backup));
+    let (status, own) = (archive.status()?, reader.and_then(|reader| reader.own_health().backup));
     if ctx.json {
         let state = |state: Moment| json!({ "lsn": state.lsn.0, "time": render::rfc3339(state.time) });
         let facts = json!({

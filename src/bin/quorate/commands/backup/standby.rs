@@ -100,7 +100,7 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         }
         following.stop_following()?;
         let begun = Instant::now();
-        while reader.health().holder.is_some() && begun.elapsed() < STOP_MAX {
+        while reader.own_health().holder.is_some() && begun.elapsed() < STOP_MAX {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -118,9 +118,9 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         true => Volume::promote_alone(path.0.clone(), &options)?,
         false => Volume::follow(path.0.clone(), bucket(url)?, &options)?.promote(end)?,
     };
-    let epoch = volume.health().epoch;
+    let epoch = volume.own_health().epoch;
     let stays_here = url.starts_with("file://");
-    let plain = if volume.health().sealing.is_none() && !stays_here { " --plain" } else { "" };
+    let plain = if volume.own_health().sealing.is_none() && !stays_here { " --plain" } else { "" };
     close(volume);
     note(match alone {
         true => "nothing fences the old writer: see to it that it takes no more commits; then give this volume a new \

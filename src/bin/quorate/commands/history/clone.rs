@@ -40,7 +40,7 @@ pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     let CloneArguments { volume: origin, target, at } = arguments;
     crate::commands::ties::check_outside(ctx, origin, at.as_deref(), "a clone")?;
     let lsn = Volume::in_new_directory(&target.0, || make_clone(ctx, origin, target, at.as_deref()))?.0;
-    let health = Volume::open_read_only(target.0.clone(), &ctx.options)?.health();
+    let health = Volume::open_read_only(target.0.clone(), &ctx.options)?.own_health();
     if health.whole() < health.slots.len() {
         warn(format!(
             "only {} of the clone's 6 slots are complete: check that its disks have space, and run `quorate repair` on it",
@@ -48,7 +48,7 @@ pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
         ));
     }
     let id = health.volume.to_string();
-    crate::commands::forks::note_left_out(origin, "cloned");
+    crate::commands::forks::note_left_out(ctx, origin, "cloned");
     ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))
 }
 
@@ -58,7 +58,7 @@ fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Optio
         let cloned = past_state::view(&volume, at).and_then(|view| {
             match view.share_to(target.0.clone(), &ctx.options)? {
                 Some(clone) => close(clone),
-                None => copy(ctx, &view, volume.health().page_size, target)?,
+                None => copy(ctx, &view, volume.own_health().page_size, target)?,
             }
             Ok(view.lsn())
         });
@@ -79,7 +79,7 @@ fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Optio
         (None, Some((view, _member))) => view.clone(),
         (None, None) => reader.view(),
     };
-    match copy(ctx, &view, reader.health().page_size, target) {
+    match copy(ctx, &view, reader.own_health().page_size, target) {
         Err(HistoryError::Read(ReadError::ReadPointGone(_))) => Err(CliError::new(
             "the running writer has reclaimed this state during the copy: take a snapshot, and name it with --at",
         )),

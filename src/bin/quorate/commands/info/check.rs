@@ -2,11 +2,10 @@
 //! Other commands show conditions in the same words.
 
 use crate::cli_error::CliError;
-use crate::commands::forks;
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Condition, ConditionKind, Health, Severity};
+use quorate::{Condition, ConditionKind, Health, Relation, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -15,7 +14,10 @@ const OLD_AFTER: Duration = Duration::from_secs(1);
 
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
-    let conditions = with_those_of_forks(ctx, path);
+    let conditions = match ctx.open_reader(path) {
+        Ok(reader) => conditions_of(super::health(&reader)),
+        Err(e) => vec![unreadable(&e.message, e.is_of_key)],
+    };
     let worst = conditions.iter().map(|condition| condition.severity).max();
     let well = (worst < Some(Severity::Warning)).then(|| "six whole copies".into());
     let text = well.into_iter().chain(conditions.iter().map(line)).collect::<Vec<_>>().join(". ");
@@ -30,30 +32,10 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     }
 }
 
-/// The conditions of a volume, and of its named forks. A fork's copies are repaired only while it is open for writing.
-fn with_those_of_forks(ctx: &Context, path: &VolumePath) -> Vec<Condition> {
-    let reader = match ctx.open_reader(path) {
-        Ok(reader) => reader,
-        Err(e) => return vec![unreadable(&e.message, e.is_of_key)],
-    };
-    let mut all = conditions_of(super::health(&reader));
-    let forks = forks::with_files(&reader, path).unwrap_or_else(|e| {
-        all.push(unreadable(&e.message, false));
-        Vec::new()
-    });
-    for (name, fork) in forks {
-        for mut condition in with_those_of_forks(ctx, &fork) {
-            condition.cause = format!("fork {name}: {}", condition.cause);
-            all.push(condition);
-        }
-    }
-    all
-}
-
 fn conditions_of(mut health: Health) -> Vec<Condition> {
     let hint = mkdir_hint(&health);
     let name = ConditionKind::SlotUnavailable.name();
-    for condition in health.conditions.iter_mut().filter(|condition| condition.name == name) {
+    for condition in health.conditions.iter_mut().filter(|it| it.name == name && it.relation == Relation::Itself) {
         condition.action += &hint;
     }
     health.conditions

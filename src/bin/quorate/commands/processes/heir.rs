@@ -83,7 +83,7 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
                 }
             }
         };
-        crate::output::copies::warn_of_missing(&volume.health());
+        crate::output::copies::warn_of_missing(&volume.own_health());
         // It frees what earlier writers have left. Without the key there is none.
         let store = quorate::Store::existing(volume.clone()).ok().flatten();
         #[cfg(feature = "mount")]

@@ -12,7 +12,7 @@ use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
-use quorate::{AskError, Condition, ConditionKind, Fork, Health, Reader, RunningWriter};
+use quorate::{AskError, Condition, ConditionKind, Fork, Health, Reader, Relation, RunningWriter};
 use serde_json::{Map, Value, json};
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
@@ -31,6 +31,8 @@ pub struct Meter<'a> {
     last: Sighting,
     /// The forks that the last open has found.
     forks: Vec<Fork>,
+    /// The conditions of parents and forks at the last open.
+    of_relatives: Vec<Condition>,
 }
 
 #[derive(Default)]
@@ -59,7 +61,15 @@ pub struct Commits {
 
 impl<'a> Meter<'a> {
     pub fn new(ctx: &'a Context, path: &'a VolumePath) -> Meter<'a> {
-        Meter { ctx, path, writer: None, reader: None, last: Sighting::default(), forks: Vec::new() }
+        Meter {
+            ctx,
+            path,
+            writer: None,
+            reader: None,
+            last: Sighting::default(),
+            forks: Vec::new(),
+            of_relatives: Vec::new(),
+        }
     }
 
     /// A volume that cannot be opened gives a reading, too.
@@ -68,7 +78,7 @@ impl<'a> Meter<'a> {
         let (mut conditions, on_slots, is_writer_asked) = match &health {
             Ok(health) => {
                 let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-                let is_asked = !is_standby && health.condition(ConditionKind::WriterSilent).is_none();
+                let is_asked = !is_standby && own_condition(&health.conditions, ConditionKind::WriterSilent).is_none();
                 (health.conditions.clone(), health.prometheus(), is_asked)
             }
             Err(e) => {
@@ -77,11 +87,8 @@ impl<'a> Meter<'a> {
             }
         };
         let told = self.writer.as_ref().filter(|_| is_writer_asked).map(RunningWriter::prometheus);
-        let hides_others = |condition: &Condition| {
-            use ConditionKind::{StandbySilent, VolumeUnreadable, WriterSilent};
-            matches!(condition.kind(), Some(VolumeUnreadable | WriterSilent | StandbySilent))
-        };
-        let is_blind = conditions.iter().any(hides_others);
+        let hiding = [ConditionKind::VolumeUnreadable, ConditionKind::WriterSilent, ConditionKind::StandbySilent];
+        let is_blind = hiding.into_iter().any(|kind| own_condition(&conditions, kind).is_some());
         if is_blind {
             let earlier = self.last.conditions.iter().filter(|old| conditions.iter().all(|new| new.name != old.name));
             conditions.extend(earlier.cloned().collect::<Vec<_>>());
@@ -116,7 +123,9 @@ impl<'a> Meter<'a> {
 
     fn health(&mut self) -> Result<Health, CliError> {
         if let Some((reader, opened)) = self.reader.take().filter(|(_, opened)| opened.elapsed() < READER_KEPT) {
-            let health = reader.health();
+            let mut health = reader.own_health();
+            health.conditions.extend(self.of_relatives.iter().cloned());
+            health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
             if health.holder == self.writer.as_ref().map(RunningWriter::holder) {
                 self.reader = Some((reader, opened));
                 return Ok(health);
@@ -125,15 +134,20 @@ impl<'a> Meter<'a> {
         let reader = self.ctx.open_reader(self.path)?;
         let health = reader.health();
         self.forks = reader.forks();
+        self.of_relatives = health.conditions.iter().filter(|it| it.relation != Relation::Itself).cloned().collect();
         self.writer = reader.running_writer();
         self.reader = self.writer.is_some().then(|| (reader, Instant::now()));
         Ok(health)
     }
 }
 
+fn own_condition(conditions: &[Condition], kind: ConditionKind) -> Option<&Condition> {
+    conditions.iter().find(|condition| condition.kind() == Some(kind) && condition.relation == Relation::Itself)
+}
+
 impl Reading {
     fn unreadable(&self) -> Option<CliError> {
-        let condition = self.conditions.iter().find(|c| c.kind() == Some(ConditionKind::VolumeUnreadable));
+        let condition = own_condition(&self.conditions, ConditionKind::VolumeUnreadable);
         condition.map(|condition| CliError::new(&condition.cause))
     }
 

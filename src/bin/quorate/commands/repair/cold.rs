@@ -38,7 +38,7 @@ pub struct ColdArguments {
 pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
     let ColdArguments { volume: ref path, form, timeout } = *arguments;
     let begun = Instant::now();
-    let found = ctx.open_reader(path)?.health();
+    let found = ctx.open_reader(path)?.own_health();
     if found.upstream.is_some_and(|upstream| upstream.follows) {
         return Err(CliError::new(format!("this is a standby: run `quorate follow` with `--cold {form}`")));
     }
@@ -49,7 +49,7 @@ pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
         ctx.with_any_writer(path, |writer| writer.set_cold(form).and_then(|()| wait(ctx, writer, left)))
     });
     let health = health.inspect_err(|_| {
-        if earlier != form && ctx.open_reader(path).is_ok_and(|reader| reader.health().cold.wanted == form) {
+        if earlier != form && ctx.open_reader(path).is_ok_and(|reader| reader.own_health().cold.wanted == form) {
             note(format!("the volume has stored the choice {form}; `quorate cold VOLUME {earlier}` takes it back"));
         }
     })?;
@@ -63,7 +63,7 @@ pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
 /// Codes all that a command has written, if the volume keeps fragments. A failure is only a warning, because the data is
 /// safe in full copies.
 pub fn finish_coding(ctx: &Context, volume: &Volume) {
-    let health = volume.health();
+    let health = volume.own_health();
     let form = health.cold.wanted;
     let coded = match health.slots.iter().find(|slot| slot.away.is_some() && !slot.full) {
         _ if form == Cold::Off => return,

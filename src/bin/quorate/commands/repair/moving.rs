@@ -50,7 +50,7 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
     if new[0] == new[1] || new[1] == new[2] || new[0] == new[2] {
         return Err(CliError::usage("a directory is named twice: name three different ones"));
     }
-    if !crate::commands::forks::on_disks(path)?.is_empty() {
+    if !crate::commands::family::fork_names(&ctx.options, path)?.is_empty() {
         return Err(quorate::ReplaceError::HasForks(old.clone()).into());
     }
     finish_interrupted_step(ctx, path, old, &new)?;
@@ -58,7 +58,7 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
     for (name, to) in [(PASSWORD, &new[..1]), (TOKEN_KEY, &new[..]), (TLS_KEYS, &new[..])] {
         side_files::copy_secret(path.0.paths(), to, name).map_err(CliError::new)?;
     }
-    let health = ctx.open_reader(path)?.health();
+    let health = ctx.open_reader(path)?.own_health();
     if let Some(shared) = render::shared_device(&health.shared_devices) {
         warn(shared);
     }

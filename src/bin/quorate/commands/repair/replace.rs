@@ -47,11 +47,15 @@ pub fn run(ctx: &Context, arguments: &ReplaceArguments) -> Result<(), CliError> 
     // Slots that were replaced before may have been filled by a program that knows no settings.
     settings::mend(ctx, path);
     let reader = ctx.open_reader(path)?;
-    let writer = reader.health().holder;
+    let writer = reader.own_health().holder;
     let old = reader.replace(Slot(slot), directory)?;
     drop(reader);
     print_replaced(ctx, slot, directory, old.as_deref())?;
-    crate::commands::forks::note_left_out(path, "moved: run this for each, with `--fork NAME` and another directory");
+    crate::commands::forks::note_left_out(
+        ctx,
+        path,
+        "moved: run this for each, with `--fork NAME` and another directory",
+    );
     match writer {
         Some(writer) if !wait_until_used(ctx, path, slot) => {
             let timeout = render::duration(WRITER_TIMEOUT);
@@ -95,7 +99,7 @@ fn print_replaced(ctx: &Context, slot: u8, directory: &Path, old: Option<&Path>)
 fn wait_until_used(ctx: &Context, path: &VolumePath, slot: u8) -> bool {
     let start = Instant::now();
     while start.elapsed() < WRITER_TIMEOUT {
-        let slots = ctx.open_reader(path).map(|reader| reader.health().slots).unwrap_or_default();
+        let slots = ctx.open_reader(path).map(|reader| reader.own_health().slots).unwrap_or_default();
         if slots.get(usize::from(slot)).is_some_and(|slot| slot.fault.is_none()) {
             return true;
         }

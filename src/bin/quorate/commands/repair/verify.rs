@@ -2,8 +2,8 @@
 //! tables and files. It changes no copy. Damage that it finds becomes a condition.
 
 use crate::cli_error::CliError;
-use crate::commands::forks;
 use crate::commands::info::check::mkdir_hint;
+use crate::commands::{family, forks};
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::shared::VOLUME;
@@ -19,8 +19,8 @@ const NEWER_STATES_MAX: usize = 3;
 
 /// Check all six copies, and change none
 ///
-/// It checks every record, compares the copies, and reads every page. Damage is recorded as a condition. Then it
-/// checks each named fork.
+/// It checks every record, compares the copies, and reads every page. Damage is recorded as a condition. It also
+/// checks each named fork, and the parents of a fork.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate verify db"]))]
 pub struct VerifyArguments {
@@ -30,7 +30,7 @@ pub struct VerifyArguments {
 
 /// `quorate verify`: prints each difference, and succeeds only if there is none.
 pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
-    forks::and_on_forks(ctx, &arguments.volume, &|path| verify(ctx, path))
+    family::on_all(ctx, &arguments.volume, &|ctx, path, _| verify(ctx, path))
 }
 
 /// Tells of a page that no slot gives, although all six are in reach.
@@ -45,7 +45,7 @@ fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let reader = ctx.open_state(path)?;
     forks::warn_of_missing(&reader);
     let verification = reader.verify();
-    let health = reader.health();
+    let health = reader.own_health();
     let is_locked = health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked);
     let damage = if verification.is_clean() && !is_locked { damage(ctx, path, &reader)? } else { None };
     let unknown = verification.differences.iter().filter(|d| is_news(d, &health));

@@ -66,7 +66,8 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
         Ok(())
     };
     let result = serve();
-    let is_last = member.writer().is_ok_and(|volume| !volume.health().members.iter().any(MemberInfo::can_take_over));
+    let is_last =
+        member.writer().is_ok_and(|volume| !volume.own_health().members.iter().any(MemberInfo::can_take_over));
     member.leave().unwrap_or_else(warn);
     if is_last && result.is_ok() {
         services::ship_rest(ctx, path);
@@ -83,7 +84,7 @@ fn configure(
 ) -> Result<(ClusterConfig, ServeOwner), CliError> {
     let path = arguments.volume.clone();
     let reader = ctx.open_reader(&path)?;
-    let volume = reader.health().volume.to_string();
+    let volume = reader.own_health().volume.to_string();
     let engine = plan::engine(settings, &reader.view())?;
     let running = reader.running_writer().map(|writer| writer.address());
     if let Some(theirs) = running.as_ref().and_then(|address| address.strip_suffix(MARK)) {

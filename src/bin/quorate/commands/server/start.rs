@@ -99,7 +99,7 @@ fn open(mut ctx: Context, arguments: &ServerArguments, role: ServerRole) -> Resu
     }
     ctx.options = ctx.options.cache_bytes(cache).on_event(|event| note(event));
     let volume = ctx.open_writer(&arguments.volume)?;
-    if volume.health().history.window.is_none() {
+    if volume.own_health().history.window.is_none() {
         note("the volume keeps no past states but snapshots: `quorate window` lets --at name a time");
     }
     Ok(volume)

@@ -58,7 +58,7 @@ pub fn mend(ctx: &Context, path: &VolumePath) {
 
 /// The state of the volume, read without a key.
 pub fn health(ctx: &Context, path: &VolumePath) -> Result<Health, CliError> {
-    Ok(open(ctx, path)?.health())
+    Ok(open(ctx, path)?.own_health())
 }
 
 fn open(ctx: &Context, path: &VolumePath) -> Result<Reader, CliError> {

@@ -30,7 +30,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     }
     let source = import.as_deref().map(Connection::read_file).transpose()?;
     let is_typed = sql.is_none() && import.is_none() && io::stdin().is_terminal();
-    let is_standby = || ctx.open_reader(volume).is_ok_and(|r| r.health().upstream.is_some_and(|from| from.follows));
+    let is_standby = || ctx.open_reader(volume).is_ok_and(|r| r.own_health().upstream.is_some_and(|from| from.follows));
     // The extension in another process closes the volume on request.
     let opens = || ctx.open_writer(volume).map(crate::context::close).is_ok();
     let has_choice = ctx.state != StateChoice::Acknowledged;
@@ -84,7 +84,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
 
 /// Whether too few slots are left to write the volume, although it can be read.
 fn lacks_quorum(ctx: &Context, volume: &VolumePath) -> bool {
-    let good = |reader: quorate::Reader| reader.health().slots.iter().filter(|slot| slot.fault.is_none()).count();
+    let good = |reader: quorate::Reader| reader.own_health().slots.iter().filter(|slot| slot.fault.is_none()).count();
     // A blank slot counts once an open has formatted it.
     let refuses = || {
         let opened = ctx.open_writer(volume).map(crate::context::close);

@@ -117,7 +117,7 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
 fn give_back(store: &Store, most: Duration) {
     // The end of the command tells of an error.
     let is_freed = store.wait_freed().is_ok();
-    let health = store.volume().health();
+    let health = store.volume().own_health();
     let is_much = store.bytes_freed() >= GIVEN_BACK_MIN.max(health.space.allocated / 5);
     // A history window keeps that log anyway.
     if is_freed && is_much && health.history.window.is_none() && !store.volume().compact(most) {

@@ -128,6 +128,7 @@ impl OpenVolume {
             recovery_bytes,
             structure: Mutex::default(),
             mounted: Mutex::default(),
+            relatives: Arc::default(),
             queued: Mutex::default(),
             leaving: AtomicUsize::new(0),
         })

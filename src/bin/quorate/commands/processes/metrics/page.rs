@@ -3,7 +3,7 @@
 use super::Reading;
 use super::html::{Html, Tone, badge, element, message, pairs, remark, section, table, text};
 use crate::commands::info::{check, render_slot_state};
-use crate::commands::{forks, history};
+use crate::commands::{family, history};
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::{Condition, ConditionKind, Fork, Health, Severity, SlotHealth};
@@ -117,7 +117,7 @@ fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
         [text(fork.name.as_deref().unwrap_or("(scratch)")), time(fork.time), own, text(render::bytes(fork.held))]
     };
     let all = if health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked) {
-        match forks::on_disks(path).map(Vec::from_iter) {
+        match family::fork_names(&quorate::Options::default().allow_volatile(true), path) {
             Ok(names) => {
                 let names = if names.is_empty() { "none".into() } else { names.join(", ") };
                 remark(&format!("Without a key only the names of lasting forks are known: {names}."))

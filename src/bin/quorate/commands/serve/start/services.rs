@@ -110,7 +110,7 @@ fn start_backup(ctx: &Context, path: &VolumePath, settings: &Settings) -> Option
         let plan = settings.time(Setting::BackupRpo).into_iter().fold(plan, Backup::rpo);
         let plan = settings.time(Setting::BackupKeep).into_iter().fold(plan, Backup::keep);
         // One that has begun goes on, because a stop would cost the rest of the database its backup, too.
-        if ctx.open_reader(&path)?.health().backup.is_none_or(|own| own.bucket != bucket.name()) {
+        if ctx.open_reader(&path)?.own_health().backup.is_none_or(|own| own.bucket != bucket.name()) {
             ties::check_outside(&ctx, &path, None, "a backup")?;
         }
         backup::warn_before_shipping(&ctx, &path, &bucket, is_plain)?;

@@ -1,0 +1,78 @@
+//! Runs the work of a command on the volumes of a family, and reports their failures together.
+
+use crate::cli_error::CliError;
+use crate::context::{Context, warn};
+use crate::input::volume_path::VolumePath;
+use quorate::{Options, Relation, Relative, Volume};
+use serde_json::json;
+
+/// The work on one volume.
+pub type Work<'a> = &'a dyn Fn(&Context, &VolumePath, &Relation) -> Result<(), CliError>;
+
+/// Runs `work` on a volume's parents, on itself, and on its named forks. It fails if one of them does.
+pub fn on_all(ctx: &Context, path: &VolumePath, work: Work<'_>) -> Result<(), CliError> {
+    // A branch is of one volume.
+    if ctx.branch().is_some() {
+        return work(ctx, path, &Relation::Itself);
+    }
+    on_each(ctx, Volume::family(path.0.clone(), &ctx.options), work)
+}
+
+fn on_each(ctx: &Context, family: Vec<Relative>, work: Work<'_>) -> Result<(), CliError> {
+    let mut own = Ok(());
+    let mut failures = Vec::new();
+    for (position, relative) in family.into_iter().enumerate() {
+        warn_of_unfinished(&relative);
+        let Relative { relation, placement, forks_unknown, .. } = relative;
+        // The JSON of a fork begins with its own result.
+        let ctx = &if matches!(relation, Relation::Parent(_)) { ctx.without_json_results() } else { ctx.clone() };
+        match &relation {
+            Relation::Fork(name) => ctx.print(json!({ "fork": name }), format_args!("{relation}:"))?,
+            Relation::Itself if position == 0 => (),
+            _ if ctx.json => (),
+            _ => ctx.print_text(format_args!("{relation}:"))?,
+        }
+        let result = work(ctx, &VolumePath(placement), &relation).and(forks_unknown.map_or(Ok(()), |e| Err(e.into())));
+        match result {
+            result if relation == Relation::Itself => own = result,
+            Err(e) if e.message.is_empty() => failures.push(format!("{relation}: see above")),
+            Err(e) => failures.push(format!("{relation}: {}", e.message)),
+            Ok(()) => (),
+        }
+    }
+    if own.is_ok() && !failures.is_empty() {
+        return Err(CliError::new(failures.join("; ")));
+    }
+    // Such as the advice for directories in the wrong order.
+    failures.retain(|failure| !own.as_ref().is_err_and(|e| !e.message.is_empty() && failure.ends_with(&e.message)));
+    failures.into_iter().for_each(warn);
+    own
+}
+
+/// The names of a volume's named forks that have files, and of theirs. It needs no key.
+pub fn fork_names(options: &Options, path: &VolumePath) -> Result<Vec<String>, CliError> {
+    let mut names = Vec::new();
+    for relative in Volume::family(path.0.clone(), options) {
+        relative.forks_unknown.map_or(Ok(()), Err)?;
+        if let Relation::Fork(name) = relative.relation {
+            names.push(name);
+        }
+    }
+    Ok(names)
+}
+
+/// Warns of a volume's unfinished forks, and fails if its forks cannot be listed.
+pub fn check_own_forks(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+    let family = Volume::family(path.0.clone(), &ctx.options);
+    let own = family.into_iter().find(|relative| relative.relation == Relation::Itself).inspect(warn_of_unfinished);
+    own.and_then(|own| own.forks_unknown).filter(|_| ctx.branch().is_none()).map_or(Ok(()), |e| Err(e.into()))
+}
+
+fn warn_of_unfinished(relative: &Relative) {
+    for name in &relative.unfinished {
+        warn(format!(
+            "the fork {name} cannot be opened, because it is unfinished or its state is of another history: \
+             `quorate fork VOLUME {name} --remove` deletes it"
+        ));
+    }
+}

@@ -1,0 +1,103 @@
+//! The conditions that a volume takes over from its parents and its named forks, and the bound on what they cost a writer.
+
+use crate::base::states::Relation;
+use crate::health::condition::{Condition, ConditionKind, one_line};
+use crate::health::panics;
+use parking_lot::{Condvar, Mutex};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A caller waits for a survey until this time after its beginning.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// The result of a survey is kept for so many times as long as it took, within the two bounds.
+const KEPT_FACTOR: u32 = 20;
+const KEPT_MIN: Duration = Duration::from_secs(1);
+const KEPT_MAX: Duration = Duration::from_secs(60);
+
+/// A relative's condition as the volume reports it. None if it does not concern the volume.
+pub(crate) fn taken_over(relation: &Relation, condition: Condition) -> Option<Condition> {
+    let cause = match relation {
+        Relation::Itself => return Some(condition),
+        Relation::Parent(_) if !condition.kind().is_some_and(is_inherited) => return None,
+        _ => one_line(&format!("{relation}: {}", condition.cause)),
+    };
+    Some(Condition { cause, relation: relation.clone(), ..condition })
+}
+
+/// Whether a parent's condition puts the data of its forks at risk. They need neither its writer nor its backup.
+fn is_inherited(kind: ConditionKind) -> bool {
+    use ConditionKind::*;
+    matches!(
+        kind,
+        VolumeUnreadable
+            | NoWriteQuorum
+            | NoGoodCopy
+            | CopiesDiffer
+            | TablesDamaged
+            | CopiesDamaged
+            | SlotUnavailable
+            | CopiesIncomplete
+            | RestoreIncomplete
+            | RestoreFailing
+    )
+}
+
+/// Adds the conditions of relatives. The worst stay first, and a volume's own before others of their kind.
+pub(crate) fn add(conditions: &mut Vec<Condition>, of_relatives: Vec<Condition>) {
+    conditions.extend(of_relatives);
+    conditions.sort_by_key(|condition| (std::cmp::Reverse(condition.severity), condition.kind()));
+}
+
+/// Surveys a writer's relatives on demand, in a thread that ends with the survey. At most one runs.
+#[derive(Default)]
+pub(crate) struct RelativesSurvey {
+    state: Mutex<SurveyState>,
+    ended: Condvar,
+}
+
+#[derive(Default)]
+struct SurveyState {
+    found: Vec<Condition>,
+    /// The volume's forks when the last survey began.
+    forks: Vec<String>,
+    running_since: Option<Instant>,
+    kept_until: Option<Instant>,
+}
+
+impl RelativesSurvey {
+    /// The result of the last survey. `survey` runs first if that is too old, or was of other `forks`.
+    pub fn conditions(
+        self: &Arc<Self>,
+        forks: &[String],
+        survey: impl FnOnce() -> Vec<Condition> + Send + 'static,
+    ) -> Vec<Condition> {
+        let mut state = self.state.lock();
+        let begun = Instant::now();
+        let is_due = state.forks != forks || state.kept_until.is_none_or(|until| begun >= until);
+        if is_due && state.running_since.is_none() {
+            let own = self.clone();
+            match panics::spawn("quorate-family", None, move || own.finish(survey(), begun.elapsed())) {
+                Ok(_) => {
+                    state.running_since = Some(begun);
+                    state.forks = forks.to_vec();
+                }
+                Err(e) => {
+                    let cause = format!("no thread can be started to check parents and forks: {e}");
+                    return [&state.found[..], &[Condition::new(ConditionKind::LimitReached, cause)]].concat();
+                }
+            }
+        }
+        if let Some(since) = state.running_since {
+            self.ended.wait_while_until(&mut state, |state| state.running_since == Some(since), since + WAIT_MAX);
+        }
+        state.found.clone()
+    }
+
+    fn finish(&self, found: Vec<Condition>, took: Duration) {
+        let mut state = self.state.lock();
+        state.found = found;
+        state.running_since = None;
+        state.kept_until = Some(Instant::now() + (took * KEPT_FACTOR).clamp(KEPT_MIN, KEPT_MAX));
+        self.ended.notify_all();
+    }
+}

@@ -1,0 +1,201 @@
+//! The one walk over a volume's family: its parents, itself, and its named forks with theirs. Checks and upkeep take it.
+
+use crate::base::states::Relation;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::checkpoint::retention::Retention;
+use crate::engine::reader::{ReadOnlyVolume, open_without_parent};
+use crate::engine::seal::key_store::KeyStore;
+use crate::engine::slot::fork_places;
+use crate::engine::slot::placement::{Azs, az_paths};
+use crate::error::OpenError;
+use crate::health::Health;
+use crate::health::condition::{Condition, ConditionKind, in_order};
+use crate::health::relatives;
+use crate::volume::Volume;
+use crate::volume::reader::Reader;
+
+/// The most volumes in one walk. It also ends a circle of links.
+const RELATIVES_MAX: usize = 4096;
+
+/// One volume of a [family](Volume::family).
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Relative {
+    /// How it is related to the volume that was named.
+    pub relation: Relation,
+    /// Its directories.
+    pub placement: Placement,
+    /// Its forks that have a directory and cannot be opened, because it does not hold their states.
+    pub unfinished: Vec<String>,
+    /// Why its forks are missing from the list, if they are.
+    pub forks_unknown: Option<OpenError>,
+}
+
+/// The facts about a family that only an open volume has.
+#[derive(Clone)]
+struct Kin {
+    is_fork: bool,
+    /// The named forks whose states it holds. None without its key.
+    forks: Option<Vec<String>>,
+}
+
+impl Kin {
+    fn new(is_fork: bool, key_store: &KeyStore, past: &Retention) -> Kin {
+        Kin { is_fork, forks: (!key_store.is_locked()).then(|| past.named_forks().map(|(_, name)| name).collect()) }
+    }
+
+    fn of(volume: &ReadOnlyVolume) -> Kin {
+        Kin::new(volume.geometry().is_fork, volume.key_store(), volume.past())
+    }
+
+    fn read(at: &Placement, options: &Options) -> Result<Kin, OpenError> {
+        Ok(Kin::of(&open_without_parent(at, options)?))
+    }
+}
+
+impl Volume {
+    /// The family of the volume at `at`: its parents if it is a fork, itself, and its named forks with theirs. Each
+    /// parent comes before its forks. The other forks of its parents are not among them, nor are forks without files.
+    ///
+    /// Any of them may be open, or damaged. Without its key, the unfinished forks of an encrypted volume are listed, too.
+    ///
+    /// ```
+    /// # use quorate::{Options, Volume};
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// # let options = Options::default();
+    /// # Volume::create(dir.path(), &options)?.close()?;
+    /// for relative in Volume::family(dir.path(), &options) {
+    ///     let reader = Volume::open_read_only(relative.placement, &options)?;
+    ///     assert!(reader.verify().is_clean(), "{}", relative.relation);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn family(at: impl Into<Placement>, options: &Options) -> Vec<Relative> {
+        walk(at.into(), &options.clone().caretaker(true), None)
+    }
+
+    pub(super) fn add_relatives(&self, health: &mut Health) {
+        let Some(azs) = self.handle.azs().filter(|_| self.is_here()) else { return };
+        let writer = &self.handle.writer;
+        let kin = Kin::new(self.is_fork(), writer.key_store(), &writer.timeline.retention());
+        if !kin.is_fork && kin.forks.as_ref().is_some_and(Vec::is_empty) {
+            return;
+        }
+        let forks = kin.forks.clone().unwrap_or_default();
+        let azs = azs.clone();
+        relatives::add(&mut health.conditions, self.handle.relatives.conditions(&forks, move || survey(&azs, kin)));
+    }
+}
+
+impl Reader {
+    pub(super) fn add_relatives(&self, health: &mut Health) {
+        // A child of the process that has opened the volume knows no slots.
+        if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
+            relatives::add(&mut health.conditions, survey(azs, Kin::of(&self.inner)));
+        }
+    }
+}
+
+/// `known` saves an open of the volume at `at`. Another volume is opened only if its directories suggest a relative.
+fn walk(at: Placement, options: &Options, known: Option<Kin>) -> Vec<Relative> {
+    let mut all = Vec::new();
+    let mut below = at.clone();
+    let mut is_fork = known.as_ref().map(|kin| kin.is_fork);
+    while let Some(parent) = az_paths(&below).ok().and_then(|azs| fork_places::parent_of(&azs)) {
+        // Of a volume that cannot be opened only the place is known.
+        if !is_fork.take().unwrap_or_else(|| Kin::read(&below, options).map_or(true, |kin| kin.is_fork)) {
+            break;
+        }
+        below = Placement::from(parent);
+        all.insert(0, Relative::new(Relation::Parent(all.len() + 1), below.clone()));
+    }
+    let mut known = known;
+    let mut waiting = vec![Relative::new(Relation::Itself, at)];
+    while let Some(mut relative) = waiting.pop() {
+        match relative.forks(options, known.take()) {
+            Ok(forks) if all.len() + waiting.len() + forks.len() < RELATIVES_MAX => {
+                waiting.extend(forks.into_iter().rev());
+            }
+            Ok(_) => {
+                let why = format!("the family has more than {RELATIVES_MAX} volumes: remove forks");
+                relative.forks_unknown = Some(OpenError::Placement(why));
+            }
+            Err(e) => relative.forks_unknown = Some(e),
+        }
+        all.push(relative);
+    }
+    all
+}
+
+impl Relative {
+    fn new(relation: Relation, placement: Placement) -> Relative {
+        Relative { relation, placement, unfinished: Vec::new(), forks_unknown: None }
+    }
+
+    /// Returns its forks, and notes the unfinished ones.
+    fn forks(&mut self, options: &Options, known: Option<Kin>) -> Result<Vec<Relative>, OpenError> {
+        let names = fork_places::names_at(&az_paths(&self.placement)?)?;
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        let held = known.map_or_else(|| Kin::read(&self.placement, options), Ok)?.forks;
+        let mut forks = Vec::new();
+        for name in names {
+            if held.as_ref().is_some_and(|held| !held.contains(&name)) {
+                self.unfinished.push(name);
+                continue;
+            }
+            let placement = self.placement.fork(&name).map_err(|e| OpenError::Placement(e.to_string()))?;
+            let name = if let Relation::Fork(own) = &self.relation { format!("{own}/{name}") } else { name };
+            forks.push(Relative::new(Relation::Fork(name), placement));
+        }
+        Ok(forks)
+    }
+
+    fn conditions(&self, options: &Options) -> Vec<Condition> {
+        let unreadable = |e: &OpenError| Condition::new(ConditionKind::VolumeUnreadable, e);
+        let own = match &self.relation {
+            Relation::Itself => Ok(Vec::new()),
+            relation => open_without_parent(&self.placement, options).map(|inner| match relation {
+                // Its settings and its other forks are of no concern here.
+                Relation::Parent(_) => Reader { inner }.health_of_log().conditions,
+                _ => Reader { inner }.own_health().conditions,
+            }),
+        };
+        let own = own.unwrap_or_else(|e| {
+            let mut condition = unreadable(&e);
+            if let Relation::Fork(name) = &self.relation {
+                let name = name.rsplit_once('/').map_or(name.clone(), |(parent, own)| format!("{own} --fork {parent}"));
+                condition.action +=
+                    &format!("; `quorate fork VOLUME {name} --remove` deletes a fork that is not needed");
+            }
+            vec![condition]
+        });
+        let all = in_order(own.into_iter().chain(self.forks_unknown.iter().map(unreadable)));
+        all.into_iter().filter_map(|condition| relatives::taken_over(&self.relation, condition)).collect()
+    }
+}
+
+/// The conditions of the relatives of the volume in `azs`. They are read without a key, so no key provider is called.
+fn survey(azs: &Azs, kin: Kin) -> Vec<Condition> {
+    let options = Options {
+        allow_volatile: azs.allow_volatile,
+        allow_remote: azs.allow_remote,
+        io_uring: false,
+        caretaker: true,
+        ..Options::default()
+    };
+    let at = Placement::from(azs.paths.clone());
+    let family = walk(at.clone(), &options, Some(kin));
+    let mut found: Vec<Condition> = family.iter().flat_map(|relative| relative.conditions(&options)).collect();
+    if found.iter().any(|condition| matches!(condition.relation, Relation::Fork(_))) {
+        // A fork that was removed meanwhile looks like one that has lost its slots.
+        let now = walk(at, &options, None);
+        if now.iter().all(|relative| relative.forks_unknown.is_none()) {
+            found.retain(|condition| now.iter().any(|relative| relative.relation == condition.relation));
+        }
+    }
+    found
+}

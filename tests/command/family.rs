@@ -1,0 +1,90 @@
+//! Checks and upkeep cover a volume's parents and its named forks.
+
+use super::{fails, json, ok, run, text};
+use crate::common::{self, until};
+use quorate::{Health, Options, Placement, Relation, Volume};
+use std::fs;
+use std::path::Path;
+
+/// A volume in three directories with one key in its table `t`, and the fork `trial`.
+fn with_trial(dir: &Path) -> (String, Placement) {
+    let azs = common::make_azs(dir);
+    let db = azs.each_ref().map(|az| text(az)).join(",");
+    ok(&["create", &db, "--page-size", "4KiB", "--pg-size", "64MiB"]);
+    ok(&["put", &db, "t", "old", "1"]);
+    ok(&["fork", &db, "trial"]);
+    (db, Placement::from(azs))
+}
+
+fn causes(health: Health) -> Vec<String> {
+    health.conditions.into_iter().map(|condition| condition.cause).collect()
+}
+
+fn checked_causes(args: &[&str]) -> Vec<String> {
+    let check = json(&run(&[&["info", "--check", "--json"], args].concat()).out);
+    check["conditions"].as_array().unwrap().iter().map(|it| it["cause"].as_str().unwrap().to_string()).collect()
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_fork_is_checked_and_repaired_with_its_parents_and_without_their_other_forks() {
+    let dir = common::dir();
+    let (db, at) = &with_trial(dir.path());
+    ok(&["fork", db, "other"]);
+    ok(&["fork", db, "inner", "--fork", "trial"]);
+    let relations = |at: Placement| {
+        Vec::from_iter(Volume::family(at, &Options::default()).iter().map(|relative| relative.relation.to_string()))
+    };
+    assert_eq!(relations(at.clone()), ["this volume", "fork other", "fork trial", "fork trial/inner"]);
+    assert_eq!(relations(at.fork("trial").unwrap()), ["parent", "this volume", "fork inner"]);
+
+    at.fork("other").unwrap().paths().iter().for_each(|az| fs::remove_dir_all(az).unwrap());
+    ok(&["settings", db, "stale-peers=slot:far"]);
+    let inner = [db, "--fork", "trial/inner"];
+    assert_eq!(checked_causes(&inner), [""; 0]);
+    fs::remove_dir_all(at.paths()[0].join("slot-0")).unwrap();
+    let found = checked_causes(&inner);
+    assert!(!found.is_empty() && found.iter().all(|cause| cause.starts_with("parent's parent: ")), "{found:?}");
+    assert!(ok(&[&["metrics"], &inner[..]].concat()).contains("\nquorate_status 1\n"));
+    let verified = run(&[&["verify", "--json"], &inner[..]].concat());
+    assert!(verified.code == 1 && verified.err.contains("parent's parent: "), "{}", verified.err);
+    assert_eq!(json(&verified.out)["clean"], true, "the only result is the fork's own");
+    ok(&[&["repair"], &inner[..]].concat());
+    assert_eq!(checked_causes(&inner), [""; 0]);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn health_and_the_check_list_the_same_conditions_of_forks() {
+    let dir = common::dir();
+    let (db, at) = &with_trial(dir.path());
+    ok(&["fork", db, "inner", "--fork", "trial"]);
+    let volume = Volume::open(at.clone(), &Options::default()).unwrap();
+    assert_eq!(causes(volume.health()), [""; 0]);
+    let inner = at.fork("trial").unwrap().fork("inner").unwrap();
+    fs::remove_dir_all(inner.paths()[1].join("slot-2")).unwrap();
+    let checked = checked_causes(&[db]);
+    assert!(checked[0].starts_with("fork trial/inner: "), "{checked:?}");
+    until(|| causes(volume.health()) == checked);
+    let health = Volume::open_read_only(at.clone(), &Options::default()).unwrap().health();
+    assert_eq!(health.conditions[0].relation, Relation::Fork("trial/inner".into()));
+    assert!(health.prometheus().contains("\nquorate_status 1\n"));
+    assert_eq!((causes(health), causes(volume.own_health())), (checked, vec![]));
+
+    // The volume itself can still be read.
+    inner.paths()[..2].iter().for_each(|az| fs::remove_dir_all(az).unwrap());
+    assert!(ok(&["metrics", db]).contains("\nquorate_status 2\n"));
+    assert!(run(&["info", db, "--check"]).out.contains("`quorate fork VOLUME inner --fork trial --remove`"));
+    ok(&["fork", db, "inner", "--fork", "trial", "--remove", "--destroy"]);
+    assert_eq!(checked_causes(&[db]), [""; 0]);
+    volume.close().unwrap();
+}
+
+#[test]
+fn the_advice_for_directories_in_the_wrong_order_names_the_parent_of_a_fork() {
+    let dir = common::dir();
+    let (db, at) = &with_trial(dir.path());
+    let wrong = &[1, 0, 2].map(|az| text(&at.paths()[az])).join(",");
+    fails(&["get", wrong, "t", "old", "--fork", "trial"], 1, &[&format!("quorate get {db} t old --fork trial")]);
+    fails(&["verify", wrong, "--fork", "trial"], 1, &[&format!("quorate verify {db} --fork trial")]);
+}
