@@ -10,6 +10,7 @@ use crate::engine::quorum::epochs::reach;
 use crate::engine::seal::keyring::KeyList;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::mirror::{Mirror, Target};
+use crate::engine::slot::fork_places;
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::lifecycle::open::{OpenVolume, new_directories, new_id};
@@ -47,6 +48,7 @@ impl Archive {
         let (volume, mut target) = (new_id()?, Target::of(state));
         let number = EpochNumber::after(target.history.last().epoch, volume.as_u128() as u64).0;
         target.history = target.history.succeed(state.lsn, number, reach(state.lsn));
+        fork_places::check_outside(&to)?;
         let (azs, first_locks) = new_directories(&to, &options, 1, true)?;
         let upstream = Upstream { url: log.calls.0.own_url(), follows: false, trouble: None, term: log.line.term };
         let mut mirror =

@@ -360,6 +360,8 @@ impl Volume {
             return;
         }
         side_files::fill_live_slots(&self.handle);
+        // After a failure the marks stay, and the next call tries again.
+        drop(self.handle.azs().map(engine::slot::fork_removal::finish));
         writer.replicator().scrub_now(writer.clock.wall_us());
         writer.poll();
         writer.background.wake_now();

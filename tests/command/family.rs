@@ -88,3 +88,64 @@ fn the_advice_for_directories_in_the_wrong_order_names_the_parent_of_a_fork() {
     fails(&["get", wrong, "t", "old", "--fork", "trial"], 1, &[&format!("quorate get {db} t old --fork trial")]);
     fails(&["verify", wrong, "--fork", "trial"], 1, &[&format!("quorate verify {db} --fork trial")]);
 }
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_removal_deletes_moved_slots_and_nothing_else_there() {
+    let dir = common::dir();
+    let (db, _) = &with_trial(dir.path());
+    let [reused, earlier, present] = ["reused", "earlier", "present"].map(|name| dir.path().join(name));
+    for place in [&reused, &earlier, &present] {
+        ok(&["replace", db, "3", text(place), "--fork", "trial", "--wait"]);
+    }
+    fs::remove_dir_all(&reused).unwrap();
+    ok(&["fork", db, "other"]);
+    ok(&["replace", db, "3", text(&reused), "--fork", "other", "--wait"]);
+    fs::write(present.join("notes"), "of the user").unwrap();
+    ok(&["fork", db, "trial", "--remove"]);
+    assert!(!earlier.exists());
+    assert_eq!(Vec::from_iter(present.read_dir().unwrap().map(|file| file.unwrap().file_name())), ["notes"]);
+    ok(&["verify", db]);
+}
+
+#[cfg(feature = "encrypt")]
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_fork_does_not_come_back_with_a_disk_that_has_missed_its_removal() {
+    use quorate::{Keys, Secret};
+    for has_mount_point in [false, true] {
+        let dir = common::dir();
+        let azs = common::make_azs(dir.path());
+        let db = &azs.each_ref().map(|az| text(az)).join(",");
+        let options = Options::default().keys(Keys::secret(Secret::new(&[1; 32]))).whole_max(std::time::Duration::ZERO);
+        let volume = Volume::create(azs.clone(), &options).unwrap();
+        volume.create_fork("trial", None).unwrap();
+        volume.close().unwrap();
+        let away = dir.path().join("away");
+        fs::rename(&azs[2], &away).unwrap();
+        if has_mount_point {
+            // With a foreign file no slot is made there.
+            fs::create_dir(&azs[2]).unwrap();
+            fs::write(azs[2].join("foreign"), "").unwrap();
+        }
+        Volume::open_read_only(azs.clone(), &options).unwrap().remove_fork("trial", &options).unwrap();
+        if has_mount_point {
+            fs::remove_dir_all(&azs[2]).unwrap();
+        }
+        fs::rename(&away, &azs[2]).unwrap();
+        assert!(azs[2].join("forks/trial").exists() && !run(&["info", db, "--check"]).out.contains("trial"));
+        ok(&["repair", db]);
+        ok(&["info", db, "--check"]);
+        assert!(azs.iter().all(|az| !az.join("forks").exists()));
+    }
+}
+
+#[test]
+fn a_clone_is_refused_among_the_forks() {
+    let dir = common::dir();
+    let (db, at) = &with_trial(dir.path());
+    let target = at.paths()[0].join("forks/copy");
+    fails(&["clone", db, text(&target)], 1, &["directory of forks"]);
+    fails(&["clone", db, text(&target), "--fork", "trial"], 1, &["directory of forks"]);
+    assert!(!target.exists());
+}

@@ -117,6 +117,8 @@ fn an_open_fork_fills_a_new_disk_once_its_parent_has() {
         until_or(is_repaired, || format!("{:#?}", fork.volume().health()));
     }
     assert!(matches!(Volume::open(trial.clone(), &options()), Err(OpenError::Locked { .. })));
+    let removal = Volume::open_read_only(at, &options()).unwrap().remove_fork("trial", &options());
+    assert!(matches!(removal, Err(ForkError::InUse(_))), "{removal:?}");
     fork.close().unwrap();
     assert!(Volume::open_read_only(trial.clone(), &options()).unwrap().verify().is_clean());
     let fork = Store::open(trial, &options()).unwrap();

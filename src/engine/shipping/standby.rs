@@ -146,6 +146,7 @@ impl<F: VolumeAccess> Following<F> {
             _ => {
                 // Nothing is made for a bucket that has no state.
                 log.newest_whole()?;
+                fork_places::check_outside(at)?;
                 (new_directories(at, &options, 1, true)?.0, Geometry { volume: new_id()?, ..log.line.geometry })
             }
         };

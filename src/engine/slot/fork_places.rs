@@ -8,6 +8,7 @@ use crate::config::placement::{FORKS, Placement, is_fork_name};
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
 use crate::error::OpenError;
 use crate::os::lock::NumberLock;
@@ -22,6 +23,9 @@ use uuid::Uuid;
 const AZS_NEEDED: usize = 2;
 /// How long the creation or removal of a fork waits for another one.
 const TURN_MAX: Duration = Duration::from_secs(60);
+
+/// With a fork's name, the empty file among the forks that records a removal while an AZ was away.
+pub(super) const REMOVED: &str = ".removed-";
 
 /// The number that stands for a fork. These bits of its identity are random.
 fn number_of(id: Uuid) -> i64 {
@@ -61,26 +65,30 @@ impl DirectoryLocks {
 
     /// Waits until no other process creates, removes or opens a named fork of the volume.
     pub fn of_change(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
-        DirectoryLocks::in_turn(parent.present(), File::try_lock)
+        DirectoryLocks::in_turn(parent.present(), File::try_lock, TURN_MAX)
+    }
+
+    /// The same without a wait.
+    pub fn of_change_at_once(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
+        DirectoryLocks::in_turn(parent.present(), File::try_lock, Duration::ZERO)
     }
 
     /// Waits until no process creates or removes a fork of the volume.
     pub fn of_opening(parent: [Option<&PathBuf>; 3]) -> Result<DirectoryLocks, OpenError> {
-        DirectoryLocks::in_turn(parent, File::try_lock_shared)
+        DirectoryLocks::in_turn(parent, File::try_lock_shared, TURN_MAX)
     }
 
     fn in_turn(
         parent: [Option<&PathBuf>; 3],
         try_lock: fn(&File) -> Result<(), TryLockError>,
+        most: Duration,
     ) -> Result<DirectoryLocks, OpenError> {
         let (mut locks, begun) = (DirectoryLocks::none(), Instant::now());
         for az in parent.into_iter().flatten() {
             let directory = File::open(az).map_err(io_at(az))?;
             while let Err(e) = try_lock(&directory) {
                 match e {
-                    TryLockError::WouldBlock if begun.elapsed() < TURN_MAX => {
-                        std::thread::sleep(Duration::from_millis(10))
-                    }
+                    TryLockError::WouldBlock if begun.elapsed() < most => std::thread::sleep(Duration::from_millis(10)),
                     TryLockError::WouldBlock => {
                         let why = "another process has been busy with a fork for a minute; end it, or try again";
                         return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, why)));
@@ -119,6 +127,16 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
     let answers: Vec<Vec<bool>> = answers.into_iter().flatten().flatten().collect();
     let is_free = |i: usize| answers.len() >= AZS_NEEDED && answers.iter().all(|free| free[i]);
     ids.into_iter().enumerate().filter(|(i, _)| is_free(*i)).map(|(_, id)| id).collect()
+}
+
+/// Whether a process writes the fork. Unlike a lock on the parent's AZs, the writer's lock follows to new disks.
+pub(crate) fn has_writer(parent: &Azs, fork: &Placement) -> Result<bool, OpenError> {
+    Ok(locks::holder(&of_fork(parent, fork)?).0.is_some())
+}
+
+/// A fork's AZs, as far as its parent's are in reach.
+pub(crate) fn of_fork(parent: &Azs, fork: &Placement) -> Result<Azs, OpenError> {
+    Ok(Azs { paths: az_paths(fork)?, ..parent.clone() })
 }
 
 /// The AZs of the volume in which these AZs of a fork lie. None if they lie elsewhere.
@@ -163,20 +181,24 @@ pub(crate) fn make_missing(fork: &Placement) {
     }
 }
 
-/// Deletes the directories of a fork. Returns whether there was one.
-pub(crate) fn delete(parent: &Azs, fork: &Placement) -> Result<bool, OpenError> {
-    let mut was_there = false;
-    for (az, own) in parent.present().into_iter().zip(fork.paths()).filter_map(|(az, own)| Some((az?, own))) {
-        match fs::remove_dir_all(own) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => (),
-            removed => was_there = removed.map(|()| true).map_err(io_at(own))?,
+/// Refuses a place for a new volume in a volume's directory of forks, where it would be deleted as an unfinished fork.
+pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
+    for path in at.paths() {
+        // The creation reports a directory that is missing.
+        let Ok(real) = fs::canonicalize(path) else { continue };
+        if real.ancestors().any(|forks| forks.ends_with(FORKS) && forks.parent().is_some_and(has_slots)) {
+            return Err(OpenError::Placement(format!(
+                "{}: lies in a volume's directory of forks; name a directory outside of that volume",
+                path.display()
+            )));
         }
-        // It stays while it has other forks.
-        let forks = az.join(FORKS);
-        let changed = if fs::remove_dir(&forks).is_ok() || !forks.exists() { az } else { &forks };
-        sync_dir(changed).map_err(io_at(changed))?;
     }
-    Ok(was_there)
+    Ok(())
+}
+
+/// Whether a directory is an AZ with its disk.
+pub(super) fn has_slots(az: &Path) -> bool {
+    Slot::ALL.iter().any(|slot| az.join(format!("slot-{slot}")).symlink_metadata().is_ok())
 }
 
 /// The names in an AZ's directory of forks.
@@ -189,12 +211,26 @@ fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
 
 /// Whether named forks lie in this AZ.
 pub(crate) fn has_forks(az: &Path) -> Result<bool, OpenError> {
-    Ok(!entries(az).map_err(io_at(&az.join(FORKS)))?.is_empty())
+    Ok(!forks_among(&[entries(az).map_err(io_at(&az.join(FORKS)))?]).is_empty())
 }
 
-/// The forks among the entries of a volume's AZs.
+/// The forks among the entries of a volume's AZs. A directory does not count if its AZ has missed the fork's removal.
 fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
-    listings.iter().flatten().filter(|name| is_fork_name(name)).cloned().collect()
+    let is_removed = |name: &String| {
+        let mark = format!("{REMOVED}{name}");
+        let marked: Vec<_> = listings.iter().filter(|entries| entries.contains(&mark)).collect();
+        // An earlier release leaves the marks when it makes a fork of that name.
+        !marked.is_empty() && marked.iter().all(|entries| !entries.contains(name))
+    };
+    listings.iter().flatten().filter(|name| is_fork_name(name) && !is_removed(name)).cloned().collect()
+}
+
+/// The forks whose removal an AZ has missed.
+pub(super) fn partly_removed(parent: &Azs) -> Result<BTreeSet<String>, OpenError> {
+    let listings = listings(parent)?;
+    let forks = forks_among(&listings);
+    let marked = listings.iter().flatten().filter_map(|entry| entry.strip_prefix(REMOVED));
+    Ok(marked.filter(|name| is_fork_name(name) && !forks.contains(*name)).map(String::from).collect())
 }
 
 /// The entries of the AZs that are in reach.
@@ -230,4 +266,24 @@ pub(crate) fn bytes_of(parent: &Azs, name: &str) -> u64 {
     let own = parent.paths.each_ref().map(|az| az.join(FORKS).join(name));
     let present = Slot::ALL.into_iter().filter(|slot| parent.probes[slot.az()].is_some());
     present.map(|slot| device_bytes(&slot_path(&own, slot))).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_a_fork_unless_only_its_az_has_missed_the_removal() {
+        for (azs, is_fork) in [
+            (["a", "a", "a"], true),
+            (["", "", "a"], true),
+            ([".removed-a", ".removed-a", "a"], false),
+            (["", ".removed-a", "a"], false),
+            ([".removed-b", ".removed-b", "a"], true),
+            ([".removed-a a", ".removed-a", "a"], true),
+        ] {
+            let listings = azs.map(|az| az.split_whitespace().map(String::from).collect());
+            assert_eq!(forks_among(&listings).len(), usize::from(is_fork), "{azs:?}");
+        }
+    }
 }

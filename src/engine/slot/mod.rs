@@ -21,6 +21,7 @@ pub(crate) mod cold;
 pub(crate) mod earlier_writes;
 pub(crate) mod evidence;
 pub(crate) mod fork_places;
+pub(crate) mod fork_removal;
 pub(crate) mod frames;
 pub(crate) mod in_memory;
 pub(crate) mod job;

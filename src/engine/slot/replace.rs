@@ -235,7 +235,7 @@ fn must_be_empty(path: &Path) -> Result<(), ReplaceError> {
 }
 
 /// The volume that the files in a slot's directory belong to, by any superblock that verifies.
-fn volume_in(slot: &Path) -> Option<Uuid> {
+pub(super) fn volume_in(slot: &Path) -> Option<Uuid> {
     let epochs = fs::read_dir(slot).ok()?.flatten().filter(|e| {
         let name = e.file_name();
         matches!(name.to_str().and_then(FileName::parse), Some(FileName::Epoch(_)))

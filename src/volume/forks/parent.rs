@@ -12,6 +12,7 @@ use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
+use crate::engine::slot::fork_removal;
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::older_releases::is_former_keys;
@@ -47,8 +48,9 @@ impl<'a> Parent<'a> {
         if self.find(name)?.is_some() || fork_places::names(azs)?.contains(name) && has_branches()? {
             return Err(ForkError::Exists(name.into()));
         }
-        fork_places::delete(azs, &place)?;
+        fork_removal::delete(azs, name)?;
         let made = fork_places::make(azs, &place).map_err(ForkError::from).and_then(|()| {
+            fork_removal::unmark(&place, name)?;
             let fork = OpenVolume::create_fork(&place, &options)?;
             fork.close(options.stall_max)?;
             let id = fork.writer.geometry.volume;
@@ -57,7 +59,7 @@ impl<'a> Parent<'a> {
         });
         if made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown) && matches!(self.find(name), Ok(None)) {
             // The first error is the one to tell.
-            let _ = fork_places::delete(azs, &place);
+            let _ = fork_removal::delete(azs, name);
         }
         made?;
         Ok(self.find(name)?.ok_or_else(|| ForkError::Missing(name.into()))?.1)
@@ -68,23 +70,24 @@ impl<'a> Parent<'a> {
         let place = Placement::from(azs.paths.clone()).fork(name)?;
         let _alone = DirectoryLocks::of_change(azs)?;
         let pinned = self.find(name)?.map(|(id, _)| id);
+        if fork_places::has_writer(azs, &place)? {
+            return Err(ForkError::InUse(name.into()));
+        }
         if let Some(id) = pinned {
             if fork_places::unused(azs, vec![id]).is_empty() {
                 return Err(ForkError::InUse(name.into()));
             }
-            for (az, own) in azs.present().into_iter().zip(place.paths()) {
-                if az.is_some() && fork_places::has_forks(own)? {
-                    return Err(ForkError::HasForks(name.into()));
-                }
+            if !fork_places::names(&fork_places::of_fork(azs, &place)?)?.is_empty() {
+                return Err(ForkError::HasForks(name.into()));
             }
             match (self.release(id), self) {
                 (Err(e), Parent::Elsewhere(_, options)) if is_given_up(&e) => {
-                    return remove_files(azs, &place, name, options)?.then_some(()).ok_or(e);
+                    return remove_files(azs, name, options)?.then_some(()).ok_or(e);
                 }
                 (released, _) => released?,
             }
         }
-        let was_there = fork_places::delete(azs, &place)?;
+        let was_there = fork_removal::delete(azs, name)?;
         if was_there || pinned.is_some() { Ok(()) } else { Err(ForkError::Missing(name.into())) }
     }
 
@@ -224,8 +227,8 @@ fn is_given_up(e: &ForkError) -> bool {
 }
 
 /// Removes a fork whose pin must stay. Returns whether it had files.
-fn remove_files(azs: &Azs, fork: &Placement, name: &str, options: &Options) -> Result<bool, OpenError> {
-    let was_there = fork_places::delete(azs, fork)?;
+fn remove_files(azs: &Azs, name: &str, options: &Options) -> Result<bool, OpenError> {
+    let was_there = fork_removal::delete(azs, name)?;
     if was_there {
         options.record(Action::ForkRemoved, (0, Lsn::NONE), name, None, |event| options.deliver(event));
     }

@@ -50,7 +50,18 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
             };
             Protection::read(ctx, &own).map_err(unknown)?.check("remove it")?;
         }
+        let away = own.slots().into_iter().filter(|slot| !slot.exists()).filter_map(|slot| slot.read_link().ok());
+        let away: Vec<_> = away.collect();
         reader.remove_fork(name, &ctx.options)?;
+        for slot in away {
+            warn(format!(
+                "the fork had a copy in {}, which is not in reach: delete it if it comes back",
+                slot.display()
+            ));
+        }
+        if reader.own_health().slots.iter().any(|slot| slot.fault.is_some()) {
+            note("if a disk that is away has files of the fork, `quorate scrub` deletes them once it is back");
+        }
         return ctx.print(json!({ "removed": name }), format_args!("removed the fork {name}"));
     }
     let point = at.as_deref().map(|text| past_state::find(&reader, text)).transpose()?.map(|found| found.point);

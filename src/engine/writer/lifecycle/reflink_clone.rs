@@ -12,6 +12,7 @@ use crate::engine::format::superblock::Superblock;
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::start;
 use crate::engine::slot::{left_over, reflink, superblock_io};
@@ -139,6 +140,7 @@ impl OpenVolume {
         // A fork's segments have only a part of its pages.
         let Some(origin) = self.azs().filter(|_| !self.writer.geometry.is_fork) else { return Ok(None) };
         options.check()?;
+        fork_places::check_outside(to)?;
         let volume = new_id()?;
         // From before its superblocks are made, so that the clone gets no fragment above its redo point.
         let Some(no_swaps) = self.writer.replication.hold_coding() else { return Ok(None) };

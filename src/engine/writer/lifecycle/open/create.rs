@@ -6,6 +6,7 @@ use crate::config::placement::Placement;
 use crate::engine::format::superblock::{Durability, Geometry};
 use crate::engine::recovery::open;
 use crate::engine::seal::keyring::Keyring;
+use crate::engine::slot::fork_places;
 use crate::engine::slot::locks::Locks;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
@@ -40,6 +41,9 @@ impl OpenVolume {
 
     fn create_as(at: &Placement, options: &Options, kind: NewVolume) -> Result<OpenVolume, OpenError> {
         options.check()?;
+        if kind != NewVolume::Fork {
+            fork_places::check_outside(at)?;
+        }
         let clone = kind == NewVolume::Clone;
         let volume = new_id()?;
         let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
