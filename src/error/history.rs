@@ -81,7 +81,7 @@ impl HistoryError {
     }
 }
 
-/// Why a fork was not made or removed.
+/// Why a fork was not made, opened or removed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ForkError {

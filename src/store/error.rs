@@ -23,7 +23,7 @@ pub enum StoreError {
     /// The past state cannot be read.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// A fork could not be made.
+    /// A fork could not be made, opened or removed.
     #[error(transparent)]
     Fork(Box<crate::error::ForkError>),
     /// A page does not hold what should be there, although its checksum is right: another program has written it, or

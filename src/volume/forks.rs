@@ -71,6 +71,26 @@ impl Volume {
         Parent::Here(self).create(name, at)
     }
 
+    /// Opens a named fork of this volume for writing. If `options` have no keys, those of this handle are used. The fork
+    /// does not need this handle.
+    ///
+    /// # Errors
+    /// [`ForkError::Missing`], and those of [`Volume::open`].
+    pub fn open_fork(&self, name: &str, options: &Options) -> Result<Volume, ForkError> {
+        let writer = &self.handle.writer;
+        writer.reads.check_here().map_err(HistoryError::from)?;
+        let azs = self.handle.azs().ok_or(ForkError::NoDirectories)?;
+        let at = Placement::from(azs.paths.clone()).fork(name)?;
+        let keys = match &options.keys {
+            Some(keys) => Some(keys.clone()),
+            None => writer.key_store().fitting_keys().map_err(HistoryError::from)?,
+        };
+        if !writer.timeline.retention().named_forks().any(|(_, held)| held == name) {
+            return Err(ForkError::Missing(name.into()));
+        }
+        Ok(Volume::open(at, &Options { keys, ..options.clone() })?)
+    }
+
     /// Removes a named fork with all that it has written, and releases its state.
     ///
     /// # Errors

@@ -56,6 +56,26 @@ fn a_closed_fork_holds_its_state_until_it_is_removed() {
 }
 
 #[test]
+fn a_store_makes_lists_opens_and_removes_named_forks() {
+    #[cfg(feature = "encrypt")]
+    let of_parent = options().keys(quorate::Keys::secret(quorate::Secret::new(&[1; 32])));
+    #[cfg(not(feature = "encrypt"))]
+    let of_parent = options();
+    let (_dir, _, volume) = new_volume(&of_parent);
+    let parent = Store::over(volume).unwrap();
+    // The commit is part of the fork although nobody has waited for it.
+    drop(parent.insert(NOTES, 1, "parent").unwrap());
+    assert_eq!(parent.create_fork("trial").unwrap().name, parent.forks()[0].name);
+    let fork = parent.open_fork("trial", &options()).unwrap();
+    fork.insert(NOTES, 2, "fork").unwrap().wait().unwrap();
+    assert!(has_both_notes(&fork) && note(&parent, 2).is_none());
+    assert_eq!(parent.remove_fork("trial").unwrap_err().kind(), quorate::ErrorKind::Retry);
+    fork.close().unwrap();
+    parent.remove_fork("trial").unwrap();
+    assert_eq!(parent.open_fork("trial", &options()).map(drop).unwrap_err().kind(), quorate::ErrorKind::NotFound);
+}
+
+#[test]
 fn a_fork_without_its_parent_is_refused() {
     let (dir, at, trial) = with_trial();
     let is_refused = |at: &Placement| {

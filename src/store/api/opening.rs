@@ -46,29 +46,6 @@ impl Store {
         StoreMember::over(Volume::join_or_create(at, options)?)
     }
 
-    /// A writable store that begins with this one's newest state, and copies nothing. It is gone once it is closed or
-    /// dropped, or the process ends. [`Volume::scratch_fork`] tells more, and forks past states.
-    ///
-    /// ```
-    /// use quorate::{Options, Store, Table};
-    ///
-    /// const USERS: Table<u64, &str> = Table::new("users");
-    ///
-    /// # fn main() -> Result<(), quorate::StoreError> {
-    /// # let store = Store::temporary()?;
-    /// store.insert(USERS, 7, "Ada")?.wait()?;
-    /// let fork = store.scratch_fork(&Options::default())?;
-    /// fork.insert(USERS, 8, "Bob")?.wait()?;
-    /// assert_eq!((fork.read()?.table(USERS)?.len()?, store.read()?.table(USERS)?.len()?), (2, 1));
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// Those of [`Volume::scratch_fork`].
-    pub fn scratch_fork(&self, options: &Options) -> Result<Store, StoreError> {
-        Store::over(self.volume().scratch_fork(None, options).map_err(|e| StoreError::Fork(Box::new(e)))?)
-    }
-
     /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process ends.
     ///
     /// ```
