@@ -105,6 +105,14 @@ impl Archive {
         Ok(report::snapshots(&self.states.open(&self.states.newest)?.past))
     }
 
+    /// The names of the forks that the volume had at the newest state. The backup does not have their writes.
+    ///
+    /// # Errors
+    /// Those of the bucket, and of keys.
+    pub fn forks_left_out(&self) -> Result<Vec<String>, BackupError> {
+        Ok(self.states.open(&self.states.newest)?.past.named_forks().map(|(_, name)| name).collect())
+    }
+
     /// The checkpoints that the volume kept at the newest state, oldest first. The bucket may have older states, too:
     /// see [`Archive::status`].
     ///

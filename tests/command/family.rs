@@ -149,3 +149,44 @@ fn a_clone_is_refused_among_the_forks() {
     fails(&["clone", db, text(&target), "--fork", "trial"], 1, &["directory of forks"]);
     assert!(!target.exists());
 }
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn cold_changes_the_form_of_forks_and_not_that_of_parents() {
+    let dir = common::dir();
+    let (db, at) = &with_trial(dir.path());
+    ok(&["fork", db, "inner", "--fork", "trial"]);
+    let forms = || {
+        let open = |at: Placement| Volume::open_read_only(at, &Options::default()).unwrap();
+        let family = Volume::family(at.clone(), &Options::default());
+        Vec::from_iter(family.into_iter().map(|it| open(it.placement).own_health().cold.wanted.to_string()))
+    };
+    let running = Volume::open(at.fork("trial").unwrap(), &Options::default()).unwrap();
+    assert!(ok(&["cold", db, "2+4"]).contains("fork trial/inner:\n"));
+    assert_eq!(forms(), ["2+4"; 3]);
+    running.close().unwrap();
+    let off = run(&["cold", db, "off", "--fork", "trial"]);
+    assert!(off.code == 0 && off.err.contains("from its parent stays in 2+4"), "{}", off.err);
+    assert_eq!(forms(), ["2+4", "off", "off"]);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn status_switch_and_promote_name_the_forks_that_a_backup_leaves_out() {
+    let dir = common::dir();
+    let (db, _) = &with_trial(dir.path());
+    let far = &text(&dir.path().join("far")).to_string();
+    let bucket = &format!("file://{}", text(&dir.path().join("bucket")));
+    ok(&["backup", "run", db, bucket, "--once", "--plain"]);
+    let names_the_fork = |args: &[&str]| {
+        let out = ok(&[args, &["--json"]].concat());
+        assert_eq!(json(out.lines().last().unwrap())["forks_left_out"], serde_json::json!(["trial"]), "{args:?}");
+    };
+    assert!(ok(&["backup", "status", db]).contains("the fork trial"));
+    names_the_fork(&["backup", "status", bucket]);
+    names_the_fork(&["switch", db]);
+    // The fork stays in use on a parent that takes no writer.
+    ok(&["repair", db, "--fork", "trial"]);
+    ok(&["follow", far, "--from", bucket, "--once"]);
+    names_the_fork(&["promote", far]);
+}

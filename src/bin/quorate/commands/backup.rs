@@ -261,9 +261,11 @@ fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) 
         ));
     }
     let backup = Backup::to(bucket).plain(plain || is_own).drill(Duration::MAX);
+    let what = "on the standby: they stay here, and `quorate clone VOLUME TARGET --fork NAME` saves one";
+    let forks = crate::commands::forks::note_left_out(ctx, volume, what);
     let end = backup::switch_over(volume.0.clone(), &backup, &telling(ctx, true))?;
     let text = format!("the volume has ended at LSN {end}; on the standby run `quorate promote DIR --end {end}`");
-    ctx.print(json!({ "switched": end.0 }), text)
+    ctx.print(json!({ "switched": end.0, "forks_left_out": forks }), text)
 }
 
 fn no_backup(volume: &VolumePath) -> CliError {

@@ -18,6 +18,16 @@ pub fn on_all(ctx: &Context, path: &VolumePath, work: Work<'_>) -> Result<(), Cl
     on_each(ctx, Volume::family(path.0.clone(), &ctx.options), work)
 }
 
+/// Runs `work` on a volume's named forks. The command's JSON is that of the volume alone.
+pub fn on_forks(ctx: &Context, path: &VolumePath, work: Work<'_>) -> Result<(), CliError> {
+    let mut family = Volume::family(path.0.clone(), &ctx.options);
+    family.retain(|relative| !matches!(relative.relation, Relation::Parent(_)));
+    on_each(&ctx.without_json_results(), family, &|ctx, path, relation| match relation {
+        Relation::Itself => Ok(()),
+        _ => work(ctx, path, relation),
+    })
+}
+
 fn on_each(ctx: &Context, family: Vec<Relative>, work: Work<'_>) -> Result<(), CliError> {
     let mut own = Ok(());
     let mut failures = Vec::new();

@@ -67,6 +67,9 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     let point = at.as_deref().map(|text| past_state::find(&reader, text)).transpose()?.map(|found| found.point);
     super::ties::check_outside(ctx, path, at.as_deref(), "a fork")?;
     let fork = reader.create_fork(name, point, &ctx.options)?;
+    if reader.own_health().backup.is_some() {
+        note("the volume's backup and its standbys leave forks out: clone a fork to keep it");
+    }
     let name = ctx.fork.as_ref().map_or_else(|| name.clone(), |parent| format!("{parent}/{name}"));
     ctx.print(facts(&fork), format_args!("forked the state at LSN {}; use it with --fork {name}", fork.lsn))
 }
@@ -123,12 +126,17 @@ pub fn warn_of_missing(reader: &Reader) {
     }
 }
 
-/// Tells that a command leaves the named forks out. `what` ends the sentence "they are not".
-pub fn note_left_out(ctx: &Context, path: &VolumePath, what: &str) {
-    match family::fork_names(&ctx.options, path) {
-        Ok(names) if names.is_empty() => (),
-        Ok(names) => note(format!("the volume has forks ({}), and they are not {what}", names.join(", "))),
-        Err(e) => warn(e.message),
+/// Reports that a command leaves the named forks out, and returns their names. `what` ends the sentence "they are not".
+pub fn note_left_out(ctx: &Context, path: &VolumePath, what: &str) -> Vec<String> {
+    let names = family::fork_names(&ctx.options, path).inspect_err(|e| warn(&e.message)).unwrap_or_default();
+    note_names(&names, what);
+    names
+}
+
+/// The same for forks whose names are known.
+pub fn note_names(names: &[String], what: &str) {
+    if !names.is_empty() {
+        note(format!("the volume has forks ({}), and they are not {what}", names.join(", ")));
     }
 }
 

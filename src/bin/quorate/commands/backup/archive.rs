@@ -3,6 +3,7 @@
 use super::{URL, bucket, no_backup};
 use crate::any_writer::AnyWriter;
 use crate::cli_error::CliError;
+use crate::commands::family;
 use crate::commands::info::print_labelled;
 use crate::commands::repair::cold::finish_coding;
 use crate::commands::ties;
@@ -214,7 +215,15 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     if let Some(outside) = reader.as_ref().and_then(|reader| ties::outside(reader.view())) {
         warn(format!("{outside}, so the backup lacks a part of the database"));
     }
-    let (status, own) = (archive.status()?, reader.and_then(|reader| reader.own_health().backup));
+    let status = archive.status()?;
+    let forks = match &reader {
+        Some(_) => family::fork_names(&ctx.options, &named.target),
+        // An encrypted backup shows its forks only to a key.
+        None if (status.encrypted || status.partly_encrypted) && ctx.key_files.is_empty() => Ok(Vec::new()),
+        None => archive.forks_left_out().map_err(CliError::from),
+    };
+    let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
+    let own = reader.and_then(|reader| reader.own_health().backup);
     if ctx.json {
         let state = |state: Moment| json!({ "lsn": state.lsn.0, "time": render::rfc3339(state.time) });
         let facts = json!({
@@ -223,6 +232,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
             "partly_encrypted": status.partly_encrypted,
             "objects": status.objects, "bytes": status.bytes, "proved": status.proved.map(render::rfc3339),
             "branches": status.branches, "unfinished": archive.unfinished(), "backup": own.as_ref().map(super::facts),
+            "forks_left_out": forks,
         });
         return ctx.print(facts, "");
     }
@@ -242,6 +252,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     line("log", format!("{} in {}, {kind}", render::bytes(status.bytes), render::count(status.objects, "object")))?;
     line("proved", status.proved.map_or("never: run `quorate backup drill`".into(), render::local))?;
     status.branches.iter().try_for_each(|term| line("branch", format!("read or restore it with --branch {term}")))?;
+    forks.iter().try_for_each(|name| line("left out", format!("the fork {name}: clone it to keep it")))?;
     own.iter().try_for_each(|own| line("backup", super::line(own)))
 }
 

@@ -121,7 +121,12 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let epoch = volume.own_health().epoch;
     let stays_here = url.starts_with("file://");
     let plain = if volume.own_health().sealing.is_none() && !stays_here { " --plain" } else { "" };
+    let without_files = volume.forks().into_iter().filter(|fork| fork.device_bytes == Some(0));
+    let forks: Vec<String> = without_files.filter_map(|fork| fork.name).collect();
     close(volume);
+    let what =
+        "here, because a backup leaves their files out: `quorate fork VOLUME NAME --remove` releases the state of one";
+    crate::commands::forks::note_names(&forks, what);
     note(match alone {
         true => "nothing fences the old writer: see to it that it takes no more commits; then give this volume a new \
                  backup, or the old one with `backup run --adopt`"
@@ -129,7 +134,7 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         false => format!("go on with the backup: quorate backup run {} {url}{plain}", path.to_argument().display()),
     });
     ctx.print(
-        json!({ "promoted": epoch }),
+        json!({ "promoted": epoch, "forks_left_out": forks }),
         format_args!("the volume can be written now (epoch {})", EpochNumber(epoch)),
     )
 }

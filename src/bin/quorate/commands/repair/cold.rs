@@ -2,6 +2,7 @@
 
 use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
+use crate::commands::family;
 use crate::context::{Context, note, warn};
 use crate::help::examples;
 use crate::input::parse;
@@ -9,7 +10,7 @@ use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::Spinner;
 use crate::output::render;
-use quorate::{Cold, ColdError, ColdHealth, Health, Volume};
+use quorate::{Cold, ColdError, ColdHealth, Health, Relation, Relative, Volume};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -21,7 +22,7 @@ const FINISH_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Keep settled log in fragments, which take less space
 ///
 /// Commits are still written to six copies. It works beside a writer, and needs no key. If it is interrupted, the volume's
-/// writer goes on.
+/// writer goes on. The named forks get the same form.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate cold db 2+4", "quorate cold db off"]))]
 pub struct ColdArguments {
@@ -38,6 +39,40 @@ pub struct ColdArguments {
 pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
     let ColdArguments { volume: ref path, form, timeout } = *arguments;
     let begun = Instant::now();
+    let left = || timeout.saturating_sub(begun.elapsed());
+    let own = set_form(ctx, path, form, &left);
+    // A refusal changes no fork either.
+    if own.is_err() && !has_stored(ctx, path, form) {
+        return own;
+    }
+    note_parents(ctx, path, form);
+    match (own, family::on_forks(ctx, path, &|ctx, path, _| set_form(ctx, path, form, &left))) {
+        (Err(own), Err(of_forks)) => Err(CliError { message: format!("{}; {}", own.message, of_forks.message), ..own }),
+        (own, of_forks) => own.and(of_forks),
+    }
+}
+
+fn has_stored(ctx: &Context, path: &VolumePath, form: Cold) -> bool {
+    ctx.open_reader(path).is_ok_and(|reader| {
+        let health = reader.own_health();
+        health.cold.wanted == form && !health.upstream.is_some_and(|upstream| upstream.follows)
+    })
+}
+
+/// A parent's form is not a fork's choice, but it decides how many disks the fork can lose.
+fn note_parents(ctx: &Context, path: &VolumePath, form: Cold) {
+    for Relative { relation, placement, .. } in Volume::family(path.0.clone(), &ctx.options) {
+        if matches!(relation, Relation::Parent(_))
+            && let Ok(parent) = ctx.open_reader(&VolumePath(placement))
+            && let other = parent.own_health().cold.wanted
+            && other != form
+        {
+            note(format!("the data that the fork inherits from its {relation} stays in {}", name(other)));
+        }
+    }
+}
+
+fn set_form(ctx: &Context, path: &VolumePath, form: Cold, left: &dyn Fn() -> Duration) -> Result<(), CliError> {
     let found = ctx.open_reader(path)?.own_health();
     if found.upstream.is_some_and(|upstream| upstream.follows) {
         return Err(CliError::new(format!("this is a standby: run `quorate follow` with `--cold {form}`")));
@@ -45,11 +80,10 @@ pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
     let before = found.device_bytes;
     let earlier = found.cold.wanted;
     let health = ctx.across_writers(path, SecondTry::MayRepeat, || {
-        let left = timeout.saturating_sub(begun.elapsed());
-        ctx.with_any_writer(path, |writer| writer.set_cold(form).and_then(|()| wait(ctx, writer, left)))
+        ctx.with_any_writer(path, |writer| writer.set_cold(form).and_then(|()| wait(ctx, writer, left())))
     });
     let health = health.inspect_err(|_| {
-        if earlier != form && ctx.open_reader(path).is_ok_and(|reader| reader.own_health().cold.wanted == form) {
+        if earlier != form && has_stored(ctx, path, form) {
             note(format!("the volume has stored the choice {form}; `quorate cold VOLUME {earlier}` takes it back"));
         }
     })?;
