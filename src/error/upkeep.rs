@@ -94,7 +94,7 @@ pub enum ReplaceError {
         live: Vec<Slot>,
     },
     /// Named forks lie in the AZ's directory, and would be left behind.
-    #[error("{path}: has named forks, which are not moved; remove them, or clone them into volumes of their own", path = .0.printable())]
+    #[error("{path}: has named forks that were not moved; run `quorate move` again, and first remove those that `quorate forks` calls unfinished", path = .0.printable())]
     HasForks(PathBuf),
     /// Another call is replacing the slot.
     #[error("another call is replacing slot {0}; wait for it, and check the slot's directory")]

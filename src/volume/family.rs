@@ -2,18 +2,19 @@
 
 use crate::base::states::Relation;
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::{FORKS, Placement, is_fork_name};
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::reader::{ReadOnlyVolume, open_without_parent};
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::{Azs, az_paths};
-use crate::error::OpenError;
+use crate::error::{ForkError, OpenError};
 use crate::health::Health;
 use crate::health::condition::{Condition, ConditionKind, in_order};
 use crate::health::relatives;
 use crate::volume::Volume;
 use crate::volume::reader::Reader;
+use std::path::{Path, PathBuf};
 
 /// The most volumes in one walk. It also ends a circle of links.
 const RELATIVES_MAX: usize = 4096;
@@ -74,6 +75,17 @@ impl Volume {
     /// ```
     pub fn family(at: impl Into<Placement>, options: &Options) -> Vec<Relative> {
         walk(at.into(), &options.clone().caretaker(true), None)
+    }
+
+    /// Makes the place for the slots of the fork `name`, which may be `PARENT/NAME`, in a new directory of its parent.
+    #[doc(hidden)]
+    pub fn make_fork_directory(parent: &Path, name: &str) -> Result<PathBuf, ForkError> {
+        name.split('/').try_fold(parent.to_path_buf(), |parent, name| {
+            let own = is_fork_name(name).then(|| parent.join(FORKS).join(name));
+            let own = own.ok_or_else(|| ForkError::Name(name.into()))?;
+            fork_places::make_in(&parent, &own)?;
+            Ok(own)
+        })
     }
 
     pub(super) fn add_relatives(&self, health: &mut Health) {

@@ -122,7 +122,8 @@ impl Reader {
     }
 
     /// Makes another directory the place of an AZ (0 to 2), also while a process has the volume open for writing. Both
-    /// slots of the AZ must lie in it, as `slot-<s>`: move them there first with [`replace`](Reader::replace). The AZ's
+    /// slots of the AZ must lie in it, as `slot-<s>`: move them there first with [`replace`](Reader::replace), and those
+    /// of each named fork to `forks/NAME/slot-<s>`. The AZ's
     /// old path becomes a link to it, so the volume can be opened under its old name and under its new one.
     ///
     /// Returns the new path of the old directory, which the volume no longer uses.

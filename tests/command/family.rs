@@ -190,3 +190,51 @@ fn status_switch_and_promote_name_the_forks_that_a_backup_leaves_out() {
     ok(&["follow", far, "--from", bucket, "--once"]);
     names_the_fork(&["promote", far]);
 }
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn replace_takes_open_and_closed_forks_along_and_can_be_repeated() {
+    let dir = common::dir();
+    let (db, at) = &with_trial(dir.path());
+    ok(&["fork", db, "inner", "--fork", "trial"]);
+    let trial = at.fork("trial").unwrap();
+    let running = Volume::open(trial.clone(), &Options::default()).unwrap();
+    let new = dir.path().join("new");
+    for _ in 0..2 {
+        ok(&["replace", db, "3", text(&new), "--wait"]);
+    }
+    running.close().unwrap();
+    for relative in Volume::family(at.clone(), &Options::default()) {
+        let slot = relative.placement.paths()[1].join("slot-3");
+        assert!(slot.canonicalize().unwrap().starts_with(new.canonicalize().unwrap()), "{}", relative.relation);
+    }
+    ok(&["verify", db]);
+    ok(&["fork", db, "inner", "--fork", "trial", "--remove"]);
+    ok(&["fork", db, "trial", "--remove"]);
+    assert!(!new.join("forks").exists());
+    ok(&["info", db, "--check"]);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn move_takes_open_and_closed_forks_along() {
+    let dir = common::dir();
+    let old = dir.path().join("db");
+    let db = text(&old);
+    ok(&["create", db, "--page-size", "4KiB", "--pg-size", "64MiB"]);
+    ok(&["put", db, "t", "old", "1"]);
+    ok(&["fork", db, "trial"]);
+    ok(&["put", db, "t", "own", "2", "--fork", "trial"]);
+    ok(&["fork", db, "inner", "--fork", "trial"]);
+    let running = Volume::open(Placement::from(&old).fork("trial").unwrap(), &Options::default()).unwrap();
+    let new = &common::make_azs(dir.path()).each_ref().map(|az| text(az)).join(",");
+    ok(&["move", db, new]);
+    (0..3).for_each(|az| fs::remove_dir_all(old.join(format!("az-{az}.replaced-0"))).unwrap());
+    assert!(running.sync().wait().is_ok() && running.view().page_count().is_ok());
+    assert!(json(&ok(&["info", new, "--fork", "trial", "--json"]))["writer"].is_object());
+    fails(&["fork", new, "trial", "--remove"], 1, &["in use"]);
+    running.close().unwrap();
+    fs::remove_dir_all(&old).unwrap();
+    ok(&["verify", new]);
+    assert_eq!(ok(&["scan", new, "t", "--fork", "trial/inner"]), "old\t1\nown\t2\n");
+}

@@ -40,7 +40,6 @@ fn commands_work_on_a_fork_and_leave_its_parent_alone() {
     let bucket = format!("file://{}", text(dir.path()));
     fails(&["backup", "run", db, &bucket, "--once", "--plain", "--fork", "trial"], 1, &["cannot be backed up"]);
     let three = common::make_azs(dir.path()).map(|az| text(&az).to_string()).join(",");
-    fails(&["move", db, &three], 1, &["has named forks"]);
     fails(&["move", db, &three, "--fork", "trial"], 2, &["cannot be moved", "quorate clone"]);
     fails(&["window", db, "19000y", "--fork", "trial"], 2, &["too long", "8000y"]);
     assert!(run(&["clone", db, &other]).err.contains("forks (trial), and they are not cloned"));

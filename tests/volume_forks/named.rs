@@ -146,6 +146,24 @@ fn an_open_fork_fills_a_new_disk_once_its_parent_has() {
 }
 
 #[test]
+fn an_open_fork_reads_its_parents_state_from_new_disks() {
+    let (dir, at, parent) = new_volume(&options());
+    let pages = new_pages(&parent, 8, 1);
+    parent.create_fork("trial", None).unwrap();
+    parent.close().unwrap();
+    let fork = Volume::open(at.fork("trial").unwrap(), &options()).unwrap();
+    for slot in 0..6 {
+        let place = common::azs(dir.path())[slot / 2].join(format!("slot-{slot}"));
+        let dead = dir.path().join(format!("dead-{slot}"));
+        fs::rename(&place, &dead).unwrap();
+        common::copy(&dead, &place);
+        // Open descriptors would still read a file that is only deleted.
+        dead.read_dir().unwrap().for_each(|file| fs::write(file.unwrap().path(), "").unwrap());
+    }
+    assert!(have_only(&fork, &pages, 1));
+}
+
+#[test]
 fn members_follow_a_fork_and_take_it_over_and_its_clone_stands_alone() {
     let (dir, _, trial) = with_trial();
     let first = Store::open(trial.clone(), &options()).unwrap();

@@ -454,6 +454,16 @@ impl SlotDir for FileDir {
         self.read_anew();
     }
 
+    fn follow_replacement(&self) -> bool {
+        let identity = |dir: &OwnedFd| rustix::fs::fstat(dir).ok().map(|stat| (stat.st_dev, stat.st_ino));
+        let Some(held) = self.held.lock().clone() else { return false };
+        let is_replaced = self.open_directory().is_ok_and(|dir| identity(&dir) != identity(&held));
+        if is_replaced {
+            self.reopen();
+        }
+        is_replaced
+    }
+
     fn remove(&self, name: FileName) -> io::Result<()> {
         self.meter.count_writes(1, 0);
         self.files.lock().forget(name);

@@ -187,6 +187,11 @@ pub(crate) trait SlotDir: Send + Sync {
     /// [`SlotDir::read_anew`] does, too.
     fn reopen(&self) {}
 
+    /// Does what [`SlotDir::reopen`] does if another directory is in the slot's place, and returns whether one is.
+    fn follow_replacement(&self) -> bool {
+        false
+    }
+
     /// Opens the files of fragments again before their next use.
     fn forget_fragments(&self) {}
 

@@ -13,7 +13,7 @@ use crate::engine::slot::read_around;
 use crate::error::SlotFault;
 use parking_lot::Mutex;
 use std::io;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// Why each slot's copy is bad.
@@ -47,6 +47,8 @@ pub struct LogSource {
     unreported: Mutex<Vec<Lsn>>,
     /// Called when an address was added.
     on_bad_copy: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// See [`LogSource::follow_new_disks`].
+    follows_new_disks: AtomicBool,
 }
 
 /// A place that may have the bytes at an address. The caller verifies them.
@@ -109,7 +111,14 @@ impl LogSource {
             bad_copies: AtomicU64::new(0),
             unreported: Mutex::default(),
             on_bad_copy: OnceLock::new(),
+            follows_new_disks: AtomicBool::new(false),
         }
+    }
+
+    /// From now on a read that finds no good copy turns to the directories that have replaced those of the slots. Only
+    /// for a state that the volume holds, because every history that goes on in the slots has the same log there.
+    pub fn follow_new_disks(&self) {
+        self.follows_new_disks.store(true, Ordering::Relaxed);
     }
 
     /// Asks these slots only when no other has a good copy; all others are asked in their turn.
@@ -215,6 +224,20 @@ impl LogLookup<'_> {
     /// It fails only after it has asked for copies, then for fragments, and then for copies again, because slots may swap
     /// in either direction meanwhile (K8).
     pub fn find<T>(&self, at: Lsn, attempt: PlaceAttempt<'_, T>) -> Result<(T, ReadFaults), ReadFaults> {
+        let found = self.in_any_form(at, attempt);
+        if found.is_ok() || !self.source.follows_new_disks.load(Ordering::Relaxed) {
+            return found;
+        }
+        for slot in Slot::ALL {
+            if self.source.dirs[slot.index()].as_ref().is_some_and(|dir| dir.follow_replacement()) {
+                self.slots.silent.set(self.slots.silent.get().without(slot));
+            }
+        }
+        // Also if none was replaced just now, because another read may have been first.
+        self.in_any_form(at, attempt)
+    }
+
+    fn in_any_form<T>(&self, at: Lsn, attempt: PlaceAttempt<'_, T>) -> Result<(T, ReadFaults), ReadFaults> {
         let expected = self.source.stripes.expected(at);
         let expects_copies = matches!(expected, ExpectedForm::Copies);
         if !expects_copies && let Some(found) = self.as_expected(at, &expected, attempt) {

@@ -75,6 +75,7 @@ impl ReadOnlyVolume {
     /// The state that is held for a fork. None if there is no such pin.
     pub fn held_base(&self, id: Uuid, locks: DirectoryLocks) -> Option<Result<ForkBase, HistoryError>> {
         let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id)?;
+        self.reads.pages.reader.source.follow_new_disks();
         Some(self.base_at(|finder| finder.below(finder.past.base_of(pin), pin.lsn), locks))
     }
 

@@ -146,7 +146,7 @@ pub(crate) fn parent_of(fork: &[PathBuf; 3]) -> Option<[PathBuf; 3]> {
 }
 
 /// Makes the directory of a fork in one AZ of its parent, durably.
-fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
+pub(crate) fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
     let forks = parent.join(FORKS);
     for (directory, above) in [(&*forks, parent), (own, &*forks)] {
         match owner::make_dir(directory, above) {
@@ -209,9 +209,17 @@ fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
     }
 }
 
-/// Whether named forks lie in this AZ.
-pub(crate) fn has_forks(az: &Path) -> Result<bool, OpenError> {
-    Ok(!forks_among(&[entries(az).map_err(io_at(&az.join(FORKS)))?]).is_empty())
+/// Whether each fork in the AZ `old`, with its forks, has its two slots in the same place below `new`.
+pub(crate) fn are_moved(old: &Path, new: &Path, az: usize) -> bool {
+    // A failed disk must be replaceable. Forks that cannot be listed there have lost these copies already.
+    forks_among(&[entries(old).unwrap_or_default()]).iter().all(|name| {
+        let [old, new] = [old, new].map(|above| above.join(FORKS).join(name));
+        let is_moved = |slot: Slot| {
+            let [old, new] = [&old, &new].map(|own| fs::canonicalize(own.join(format!("slot-{slot}"))).ok());
+            old.is_some() && old == new
+        };
+        Slot::ALL.into_iter().filter(|slot| slot.az() == az).all(is_moved) && are_moved(&old, &new, az)
+    })
 }
 
 /// The forks among the entries of a volume's AZs. A directory does not count if its AZ has missed the fork's removal.

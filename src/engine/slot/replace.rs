@@ -94,9 +94,7 @@ impl Azs {
     ) -> Result<Option<Replacement>, ReplaceError> {
         let slots = Slot::ALL.into_iter().filter(|slot| slot.az() == az);
         let (place, target) = (self.paths[az].clone(), absolute(directory)?);
-        // A failed disk must be replaceable. Forks that cannot be listed there have lost these copies already.
-        let has_forks = fork_places::has_forks(&place).unwrap_or(false);
-        if has_forks && fs::canonicalize(&place).is_ok_and(|old| old != target) {
+        if fs::canonicalize(&place).is_ok_and(|old| old != target) && !fork_places::are_moved(&place, &target, az) {
             return Err(ReplaceError::HasForks(place));
         }
         for slot in slots {

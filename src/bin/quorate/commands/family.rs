@@ -28,6 +28,14 @@ pub fn on_forks(ctx: &Context, path: &VolumePath, work: Work<'_>) -> Result<(), 
     })
 }
 
+/// The result of a command that has worked on a volume, and then on its forks.
+pub fn both(own: Result<(), CliError>, of_forks: Result<(), CliError>) -> Result<(), CliError> {
+    match (own, of_forks) {
+        (Err(own), Err(of_forks)) => Err(CliError { message: format!("{}; {}", own.message, of_forks.message), ..own }),
+        (own, of_forks) => own.and(of_forks),
+    }
+}
+
 fn on_each(ctx: &Context, family: Vec<Relative>, work: Work<'_>) -> Result<(), CliError> {
     let mut own = Ok(());
     let mut failures = Vec::new();
@@ -59,16 +67,21 @@ fn on_each(ctx: &Context, family: Vec<Relative>, work: Work<'_>) -> Result<(), C
     own
 }
 
-/// The names of a volume's named forks that have files, and of theirs. It needs no key.
-pub fn fork_names(options: &Options, path: &VolumePath) -> Result<Vec<String>, CliError> {
-    let mut names = Vec::new();
+/// A volume's named forks that have files, and theirs, each with its name. It needs no key.
+pub fn forks(options: &Options, path: &VolumePath) -> Result<Vec<(String, VolumePath)>, CliError> {
+    let mut forks = Vec::new();
     for relative in Volume::family(path.0.clone(), options) {
         relative.forks_unknown.map_or(Ok(()), Err)?;
         if let Relation::Fork(name) = relative.relation {
-            names.push(name);
+            forks.push((name, VolumePath(relative.placement)));
         }
     }
-    Ok(names)
+    Ok(forks)
+}
+
+/// Their names alone.
+pub fn fork_names(options: &Options, path: &VolumePath) -> Result<Vec<String>, CliError> {
+    Ok(forks(options, path)?.into_iter().map(|(name, _)| name).collect())
 }
 
 /// Warns of a volume's unfinished forks, and fails if its forks cannot be listed.

@@ -46,10 +46,7 @@ pub fn run(ctx: &Context, arguments: &ColdArguments) -> Result<(), CliError> {
         return own;
     }
     note_parents(ctx, path, form);
-    match (own, family::on_forks(ctx, path, &|ctx, path, _| set_form(ctx, path, form, &left))) {
-        (Err(own), Err(of_forks)) => Err(CliError { message: format!("{}; {}", own.message, of_forks.message), ..own }),
-        (own, of_forks) => own.and(of_forks),
-    }
+    family::both(own, family::on_forks(ctx, path, &|ctx, path, _| set_form(ctx, path, form, &left)))
 }
 
 fn has_stored(ctx: &Context, path: &VolumePath, form: Cold) -> bool {

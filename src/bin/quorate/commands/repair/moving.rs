@@ -2,11 +2,11 @@
 //!
 //! Each slot in turn gets an empty directory in its new AZ, and is filled from the other five. Once both slots of an AZ
 //! lie there, the AZ's old path becomes a link to it. So the volume opens after a crash at any moment, under its old
-//! name, and the same command goes on.
+//! name, and the same command goes on. The slots of named forks go to `forks/NAME` in the new AZ before it takes over.
 
 use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, at_path};
-use crate::commands::{repair, settings};
+use crate::commands::{family, repair, settings};
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::misnamed::quoted;
@@ -14,8 +14,8 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
-use quorate::Slot;
 use quorate::side_files::{self, PASSWORD, TLS_KEYS, TOKEN_KEY};
+use quorate::{Slot, Volume};
 use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ use std::time::Duration;
 /// Move a volume from one directory to three
 ///
 /// It also works while a program has the volume open. If it was interrupted, run it again. The volume keeps its old
-/// name as well, and the old copies stay until you delete them.
+/// name as well, and the old copies stay until you delete them. Its named forks move with it.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate move db /disk-a/db,/disk-b/db,/disk-c/db"]))]
 pub struct MoveArguments {
@@ -49,9 +49,6 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
     let new = [a?, b?, c?];
     if new[0] == new[1] || new[1] == new[2] || new[0] == new[2] {
         return Err(CliError::usage("a directory is named twice: name three different ones"));
-    }
-    if !crate::commands::family::fork_names(&ctx.options, path)?.is_empty() {
-        return Err(quorate::ReplaceError::HasForks(old.clone()).into());
     }
     finish_interrupted_step(ctx, path, old, &new)?;
     ctx.with_any_writer(path, |writer| move_azs(ctx, path, &new, writer))?;
@@ -90,7 +87,7 @@ fn check(old: &Path, directory: &Path) -> Result<PathBuf, CliError> {
             ["slot-", "lock-", "condition-", "break-"].iter().any(|start| name.starts_with(start))
                 || [PASSWORD, TOKEN_KEY, TLS_KEYS].contains(&name.trim_end_matches(".new"))
         });
-        if !["lost+found", "backup", "fenced"].iter().any(|known| name == *known) && !is_of_volume {
+        if !["lost+found", "backup", "fenced", "forks"].iter().any(|known| name == *known) && !is_of_volume {
             return Err(CliError::new(format!("{}: is not empty; name an empty directory", directory.display())));
         }
     }
@@ -100,42 +97,88 @@ fn check(old: &Path, directory: &Path) -> Result<PathBuf, CliError> {
 /// Finishes the step of an earlier call that died between two renames: the old directory has lost its name, and the
 /// link to the new one has not got it yet. Repair cannot bring such a slot back.
 fn finish_interrupted_step(ctx: &Context, path: &VolumePath, old: &Path, new: &[PathBuf; 3]) -> Result<(), CliError> {
-    let is_interrupted = |place: &Path| place.symlink_metadata().is_err() && place.with_extension("new").is_symlink();
     for (az, directory) in new.iter().enumerate() {
-        let old_az = old.join(format!("az-{az}"));
-        if is_interrupted(&old_az) {
+        if is_interrupted(&old.join(format!("az-{az}"))) {
             ctx.open_reader(path)?.replace_az(az, directory)?;
         }
-        for slot in [2 * az, 2 * az + 1] {
-            let name = format!("slot-{slot}");
-            if is_interrupted(&old_az.join(&name)) {
-                ctx.open_reader(path)?.replace(Slot(slot as u8), directory.join(name))?;
-            }
+    }
+    let forks = family::forks(&ctx.options, path)?;
+    for (slot, place) in path.slots().iter().enumerate() {
+        let name = format!("slot-{slot}");
+        if is_interrupted(place) {
+            ctx.open_reader(path)?.replace(Slot(slot as u8), new[slot / 2].join(&name))?;
+        }
+        for (fork, path) in forks.iter().filter(|(_, path)| is_interrupted(&path.slots()[slot])) {
+            let directory = Volume::make_fork_directory(&new[slot / 2], fork)?;
+            ctx.open_reader(path)?.replace(Slot(slot as u8), directory.join(&name))?;
         }
     }
     Ok(())
 }
 
+fn is_interrupted(place: &Path) -> bool {
+    place.symlink_metadata().is_err() && place.with_extension("new").is_symlink()
+}
+
 fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf; 3], writer: &AnyWriter) -> Result<(), CliError> {
     wait_until_whole(ctx, path, writer)?;
+    with_each_fork(ctx, path, |ctx, _, fork, writer| wait_until_whole(ctx, fork, writer))?;
     for (az, directory) in new.iter().enumerate() {
-        for slot in [2 * az, 2 * az + 1] {
-            let place = directory.join(format!("slot-{slot}"));
-            // An earlier call may have moved it.
-            if fs::read_dir(&place).is_ok_and(|mut files| files.next().is_some()) {
-                continue;
-            }
-            // A slot is given up only while the others have the settings.
-            settings::change(ctx, path, |_| Ok(()))?;
-            ctx.open_reader(path)?.replace(Slot(slot as u8), &place)?;
-            wait_until_whole(ctx, path, writer)?;
-            ctx.print(
-                json!({ "slot": slot, "directory": place.display().to_string() }),
-                format_args!("moved slot {slot} to {}", place.display()),
-            )?;
-        }
+        move_slots(ctx, path, az, directory, writer)?;
+        with_each_fork(ctx, path, |ctx, name, fork, writer| {
+            let directory = Volume::make_fork_directory(directory, name)?;
+            move_slots(ctx, fork, az, &directory, writer)?;
+            let copy = |name| side_files::copy_secret(&fork.0.paths()[az..=az], std::slice::from_ref(&directory), name);
+            [PASSWORD, TOKEN_KEY, TLS_KEYS].into_iter().try_for_each(copy).map_err(CliError::new)
+        })?;
         ctx.open_reader(path)?.replace_az(az, directory)?;
         wait_until_whole(ctx, path, writer)?;
+        with_each_fork(ctx, path, |ctx, _, fork, writer| {
+            // A fork's writer is not told that a directory above its AZ has changed. It locks the new AZ when a slot rejoins.
+            if let AnyWriter::Elsewhere { writer, .. } = writer {
+                writer.drill(&[Slot(2 * az as u8)], Duration::from_millis(1))?;
+            }
+            wait_until_whole(ctx, fork, writer)
+        })?;
+    }
+    Ok(())
+}
+
+/// Runs `work` with the name, the directories and the writer of each fork, until it fails.
+fn with_each_fork(
+    ctx: &Context,
+    path: &VolumePath,
+    work: impl Fn(&Context, &str, &VolumePath, &AnyWriter) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let ctx = &ctx.without_json_results();
+    family::forks(&ctx.options, path)?.iter().try_for_each(|(name, fork)| {
+        let done = ctx.with_any_writer(fork, |writer| work(ctx, name, fork, writer));
+        done.map_err(|e| CliError { message: format!("fork {name}: {}", e.message), ..e })
+    })
+}
+
+/// Moves the two slots of an AZ into `directory`, one after the other.
+fn move_slots(
+    ctx: &Context,
+    path: &VolumePath,
+    az: usize,
+    directory: &Path,
+    writer: &AnyWriter,
+) -> Result<(), CliError> {
+    for slot in [2 * az, 2 * az + 1] {
+        let place = directory.join(format!("slot-{slot}"));
+        // An earlier call may have moved it.
+        if fs::read_dir(&place).is_ok_and(|mut files| files.next().is_some()) {
+            continue;
+        }
+        // A slot is given up only while the others have the settings.
+        settings::change(ctx, path, |_| Ok(()))?;
+        ctx.open_reader(path)?.replace(Slot(slot as u8), &place)?;
+        wait_until_whole(ctx, path, writer)?;
+        ctx.print(
+            json!({ "slot": slot, "directory": place.display().to_string() }),
+            format_args!("moved slot {slot} to {}", place.display()),
+        )?;
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! The command `replace`: moves a slot to another directory, with or without a running writer.
 
 use crate::any_writer::AnyWriter;
-use crate::cli_error::CliError;
-use crate::commands::{repair, settings};
+use crate::cli_error::{CliError, at_path};
+use crate::commands::{family, repair, settings};
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::parse;
@@ -10,7 +10,7 @@ use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
-use quorate::{Slot, Volume};
+use quorate::{Relation, Slot, Volume};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -21,7 +21,8 @@ const WRITER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Move one copy (a slot) to another directory
 ///
 /// It also works while a writer runs. The slot's data is copied from the other slots. The old directory is kept, beside
-/// the link that takes its name. Delete it once the slot is complete.
+/// the link that takes its name. Delete it once the slot is complete. The same slot of each named fork is moved to
+/// `forks/NAME` in the new directory.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate replace /disk-a/db,/disk-b/db,/disk-c/db 4 /disk-d/s4 --wait"]))]
 pub struct ReplaceArguments {
@@ -44,18 +45,41 @@ pub struct ReplaceArguments {
 /// writer, or else by the next process that opens the volume for writing. With `wait` that is this one.
 pub fn run(ctx: &Context, arguments: &ReplaceArguments) -> Result<(), CliError> {
     let ReplaceArguments { volume: ref path, slot, ref directory, wait, timeout } = *arguments;
+    let place = &path.slots()[usize::from(slot)];
+    // An earlier call may have ended before it came to the forks.
+    if !lies_in(place, directory) || family::forks(&ctx.options, path)?.is_empty() {
+        replace(ctx, path, slot, directory)?;
+    }
+    let own = fill(ctx, path, slot, wait, timeout);
+    let new = place.canonicalize().map_err(at_path(place))?;
+    let of_forks = family::on_forks(ctx, path, &|ctx, fork, relation| {
+        let Relation::Fork(name) = relation else { return Ok(()) };
+        let directory = Volume::make_fork_directory(&new, name)?;
+        if !lies_in(&fork.slots()[usize::from(slot)], &directory) {
+            replace(ctx, fork, slot, &directory)?;
+        }
+        // A fork may stay closed for long.
+        fill(ctx, fork, slot, wait || ctx.running_writer(fork)?.is_none(), timeout)
+    });
+    family::both(own, of_forks)
+}
+
+/// Whether a slot has been moved to `directory`, or below it as to a mount point.
+fn lies_in(place: &Path, directory: &Path) -> bool {
+    let (Ok(real), Ok(directory)) = (place.canonicalize(), directory.canonicalize()) else { return false };
+    place.is_symlink() && (real == directory || place.file_name().is_some_and(|name| real == directory.join(name)))
+}
+
+fn replace(ctx: &Context, path: &VolumePath, slot: u8, directory: &Path) -> Result<(), CliError> {
     // Slots that were replaced before may have been filled by a program that knows no settings.
     settings::mend(ctx, path);
-    let reader = ctx.open_reader(path)?;
-    let writer = reader.own_health().holder;
-    let old = reader.replace(Slot(slot), directory)?;
-    drop(reader);
-    print_replaced(ctx, slot, directory, old.as_deref())?;
-    crate::commands::forks::note_left_out(
-        ctx,
-        path,
-        "moved: run this for each, with `--fork NAME` and another directory",
-    );
+    let old = ctx.open_reader(path)?.replace(Slot(slot), directory)?;
+    print_replaced(ctx, slot, directory, old.as_deref())
+}
+
+/// Waits until a running writer uses the new directory, and with `wait` until the slot is complete.
+fn fill(ctx: &Context, path: &VolumePath, slot: u8, wait: bool, timeout: Duration) -> Result<(), CliError> {
+    let writer = ctx.running_writer(path)?.map(|writer| writer.holder());
     match writer {
         Some(writer) if !wait_until_used(ctx, path, slot) => {
             let timeout = render::duration(WRITER_TIMEOUT);
