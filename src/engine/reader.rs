@@ -2,6 +2,7 @@
 //! six slots. Opening and reading are done by the modules below; this file decides what of the log is settled, and
 //! reports health.
 
+mod lost;
 pub(crate) mod parent;
 mod usage;
 
@@ -43,8 +44,8 @@ use crate::health::verification::{LogRecord, Verification};
 use crate::health::{DURABILITY, Gap, Health, RepairHealth, Rescue, SlotHealth, Space, panics};
 use std::io;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// A volume that is open for reading only.
@@ -66,6 +67,8 @@ pub(crate) struct ReadOnlyVolume {
     is_rescue: bool,
     /// The gaps of each slot by its files, and by its superblock if that is older than the others.
     missing: [Gaps; SLOTS],
+    /// The first address in the gaps that cannot be read.
+    lost_at: OnceLock<Option<Lsn>>,
     /// The index of the visible state, if a manifest lies between that and the settled state. Otherwise one index
     /// serves both.
     visible_map: Option<Arc<PageIndex>>,
@@ -229,6 +232,7 @@ impl ReadOnlyVolume {
             epochs_told,
             past,
             missing: Default::default(),
+            lost_at: OnceLock::new(),
             is_rescue: false,
             visible_map,
         })
@@ -589,7 +593,8 @@ impl ReadOnlyVolume {
         let has_bucket = health.backup.is_some() || health.upstream.is_some();
         let damage = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_DAMAGE));
         let findings = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_VERIFY));
-        let recorded = damage.chain(findings).map(|condition| facts.with_fitting_action(condition));
+        let recorded =
+            damage.chain(findings).chain(self.lost_log(&slots)).map(|condition| facts.with_fitting_action(condition));
         let found = facts.conditions(crate::base::time::wall_now());
         let found: Vec<_> = found.into_iter().chain(recorded).collect();
         let kept = azs.filter(|_| has_bucket && !facts.is_fenced).map(|azs| condition_files::read(&azs));

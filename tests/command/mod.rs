@@ -16,6 +16,7 @@ mod history;
 mod interface;
 #[cfg(feature = "encrypt")]
 mod keys;
+mod lost_log;
 mod members;
 mod memory;
 mod moving;

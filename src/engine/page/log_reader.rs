@@ -15,6 +15,7 @@ use crate::engine::page::newest_freed;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::seal::key_store::KeyStore;
+use crate::error::kind::ErrorKind;
 use crate::error::{ReadError, SlotFault, SlotFaults};
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -246,7 +247,14 @@ impl LogReader {
         if self.newest_freed().holds(lsn) {
             return ReadError::ReadPointGone(lsn);
         }
-        self.unreadable(page, lsn, faults)
+        let error = self.unreadable(page, lsn, faults);
+        if let ReadError::Lost { slots, .. } = &error
+            && error.kind() == ErrorKind::Damaged
+        {
+            // Repair confirms the loss, and makes it a condition.
+            self.source.report_bad_copies(lsn, &slots.0);
+        }
+        error
     }
 
     /// The error for a record of which no slot has a good copy: the bucket's fault, if only the bucket should have it.

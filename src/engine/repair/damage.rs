@@ -1,6 +1,6 @@
 //! The damage that repair has found and cannot mend. A stretch counts until it is compared again, or freed.
 
-use crate::base::lsn::SLOTS;
+use crate::base::lsn::{Lsn, SLOTS};
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::judge::Verdict;
@@ -59,6 +59,17 @@ impl KnownDamage {
         let left = |all: &[Gap]| all.iter().copied().filter(|gap| bytes_in(kept, gap.from, gap.to) > 0).collect();
         KnownDamage { no_copy: left(&self.no_copy), differing: left(&self.differing), ..*self }
     }
+}
+
+/// The stretches below `end` in which fewer than `needed` slots have no gap. `gaps` are those of each slot in reach.
+pub fn held_by_too_few(gaps: &[&[Gap]], needed: usize, end: Lsn) -> Vec<Gap> {
+    let mut bounds: Vec<Lsn> = gaps.iter().copied().flatten().flat_map(|gap| [gap.from, gap.to]).collect();
+    bounds.retain(|bound| *bound < end);
+    bounds.extend([Lsn::NONE, end]);
+    bounds.sort_unstable();
+    bounds.dedup();
+    let holders = |at: Lsn| gaps.iter().filter(|own| !own.iter().any(|gap| gap.from <= at && at < gap.to)).count();
+    bounds.windows(2).filter(|two| holders(two[0]) < needed).map(|two| Gap { from: two[0], to: two[1] }).collect()
 }
 
 fn forget(known: &mut Vec<Gap>, stretch: Gap) {

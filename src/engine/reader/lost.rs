@@ -1,0 +1,56 @@
+//! Finds log that cannot be read, without a scrub. A gap only says that a slot may lack something, so a stretch in which
+//! too many slots have one is read.
+
+use crate::base::lsn::{Lsn, format};
+use crate::engine::reader::ReadOnlyVolume;
+use crate::engine::repair::damage::held_by_too_few;
+use crate::engine::repair::scheduler::part_at;
+use crate::health::condition::{Condition, ConditionKind};
+use crate::health::{Gap, SlotHealth};
+
+/// The frames that are read at the beginning of a stretch, beside its last one. They cover a stripe, because a fragment
+/// that is left still gives its own part.
+const FIRST_FRAMES: usize = 10;
+/// The most frames that are read in all.
+const FRAMES_MAX: usize = 32;
+
+impl ReadOnlyVolume {
+    /// The condition of log that the slots' files lack. The slots are read at the first call only.
+    pub(super) fn lost_log(&self, slots: &[SlotHealth]) -> Option<Condition> {
+        let at = (*self.lost_at.get_or_init(|| self.first_lost(slots)))?;
+        let cause = format!("the log at LSN {at} cannot be read: too few slots have its copy or its fragment");
+        Some(Condition::new(ConditionKind::NoGoodCopy, cause))
+    }
+
+    fn first_lost(&self, slots: &[SlotHealth]) -> Option<Lsn> {
+        if self.recovered.survey.upstream().is_some() {
+            // The bucket may have it. The conditions of a restore report that.
+            return None;
+        }
+        let usable: Vec<&[Gap]> = slots.iter().filter(|slot| slot.fault.is_none()).map(|slot| &slot.gaps[..]).collect();
+        let needed = self.recovered.survey.cold().present.number().max(1);
+        let kept = self.recovered.kept();
+        let frames = |stretch: Gap| {
+            let at = |from| part_at(&kept, from, stretch.to, 1);
+            let first = std::iter::successors(at(stretch.from), |part| at(part.to)).take(FIRST_FRAMES);
+            first.chain(at(Lsn(stretch.to.0 - 1).floor(format::FRAME))).collect::<Vec<_>>()
+        };
+        let doubtful = held_by_too_few(&usable, needed.into(), self.settled);
+        doubtful.into_iter().flat_map(frames).take(FRAMES_MAX).find_map(|part| {
+            part.entries.iter().find_map(|entry| self.unreadable_in(entry.begin.max(part.from), entry.end.min(part.to)))
+        })
+    }
+
+    /// The first group in a part of one frame that no slot gives.
+    fn unreadable_in(&self, mut at: Lsn, to: Lsn) -> Option<Lsn> {
+        let reader = &self.reads.pages.reader;
+        while at < to {
+            match reader.own_groups(at, to) {
+                Ok(groups) => at = at + groups.len() as u64,
+                // A running writer may have freed it since the open.
+                Err(_) => return Some(at).filter(|at| !reader.newest_freed().holds(*at)),
+            }
+        }
+        None
+    }
+}
