@@ -62,7 +62,7 @@ table! {
     NoWriteQuorum, "no_write_quorum", Critical, "fewer than four slots can be used",
         "bring a missing disk back, then run `quorate repair`";
     NoGoodCopy, "no_good_copy", Critical, "a part of the log has no good copy in reach",
-        "bring the missing disks back and run `quorate scrub`, or restore the backup";
+        "bring the missing disks back and run `quorate scrub`, or restore the backup; or remove the files, tables and snapshots that cannot be read, and run `quorate compact`";
     CopiesDiffer, "copies_differ", Critical, "two copies verify and differ",
         "run `quorate verify`, replace the slot that differs from the others, then run `quorate scrub`";
     TablesDamaged, "tables_damaged", Critical, "`quorate verify` has found damaged tables or files",

@@ -2,7 +2,7 @@
 
 use super::{BLOBS, NOTES, Notes, create, notes, on_disk, open, options, read, stuck, unmerged, write};
 use crate::common::{self, until};
-use quorate::{ErrorKind, Store, StoreError, Table, Volume};
+use quorate::{ConditionKind, ErrorKind, ReadTxn, Store, StoreError, Table, Volume};
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -51,13 +51,40 @@ fn a_lost_leaf_stops_no_other_merge_and_no_freeing_and_goes_with_its_table() {
     let store = with_lost_leaf(dir.path());
     store.update(|txn| txn.remove_table("notes")).unwrap().1.wait().unwrap();
     until(|| stuck(&store).is_none());
-    assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
-    let before = store.bytes_freed();
-    store.insert(BLOBS, 2, &[2; 100_000][..]).unwrap().wait().unwrap();
-    store.remove(BLOBS, 2).unwrap().wait().unwrap();
-    assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
-    assert!(store.bytes_freed() >= before + 100_000);
+    store.wait_freed().unwrap();
     assert_eq!(stuck(&store), None);
+    assert_ends_whole(&store);
+}
+
+/// No page is left over, and the damaged log is freed.
+fn assert_ends_whole(store: &Store) {
+    store.read().unwrap().verify().unwrap();
+    store.volume().scrub();
+    assert!(store.volume().wait_repaired(common::PATIENCE));
+    assert_eq!(store.volume().health().condition(ConditionKind::NoGoodCopy), None);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn pages_below_a_lost_leaf_are_freed_only_when_all_that_is_in_use_can_be_read() {
+    let dir = common::dir();
+    let store = create(dir.path());
+    let tables = ["first", "second", "third"].map(Table::<u64, &str>::new);
+    let long = "long".repeat(5000);
+    for table in tables {
+        let rows = [(0, format!("<in {}>", table.name())), (1, long.clone())];
+        store.load(table, rows.iter().map(|(key, note)| (key, &note[..]))).unwrap().wait().unwrap();
+    }
+    store.close().unwrap();
+    replace(dir.path(), "<in first>", "bad");
+    replace(dir.path(), "<in second>", "<in SECOND>");
+    let store = open(dir.path());
+    store.update(|txn| txn.remove_table("first")).unwrap().1.wait().unwrap();
+    assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
+    replace(dir.path(), "<in SECOND>", "<in second>");
+    store.wait_freed().unwrap();
+    assert_ends_whole(&store);
+    tables[1..].iter().for_each(|table| assert_eq!(store.get(*table, 1).unwrap().unwrap().value(), long));
 }
 
 #[test]
@@ -65,9 +92,11 @@ fn a_lost_leaf_of_a_removed_range_spoils_no_len() {
     let dir = common::dir();
     let store = with_lost_leaf(dir.path());
     store.update(|txn| txn.table(NOTES)?.remove_range(200..800)).unwrap().1.wait().unwrap();
-    assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
-    let txn = store.read().unwrap();
-    assert_eq!((txn.table(NOTES).unwrap().len().unwrap(), txn.table(BLOBS).unwrap().len().unwrap()), (400, 0));
+    let lens = |txn: ReadTxn| (txn.table(NOTES).unwrap().len().unwrap(), txn.table(BLOBS).unwrap().len().unwrap());
+    assert_eq!(lens(store.read().unwrap()), (400, 0));
+    store.wait_freed().unwrap();
+    assert_eq!(lens(store.read().unwrap()), (400, 0));
+    assert_ends_whole(&store);
 }
 
 #[test]

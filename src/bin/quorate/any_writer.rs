@@ -74,6 +74,14 @@ impl AnyWriter<'_> {
         }
     }
 
+    pub fn scrub(&self) -> Result<(), CliError> {
+        match self {
+            AnyWriter::Here(volume) => volume.scrub(),
+            AnyWriter::Elsewhere { writer, .. } => writer.scrub()?,
+        }
+        Ok(())
+    }
+
     pub fn wait_repaired(&self, most: Duration) -> Result<(bool, Health), CliError> {
         let writer = match self {
             AnyWriter::Here(volume) => return Ok((volume.wait_repaired(most), volume.own_health())),

@@ -268,7 +268,13 @@ impl Writer {
     }
 
     pub fn wait_repaired(&self, most: Duration) -> bool {
-        self.replication.done_as_writer(most, || self.replication.wait_repaired(most))
+        let deadline = self.clock.now().saturating_add(most);
+        let left = || deadline.saturating_sub(self.clock.now());
+        self.replication.done_as_writer(most, || {
+            let is_whole = self.replication.wait_repaired(most);
+            // Damage that nothing needs ends when its log is freed.
+            self.cleaner.wait_for_damaged(left()) && (is_whole || self.replication.wait_repaired(left()))
+        })
     }
 
     /// Appends an MTR, and begins to write it to the slots.

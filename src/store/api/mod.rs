@@ -380,6 +380,7 @@ impl Store {
     /// The volume cannot be read or written.
     pub fn wait_freed(&self) -> Result<(), StoreError> {
         let merged = self.inner.merger.merge_all();
+        self.inner.freeing.lost.search_again();
         while self.inner.freeing.free_some()? {}
         merged
     }

@@ -3,7 +3,10 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::disk::limits::start_thread;
+use crate::error::ReadError;
+use crate::error::kind::ErrorKind;
 use crate::store::background::lifetime::Lifetime;
+use crate::store::background::unreached::{self, FreeParts, LostParts};
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::{Catalogue, Part};
 use crate::store::error::StoreError;
@@ -77,9 +80,7 @@ impl FreeStep {
     fn free(self, catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
         self.entries.iter().try_for_each(|entry| catalogue.forget(edit, entry))?;
         for ((table, series), entries) in self.counted {
-            if let Some(entry) = catalogue.tree_entry(edit, table)?.filter(|entry| entry.series == series) {
-                catalogue.set_tree_entry(edit, table, entry.grown(-(entries as i64)))?;
-            }
+            unreached::uncount(catalogue, edit, table, series, entries)?;
         }
         let left = self.left;
         seeded_bug!(HalfFreed: left = Vec::new());
@@ -93,13 +94,9 @@ pub(crate) fn free_at_once(catalogue: &Catalogue, edit: &mut Edit) -> Result<(),
     FreeStep::of(edit, catalogue.detached(edit, STEP)?)?.free(catalogue, edit)
 }
 
-/// Parts that can be freed.
-struct FreeParts {
-    catalogue: Catalogue,
-    /// The keys of their entries in the catalogue, and the parts.
-    parts: Vec<(Vec<u8>, Part)>,
-    /// The state that has them.
-    snapshot: TxnSnapshot,
+/// A page has no good copy, and not only because disks are away.
+fn is_lost(error: &StoreError) -> bool {
+    matches!(error, StoreError::Read(ReadError::Lost { .. })) && error.kind() == ErrorKind::Damaged
 }
 
 /// A step that can be committed.
@@ -122,6 +119,7 @@ pub(crate) struct Freeing {
     staged: Mutex<Vec<PageId>>,
     /// Parts are freed one after the other, because their entries are told apart by keys that are used again.
     turn: Mutex<()>,
+    pub lost: LostParts,
     /// Steps that were done.
     steps: AtomicU64,
     /// Pages that these steps have freed.
@@ -140,6 +138,7 @@ pub(crate) struct Freeing {
 impl Freeing {
     pub fn new(volume: Volume, locks: Arc<Locks>, lifetime: Arc<Lifetime>) -> Freeing {
         Freeing {
+            lost: LostParts::new(volume.clone(), locks.clone()),
             volume,
             locks,
             lifetime,
@@ -220,13 +219,18 @@ impl Freeing {
         self.locks.check_here()?;
         let _alone = self.turn.lock();
         let mtr = self.volume.begin();
-        match self.next_step() {
-            Ok(None) => Ok(false),
+        let freed = match self.next_step() {
+            Ok(None) => return Ok(false),
+            Ok(Some(ready)) => self.free(ready),
+            Err(e) if is_lost(&e) => self
+                .find_parts()
+                .and_then(|parts| parts.map_or(Ok(()), |parts| self.lost.replace(parts, e, &mtr, &self.at_once))),
+            Err(e) => Err(e),
+        };
+        match freed {
+            Err(e) if mtr.check_timeline().is_ok() => Err(e),
             // The parts of the state that a rewind has made the newest one are found by the next step.
-            ready => match ready.and_then(|ready| ready.map_or(Ok(()), |ready| self.free(ready))) {
-                Err(e) if mtr.check_timeline().is_ok() => Err(e),
-                _ => Ok(true),
-            },
+            _ => Ok(true),
         }
     }
 

@@ -13,4 +13,8 @@ pub(crate) mod recount;
 
 pub(crate) mod free;
 
+mod unreached;
+
+pub(crate) mod reached;
+
 pub(crate) mod lifetime;

@@ -40,6 +40,8 @@ struct RepairFindings {
     superblocks: BTreeSet<u8>,
     /// Damage that cannot be repaired, in words.
     problems: Vec<String>,
+    /// The same for log without a good copy. It may have been freed since.
+    lost: Vec<String>,
 }
 
 impl RepairFindings {
@@ -51,9 +53,10 @@ impl RepairFindings {
             }
             Event::Differs { .. } | Event::NoCopy { .. } => {
                 let problem = event.to_string();
+                let known = if matches!(event, Event::NoCopy { .. }) { &mut self.lost } else { &mut self.problems };
                 // The volume tries the same range several times.
-                if self.problems.len() < PROBLEMS_MAX && !self.problems.contains(&problem) {
-                    self.problems.push(problem);
+                if known.len() < PROBLEMS_MAX && !known.contains(&problem) {
+                    known.push(problem);
                 }
             }
             _ => (),
@@ -233,7 +236,12 @@ fn finish(
     timeout: Duration,
 ) -> Result<(), CliError> {
     let (health, repaired) = wait_until_repaired(ctx, volume, command, timeout)?;
-    let findings = std::mem::take(&mut *findings.lock().unwrap_or_else(PoisonError::into_inner));
+    let mut findings = std::mem::take(&mut *findings.lock().unwrap_or_else(PoisonError::into_inner));
+    if !repaired || health.condition(ConditionKind::NoGoodCopy).is_some() {
+        findings.problems.append(&mut findings.lost);
+    } else if !findings.lost.is_empty() {
+        warn("a part of the log had no good copy, but no data was lost; replace a disk on which this comes back");
+    }
     findings.print(ctx)?;
     check_takes_writes(&health)?;
     let unavailable = unavailable_slots(ctx, path, &health);
@@ -246,6 +254,7 @@ fn finish(
         "bytes_left": r.bytes_left, "missing": slot_numbers(&unavailable) });
     if whole {
         let text = match (r.mends, r.superblocks_mended) {
+            (0, _) if !findings.lost.is_empty() => "whole: six copies".into(),
             (0, 0) => "whole: six copies, and nothing was wrong".into(),
             (0, _) => "whole: six copies; only superblocks had to be repaired".into(),
             _ => format!("whole: six copies; {} were repaired", render::bytes(r.mended_bytes)),
@@ -262,7 +271,8 @@ fn finish(
                 format!("it is still in {}; if that has moved, name its new place with --upstream", upstream.url)
             }),
             None if unavailable.is_empty() && r.differences == 0 => {
-                "all slots are in reach, so restore the backup; if `quorate verify` reads all pages, `quorate clone` will do".into()
+                "all slots are in reach, so restore the backup; or remove the files, tables and snapshots that cannot be read, and \
+                 run `quorate compact`".into()
             }
             None => "make an unavailable disk available again".into(),
         };

@@ -18,7 +18,7 @@ use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent, RelocatedPage};
 use crate::engine::writer::append::prepare::{AppendError, PreparedMtr, TABLE_SPACE};
 use crate::engine::writer::cleaner::chains::{chain, has_left};
-use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::cleaner::state::{CleanerState, DamageWork};
 use crate::engine::writer::cleaner::throttle::WriteThrottle;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
@@ -48,7 +48,9 @@ pub(super) struct ExtentCleaner {
     parts: Vec<(Lsn, Lsn)>,
     /// The part that was read last.
     part: Option<ReadPart>,
-    /// Its pages that are still to be looked up.
+    /// Leaves of the page table that are still to be searched, because a part cannot be read.
+    leaves: Vec<u64>,
+    /// Pages of that part, or of a leaf, that are still to be looked up.
     pages: Vec<PageId>,
     /// Pages that were looked up.
     seen: HashSet<PageId>,
@@ -59,6 +61,16 @@ pub(super) struct ExtentCleaner {
     fits: bool,
     /// It is a frame; or a stripe on full disks.
     low_space: bool,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Space,
+    /// The extent is cleaned even if that takes more space than it frees.
+    Damage,
+    /// The extent reaches above the redo point. Its pages are only read, to see whether one needs its damage.
+    Trial,
 }
 
 impl ExtentCleaner {
@@ -69,13 +81,19 @@ impl ExtentCleaner {
             dead,
             parts: ranges_to_read(kept, run, block),
             part: None,
+            leaves: Vec::new(),
             pages: Vec::new(),
             seen: HashSet::new(),
             planned: Vec::new(),
             batch: RelocationBatch::default(),
             fits: !low_space,
             low_space,
+            purpose: Purpose::Space,
         }
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        self.purpose != Purpose::Space
     }
 
     /// The log that the planned pages take, roughly, and the most that they take beyond it, because blocks at the end
@@ -148,7 +166,7 @@ enum Fits {
 
 /// Finds the live pages of an extent, and relocates them.
 pub(super) struct Relocator {
-    core: Arc<WriterCore>,
+    pub(super) core: Arc<WriterCore>,
     replication: Arc<Replication>,
     appender: Arc<Appender>,
 }
@@ -156,6 +174,13 @@ pub(super) struct Relocator {
 impl Relocator {
     pub(super) fn new(core: Arc<WriterCore>, replication: Arc<Replication>, appender: Arc<Appender>) -> Relocator {
         Relocator { core, replication, appender }
+    }
+
+    /// Begins with a range that has no good copy. None if the page table cannot be read.
+    pub(super) fn of_damaged(&self, run: LogRange, redo: Lsn) -> Option<ExtentCleaner> {
+        let leaves = self.all_leaves(run).ok()?;
+        let purpose = if run.to <= redo { Purpose::Damage } else { Purpose::Trial };
+        Some(ExtentCleaner { leaves, purpose, ..ExtentCleaner::new(run, 0, &[], self.core.geometry.block(), true) })
     }
 
     /// Does the next part of cleaning the extent: appends an MTR, looks up pages, or reads the next part.
@@ -168,7 +193,11 @@ impl Relocator {
         let low_space = e.low_space;
         let most = if low_space || r.beside { BATCH_LOW_SPACE } else { BATCH_BYTES };
         // A frame that is cleaned in part frees nothing, so nothing is relocated before everything is known to fit.
-        let gathers = low_space && !(e.pages.is_empty() && e.parts.is_empty());
+        let gathers = low_space && !(e.pages.is_empty() && e.parts.is_empty() && e.leaves.is_empty());
+        if !gathers && e.purpose == Purpose::Trial {
+            r.damage = DamageWork::AboveRedo(e.run);
+            return Ok(CleanerStep::More);
+        }
         if !gathers && !e.fits {
             match self.fits(r, &e) {
                 Fits::Yes => e.fits = true,
@@ -267,7 +296,7 @@ impl Relocator {
                 Ok(RelocationPlan::Move(planned)) => e.planned.push((page, planned)),
                 Ok(RelocationPlan::NotNow) => e.pages.push(page),
                 Err(error) => {
-                    r.unreadable.insert(e.run.from);
+                    r.page_is_unreadable(page, e.run);
                     return Err(error.into());
                 }
             }
@@ -278,18 +307,30 @@ impl Relocator {
 
     /// Reads the next part, and notes its pages. After the last part the extent counts as cleaned.
     fn read_part(&self, r: &mut CleanerState, throttle: &WriteThrottle, mut e: ExtentCleaner) -> CleanerStep {
+        if let Some(leaf) = e.leaves.pop() {
+            e.pages = self.pages_of_leaf(leaf, e.run);
+            // Those that a part has named are planned already.
+            let planned: HashSet<PageId> = e.planned.iter().map(|(page, _)| *page).collect();
+            e.pages.retain(|page| !planned.contains(page));
+            r.extent = Some(e);
+            return CleanerStep::More;
+        }
         let Some((from, to)) = e.parts.pop() else {
+            if e.is_damaged() {
+                r.damage = DamageWork::Open;
+            }
             r.queue.add_cleaned(e.run, self.core.log_buffer.tail());
             seeded_bug!(PunchEarly: self.replication.lock().punch_later(&[e.run]););
             return CleanerStep::More;
         };
-        let part = match self.core.reads.pages.reader.part(from, to) {
-            Ok(part) => part,
-            Err(_) => {
-                // Repair may restore it. Until then nothing tells what is live there.
-                r.unreadable.insert(e.run.from);
-                return CleanerStep::More;
+        let reader = &self.core.reads.pages.reader;
+        let Ok(part) = reader.part(from, to) else {
+            // A restore is about to fetch the part. Otherwise only the page table tells what is live there.
+            match (!reader.is_restoring()).then(|| self.all_leaves(e.run)) {
+                Some(Ok(leaves)) => r.extent = Some(ExtentCleaner { leaves, parts: Vec::new(), part: None, ..e }),
+                _ => drop(r.unreadable.insert(e.run.from)),
             }
+            return CleanerStep::More;
         };
         // If a caller waits for space, appends may use all that is gained.
         let share = if r.requested { (1, 1) } else { GAINED };
@@ -323,7 +364,7 @@ impl Relocator {
         if e.run.to - e.run.from > format::FRAME {
             let stays_in_copies = !self.replication.lock().codes_new_log();
             let frees = || self.core.reads.pages.reader.source.lookup().fragment_len(e.run.from);
-            if stays_in_copies && frees().is_some_and(|frees| needs > frees) {
+            if stays_in_copies && !e.is_damaged() && frees().is_some_and(|frees| needs > frees) {
                 r.unreadable.insert(e.run.from);
                 return Fits::Worthless;
             }
@@ -366,6 +407,7 @@ impl Relocator {
             return Ok(RelocationPlan::NotNow);
         }
         let (head, original_lsn, page_size) = (found.head, found.original_lsn, self.core.geometry.page_size as usize);
+        let image_at = found.chain.image;
         match relocation::plan(found.chain, extent, page_size) {
             Relocation::Nothing => Ok(RelocationPlan::Nothing),
             Relocation::Image => {
@@ -379,13 +421,11 @@ impl Relocator {
                         if bytes.iter().all(|b| *b == 0) { ChangeKind::Zero } else { ChangeKind::Put(bytes) }
                     }
                 };
-                Ok(RelocationPlan::Move(PlannedPage {
-                    head,
-                    original_lsn,
-                    base: None,
-                    changes: vec![what],
-                    bytes: page_size,
-                }))
+                let planned = PlannedPage { head, original_lsn, base: None, changes: vec![what], bytes: page_size };
+                // Without a part only its own record tells whether the page is packed.
+                let record = || self.core.reads.pages.record(page, image_at, record::HEADER);
+                let packs = part.is_none() && !self.appender.packs() && record().is_ok_and(|r| r.fields.packed);
+                Ok(RelocationPlan::Move(if packs { planned.packed() } else { planned }))
             }
             Relocation::Deltas { base, deltas } => {
                 let bytes = deltas.iter().map(|d| d.patch.payload.len() + 64).sum();

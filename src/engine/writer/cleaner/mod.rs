@@ -36,12 +36,14 @@ use std::time::Duration;
 mod catch_up;
 mod chains;
 mod compact;
+mod damage;
 mod extent;
 mod puncher;
 mod requests;
 mod reseal;
 mod sampling;
 pub(crate) mod state;
+mod table_search;
 pub(super) mod throttle;
 
 /// Replaces [`LEAST_DEAD`] when a caller asked for all space that can be reclaimed.
@@ -232,7 +234,7 @@ impl Cleaner {
         let progress = self.appender.progress();
         self.count_recently_dead(r, self.low_space_unit());
         let spared = r.spared.filter(|_| !r.requested && r.reseal_below.is_none()).unwrap_or(Lsn::MAX);
-        if let Some(extent) = r.extent.take().filter(|extent| extent.run.to <= spared) {
+        if let Some(extent) = r.extent.take().filter(|extent| extent.run.to <= spared || extent.is_damaged()) {
             return self.relocator.clean(r, &self.throttle, extent);
         }
         let low_space = self.core.clock.now() < r.low_space_until || self.replication.lock().is_short_of_space();
@@ -242,7 +244,8 @@ impl Cleaner {
         }
         let unit = if low_space { self.low_space_unit() } else { self.unit(r) };
         let idle = r.idle_at.is_some_and(|at| progress < at + unit / IDLE);
-        if idle && !r.requested && r.queue.waiting().next().is_none() {
+        let damaged = self.next_damaged(r);
+        if idle && damaged.is_none() && !r.requested && r.queue.waiting().next().is_none() {
             return Ok(CleanerStep::Idle);
         }
         r.idle_at = None;
@@ -256,6 +259,9 @@ impl Cleaner {
             let merging = self.tail_merge.settles_in(self.core.clock.now()).is_none();
             let settling = merging || r.requested && self.tail_merge.earlier().are_gone();
             return Ok(if settling { CleanerStep::Settling } else { CleanerStep::Later });
+        }
+        if let Some(run) = damaged {
+            return Ok(self.begin_damaged(r, run, redo));
         }
         let mut extents = liveness::extents(&kept, redo, unit);
         let all = extents.iter().map(|s| s.bytes).sum::<u64>();

@@ -56,13 +56,21 @@ impl Cleaner {
         }
     }
 
-    /// Has the log below `below` cleaned. Returns whether all of it is punched, or kept for past states.
-    pub fn reseal_step(&self, below: Lsn) -> bool {
-        // Only whole frames below the redo point can be freed.
-        while self.core.log_buffer.tail() < below {
+    /// Appends fillers until the log reaches an address. Returns false if it takes none now.
+    pub(super) fn pad_to(&self, end: Lsn) -> bool {
+        while self.core.log_buffer.tail() < end {
             if self.appender.append_padding(PADDING).is_none() {
                 return false;
             }
+        }
+        true
+    }
+
+    /// Has the log below `below` cleaned. Returns whether all of it is punched, or kept for past states.
+    pub fn reseal_step(&self, below: Lsn) -> bool {
+        // Only whole frames below the redo point can be freed.
+        if !self.pad_to(below) {
+            return false;
         }
         if self.checkpointer.redo().0 < below.0 {
             self.checkpointer.begin();

@@ -1,12 +1,23 @@
 //! The state of the cleaner. Checkpoints, views and the tail merge share it, and see only its methods.
 
-use crate::base::lsn::Lsn;
+use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::cleaner::liveness::{Liveness, LivenessSum};
 use crate::engine::cleaner::queue::CleanedQueue;
 use crate::engine::writer::cleaner::extent::ExtentCleaner;
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+/// How far the cleaner has come with log that has no good copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum DamageWork {
+    #[default]
+    Open,
+    /// The range is being cleaned, or could not be. It is tried again on request, or when this page has left it.
+    Tried { run: LogRange, needed_by: Option<PageId> },
+    /// No page needs the damage in the range, but only log below the redo point can be cleaned.
+    AboveRedo(LogRange),
+}
 
 /// The state of the cleaner: usage of the extents, and the extent that is being cleaned.
 #[derive(Default)]
@@ -18,6 +29,7 @@ pub struct CleanerState {
     pub(super) queue: CleanedQueue,
     /// Extents that could not be read in part: they are left alone.
     pub(super) unreadable: BTreeSet<Lsn>,
+    pub(super) damage: DamageWork,
     /// A caller waits for space.
     pub(super) requested: bool,
     /// The request is for extents of which at least 1/`least_dead` is dead.
@@ -80,6 +92,7 @@ impl CleanerState {
         (self.stuck, self.rests_until) = (false, Duration::ZERO);
         self.requested_below = Lsn::MAX;
         self.unreadable.clear();
+        self.damage = DamageWork::Open;
     }
 
     /// A caller waits for space.
@@ -113,6 +126,7 @@ impl CleanerState {
         self.queue.reset_after_rewind();
         (self.liveness, self.sampling_lags) = (Liveness::default(), false);
         self.unreadable.clear();
+        self.damage = DamageWork::Open;
         (self.idle_at, self.nothing_at) = (None, None);
     }
 

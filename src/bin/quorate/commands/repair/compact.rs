@@ -7,10 +7,10 @@ use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
-use crate::output::progress::Spinner;
+use crate::output::progress::{Spinner, wait_until_repaired};
 use crate::output::render;
 use crate::store;
-use quorate::{Health, ReadTxn, Space, Store};
+use quorate::{ConditionKind, Health, ReadTxn, Space, Store};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -75,7 +75,16 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
 
 /// Compacts an open volume and prints the result.
 pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(), CliError> {
-    let (start, before) = (Instant::now(), volume.compact(Duration::ZERO)?.1.device_bytes);
+    let start = Instant::now();
+    let is_damaged =
+        |health: &Health| health.upstream.is_none() && health.condition(ConditionKind::NoGoodCopy).is_some();
+    let found = volume.compact(Duration::ZERO)?.1;
+    let before = found.device_bytes;
+    if is_damaged(&found) {
+        // Only a scrub finds all damaged log, and ends the condition.
+        volume.scrub()?;
+        wait_until_repaired(ctx, volume, "scrub", timeout)?;
+    }
     let mut progress = Spinner::new(ctx, "compact");
     let (finished, health) = loop {
         let (finished, health) = volume.compact(REPORT_INTERVAL.min(timeout.saturating_sub(start.elapsed())))?;
@@ -95,6 +104,12 @@ pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(
         return Err(CliError::new(format!(
             "stopped after {timeout} before everything was reclaimed: disk use went from {was} to {is}; run it again"
         )));
+    }
+    if is_damaged(&found) && is_damaged(&volume.health()?) {
+        warn(
+            "log without a good copy stays, because a file, a table, a snapshot, a fork, the history window or the undo of a \
+             rewind needs it: `quorate verify` names the pages that cannot be read",
+        );
     }
     let no_holes: Vec<String> =
         health.slots.iter().filter(|slot| slot.punches_refused > 0).map(|slot| slot.slot.to_string()).collect();

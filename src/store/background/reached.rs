@@ -1,0 +1,99 @@
+//! Walks a store, and marks the pages to which it leads.
+
+use crate::base::lsn::PageId;
+use crate::store::buffer::registry::check_journal;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::{Catalogue, Part, TableEntry};
+use crate::store::error::StoreError;
+use crate::store::tree::Tree;
+use crate::store::tree::check::below;
+use crate::store::tree::node::Node;
+use crate::store::tree::pages::ReadPages;
+use std::collections::HashMap;
+
+/// The pages that were reached, one bit each. It is a map, because a damaged list may name any page.
+#[derive(Default)]
+pub(crate) struct Reached(HashMap<u64, u64, foldhash::fast::RandomState>);
+
+impl Reached {
+    /// A page must be reached once.
+    pub fn mark(&mut self, page: PageId) -> Result<(), StoreError> {
+        let word = self.0.entry(page.0 / 64).or_default();
+        let bit = 1 << (page.0 % 64);
+        if *word & bit != 0 {
+            return Err(StoreError::Damaged { page, what: "two places of the store lead to it" });
+        }
+        *word |= bit;
+        Ok(())
+    }
+
+    pub fn has(&self, page: PageId) -> bool {
+        self.0.get(&(page.0 / 64)).is_some_and(|word| word & 1 << (page.0 % 64) != 0)
+    }
+
+    /// Marks all pages of a part.
+    pub fn mark_part(&mut self, pages: &impl ReadPages, part: Part) -> Result<(), StoreError> {
+        let mut parts = vec![part];
+        while let Some(part) = parts.pop() {
+            let (named, below) = part.take_apart(pages)?;
+            named.into_iter().try_for_each(|page| self.mark(page))?;
+            parts.extend(below);
+        }
+        Ok(())
+    }
+
+    /// Checks and marks all that a state uses: the catalogue, the tables and the journals. `each` gets each table, with the
+    /// number of entries in its tree. A page that is neither marked here nor staged may be freed.
+    pub fn mark_used(
+        &mut self,
+        pages: &TxnSnapshot,
+        catalogue: Catalogue,
+        mut each: impl FnMut(&TableEntry, u64) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        self.check_tree(pages, catalogue.tree(), Catalogue::NUMBER)?;
+        for (_, table) in catalogue.tables(pages)? {
+            let entries = self.check_tree(pages, table.tree(), table.number)?;
+            each(&table, entries)?;
+        }
+        for journal in catalogue.journals(pages)? {
+            check_journal(pages, &journal).map_err(StoreError::of_journal)?;
+            self.mark_part(pages, Part::Listed(journal.list))?;
+        }
+        Ok(())
+    }
+
+    /// Checks a tree, and marks its pages and those of its overflow values. Returns the number of its entries.
+    fn check_tree(&mut self, pages: &impl ReadPages, tree: Tree, table: u32) -> Result<u64, StoreError> {
+        if Node::open(&pages.read(tree.root)?).is_ok_and(|root| root.place().table != table) {
+            return Err(StoreError::Damaged { page: tree.root, what: "it belongs to another table" });
+        }
+        let mut result = Ok(());
+        let mut entries = 0;
+        tree.check(pages, &mut |page, bytes| {
+            if result.is_err() {
+                return;
+            }
+            result = self.mark(page).and_then(|()| below(page, bytes)).and_then(|below| {
+                entries += below.entries;
+                let mut overflow =
+                    below.overflow.into_iter().filter_map(|(len, root)| Part::overflow(pages.page_size(), len, root));
+                overflow.try_for_each(|part| self.mark_part(pages, part))
+            });
+        })?;
+        result.map(|()| entries)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_with_any_id_is_reached_once() {
+        let mut reached = Reached::default();
+        for page in [1, 65, u64::MAX].map(PageId) {
+            assert!(!reached.has(page) && reached.mark(page).is_ok());
+            assert!(reached.has(page) && reached.mark(page).is_err());
+        }
+    }
+}
