@@ -238,3 +238,16 @@ fn move_takes_open_and_closed_forks_along() {
     ok(&["verify", new]);
     assert_eq!(ok(&["scan", new, "t", "--fork", "trial/inner"]), "old\t1\nown\t2\n");
 }
+
+#[test]
+fn the_check_of_a_parent_finds_a_closed_fork_with_data_outside() {
+    let dir = common::dir();
+    let (db, _) = with_trial(dir.path());
+    let file = dir.path().join("file");
+    for (name, contents) in [("postgres/quorate.paths", "id path\n"), ("postgres/pg_wal", "/far")] {
+        fs::write(&file, contents).unwrap();
+        ok(&["import", &db, text(&file), "--name", name, "--fork", "trial"]);
+    }
+    let check = run(&["info", &db, "--check"]);
+    assert!(check.code == 1 && check.out.contains("fork trial: postgres/pg_wal leads to /far"), "{}", check.out);
+}

@@ -52,7 +52,7 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
 
 fn health(reader: &Reader) -> Health {
     let mut health = reader.health();
-    super::ties::add_conditions(reader, &mut health);
+    super::ties::add_conditions(reader, quorate::Relation::Itself, &mut health);
     health
 }
 

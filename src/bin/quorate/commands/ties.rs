@@ -6,7 +6,7 @@ use crate::context::{Context, warn};
 use crate::input::past_state;
 use crate::input::volume_path::VolumePath;
 use crate::server_files;
-use quorate::{Condition, ConditionKind, Health, ReadTxn, Reader, View};
+use quorate::{Condition, ConditionKind, Health, ReadTxn, Reader, Relation, View};
 
 /// A state that holds no store, or cannot be read, has no server that could run. The command itself reports what it cannot read.
 pub fn outside(view: View) -> Option<String> {
@@ -54,11 +54,14 @@ pub fn warn_of_unlogged(ctx: &Context, path: &VolumePath, to: &str) {
 }
 
 /// The one condition that the library cannot find, because it needs to know the files of each server.
-pub fn add_conditions(reader: &Reader, health: &mut Health) {
-    if let Some(cause) = outside(reader.view()).filter(|_| health.condition(ConditionKind::FilesOutside).is_none()) {
-        health.conditions.push(Condition::new(ConditionKind::FilesOutside, cause));
-        health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
-    }
+pub fn add_conditions(reader: &Reader, relation: Relation, health: &mut Health) {
+    let is_listed = |it: &Condition| it.kind() == Some(ConditionKind::FilesOutside) && it.relation == relation;
+    let Some(cause) = outside(reader.view()).filter(|_| !health.conditions.iter().any(is_listed)) else { return };
+    let cause = if relation == Relation::Itself { cause } else { format!("{relation}: {cause}") };
+    let mut condition = Condition::new(ConditionKind::FilesOutside, cause);
+    condition.relation = relation;
+    health.conditions.push(condition);
+    health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
 }
 
 /// Those whom a rewind would cut off. The server's next start adds those of the past state.

@@ -2,10 +2,11 @@
 //! Other commands show conditions in the same words.
 
 use crate::cli_error::CliError;
+use crate::commands::{family, ties};
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Condition, ConditionKind, Health, Relation, Severity};
+use quorate::{Condition, ConditionKind, Health, Reader, Relation, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ const OLD_AFTER: Duration = Duration::from_secs(1);
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let conditions = match ctx.open_reader(path) {
-        Ok(reader) => conditions_of(super::health(&reader)),
+        Ok(reader) => conditions_of(health_with_forks(ctx, path, &reader)),
         Err(e) => vec![unreadable(&e.message, e.is_of_key)],
     };
     let worst = conditions.iter().map(|condition| condition.severity).max();
@@ -30,6 +31,17 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         Some(Severity::Warning) => Err(CliError::printed(1)),
         Some(_) => Err(CliError::printed(2)),
     }
+}
+
+fn health_with_forks(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
+    let mut health = super::health(reader);
+    // The health already reports forks that cannot be listed or opened.
+    for (name, fork) in family::forks(&ctx.options, path).unwrap_or_default() {
+        if let Ok(reader) = ctx.open_reader(&fork) {
+            ties::add_conditions(&reader, Relation::Fork(name), &mut health);
+        }
+    }
+    health
 }
 
 fn conditions_of(mut health: Health) -> Vec<Condition> {
