@@ -27,7 +27,7 @@ pub struct Backup {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Late {
-    /// Commits go on, and [`Event::BackupLate`](crate::Event::BackupLate) tells of it.
+    /// Commits continue, and [`Event::BackupLate`](crate::Event::BackupLate) reports it.
     #[default]
     Tell,
     /// New commits wait as well. After [`Options::stall_max`](crate::Options::stall_max) they fail, and are not logged.

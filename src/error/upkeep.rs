@@ -156,7 +156,7 @@ pub enum ColdError {
         /// Bytes that it has free.
         free: u64,
     },
-    /// The work cannot go on now. The volume remembers the choice, and goes on once the cause is removed.
+    /// The work cannot continue now. The volume remembers the choice, and continues once the cause is removed.
     #[error("cold log cannot change its form now: {0}")]
     Stuck(String),
     /// The volume takes no writes.

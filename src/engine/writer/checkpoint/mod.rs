@@ -66,7 +66,7 @@ pub(crate) struct Checkpointer {
     redo: AtomicU64,
     /// Pages that existed as of the newest manifest.
     pages: AtomicU64,
-    /// The open went on from a rewind that no superblock names: only the log tells of it until a checkpoint ends.
+    /// The open continued from a rewind that no superblock names: only the log has it until a checkpoint ends.
     unnamed: AtomicBool,
     /// Steps that failed because a node of the page table could not be read.
     errors: AtomicU64,

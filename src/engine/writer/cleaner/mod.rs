@@ -253,7 +253,7 @@ impl Cleaner {
             let replicator = self.replication.lock();
             (replicator.kept().to_vec(), replicator.manifest().1, replicator.is_quiet())
         };
-        // Writes of an earlier process may still land, and tail files are no segments. Once that process is gone this
+        // Writes of an earlier process may still land, and tail files are not segments. Once that process is gone this
         // takes seconds; until then nothing tells how long.
         if !quiet {
             let merging = self.tail_merge.settles_in(self.core.clock.now()).is_none();

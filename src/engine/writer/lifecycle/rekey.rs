@@ -3,7 +3,7 @@
 //! 1. A manifest with the new keyring is named. It is sealed with the old data key, so both keyrings open it.
 //! 2. A filler is acknowledged. So no other writer has claimed the volume, and each later one finds that manifest.
 //! 3. The new data key is used from the log's end on.
-//! 4. Another manifest records that address. Behind it the old key no longer counts.
+//! 4. Another manifest records that address. After it the old key no longer counts.
 
 use crate::base::lsn::Lsn;
 use crate::config::keys::Keys;

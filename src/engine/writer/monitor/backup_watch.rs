@@ -1,5 +1,5 @@
 //! The writer's side of a backup: the lag, the commits that wait for it, and the log that is kept for it. The shipper
-//! runs in this process or in another one, and tells of its progress by notes.
+//! runs in this process or in another one, and reports its progress by notes.
 
 use crate::base::lsn::Lsn;
 use crate::config::backup::Late;

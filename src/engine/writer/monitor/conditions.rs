@@ -160,7 +160,7 @@ impl ConditionWatch {
         let mut damage = engine.damage();
         let live = engine.quorum().live();
         if engine.upstream().is_some() {
-            // The bucket may have it. The conditions of a restore tell of that.
+            // The bucket may have it. The conditions of a restore report that.
             damage.no_copy.clear();
         }
         drop(engine);
