@@ -99,9 +99,11 @@ pub struct Fork {
     pub time: SystemTime,
     /// Bytes of the parent's log, in one copy, that it has kept from being reclaimed: see [`Snapshot::held`].
     pub held: u64,
-    /// The bytes that all copies of its own writes take on the disks. 0 if its directories are missing, as they are after a
-    /// restore. None for a scratch fork, whose own [`health`](crate::Volume::health) tells them.
+    /// The bytes that all copies of its own writes take on the disks. 0 if its directories are missing. None for a
+    /// scratch fork, whose own [`health`](crate::Volume::health) tells them.
     pub device_bytes: Option<u64>,
+    /// Backups leave it out: it was [made so](crate::Volume::create_fork_without_backup), or is a scratch fork.
+    pub no_backup: bool,
 }
 
 /// A checkpoint from which past states can be made.

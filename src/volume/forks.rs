@@ -6,7 +6,7 @@ use crate::base::states::Fork;
 use crate::base::time::time_of;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::checkpoint::fork_pin::{self, ForkPin};
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
@@ -68,7 +68,15 @@ impl Volume {
     /// [`ForkError::Name`], [`ForkError::Exists`], and those of [`Volume::create`], [`Volume::find`] and
     /// [`Volume::snapshot`].
     pub fn create_fork(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
-        Parent::Here(self).create(name, at)
+        Parent::Here(self).create(name, at, false)
+    }
+
+    /// Does the same, but backups, restores and standbys leave the fork out, and its own forks too.
+    ///
+    /// # Errors
+    /// Those of [`Volume::create_fork`].
+    pub fn create_fork_without_backup(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
+        Parent::Here(self).create(name, at, true)
     }
 
     /// Opens a named fork of this volume for writing. If `options` have no keys, those of this handle are used. The fork
@@ -172,7 +180,21 @@ impl Reader {
     /// Those of `Volume::create_fork`; the writer cannot be asked.
     pub fn create_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
-        Parent::Elsewhere(self, options).create(name, at)
+        Parent::Elsewhere(self, options).create(name, at, false)
+    }
+
+    /// Does what [`Volume::create_fork_without_backup`] does, in the same way.
+    ///
+    /// # Errors
+    /// Those of [`Reader::create_fork`].
+    pub fn create_fork_without_backup(
+        &self,
+        name: &str,
+        at: Option<Point>,
+        options: &Options,
+    ) -> Result<Fork, ForkError> {
+        at.clone().map(|point| self.find(point)).transpose()?;
+        Parent::Elsewhere(self, options).create(name, at, true)
     }
 
     /// Does what [`Volume::remove_fork`] does, in the same way. A volume that was given up for a standby cannot release
@@ -200,6 +222,7 @@ impl Reader {
 fn list(past: &Retention, azs: Option<&Azs>, ended: &[Uuid]) -> Vec<Fork> {
     let all = past.forks().filter(|(fork, _)| !ended.contains(&fork.id)).map(|(fork, pin)| Fork {
         device_bytes: fork.name.as_ref().zip(azs).map(|(name, azs)| fork_places::bytes_of(azs, name)),
+        no_backup: fork.name.is_none() || fork_pin::is_left_out(fork.id),
         name: fork.name,
         lsn: pin.lsn,
         time: time_of(pin.wall_us),

@@ -5,16 +5,27 @@
 
 use crate::engine::checkpoint::retention::{PINS_MAX, Pin, Retention};
 use crate::error::HistoryError;
-use uuid::Uuid;
+use uuid::{Builder, Uuid, Version};
 
 const PREFIX: char = '\u{1}';
 /// Pins that forks leave to snapshots and rewinds.
 const PINS_LEFT: usize = 32;
 
+/// Whether backups leave out the fork with this identity. The version of the UUID records that, so the pin and each of the
+/// fork's superblocks have it.
+pub fn is_left_out(id: Uuid) -> bool {
+    id.get_version() == Some(Version::Custom)
+}
+
+/// Makes a new identity that of a fork that backups leave out.
+pub fn left_out(id: Uuid) -> Uuid {
+    Builder::from_bytes(id.into_bytes()).with_version(Version::Custom).into_uuid()
+}
+
 /// Names the fork of a pin.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ForkPin {
-    /// The identity of the fork's volume.
+    /// The identity of the fork's log, which its restored copies and standbys share.
     pub id: Uuid,
     /// None for a scratch fork.
     pub name: Option<String>,

@@ -35,14 +35,14 @@ pub(crate) fn base_of(
     let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
     // A removal comes before both, and this open finds no pin; or after both, and it finds the fork in use.
     let turn = DirectoryLocks::of_opening(present)?;
-    let locks = DirectoryLocks::of_fork(present, geometry.volume)?;
+    let locks = DirectoryLocks::of_fork(present, geometry.log)?;
     drop(turn);
-    let volume = open_holder(&Placement::from(parent), geometry.volume, options).map_err(|e| match e {
+    let volume = open_holder(&Placement::from(parent), geometry.log, options).map_err(|e| match e {
         OpenError::Key(_) => e,
         other => refuse(format!("its parent cannot be read: {other}")),
     })?;
     let gone = || refuse(NOT_HELD.into());
-    let base = volume.held_base(geometry.volume, locks).ok_or_else(gone)?;
+    let base = volume.held_base(geometry.log, locks).ok_or_else(gone)?;
     Ok(Some(Arc::new(base.map_err(|e| refuse(format!("its parent's state cannot be read: {e}")))?)))
 }
 

@@ -26,5 +26,5 @@ fn identity(parent: &Azs, name: &str, options: &Options) -> Option<Uuid> {
     let at = Placement::from(parent.paths.clone()).fork(name).ok()?;
     let azs = Azs::open(&at, options.allow_volatile, options.allow_remote).ok()?;
     let workers = start(&azs, options).ok()?;
-    Some(Survey::take_all(&*workers).ok()?.geometry.volume)
+    Some(Survey::take_all(&*workers).ok()?.geometry.log)
 }

@@ -56,6 +56,14 @@ impl Store {
         self.volume().create_fork(name, None).map_err(of_fork)
     }
 
+    /// Does the same, but backups, restores and standbys leave the fork out.
+    ///
+    /// # Errors
+    /// Those of [`Store::create_fork`].
+    pub fn create_fork_without_backup(&self, name: &str) -> Result<Fork, StoreError> {
+        self.volume().create_fork_without_backup(name, None).map_err(of_fork)
+    }
+
     /// The named forks, and the scratch forks that are in use, oldest first.
     pub fn forks(&self) -> Vec<Fork> {
         self.volume().forks()

@@ -8,7 +8,7 @@ use crate::base::lsn::Lsn;
 use crate::base::states::Fork;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::checkpoint::fork_pin::{self, ForkPin};
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
@@ -37,7 +37,7 @@ pub(super) enum Parent<'a> {
 }
 
 impl<'a> Parent<'a> {
-    pub fn create(self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
+    pub fn create(self, name: &str, at: Option<Point>, no_backup: bool) -> Result<Fork, ForkError> {
         let azs = self.azs()?;
         let place = Placement::from(azs.paths.clone()).fork(name)?;
         let data_key = self.key_store().newest_number();
@@ -51,7 +51,7 @@ impl<'a> Parent<'a> {
         fork_removal::delete(azs, name)?;
         let made = fork_places::make(azs, &place).map_err(ForkError::from).and_then(|()| {
             fork_removal::unmark(&place, name)?;
-            let fork = OpenVolume::create_fork(&place, &options)?;
+            let fork = OpenVolume::create_fork(&place, &options, no_backup || self.is_left_out())?;
             fork.close(options.stall_max)?;
             let id = fork.writer.geometry.volume;
             let _at_work = DirectoryLocks::of_fork(azs.present(), id)?;
@@ -103,11 +103,11 @@ impl<'a> Parent<'a> {
         })
     }
 
-    fn release(self, id: Uuid) -> Result<(), ForkError> {
+    pub fn release(self, id: Uuid) -> Result<(), ForkError> {
         self.with_writer(|volume| volume.handle.release_fork(id), |writer| writer.release_fork(id))
     }
 
-    fn azs(self) -> Result<&'a Azs, ForkError> {
+    pub fn azs(self) -> Result<&'a Azs, ForkError> {
         let azs = match self {
             Parent::Here(volume) => {
                 volume.handle.writer.check_open().map(|()| volume.handle.azs()).map_err(HistoryError::from)?
@@ -117,14 +117,22 @@ impl<'a> Parent<'a> {
         azs.ok_or(ForkError::NoDirectories)
     }
 
-    fn key_store(self) -> &'a KeyStore {
+    /// Backups leave out the parent, and so its forks.
+    fn is_left_out(self) -> bool {
+        fork_pin::is_left_out(match self {
+            Parent::Here(volume) => volume.handle.writer.geometry.log,
+            Parent::Elsewhere(reader, _) => reader.inner.geometry().log,
+        })
+    }
+
+    pub fn key_store(self) -> &'a KeyStore {
         match self {
             Parent::Here(volume) => volume.handle.writer.key_store(),
             Parent::Elsewhere(reader, _) => reader.inner.key_store(),
         }
     }
 
-    fn options_of_fork(self, azs: &Azs) -> Result<Options, HistoryError> {
+    pub fn options_of_fork(self, azs: &Azs) -> Result<Options, HistoryError> {
         let (geometry, options) = match self {
             Parent::Here(volume) => (volume.handle.writer.geometry, &volume.handle.writer.options),
             Parent::Elsewhere(reader, options) => (reader.inner.geometry(), options),
@@ -148,7 +156,7 @@ impl<'a> Parent<'a> {
 
     /// The fork of this name, as the parent has it now. Directories are deleted if it finds none, so a handle that may
     /// not see all pins is refused.
-    fn find(self, name: &str) -> Result<Option<(Uuid, Fork)>, ForkError> {
+    pub fn find(self, name: &str) -> Result<Option<(Uuid, Fork)>, ForkError> {
         let azs = self.azs()?;
         let past = match self {
             Parent::Here(volume) => {
@@ -168,7 +176,7 @@ impl<'a> Parent<'a> {
     }
 
     /// Has the parent's writer make a change that may be repeated.
-    fn with_writer(
+    pub fn with_writer(
         self,
         here: impl Fn(&Volume) -> Result<(), HistoryError>,
         there: impl Fn(&RunningWriter) -> Result<(), AskError>,
@@ -221,7 +229,7 @@ impl<'a> Parent<'a> {
 }
 
 /// Whether the parent takes no writer, because a standby has replaced it.
-fn is_given_up(e: &ForkError) -> bool {
+pub(super) fn is_given_up(e: &ForkError) -> bool {
     use RemoteError::{Fenced, Switching};
     matches!(e, ForkError::Open(OpenError::Standby(_) | OpenError::Backup(Fenced { .. } | Switching { .. })))
 }

@@ -32,13 +32,16 @@ pub struct ForkArguments {
     /// A snapshot's name, an LSN, or a time: see `backtrack --help` [default: the newest state]
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
+    /// Leave the fork and its own forks out of backups, restores and standbys
+    #[arg(long, conflicts_with = "remove")]
+    no_backup: bool,
     /// Remove the fork, with all that it has written
     #[arg(long, conflicts_with = "at")]
     remove: bool,
 }
 
 pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
-    let ForkArguments { volume: path, name, at, remove } = arguments;
+    let ForkArguments { volume: path, name, at, no_backup, remove } = arguments;
     let own = VolumePath(path.0.fork(name).map_err(CliError::usage)?);
     let reader = ctx.open_reader(path)?;
     if *remove {
@@ -66,9 +69,10 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     }
     let point = at.as_deref().map(|text| past_state::find(&reader, text)).transpose()?.map(|found| found.point);
     super::ties::check_outside(ctx, path, at.as_deref(), "a fork")?;
-    let fork = reader.create_fork(name, point, &ctx.options)?;
-    if reader.own_health().backup.is_some() {
-        note("the volume's backup and its standbys leave forks out: clone a fork to keep it");
+    let create = if *no_backup { Reader::create_fork_without_backup } else { Reader::create_fork };
+    let fork = create(&reader, name, point, &ctx.options)?;
+    if fork.no_backup && !no_backup {
+        note("backups leave the fork out, because its parent was made with --no-backup");
     }
     let name = ctx.fork.as_ref().map_or_else(|| name.clone(), |parent| format!("{parent}/{name}"));
     ctx.print(facts(&fork), format_args!("forked the state at LSN {}; use it with --fork {name}", fork.lsn))
@@ -95,14 +99,15 @@ pub fn list(ctx: &Context, arguments: &ForksArguments) -> Result<(), CliError> {
         let held = format!("holds {}", render::bytes(fork.held));
         let time = render::time_column(fork.time);
         let name = fork.name.as_deref().unwrap_or("(scratch)");
-        ctx.print(facts(fork), format_args!("{:>16}  {time}  {own:23}  {held:16}  {name}", fork.lsn.0))?;
+        let backup = if fork.no_backup && fork.name.is_some() { " (no backup)" } else { "" };
+        ctx.print(facts(fork), format_args!("{:>16}  {time}  {own:23}  {held:16}  {name}{backup}", fork.lsn.0))?;
     }
     family::check_own_forks(ctx, &arguments.volume)
 }
 
 pub fn facts(fork: &Fork) -> Value {
     json!({ "fork": fork.name, "lsn": fork.lsn.0, "time": render::rfc3339(fork.time), "held": fork.held,
-        "device_bytes": fork.device_bytes })
+        "device_bytes": fork.device_bytes, "no_backup": fork.no_backup })
 }
 
 /// The line of `info`, if the volume is a fork or has some.

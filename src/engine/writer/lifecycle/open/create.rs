@@ -3,6 +3,7 @@
 use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
+use crate::engine::checkpoint::fork_pin;
 use crate::engine::format::superblock::{Durability, Geometry};
 use crate::engine::recovery::open;
 use crate::engine::seal::keyring::Keyring;
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 enum NewVolume {
     Plain,
     Clone,
-    Fork,
+    Fork { no_backup: bool },
 }
 
 impl OpenVolume {
@@ -35,17 +36,30 @@ impl OpenVolume {
     }
 
     /// Creates the volume of a named fork. It has no base until it is opened again.
-    pub fn create_fork(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
-        OpenVolume::create_as(at, options, NewVolume::Fork)
+    pub fn create_fork(at: &Placement, options: &Options, no_backup: bool) -> Result<OpenVolume, OpenError> {
+        let fork = OpenVolume::create_as(at, options, NewVolume::Fork { no_backup })?;
+        fork.append_first_state()?;
+        Ok(fork)
+    }
+
+    /// Appends a filler, so that a backup has a state of a fork without commits. A close makes it durable.
+    pub fn append_first_state(&self) -> Result<(), OpenError> {
+        let w = &self.writer;
+        let appended = w.checkpointer.wait(w.history_deadline(), || Ok(w.appender.append_padding(0)));
+        appended.map(drop).map_err(|e| refusal(format!("the fork's first record could not be written: {e}")))
     }
 
     fn create_as(at: &Placement, options: &Options, kind: NewVolume) -> Result<OpenVolume, OpenError> {
         options.check()?;
-        if kind != NewVolume::Fork {
+        let is_fork = matches!(kind, NewVolume::Fork { .. });
+        if !is_fork {
             fork_places::check_outside(at)?;
         }
         let clone = kind == NewVolume::Clone;
-        let volume = new_id()?;
+        let volume = match kind {
+            NewVolume::Fork { no_backup: true } => fork_pin::left_out(new_id()?),
+            _ => new_id()?,
+        };
         let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
         let (azs, locks) = new_directories(at, options, 1, clone)?;
         let workers = start(&azs, options)?;
@@ -55,7 +69,7 @@ impl OpenVolume {
             page_size: options.page_size,
             block_size: azs.block(),
             pg_size: options.pg_size,
-            is_fork: kind == NewVolume::Fork,
+            is_fork,
         };
         let locks = Mutex::new(locks);
         let create = if clone { open::create_clone::<Workers> } else { open::create::<Workers> };
