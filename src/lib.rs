@@ -87,7 +87,7 @@ pub use crate::config::keys::{KeyFault, KeyProvider, Keys};
 pub use crate::config::options::Options;
 pub use crate::config::placement::Placement;
 pub use crate::error::{
-    AskError, Branches, CloseError, ColdError, CommitId, ErrorKind, FollowError, ForkError, HandOverError,
+    AskError, Branches, CloseError, ColdError, CommitId, ErrorKind, FollowError, ForkError, ForksLeft, HandOverError,
     HistoryError, KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck,
     StuckKind, SuperFault, Undecodable, Unknown, WriteError,
 };

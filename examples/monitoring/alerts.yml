@@ -206,6 +206,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "The database has data outside of the volume. Move it into the server's directory."}
+      - alert: QuorateForkKeysDiffer
+        expr: quorate_condition{name="fork_keys_differ"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "A named fork does not have the keys of its parent. Run `quorate key set` again."}
       - alert: QuorateMountNearlyFull
         expr: quorate_condition{name="mount_nearly_full"} == 1
         for: 10m

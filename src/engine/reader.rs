@@ -313,11 +313,6 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// The keys, and the identity of the log.
-    pub fn keys(&self) -> (Option<Arc<crate::engine::seal::keyring::Keyring>>, uuid::Uuid) {
-        (self.recovered.survey.key_store.ring(), self.recovered.survey.geometry.log)
-    }
-
     /// The past states that are kept, as far as the log is shown.
     pub(crate) fn past(&self) -> &Retention {
         &self.past

@@ -1,7 +1,7 @@
 //! The errors of a request to the writer in another process.
 
 use crate::error::refusal::{Refusal, RefusalCause};
-use crate::error::{KeyError, describe_holder};
+use crate::error::{ForksLeft, KeyError, describe_holder};
 use std::io;
 
 /// Why the process that has the volume open for writing did not do what another one asked.
@@ -51,6 +51,9 @@ pub enum AskError {
     /// A new key cannot be used.
     #[error(transparent)]
     Key(#[from] KeyError),
+    /// The call has failed only on named forks.
+    #[error(transparent)]
+    Forks(#[from] ForksLeft),
 }
 
 impl AskError {

@@ -2,8 +2,9 @@
 
 use crate::error::ErrorKind::{Full, Invalid, NotFound, Other, Unavailable};
 use crate::error::{
-    AskError, CloseError, ColdError, ErrorKind, FollowError, ForkError, HandOverError, HistoryError, KeyError, NotHere,
-    OpenError, ReadError, RemoteError, ReplaceError, SlotFault, Stuck, SuperFault, Undecodable, WriteError,
+    AskError, CloseError, ColdError, ErrorKind, FollowError, ForkError, ForksLeft, HandOverError, HistoryError,
+    KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, Stuck, SuperFault, Undecodable,
+    WriteError,
 };
 use std::error::Error;
 use std::io;
@@ -43,7 +44,7 @@ fn wrapped_by<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e (dyn Error + '
 
 fn of_own(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
     return_kind_of!(error: OpenError, ReadError, WriteError, CloseError, HistoryError, ColdError, Undecodable);
-    return_kind_of!(error: ReplaceError, AskError, SlotFault, SuperFault, KeyError, RemoteError, ForkError);
+    return_kind_of!(error: ReplaceError, AskError, SlotFault, SuperFault, KeyError, RemoteError, ForkError, ForksLeft);
     return_kind_of!(error: NotHere, Stuck, FollowError, HandOverError);
     None
 }

@@ -1,8 +1,8 @@
 //! The errors of snapshots, rewinds, clones and forks.
 
-use crate::base::lsn::Lsn;
+use crate::base::lsn::{Lsn, Slot};
 use crate::base::printable::PrintablePath;
-use crate::error::{AskError, CloseError, KeyError, OpenError, ReadError, WriteError};
+use crate::error::{AskError, CloseError, ErrorKind, KeyError, OpenError, ReadError, WriteError};
 use std::path::PathBuf;
 
 /// Why a past state could not be named, found or restored.
@@ -72,6 +72,44 @@ pub enum HistoryError {
     /// The keys cannot be used.
     #[error(transparent)]
     Key(#[from] KeyError),
+    /// A reseal lacks space. The work that it has done is kept.
+    #[error(
+        "resealing needs {} MiB of free space on each disk, and that of slot {slot} has {} MiB: free space, and run it \
+         again; it needs less without snapshots, forks and a history window",
+        needed >> 20,
+        free >> 20
+    )]
+    NoRoom {
+        /// A slot on the fullest disk.
+        slot: Slot,
+        /// Bytes that the disk must have free.
+        needed: u64,
+        /// Bytes that it has free.
+        free: u64,
+    },
+    /// The call has failed only on named forks.
+    #[error(transparent)]
+    Forks(#[from] ForksLeft),
+}
+
+/// A change of keys or a reseal is done on the volume, and has failed on some of its named forks. It can be repeated.
+#[derive(Debug, thiserror::Error)]
+#[error("{outcome}: {}; then run it again", .forks.iter().map(|(name, e)| format!("fork {name}: {e}")).collect::<Vec<_>>().join("; "))]
+pub struct ForksLeft {
+    outcome: &'static str,
+    /// The name and the error of each. The name is `*` if the forks cannot be listed.
+    pub forks: Vec<(String, ForkError)>,
+}
+
+impl ForksLeft {
+    pub(crate) fn unless_empty(outcome: &'static str, forks: Vec<(String, ForkError)>) -> Result<(), ForksLeft> {
+        if forks.is_empty() { Ok(()) } else { Err(ForksLeft { outcome, forks }) }
+    }
+
+    /// The kind of the first fork's error.
+    pub fn kind(&self) -> ErrorKind {
+        self.forks.first().map_or(ErrorKind::Other, |(_, e)| e.kind())
+    }
 }
 
 impl HistoryError {

@@ -41,4 +41,18 @@ pub enum KeyError {
     /// The keys exceed a limit.
     #[error("the keys cannot be set: {0}")]
     Limit(&'static str),
+    /// A named fork could not follow a change of keys, so none was made.
+    #[error("the keys were not changed, because the fork {name} could not follow: {why}; or remove that fork")]
+    Fork {
+        /// The fork's name, which may be `PARENT/NAME`. It is `*` if the forks cannot be listed.
+        name: String,
+        /// The reason.
+        why: String,
+    },
+}
+
+impl KeyError {
+    pub(crate) const OF_FORK: KeyError = KeyError::Limit(
+        "a fork has the keys of its parent; set them there, or clone the fork into a volume of its own",
+    );
 }

@@ -232,7 +232,8 @@ impl HistoryError {
             Self::Create(e) => e.kind(),
             Self::Key(e) => e.kind(),
             Self::Busy => Retry,
-            Self::TooMany(_) | Self::TooManyForks(_) => Full,
+            Self::TooMany(_) | Self::TooManyForks(_) | Self::NoRoom { .. } => Full,
+            Self::Forks(e) => e.kind(),
             Self::Late(_) => OutcomeUnknown,
             Self::Mounted(_) | Self::Exists(_) | Self::Name(_) | Self::OtherVolume => Invalid,
             Self::NotKept { .. } | Self::NotYet { .. } | Self::NoSuchSnapshot(_) | Self::GivenBack(_) => NotFound,
@@ -298,6 +299,7 @@ impl AskError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Key(e) => e.kind(),
+            Self::Forks(e) => e.kind(),
             Self::Refused { why, .. } => Refusal::decode(why).kind,
             Self::Opening { .. } => Retry,
             Self::NoDoor { .. } | Self::Stopped { .. } => Unavailable,
@@ -314,7 +316,7 @@ impl KeyError {
         match self {
             Self::Missing { .. } | Self::Wrong { .. } | Self::NotSealed | Self::Limit(_) => Invalid,
             Self::Damaged => Damaged,
-            Self::Unavailable { .. } => Unavailable,
+            Self::Unavailable { .. } | Self::Fork { .. } => Unavailable,
         }
     }
 }

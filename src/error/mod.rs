@@ -19,7 +19,7 @@ mod write;
 pub use ask::AskError;
 pub(crate) use backup::MOVED;
 pub use backup::RemoteError;
-pub use history::{ForkError, HistoryError};
+pub use history::{ForkError, ForksLeft, HistoryError};
 pub use key::KeyError;
 pub use kind::ErrorKind;
 pub use member::{FollowError, HandOverError, NotHere, Stuck, StuckKind};

@@ -145,6 +145,8 @@ table! {
         "make them anew, or remove them from the setting `stale-peers`";
     FilesOutside, "files_outside", Warning, "the database has data outside of the volume, which no copy, rewind or backup covers",
         "move that data into the server's directory";
+    ForkKeysDiffer, "fork_keys_differ", Warning, "a named fork does not have the keys of its parent",
+        "run `quorate key set` on the parent with all keys that it is to have, and with `--key` for one that opens the fork";
 }
 
 impl ConditionKind {

@@ -34,6 +34,11 @@ pub struct Sealing {
     pub old_bytes: u64,
     /// The part of `old_bytes` that is plain.
     pub plain_bytes: u64,
-    /// The part of `old_bytes` that only snapshots and the history window still hold.
+    /// The part of `old_bytes` that only snapshots, forks and the history window still hold.
     pub held_bytes: u64,
+    /// The forks whose inherited states keep a part of `held_bytes`, until they are reset or removed. A scratch fork has
+    /// no name.
+    pub held_by_forks: Vec<Option<String>>,
+    /// Whether a snapshot, the history window or the undo of a rewind keeps a part of `held_bytes`.
+    pub held_by_history: bool,
 }

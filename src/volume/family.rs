@@ -13,6 +13,7 @@ use crate::health::Health;
 use crate::health::condition::{Condition, ConditionKind, in_order};
 use crate::health::relatives;
 use crate::volume::Volume;
+use crate::volume::forks::keys;
 use crate::volume::reader::Reader;
 use std::path::{Path, PathBuf};
 
@@ -202,6 +203,11 @@ fn survey(azs: &Azs, kin: Kin) -> Vec<Condition> {
     let at = Placement::from(azs.paths.clone());
     let family = walk(at.clone(), &options, Some(kin));
     let mut found: Vec<Condition> = family.iter().flat_map(|relative| relative.conditions(&options)).collect();
+    if let Some((root, forks)) = family.split_first() {
+        let of_keys =
+            |fork: &Relative| relatives::taken_over(&fork.relation, keys::condition(&fork.placement, &root.placement)?);
+        found.extend(forks.iter().filter_map(of_keys));
+    }
     if found.iter().any(|condition| matches!(condition.relation, Relation::Fork(_))) {
         // A fork that was removed meanwhile looks like one that has lost its slots.
         let now = walk(at, &options, None);

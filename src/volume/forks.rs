@@ -1,5 +1,6 @@
 //! Forks: writable volumes that read a state of their parent for all that they have not written.
 
+pub(super) mod keys;
 mod parent;
 
 use crate::base::states::Fork;

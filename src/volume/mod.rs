@@ -410,23 +410,27 @@ impl Volume {
 
     /// Makes `keys` the volume's only user keys, beside commits. That adds, removes or rotates keys, or encrypts a
     /// plain volume. A new data key seals all that is written from now on. Nothing is rewritten: see
-    /// [`reseal`](Volume::reseal).
+    /// [`reseal`](Volume::reseal). The named forks get the keys, too, whether they are open or not.
     ///
     /// # Errors
     /// [`HistoryError::Key`] if a key cannot be used: then nothing has changed. After another error, or a crash, either
     /// the old keys or the new ones open the volume: keep both until a call has succeeded.
+    /// After [`HistoryError::Forks`] the new ones do.
     pub fn rekey(&self, keys: Keys) -> Result<(), HistoryError> {
-        self.handle.writer.keys.rekey(&keys)
+        self.rekey_family(&keys)
     }
 
     /// Rewrites all that is older than the last [`rekey`](Volume::rekey), and frees the old log. Returns whether that
     /// has ended within `most`; call it again if not. [`Health::sealing`] tells the progress. Open views hold it up,
-    /// and snapshots and the history window keep their part of the old log until they end.
+    /// and snapshots and the history window keep their part of the old log until they end. So do forks: see
+    /// [`Sealing::held_by_forks`](crate::Sealing::held_by_forks).
+    ///
+    /// Then it reseals the named forks' own writes. One that is closed is opened, and may take ten seconds beyond `most`.
     ///
     /// # Errors
-    /// The volume is not encrypted, or cannot be written.
+    /// The volume is not encrypted, or cannot be written. [`HistoryError::NoRoom`] names the space that it lacks.
     pub fn reseal(&self, most: std::time::Duration) -> Result<bool, HistoryError> {
-        self.handle.writer.cleaner.reseal(most)
+        self.reseal_family(most)
     }
 
     /// Moves a slot to another directory while the volume works. `directory` must be empty, or not exist yet in a

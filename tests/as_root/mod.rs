@@ -14,6 +14,8 @@ mod owners;
 mod power_cuts;
 #[cfg(feature = "mount")]
 mod power_rig;
+#[cfg(feature = "encrypt")]
+mod reseal;
 #[cfg(feature = "mount")]
 mod unmounting;
 mod zero_ahead;

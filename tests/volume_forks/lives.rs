@@ -153,8 +153,7 @@ fn forks_of_an_encrypted_volume_show_nothing_on_a_disk() {
         volume.create_fork("named", None).unwrap();
         let named = Store::open(at.fork("named").unwrap(), &keyed).unwrap();
         [&scratch, &named].iter().for_each(|fork| fork.insert(NOTES, 2, SECRET).unwrap().wait().unwrap());
-        let refused = [volume.rekey(key(2)), named.volume().rekey(key(2))];
-        assert!(refused.iter().all(|refused| matches!(refused, Err(HistoryError::Key(KeyError::Limit(_))))));
+        assert!(matches!(named.volume().rekey(key(2)), Err(HistoryError::Key(KeyError::Limit(_)))));
         named.close().unwrap();
         assert_eq!(is_shown(common::bytes_below(dir.path()).into_values().collect()), keys.is_none());
         let unnamed = unnamed_files(dir.path()).iter().map(|file| std::fs::read(file).unwrap()).collect();

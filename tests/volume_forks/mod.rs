@@ -1,5 +1,7 @@
 //! Forks of a volume: they begin with their parent's state, and neither sees what the other does afterwards.
 
+#[cfg(feature = "encrypt")]
+mod keys;
 mod lives;
 mod named;
 mod pages;

@@ -199,10 +199,11 @@ fn a_change_of_keys_beside_the_making_of_a_fork_leaves_no_fork_with_former_keys(
             let changed = parent.rekey(key(present + 1));
             (made.join().unwrap(), changed)
         });
-        present += u8::from(changed.is_ok());
-        assert!(made.is_ok() || changed.is_ok(), "{made:?} {changed:?}");
+        changed.unwrap();
+        present += 1;
         assert_eq!(parent.forks().len(), usize::from(made.is_ok()), "{made:?}");
-        // Both succeed only if the fork began after the change, and so has the new key.
+        let found = Volume::open_read_only(at.clone(), &options().caretaker(true)).unwrap().health().conditions;
+        assert!(found.iter().all(|it| it.name != "fork_keys_differ"), "{found:?}");
         if made.is_ok() {
             Volume::open(at.fork("trial").unwrap(), &options().keys(key(present))).unwrap().close().unwrap();
             parent.remove_fork("trial").unwrap();

@@ -48,8 +48,8 @@ impl AnyWriter<'_> {
         on_either!(self.set_cold(form))
     }
 
-    pub fn reseal(&self, most: Duration) -> Result<bool, CliError> {
-        on_either!(self.reseal(most))
+    pub fn reseal_own(&self, most: Duration) -> Result<bool, CliError> {
+        on_either!(self.reseal_own(most))
     }
 
     pub fn rekey(&self, keys: &Keys) -> Result<(), CliError> {

@@ -79,7 +79,12 @@ impl Context {
 
     /// The context for work whose results are not part of the command's JSON. Its errors and warnings are printed.
     pub fn without_json_results(&self) -> Context {
-        Context { is_quiet: self.json, ..self.clone() }
+        Context { is_quiet: self.is_quiet || self.json, ..self.clone() }
+    }
+
+    /// The same with or without JSON.
+    pub fn without_results(&self) -> Context {
+        Context { is_quiet: true, ..self.clone() }
     }
 
     pub fn branch(&self) -> Option<&str> {
@@ -120,7 +125,7 @@ impl Context {
 
     /// Prints a line of text. The caller prints it only without `--json`.
     pub fn print_text(&self, text: impl Display) -> Result<(), CliError> {
-        print_line(printable(text))
+        if self.is_quiet { Ok(()) } else { print_line(printable(text)) }
     }
 
     /// Prints a line of data, which a pipe gets as it is.

@@ -254,7 +254,7 @@ impl Retention {
         self.retained.iter().filter(|r| pin.needs(r)).map(|r| r.range.to - r.range.from).sum()
     }
 
-    fn window_needs(&self, r: &RetainedRange) -> bool {
+    pub fn window_needs(&self, r: &RetainedRange) -> bool {
         // The last record that a base's states need is its manifest, or lies further up.
         self.bases.iter().any(|b| needs(b.redo, self.end_of(b).max(b.lsn + 1), r))
     }
@@ -323,7 +323,7 @@ impl Pin {
         self.name.is_empty()
     }
 
-    fn needs(&self, r: &RetainedRange) -> bool {
+    pub fn needs(&self, r: &RetainedRange) -> bool {
         // The last record that it needs is its own, or its base's manifest.
         needs(self.redo, self.lsn.max(self.base + 1), r)
     }

@@ -6,3 +6,4 @@ pub(crate) mod holds;
 pub(crate) mod liveness;
 pub(crate) mod queue;
 pub(crate) mod relocation;
+pub(crate) mod reseal_space;

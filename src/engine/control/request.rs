@@ -53,6 +53,8 @@ pub(crate) enum Request {
     /// The new keyring, sealed with the present one.
     Rekey {
         message: Vec<u8>,
+        /// The sender takes the change to the whole family. Release 0.3.0 neither sends nor accepts that.
+        walks_family: bool,
     },
     /// Whether it has finished: `bool`.
     Reseal {
@@ -156,7 +158,10 @@ impl Request {
                 ("hold_fork", [vec![fork.encode()], encode_state(at.as_ref()), vec![data_key]].concat())
             }
             Self::ReleaseFork { id } => ("release_fork", vec![id.to_string()]),
-            Self::Rekey { message } => ("rekey", vec![numbers(message.iter().copied().map(u64::from))]),
+            Self::Rekey { message, walks_family } => (
+                if *walks_family { "rekey_family" } else { "rekey" },
+                vec![numbers(message.iter().copied().map(u64::from))],
+            ),
             Self::Reseal { most } => ("reseal", vec![time(most)]),
             Self::LetGo { only_if_idle } => ("let_go", only_if_idle.then(|| "idle".into()).into_iter().collect()),
             Self::HandOver { to, most } => ("hand_over", vec![to.map_or(u64::MAX, u64::from).to_string(), time(most)]),
@@ -204,7 +209,9 @@ impl Request {
                 Self::HoldFork { fork, at: decode_state(kind, at)?, data_key }
             }
             ["release_fork", id] => Self::ReleaseFork { id: id.parse().ok()? },
-            ["rekey", message] => Self::Rekey { message: parse_all(message.split(' '))? },
+            [name @ ("rekey" | "rekey_family"), message] => {
+                Self::Rekey { message: parse_all(message.split(' '))?, walks_family: name != "rekey" }
+            }
             ["reseal", most] => Self::Reseal { most: time(most)? },
             ["let_go"] => Self::LetGo { only_if_idle: false },
             ["let_go", "idle"] => Self::LetGo { only_if_idle: true },
@@ -263,7 +270,8 @@ mod tests {
                 &format!("hold_fork\n{}\nnewest\n-\n-", scratch.encode()),
             ),
             (Request::ReleaseFork { id }, "release_fork\n00000000-0000-0000-0000-000000000001"),
-            (Request::Rekey { message: vec![0, 255] }, "rekey\n0 255"),
+            (Request::Rekey { message: vec![0, 255], walks_family: false }, "rekey\n0 255"),
+            (Request::Rekey { message: vec![7], walks_family: true }, "rekey_family\n7"),
             (Request::Reseal { most }, "reseal\n2000"),
             (Request::LetGo { only_if_idle: false }, "let_go"),
             (Request::LetGo { only_if_idle: true }, "let_go\nidle"),

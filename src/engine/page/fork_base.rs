@@ -9,6 +9,7 @@
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
 use crate::engine::page::views::{ReadPoint, Reads};
+use crate::engine::seal::keyring::Keyring;
 use crate::error::ReadError;
 use std::any::Any;
 use std::ops::Range;
@@ -95,6 +96,12 @@ impl Reads {
     /// None if the volume is no fork, or is closed.
     pub fn base(&self) -> Option<Arc<ForkBase>> {
         self.base.load_full()
+    }
+
+    /// The keys of a fork's root, as they were when the fork was opened. None if it is plain, or this is not a fork.
+    pub fn root_keyring(&self) -> Option<Arc<Keyring>> {
+        let root = std::iter::successors(self.base(), |base| base.state.reads().base()).last()?;
+        root.state.reads().pages.reader.key_store.ring()
     }
 
     /// Reads a page of which the volume has no record. `read` reads another page of the same state.

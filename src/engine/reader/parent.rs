@@ -7,10 +7,11 @@ use crate::engine::page::fork_base::ForkBase;
 use crate::engine::reader::{ReadOnlyVolume, open};
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
+use crate::engine::seal::keyring::PLAIN;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
-use crate::error::{HistoryError, OpenError};
+use crate::error::{HistoryError, KeyError, OpenError};
 use std::any::Any;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -41,6 +42,16 @@ pub(crate) fn base_of(
         OpenError::Key(_) => e,
         other => refuse(format!("its parent cannot be read: {other}")),
     })?;
+    if let Some(list) = volume.key_store().list().filter(|_| key_store.ring().is_none()) {
+        // A change of keys has not reached the fork. One that was made after it has never been plain.
+        let was_plain = |lsn| list.older.iter().any(|(number, until)| *number == PLAIN && lsn < *until);
+        if volume.key_store().is_locked() {
+            key_store.lock_as(list);
+            return Ok(None);
+        } else if volume.past.forks().any(|(fork, pin)| fork.id == geometry.log && !was_plain(pin.lsn)) {
+            return Err(KeyError::NotSealed.into());
+        }
+    }
     let gone = || refuse(NOT_HELD.into());
     let base = volume.held_base(geometry.log, locks).ok_or_else(gone)?;
     Ok(Some(Arc::new(base.map_err(|e| refuse(format!("its parent's state cannot be read: {e}")))?)))

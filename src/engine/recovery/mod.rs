@@ -25,6 +25,7 @@ mod fragments;
 pub(crate) mod lost_record;
 pub(crate) mod missing;
 pub(crate) mod open;
+pub(crate) mod read_keys;
 pub(crate) mod recover;
 pub(crate) mod redo;
 pub(crate) mod rescue;

@@ -42,7 +42,7 @@ pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
 }
 
 /// The decision with the highest number. Its slots may be too few for an open.
-fn newest_decision(votes: &Votes) -> Option<ChosenDecision> {
+pub(super) fn newest_decision(votes: &Votes) -> Option<ChosenDecision> {
     let known = || votes.iter().flatten();
     let best = known().filter_map(|v| v.decision.as_ref()).max_by_key(|d| (d.number, d.clean))?;
     let holds =

@@ -35,6 +35,8 @@ pub struct Survey {
     pub mounts: SlotMounts,
     /// Blank slots on disks that were mounted over the slots' former directories.
     pub covering: SlotSet,
+    /// The AZs, if the volume is a named fork.
+    pub fork_azs: Option<[PathBuf; 3]>,
     pub key_store: Arc<KeyStore>,
     pub fallback: Option<Arc<BucketFallback>>,
 }
@@ -115,6 +117,7 @@ impl Survey {
             claims,
             mounts: [None; SLOTS],
             covering: SlotSet::NONE,
+            fork_azs: fleet.az_paths().filter(|_| ours.is_fork),
             key_store: fleet.key_store().unwrap_or_default(),
             fallback: fleet.fallback(),
         };

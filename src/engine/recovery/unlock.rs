@@ -7,9 +7,12 @@ use crate::engine::disk::{Fleet, SlotDirs};
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote;
+use crate::engine::recovery::read_keys;
 use crate::engine::recovery::recover::named_manifests;
 use crate::engine::recovery::survey::Survey;
+use crate::engine::seal::keyring::{Keyring, PLAIN};
 use crate::error::{KeyError, OpenError};
+use std::sync::Arc;
 
 /// The most epochs behind the last checkpoint at an open without a key. Such an open writes no checkpoint, and a
 /// superblock lists 512.
@@ -26,7 +29,7 @@ pub fn by_manifest(survey: &Survey, dirs: &SlotDirs, history: &EpochHistory, lsn
             None if has_keys => result = result.map(|_| true),
             None => return result.map(|_| true),
             Some(_) if seen.contains(&record.payload) => (),
-            Some(keyring) => match survey.key_store.unlock(survey.geometry.log, keyring) {
+            Some(keyring) => match by_keyring(survey, keyring) {
                 Ok(()) => return Ok(true),
                 Err(e) => result = Err(e),
             },
@@ -34,6 +37,31 @@ pub fn by_manifest(survey: &Survey, dirs: &SlotDirs, history: &EpochHistory, lsn
         seen.push(record.payload);
     }
     result
+}
+
+/// A fork is unlocked by a key that it lists, or else by a key of its root.
+fn by_keyring(survey: &Survey, keyring: &[u8]) -> Result<(), KeyError> {
+    match survey.key_store.unlock(survey.geometry.log, keyring) {
+        Err(wrong @ KeyError::Wrong { .. }) => {
+            let root = root_keyring(survey)?.ok_or(wrong)?;
+            survey.key_store.unlock_by(Some(&root), survey.geometry.log, keyring)
+        }
+        unlocked => unlocked,
+    }
+}
+
+/// None if the volume is not a named fork, or its root is plain.
+fn root_keyring(survey: &Survey) -> Result<Option<Arc<Keyring>>, KeyError> {
+    let keys = survey.key_store.user_keys.lock().clone();
+    let Some((azs, keys)) = survey.fork_azs.as_ref().zip(keys) else { return Ok(None) };
+    match read_keys::of_root(azs, Some(&keys)) {
+        Ok(root) => Ok(root.ring()),
+        Err(OpenError::Key(e)) => Err(e),
+        Err(e) => Err(KeyError::Unavailable {
+            id: keys.ids()?.join(" "),
+            why: format!("the fork's parent cannot be read: {e}"),
+        }),
+    }
 }
 
 /// Tries the keys before anything is claimed. Other faults are left to the later steps of the open.
@@ -50,8 +78,11 @@ pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenErro
     if is_known { Ok(check_sealed(survey)?) } else { Ok(()) }
 }
 
-/// Fails if keys were given for a plain volume.
+/// Fails if keys were given for a plain volume. A fork may be plain if its root was.
 pub fn check_sealed(survey: &Survey) -> Result<(), KeyError> {
     let key_store = &survey.key_store;
-    if key_store.insists && key_store.ring().is_none() { Err(KeyError::NotSealed) } else { Ok(()) }
+    if !key_store.insists || key_store.ring().is_some() {
+        return Ok(());
+    }
+    root_keyring(survey)?.and_then(|root| root.data_key(PLAIN)).map(drop).ok_or(KeyError::NotSealed)
 }

@@ -70,8 +70,22 @@ impl KeyStore {
         let Some(list) = self.list() else { return Ok(None) };
         // The handle may have been given keys that the volume no longer has.
         let mut own = self.user_keys.lock().clone().map_or_else(Vec::new, |keys| keys.0);
-        own.retain(|key| list.unwrap(Some(&Keys(vec![key.clone()]))).is_ok());
+        let is_of_root = |id: String| list.wrapped.contains(&(id, Vec::new()));
+        own.retain(|key| {
+            key().is_ok_and(|key| is_of_root(key.id())) || list.unwrap(Some(&Keys(vec![key.clone()]))).is_ok()
+        });
         if own.is_empty() { Err(KeyError::Missing { needed: list.ids() }) } else { Ok(Some(Keys(own))) }
+    }
+
+    /// This handle's user keys, and others. None on a plain volume.
+    pub fn user_keys_and(&self, others: &Keys) -> Option<Keys> {
+        self.list()?;
+        self.user_keys.lock().iter().chain([others]).cloned().reduce(Keys::and)
+    }
+
+    /// Makes a plain fork of an encrypted volume a handle without a key.
+    pub fn lock_as(&self, parent: KeyList) {
+        self.locked.get_or_init(|| KeyList { older: vec![(PLAIN, Lsn::MAX)], ..parent });
     }
 
     /// A new key that only this process knows.
@@ -103,11 +117,17 @@ impl KeyStore {
     }
 
     /// Takes the keyring of a manifest. The user keys are asked only for a data key that is not known yet.
+    /// A fork's handle that has copied the keys of its root knows it.
     pub fn unlock(&self, log: Uuid, keyring: &[u8]) -> Result<(), KeyError> {
+        self.unlock_by(self.ring().as_deref(), log, keyring)
+    }
+
+    /// The same with the data keys of another keyring.
+    pub fn unlock_by(&self, known: Option<&Keyring>, log: Uuid, keyring: &[u8]) -> Result<(), KeyError> {
         let (list, wrapped) = KeyList::decode(log, keyring).ok_or(KeyError::Damaged)?;
-        let (keys, before) = (self.user_keys.lock().clone(), self.ring());
-        let known = before.as_ref().filter(|before| before.list.newest.log == log && list.newest.number != PLAIN);
-        let newest = match known.and_then(|before| before.data_key(list.newest.number)) {
+        let keys = self.user_keys.lock().clone();
+        let before = self.ring().filter(|before| before.list.newest.log == log);
+        let newest = match known.and_then(|known| known.key_for(list.newest)) {
             Some(known) => known,
             None if keys.is_none() && !self.needs_key => {
                 self.locked.get_or_init(|| list);

@@ -16,13 +16,16 @@ pub const PLAIN: u32 = 0;
 const SUITE: u16 = 1;
 const USER_KEYS_MAX: usize = 8;
 const DATA_KEYS_MAX: usize = 120;
+/// A fork must be able to follow its root, and may have a few keys that the root lacks.
+const FORK_DATA_KEYS_MAX: usize = DATA_KEYS_MAX + 8;
 const WRAPPED_MAX: usize = 1024;
 
 /// The part of a keyring that can be read without a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyList {
     pub newest: KeyUse,
-    /// The id of each user key, and the newest data key as it has wrapped it.
+    /// The id of each user key, and the newest data key as it has wrapped it. A fork has no bytes for the keys of its
+    /// root that were not at hand.
     pub wrapped: Vec<(String, Vec<u8>)>,
     /// The older data keys, each with the address from which it no longer counts. That is [`Lsn::MAX`] until a writer
     /// begins to use the newest one.
@@ -68,6 +71,11 @@ impl KeyList {
         self.wrapped.iter().map(|(id, _)| id.clone()).collect()
     }
 
+    /// The ids of the user keys that have wrapped the data key.
+    pub fn usable_ids(&self) -> Vec<String> {
+        self.wrapped.iter().filter(|(_, wrapped)| !wrapped.is_empty()).map(|(id, _)| id.clone()).collect()
+    }
+
     /// Only the newest data key counts from this address on.
     pub fn newest_from(&self) -> Lsn {
         self.older.iter().map(|(_, until)| *until).max().unwrap_or(Lsn::NONE)
@@ -79,7 +87,7 @@ impl KeyList {
         for source in keys.iter().flat_map(|keys| &keys.0) {
             let Ok(key) = source().map_err(|e| unavailable = Some(e)) else { continue };
             let id = key.id();
-            for (_, wrapped) in self.wrapped.iter().filter(|(named, _)| *named == id) {
+            for (_, wrapped) in self.wrapped.iter().filter(|(named, wrapped)| *named == id && !wrapped.is_empty()) {
                 match key.unwrap(&self.newest, wrapped) {
                     Ok(secret) => return Ok(secret),
                     Err(KeyFault::Unavailable(why)) => {
@@ -134,8 +142,29 @@ impl Keyring {
         Ok(Keyring { list, newest: Arc::new(secret), older: Vec::new() })
     }
 
+    /// The keyring for a fork of this root. Those of `keys` that open the root wrap its data key, too, so that an open
+    /// need not read the root's. A key that fails to wrap still opens the fork through the root.
+    pub fn of_fork(&self, log: Uuid, keys: Option<&Keys>) -> Keyring {
+        let secret = derive_for_fork(&self.newest, log);
+        let newest = KeyUse { log, number: self.list.newest.number };
+        let at_hand: Vec<_> = keys.iter().flat_map(|keys| &keys.0).filter_map(|source| source().ok()).collect();
+        let wrap = |(id, of_root): &(String, Vec<u8>)| {
+            let key = at_hand.iter().find(|key| key.id() == *id && key.unwrap(&self.list.newest, of_root).is_ok());
+            let wrapped = key.and_then(|key| key.wrap(&newest, secret.key()).ok());
+            (id.clone(), wrapped.filter(|wrapped| wrapped.len() <= WRAPPED_MAX).unwrap_or_default())
+        };
+        let list = KeyList { newest, wrapped: self.list.wrapped.iter().map(wrap).collect(), older: Vec::new() };
+        Keyring { list, newest: Arc::new(secret), older: Vec::new() }
+    }
+
+    /// A data key of this volume, or of a fork of which it is the root.
+    pub fn key_for(&self, of: KeyUse) -> Option<Arc<Secret>> {
+        let own = self.data_key(of.number).filter(|_| of.number != PLAIN)?;
+        Some(if of.log == self.list.newest.log { own } else { Arc::new(derive_for_fork(&own, of.log)) })
+    }
+
     /// This keyring as the successor of another one, or of a plain volume. No log is kept below `kept_from`.
-    pub fn after(mut self, before: Option<&Keyring>, kept_from: Lsn) -> Result<Keyring, KeyError> {
+    pub fn after(mut self, before: Option<&Keyring>, kept_from: Lsn, is_fork: bool) -> Result<Keyring, KeyError> {
         let (number, secret) = match before {
             Some(before) => (before.list.newest.number, before.newest.clone()),
             None => (PLAIN, Arc::new(Secret::zeroed(32))),
@@ -143,11 +172,15 @@ impl Keyring {
         (self.list.older, self.older) = before.map(|b| (b.list.older.clone(), b.older.clone())).unwrap_or_default();
         self.list.older.push((number, Lsn::MAX));
         self.older.push(secret);
-        if self.list.older.iter().any(|(older, _)| *older == self.list.newest.number) {
-            return Err(KeyError::Limit("the number that was drawn is taken; try again"));
+        if let Some(at) = self.list.older.iter().position(|(older, _)| *older == self.list.newest.number) {
+            // A fork goes back to a key if its root was restored to an older state.
+            self.list.older.remove(at);
+            if self.older.remove(at).key() != self.newest.key() {
+                return Err(KeyError::Limit("the number that was drawn is taken; try again"));
+            }
         }
-        if self.needed(kept_from).count() > DATA_KEYS_MAX {
-            return Err(KeyError::Limit("120 older data keys are in use; reseal, and delete old snapshots"));
+        if self.needed(kept_from).count() > if is_fork { FORK_DATA_KEYS_MAX } else { DATA_KEYS_MAX } {
+            return Err(KeyError::Limit("120 older data keys are in use; reseal, and delete old snapshots and forks"));
         }
         Ok(self)
     }
@@ -230,6 +263,10 @@ impl Keyring {
 
 fn wrapping(newest: &Secret, log: Uuid) -> Secret {
     cipher::derive(newest, &[], &[b"quorate keyring 1", log.as_bytes()])
+}
+
+fn derive_for_fork(of_root: &Secret, log: Uuid) -> Secret {
+    cipher::derive(of_root, &[], &[b"quorate fork 1", log.as_bytes()])
 }
 
 fn for_messages(present: Option<&Keyring>) -> Secret {

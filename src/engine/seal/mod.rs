@@ -2,6 +2,7 @@
 //! key. The keys lie in the manifests, and are replicated and repaired with them.
 
 pub(crate) mod cipher;
+pub(crate) mod family;
 pub(crate) mod keyring;
 pub(crate) mod sealer;
 #[cfg(feature = "encrypt")]

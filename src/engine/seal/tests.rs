@@ -55,7 +55,8 @@ fn each_library_gives_the_vectors_of_the_standard() {
 
 #[test]
 fn a_thief_who_mends_checksums_can_change_nothing() {
-    let next = |before, from| Keyring::new(LOG, &keys()).unwrap().after(before, Lsn::NONE).unwrap().switched(Lsn(from));
+    let next =
+        |before, from| Keyring::new(LOG, &keys()).unwrap().after(before, Lsn::NONE, false).unwrap().switched(Lsn(from));
     let old = next(None, 8000);
     let new = next(Some(&old), 16_000);
     let (key_store, keyring) = (KeyStore::new(&Options::default().keys(keys())), new.encode(Lsn::NONE).unwrap());

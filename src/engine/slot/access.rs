@@ -3,6 +3,7 @@
 use crate::engine::disk::Fleet;
 use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::seal::key_store::KeyStore;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// A survey of the slots takes this. The steps that follow it take only a [`Fleet`].
@@ -14,6 +15,11 @@ pub(crate) trait VolumeAccess: Fleet {
 
     /// The buckets that have a copy of the log. None on simulated disks.
     fn fallback(&self) -> Option<Arc<BucketFallback>> {
+        None
+    }
+
+    /// The directories of the AZs, above which a fork finds its keys. None on simulated disks.
+    fn az_paths(&self) -> Option<[PathBuf; 3]> {
         None
     }
 

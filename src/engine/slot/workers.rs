@@ -52,6 +52,7 @@ pub struct Workers {
     opener: Opener,
     /// See [`Options::branch`].
     branch: Option<u64>,
+    az_paths: Option<[PathBuf; 3]>,
     pub key_store: Arc<KeyStore>,
     pub fallback: Arc<BucketFallback>,
 }
@@ -101,6 +102,7 @@ impl Workers {
             rejoined: Arc::default(),
             opener: Opener::new(),
             branch: None,
+            az_paths: None,
             key_store: Arc::default(),
             fallback: Arc::default(),
         })
@@ -292,6 +294,10 @@ impl VolumeAccess for Workers {
         Some(self.key_store.clone())
     }
 
+    fn az_paths(&self) -> Option<[PathBuf; 3]> {
+        self.az_paths.clone()
+    }
+
     fn branch(&self) -> Option<u64> {
         self.branch
     }
@@ -304,6 +310,7 @@ pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenEr
     workers.leave_out(azs.silent);
     workers.slots.iter().for_each(|slot| slot.dir.mode.store(azs.file_mode, Ordering::Relaxed));
     workers.branch = options.branch;
+    workers.az_paths = Some(azs.paths.clone());
     workers.key_store = KeyStore::new(options);
     workers.fallback = BucketFallback::new(options);
     Ok(Arc::new(workers))

@@ -1,6 +1,6 @@
 //! Lists the retained states as the crate's public plain data, for health reports and the history API.
 
-use crate::base::lsn::Lsn;
+use crate::base::lsn::{Lsn, format};
 use crate::base::states::{PastCheckpoint, Snapshot};
 use crate::base::time::time_of;
 use crate::engine::checkpoint::freed::bytes_in;
@@ -10,6 +10,9 @@ use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::PLAIN;
 use crate::health::{HistoryHealth, Sealing};
 use std::time::Duration;
+
+/// The first address of a log, and two blocks. An encrypted volume begins with a plain manifest and a filler.
+const NO_DATA_BELOW: Lsn = Lsn(3 * format::BLOCK_MIN);
 
 /// All snapshots, in the order in which they were taken.
 pub(crate) fn snapshots(past: &Retention) -> Vec<Snapshot> {
@@ -54,7 +57,12 @@ pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail
     let list = key_store.list()?;
     let (from, below) = (list.newest_from().min(tail), |end: Lsn| bytes_in(kept, Lsn::NONE, end.min(tail)));
     let held = past.retained.iter().map(|r| bytes_in(kept, r.range.from.min(from), r.range.to.min(from)));
+    let old = || past.retained.iter().filter(|r| from > NO_DATA_BELOW && r.range.from < from);
+    let holds = |pin: &Pin| old().any(|r| pin.needs(r));
     Some(Sealing {
+        held_by_forks: past.forks().filter(|(_, pin)| holds(pin)).map(|(fork, _)| fork.name).collect(),
+        held_by_history: past.pins.iter().any(|pin| !pin.is_fork() && holds(pin))
+            || old().any(|r| past.window_needs(r)),
         data_key: list.newest,
         unlocked: !key_store.is_locked(),
         old_bytes: below(from),

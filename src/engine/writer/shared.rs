@@ -141,10 +141,10 @@ impl WriterCore {
         &self.reads.pages.reader.key_store
     }
 
-    /// A named fork is opened with the same key as its parent, so the keys of neither may change alone.
+    /// A named fork is opened with the same key as its parent, so its keys may not change alone.
     pub fn check_keys_may_change(&self) -> Result<(), KeyError> {
         if self.geometry.is_fork {
-            return Err(KeyError::Limit("a fork has the keys of its parent; clone it into a volume of its own"));
+            return Err(KeyError::OF_FORK);
         }
         Ok(())
     }

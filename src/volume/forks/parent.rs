@@ -17,7 +17,7 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::older_releases::is_former_keys;
 use crate::error::refusal::RefusalCause;
-use crate::error::{AskError, ForkError, HistoryError, OpenError, RemoteError};
+use crate::error::{AskError, ForkError, HistoryError, KeyError, OpenError, RemoteError};
 use crate::health::event::{Action, Event};
 use crate::volume::Volume;
 use crate::volume::history::Point;
@@ -51,7 +51,7 @@ impl<'a> Parent<'a> {
         fork_removal::delete(azs, name)?;
         let made = fork_places::make(azs, &place).map_err(ForkError::from).and_then(|()| {
             fork_removal::unmark(&place, name)?;
-            let fork = OpenVolume::create_fork(&place, &options, no_backup || self.is_left_out())?;
+            let fork = self.check_keys(OpenVolume::create_fork(&place, &options, no_backup || self.is_left_out()))?;
             fork.close(options.stall_max)?;
             let id = fork.writer.geometry.volume;
             let _at_work = DirectoryLocks::of_fork(azs.present(), id)?;
@@ -63,6 +63,16 @@ impl<'a> Parent<'a> {
         }
         made?;
         Ok(self.find(name)?.ok_or_else(|| ForkError::Missing(name.into()))?.1)
+    }
+
+    /// A new fork takes its key from the root's disks, which have other keys than this handle around a change.
+    pub fn check_keys(self, created: Result<OpenVolume, OpenError>) -> Result<OpenVolume, ForkError> {
+        let is_former = |number| self.key_store().list().is_some_and(|list| list.older.iter().any(|it| it.0 == number));
+        match created {
+            Err(OpenError::Key(KeyError::Wrong { .. } | KeyError::NotSealed)) => Err(ForkError::KeysChanged),
+            Ok(fork) if is_former(fork.writer.key_store().newest_number()) => Err(ForkError::KeysChanged),
+            other => Ok(other?),
+        }
     }
 
     pub fn remove(self, name: &str) -> Result<(), ForkError> {

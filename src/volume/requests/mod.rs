@@ -49,8 +49,8 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::ShareTo { at, paths } => share_to(&volume, at.map(point_of), Placement::new(paths))?.encode(),
         Request::HoldFork { fork, at, data_key } => volume.hold_fork(fork, at.map(point_of), data_key)?.encode(),
         Request::ReleaseFork { id } => volume.handle.release_fork(id)?.encode(),
-        Request::Rekey { message } => rekey(&volume, &message)?.encode(),
-        Request::Reseal { most } => volume.reseal(most.min(TURN))?.encode(),
+        Request::Rekey { message, walks_family } => rekey(&volume, &message, walks_family)?.encode(),
+        Request::Reseal { most } => volume.reseal_own(most.min(TURN))?.encode(),
         Request::LetGo { only_if_idle } => let_go::let_go(volume, only_if_idle).encode(),
         Request::HandOver { to, most } => volume.handle.hand_over(to, most)?.encode(),
         Request::Drill { time, slots } => volume.drill(&slots, time)?.encode(),
@@ -104,11 +104,15 @@ fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Re
     Ok(view.lsn())
 }
 
-fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
+fn rekey(volume: &Volume, message: &[u8], walks_family: bool) -> Result<(), Refusal> {
     const WRONG: &str =
         "the request was not made with the volume's present key, or this process lacks the feature `encrypt`";
     let writer = &volume.handle.writer;
-    writer.check_keys_may_change().map_err(|e| Refusal::new(e.kind(), e))?;
+    if !walks_family && writer.keys.is_in_family() {
+        let why =
+            "the request would leave out the volume's parent or its named forks: repeat it, with the newest release";
+        return Err(Refusal::new(ErrorKind::Invalid, why));
+    }
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
     Ok(writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)
 }

@@ -10,18 +10,21 @@ use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::control;
 use crate::engine::control::reply::{ColdProgress, NewSnapshot, Reply, UpkeepProgress};
 use crate::engine::control::request::Request;
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::locks;
-use crate::error::AskError;
+use crate::error::{AskError, KeyError};
 use crate::health::members::MemberInfo;
 use crate::health::{Health, Holder};
 use crate::os::process::is_stopped;
+use crate::volume::forks::keys::ForksOf;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
 use crate::volume::status::SILENT_AFTER;
 #[cfg(doc)]
 use crate::{Options, Volume};
 use std::io::ErrorKind;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,8 +45,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct RunningWriter {
     holder: Holder,
     azs: Vec<PathBuf>,
-    /// The keys of the reader, and the identity of the log.
-    keys: (Option<Arc<Keyring>>, uuid::Uuid),
+    /// A panic leaves it usable, because each of its values is replaced as a whole.
+    volume: Arc<AssertUnwindSafe<KnownVolume>>,
+}
+
+/// The facts of the reader that a change of keys needs.
+#[derive(Debug, Default)]
+struct KnownVolume {
+    key_store: KeyStore,
+    log: uuid::Uuid,
+    is_fork: bool,
+    has_named_forks: bool,
+    forks: Option<ForksOf>,
 }
 
 impl Reader {
@@ -65,7 +78,16 @@ impl Reader {
     pub fn running_writer(&self) -> Option<RunningWriter> {
         let health = self.inner.health();
         let azs = health.azs.into_iter().filter(|az| az.present).map(|az| az.path).collect();
-        Some(RunningWriter { holder: health.holder?, azs, keys: self.inner.keys() })
+        let key_store = KeyStore::default();
+        key_store.copy_keys(self.inner.key_store());
+        let volume = KnownVolume {
+            key_store,
+            log: self.inner.geometry().log,
+            is_fork: self.is_fork(),
+            has_named_forks: health.history.named_forks > 0,
+            forks: self.inner.azs().map(ForksOf::new),
+        };
+        Some(RunningWriter { holder: health.holder?, azs, volume: Arc::new(AssertUnwindSafe(volume)) })
     }
 }
 
@@ -181,14 +203,39 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn rekey(&self, keys: &Keys) -> Result<(), AskError> {
-        self.ask(Request::Rekey { message: Keyring::new(self.keys.1, keys)?.to_message(self.keys.0.as_deref()) })
+        if self.volume.is_fork {
+            return Err(KeyError::OF_FORK.into());
+        }
+        let KnownVolume { key_store, log, .. } = &**self.volume;
+        let ring = Keyring::new(*log, keys)?;
+        if let Some(forks) = self.volume.forks.as_ref().filter(|_| self.volume.has_named_forks) {
+            forks.prepare_rekey(key_store.user_keys_and(keys))?;
+        }
+        self.set_keyring(&ring, self.volume.has_named_forks)?;
+        *key_store.user_keys.lock() = Some(keys.clone());
+        key_store.set_ring(Some(ring));
+        Ok(self.volume.forks.as_ref().map_or(Ok(()), |forks| forks.finish_rekey(keys))?)
     }
 
-    /// See [`Volume::reseal`]. Waits for half a second at most.
+    pub(crate) fn set_keyring(&self, ring: &Keyring, walks_family: bool) -> Result<(), AskError> {
+        self.ask(Request::Rekey { message: ring.to_message(self.volume.key_store.ring().as_deref()), walks_family })
+    }
+
+    /// See [`Volume::reseal`]. Waits for half a second at most, and then reseals the named forks from this process.
     ///
     /// # Errors
     /// [`AskError`].
     pub fn reseal(&self, most: Duration) -> Result<bool, AskError> {
+        if !self.reseal_own(most)? {
+            return Ok(false);
+        }
+        let keys = self.volume.key_store.user_keys.lock().clone();
+        Ok(self.volume.forks.as_ref().map_or(Ok(true), |forks| forks.reseal(keys, most.min(TURN)))?)
+    }
+
+    /// The same without the forks.
+    #[doc(hidden)]
+    pub fn reseal_own(&self, most: Duration) -> Result<bool, AskError> {
         self.ask(Request::Reseal { most: most.min(TURN) })
     }
 
@@ -314,7 +361,7 @@ mod tests {
         let azs = Azs::create(&Placement::from(temp.path()), false, false, false).unwrap();
         let asks = |epoch| {
             let holder = Holder { pid: std::process::id(), epoch, inherited: false };
-            RunningWriter { holder, azs: azs.paths.to_vec(), keys: Default::default() }.scrub()
+            RunningWriter { holder, azs: azs.paths.to_vec(), volume: Arc::default() }.scrub()
         };
         let (_opening, _) = Locks::take(&azs, 7, true, "").unwrap();
         let az = azs.paths[1].clone();

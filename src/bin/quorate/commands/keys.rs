@@ -1,30 +1,26 @@
-//! The commands `key` and `reseal`, and the option `--key`.
+//! The command `key`, and the option `--key`.
 
 mod lock_out;
+mod reseal;
+
+pub use reseal::{ResealArguments, reseal};
 
 use crate::cli_error::{CliError, at_path};
+use crate::commands::family;
 use crate::commands::protection::Protection;
-use crate::commands::repair::cold::finish_coding;
-use crate::context::{Context, note};
+use crate::context::Context;
 use crate::help::examples;
 use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
-use crate::output::progress::Spinner;
 use crate::output::render;
 use quorate::{Health, Keys, Options, Sealing};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The variable that names a key if no option does.
 pub const VARIABLE: &str = "QUORATE_KEY_FILE";
-/// The time between two reports of progress.
-const TURN: Duration = Duration::from_millis(500);
-/// A reseal gives up after this time without progress.
-const STUCK_MAX: Duration = Duration::from_secs(300);
-/// It gives up after this time if the volume keeps log for a backup that is late.
-const UNSHIPPED_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(feature = "encrypt")]
 pub fn named(names: &[PathBuf]) -> Result<Option<Keys>, CliError> {
@@ -56,7 +52,7 @@ pub enum KeyCommand {
     },
     /// Make these the volume's only keys
     ///
-    /// It also works while the volume is in use. A plain volume is encrypted from now on.
+    /// It also works while the volume is in use. A plain volume is encrypted from now on. Its named forks get the keys, too.
     #[command(after_help = examples(&["quorate key set db db.key", "quorate key set db new.key --key db.key"]))]
     Set {
         #[arg(help = VOLUME)]
@@ -92,13 +88,22 @@ pub fn run(mut ctx: Context, what: KeyCommand) -> Result<(), CliError> {
 fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -> Result<(), CliError> {
     let keys = named(names)?.ok_or_else(|| CliError::usage("name a key"))?;
     let before = keyless.open_reader(path)?.own_health();
+    let forks = family::forks(&keyless.options, path)?;
     if let Some(sealing) = &before.sealing {
         let is_removed = || Ok(!lock_out::removed(sealing, &keys.ids().map_err(CliError::new)?).is_empty());
         Protection::read(&keyless, path)?.check_if(is_removed, "remove a key")?;
+        for (name, fork) in &forks {
+            // The change itself is refused for a fork that cannot be read, unless that is unfinished.
+            if keyless.open_reader(fork).is_ok() {
+                Protection::read(&keyless, fork)?.check_if(is_removed, format!("remove a key of the fork {name}"))?;
+            }
+        }
     }
     let mut ctx = keyless.clone();
-    if before.sealing.is_some() {
-        ctx.options = given;
+    if let Some(sealing) = &before.sealing {
+        // An interrupted call is repeated with the same arguments.
+        let is_repeated = sealing.keys.iter().map(|(id, _)| id).eq(&keys.ids().map_err(CliError::new)?);
+        ctx.options = if is_repeated { given.keys(named(&[&ctx.key_files, names].concat())?) } else { given };
     }
     ctx.change(path, |writer| {
         // Members need a moment to find a writer that has only just opened the volume. A writer that cannot list its
@@ -111,6 +116,9 @@ fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -
         lock_out::warn_of_members(members, joining, || writer.members());
         Ok(())
     })?;
+    for writer in forks.iter().filter_map(|(_, fork)| keyless.running_writer(fork).ok().flatten()) {
+        lock_out::warn_of_members(Vec::new(), Duration::ZERO, || writer.members());
+    }
     lock_out::warn_of_others(&before, &sealing(keyless.open_reader(path)?.own_health())?);
     list(&keyless, path)
 }
@@ -169,63 +177,4 @@ fn export(ctx: &Context, path: &VolumePath, file: Option<&Path>) -> Result<(), C
     std::fs::File::create_new(file)
         .and_then(|mut out| writeln!(out, "{all}").and_then(|()| out.sync_all()))
         .map_err(at_path(file))
-}
-
-/// Re-encrypt old data, so that earlier keys open nothing
-///
-/// It rewrites all that was written before the last `key set`.
-#[derive(clap::Args)]
-#[command(after_help = examples(&["quorate reseal db --key new.key"]))]
-pub struct ResealArguments {
-    #[arg(help = VOLUME)]
-    volume: VolumePath,
-}
-
-pub fn reseal(ctx: Context, arguments: &ResealArguments) -> Result<(), CliError> {
-    let ResealArguments { volume: path } = arguments;
-    sealing(ctx.open_reader(path)?.own_health())?;
-    // The progress can be read without asking for the key each time.
-    let mut keyless = ctx.clone();
-    keyless.options = keyless.options.keys(None).caretaker(true);
-    ctx.with_any_writer(path, |writer| {
-        let health = || {
-            writer.here().map_or_else(|| keyless.open_reader(path).map(|it| it.own_health()), |it| Ok(it.own_health()))
-        };
-        wait(&ctx, || Ok((writer.reseal(TURN)?, health()?)))?;
-        writer.here().into_iter().for_each(|volume| finish_coding(&ctx, volume));
-        Ok(())
-    })?;
-    let left = sealing(ctx.open_reader(path)?.own_health())?;
-    if left.old_bytes > 0 {
-        note(format!(
-            "{} stay under earlier keys or plain while a snapshot, the history window or the undo of a rewind (24 hours) \
-             keeps them",
-            render::bytes(left.old_bytes)
-        ));
-    }
-    ctx.print(facts(&left), "the newest state is sealed with the newest key")
-}
-
-fn wait(ctx: &Context, turn: impl Fn() -> Result<(bool, Health), CliError>) -> Result<(), CliError> {
-    let (mut progress, mut last) = (Spinner::new(ctx, "reseal"), (Instant::now(), u64::MAX));
-    while let (false, health) = turn()? {
-        // After a clock that was ahead, a reader's lag stands still at the objective.
-        let unshipped = health.backup.as_ref().is_some_and(|backup| backup.lag >= backup.rpo);
-        let now = sealing(health)?;
-        let left = now.old_bytes - now.held_bytes;
-        progress.show(&facts(&now), &format!("{} left", render::bytes(left)))?;
-        if left < last.1 {
-            last = (Instant::now(), left);
-        } else if unshipped && last.0.elapsed() > UNSHIPPED_MAX {
-            return Err(CliError::new(
-                "the old log is kept for a backup that is late: run `quorate backup run` with the new key, and then this again",
-            ));
-        } else if last.0.elapsed() > STUCK_MAX {
-            return Err(CliError::new(
-                "no old log was freed for five minutes: look for full disks, damage and long readers with `quorate info`, and run it again",
-            ));
-        }
-    }
-    progress.finish();
-    Ok(())
 }

@@ -209,11 +209,6 @@ impl Checkpoint {
         }
     }
 
-    /// The retention after this checkpoint.
-    pub fn past(&self) -> &Retention {
-        &self.past
-    }
-
     /// The checkpoint restores an older state.
     pub fn rewinds(&self) -> bool {
         !self.rewound.is_none()

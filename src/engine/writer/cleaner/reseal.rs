@@ -1,9 +1,12 @@
 //! Rewrites the log that older keys have sealed: the cleaner empties all of it, however much is live.
 
+mod pace;
+
 use super::Cleaner;
 use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::slot::placement::Azs;
 use crate::engine::writer::cleaner::state::CleanerState;
 use crate::error::{HistoryError, KeyError};
 use std::time::Duration;
@@ -29,19 +32,34 @@ fn first_left(kept: &[EpochEntry], mut done: Vec<LogRange>, below: Lsn, unit: u6
 impl Cleaner {
     /// The next range that a reseal must clean.
     pub(super) fn next_old(&self, r: &CleanerState, kept: &[EpochEntry], unit: u64) -> Option<LogRange> {
+        self.first_old(r, kept, r.reseal_below, unit)
+    }
+
+    fn first_old(&self, r: &CleanerState, kept: &[EpochEntry], below: Lsn, unit: u64) -> Option<LogRange> {
         let retained: Vec<LogRange> = self.timeline.retention().retained.iter().map(|r| r.range).collect();
-        first_left(kept, retained.into_iter().chain(r.queue.waiting()).collect(), r.reseal_below, unit)
+        first_left(kept, retained.into_iter().chain(r.queue.waiting()).collect(), below, unit)
     }
 
     /// See [`Volume::reseal`](crate::Volume::reseal).
-    pub fn reseal(&self, most: Duration) -> Result<bool, HistoryError> {
-        let deadline = self.core.clock.now().saturating_add(most);
+    pub fn reseal(&self, most: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
         self.core.check_open()?;
         self.core.key_store().check_key()?;
+        let ended = self.reseal_for(most, azs);
+        if !matches!(ended, Ok(false)) {
+            self.replication.lock().allocate_sparingly(false);
+            self.state.lock().reseal_below = Lsn::NONE;
+        }
+        ended
+    }
+
+    fn reseal_for(&self, most: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
+        let deadline = self.core.clock.now().saturating_add(most);
+        // Ranges that had no space are tried again.
+        self.state.lock().unreadable.clear();
         loop {
             let turn = self.core.progress.turn();
             let from = self.core.key_store().list().ok_or(KeyError::NotSealed)?.newest_from();
-            if from != Lsn::MAX && self.reseal_step(from.ceil(format::FRAME)) {
+            if from != Lsn::MAX && self.reseal_within_space(from.ceil(format::FRAME), azs)? {
                 let is_writer = self.replication.is_still_writer(deadline.saturating_sub(self.core.clock.now()));
                 return Ok(self.core.check_open().map(|()| is_writer)?);
             }
@@ -54,6 +72,11 @@ impl Cleaner {
             self.core.wait_for_progress(self.core.progress.turn(), Duration::from_millis(5));
             self.core.check_open()?;
         }
+    }
+
+    fn reseal_within_space(&self, below: Lsn, azs: Option<&Azs>) -> Result<bool, HistoryError> {
+        let limit = azs.map_or(Ok(below), |azs| self.reseal_limit(below, azs))?;
+        Ok(self.reseal_step(limit) && limit == below)
     }
 
     /// Appends fillers until the log reaches an address. Returns false if it takes none now.
@@ -76,17 +99,25 @@ impl Cleaner {
             self.checkpointer.begin();
             return false;
         }
+        let mut r = self.state.lock();
+        r.reseal_below = below;
+        r.idle_at = None;
+        drop(r);
+        self.is_freed_below(below)
+    }
+
+    /// Whether all log below `below` is punched, or kept for past states.
+    fn is_freed_below(&self, below: Lsn) -> bool {
         // A checkpoint moves ranges from one list to the next while it ends.
         let no_checkpoint = self.checkpointer.running();
-        let mut r = self.state.lock();
-        (r.reseal_below, r.idle_at) = (below, None);
+        let r = self.state.lock();
         let (kept, punches) = {
             let replicator = self.replication.lock();
             (replicator.kept().to_vec(), replicator.has_ranges_to_punch())
         };
         drop(no_checkpoint);
         let waits = r.queue.waiting().any(|range| range.from < below) || r.queue.held() > 0;
-        !waits && !punches && self.next_old(&r, &kept, format::FRAME).is_none()
+        !waits && !punches && self.first_old(&r, &kept, below, format::FRAME).is_none()
     }
 }
 

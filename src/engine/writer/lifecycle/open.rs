@@ -15,7 +15,7 @@ use crate::engine::disk::control_socket::{self, ControlServer};
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::reader::parent::base_of;
 use crate::engine::recovery::choose::explain;
-use crate::engine::recovery::open;
+use crate::engine::recovery::{open, read_keys};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::locks::{self, Locks};
@@ -119,6 +119,8 @@ impl OpenVolume {
         if let Some((_, known)) = mode.heir {
             // In haste an AZ may just have been slow.
             azs.silent.iter().for_each(|slot| azs.probes[slot.az()].clone_from(&known.probes[slot.az()]));
+        } else {
+            read_keys::check_root(&azs, options)?;
         }
         let (workers, heir) = (start(&azs, options)?, mode.heir.map(|(heir, _)| heir));
         heir.inspect(|heir| workers.key_store.copy_keys(&heir.reads.pages.reader.key_store));
@@ -146,6 +148,12 @@ impl OpenVolume {
         if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {
             let ended = w.checkpointer.wait(w.history_deadline(), || Ok((!w.keys.step()).then_some(())));
             ended.map_err(|e| refusal(format!("an interrupted change of keys could not be finished: {e}")))?;
+        }
+        // An heir has read the root's keys long ago.
+        if heir.is_none() && w.keys.lacks_keys_of_root() {
+            w.keys
+                .take_key_of_root()
+                .map_err(|e| refusal(format!("the fork could not take its parent's keys: {e}")))?;
         }
         if follows_kill {
             handle.writer.cleaner.catch_up_at_open();

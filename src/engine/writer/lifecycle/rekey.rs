@@ -7,14 +7,13 @@
 
 use crate::base::lsn::Lsn;
 use crate::config::keys::Keys;
-use crate::engine::checkpoint::retention::Retention;
 use crate::engine::format::sealed::Run;
+use crate::engine::seal::family::ForkKey;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::{KeyList, Keyring, PLAIN};
 use crate::engine::seal::sealer::Sealer;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::checkpoint::Checkpointer;
-use crate::engine::writer::checkpoint::steps::Checkpoint;
 use crate::engine::writer::past::timeline::Timeline;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
@@ -87,10 +86,14 @@ impl WriterKeys {
         if change.is_some() {
             return Ok(false);
         }
+        let present = self.core.key_store().ring();
+        // A fork may be given its root's key twice.
+        if present.as_ref().is_some_and(|present| present.newest.key() == new.newest.key()) {
+            return Ok(true);
+        }
         // No checkpoint can begin to pin a fork until the key store has the new keys.
-        let running = self.checkpointer.running();
-        self.check_no_named_forks(running.as_ref())?;
-        let ring = new.clone().after(self.core.key_store().ring().as_deref(), self.replication.kept_from())?;
+        let _running = self.checkpointer.running();
+        let ring = new.clone().after(present.as_deref(), self.replication.kept_from(), self.core.geometry.is_fork)?;
         *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, self.core.epoch)?), filler: None });
         self.core.key_store().set_ring(Some(ring));
         Ok(true)
@@ -120,18 +123,28 @@ impl WriterKeys {
         true
     }
 
-    /// Fails if a named fork has a pin, or gets one by the checkpoint under way.
-    fn check_no_named_forks(&self, running: Option<&Checkpoint>) -> Result<(), KeyError> {
-        let has_one = |past: &Retention| past.named_forks().next().is_some();
-        match running.map(Checkpoint::past).is_some_and(has_one) || has_one(&self.timeline.retention()) {
-            true => {
-                Err(KeyError::Limit("the volume has named forks, which share them; remove or clone the forks first"))
-            }
-            false => Ok(()),
-        }
+    /// Whether the volume is a fork, or has named forks.
+    pub fn is_in_family(&self) -> bool {
+        self.core.geometry.is_fork || self.timeline.retention().named_forks().next().is_some()
     }
 
-    /// See [`Volume::rekey`](crate::Volume::rekey).
+    /// Whether this is a fork with other keys than its root had at the open.
+    pub fn lacks_keys_of_root(&self) -> bool {
+        let own = self.core.key_store().list();
+        self.core.reads.root_keyring().is_some_and(|root| !ForkKey::of(own.as_ref(), Some(&root.list)).is_as_root())
+    }
+
+    /// Gives a fork that was just opened the newest data key of its root.
+    pub fn take_key_of_root(&self) -> Result<(), HistoryError> {
+        let root = self.core.reads.root_keyring().ok_or(KeyError::NotSealed)?;
+        if root.list.newest.number == self.core.key_store().newest_number() {
+            return Ok(());
+        }
+        let keys = self.core.key_store().user_keys.lock().clone();
+        self.rekey_to(&root.of_fork(self.core.geometry.log, keys.as_ref()))
+    }
+
+    /// Does the part of [`Volume::rekey`](crate::Volume::rekey) that concerns this volume.
     pub fn rekey(&self, keys: &Keys) -> Result<(), HistoryError> {
         self.core.check_open()?;
         self.core.check_keys_may_change()?;

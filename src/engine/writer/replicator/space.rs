@@ -8,6 +8,7 @@ use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::{self, SpaceNeed};
 use crate::engine::writer::append::prepare::reserved_space;
+use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub struct SpaceAhead {
     /// Every slot is to have space up to here.
     target: Lsn,
     step: u64,
+    step_max: u64,
     /// When the target was moved last.
     moved_at: Duration,
     /// Log that frees space needs space up to here. On a full disk it gets the reserve's.
@@ -45,6 +47,7 @@ impl SpaceAhead {
         SpaceAhead {
             target: begin,
             step: ALLOCATION_MIN,
+            step_max: ALLOCATION_MAX,
             moved_at: Duration::ZERO,
             urgent: begin,
             reclaiming: begin,
@@ -64,7 +67,7 @@ impl SpaceAhead {
         let most = reach(replicas.log.tail());
         if !replicas.closing && tail + self.step / 2 >= self.target && self.target < most {
             if self.target > replicas.quorum.begin() && now < self.moved_at + STEP_TIME_MIN {
-                self.step = (self.step * 2).min(ALLOCATION_MAX);
+                self.step = (self.step * 2).min(self.step_max);
             }
             self.moved_at = now;
             // The space that a killed process leaves unused is in proportion to the bytes that it wrote.
@@ -105,7 +108,7 @@ impl SpaceAhead {
             // Allocation was too slow, and the next appends are not to wait as well. But slots whose disks fill up
             // share what space is left.
             if replicas.which(|replica| replica.allocation == ALLOCATION_MAX) == SlotSet::ALL {
-                self.step = (self.step * 2).min(ALLOCATION_MAX);
+                self.step = (self.step * 2).min(self.step_max);
             }
             self.moved_at = now;
             self.target = (end + self.step / 2).ceil(ALLOCATION_MIN).min(reach(end));
@@ -155,6 +158,14 @@ impl SpaceAhead {
         self.step = self.step.min(*allocation);
         self.target = self.target.min((replicas.log.tail() + self.step).ceil(ALLOCATION_MIN));
         true
+    }
+}
+
+impl Replicator {
+    /// Keeps the steps small, so that no slot takes the space that the other one on its disk is about to need.
+    pub fn allocate_sparingly(&mut self, is_sparing: bool) {
+        self.space.step_max = if is_sparing { format::FRAME } else { ALLOCATION_MAX };
+        self.space.step = self.space.step.min(self.space.step_max);
     }
 }
 

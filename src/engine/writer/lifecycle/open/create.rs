@@ -6,15 +6,17 @@ use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin;
 use crate::engine::format::superblock::{Durability, Geometry};
 use crate::engine::recovery::open;
+use crate::engine::recovery::read_keys;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::locks::Locks;
+use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::lifecycle::locking::refusal;
 use crate::engine::writer::lifecycle::open::{OpenVolume, new_directories, new_id, refused_cold};
 use crate::engine::writer::tickets::CommitStatus;
-use crate::error::OpenError;
+use crate::error::{KeyError, OpenError};
 use parking_lot::Mutex;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,7 +62,13 @@ impl OpenVolume {
             NewVolume::Fork { no_backup: true } => fork_pin::left_out(new_id()?),
             _ => new_id()?,
         };
-        let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
+        let keyring = match &options.keys {
+            Some(keys) if is_fork => {
+                let root = read_keys::of_root(&az_paths(at)?, Some(keys))?.ring().ok_or(KeyError::NotSealed)?;
+                Some(root.of_fork(volume, Some(keys)))
+            }
+            keys => keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?,
+        };
         let (azs, locks) = new_directories(at, options, 1, clone)?;
         let workers = start(&azs, options)?;
         let geometry = Geometry {

@@ -1,0 +1,148 @@
+//! The command `reseal`.
+
+use super::{facts, not_encrypted, sealing};
+use crate::cli_error::CliError;
+use crate::commands::family;
+use crate::commands::repair::cold::finish_coding;
+use crate::context::{Context, note, warn};
+use crate::help::examples;
+use crate::input::shared::VOLUME;
+use crate::input::volume_path::VolumePath;
+use crate::output::progress::Spinner;
+use crate::output::render;
+use quorate::{Health, Relation, Sealing, Volume};
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// The time between two reports of progress.
+const TURN: Duration = Duration::from_millis(500);
+/// A reseal gives up after this time without progress.
+const STUCK_MAX: Duration = Duration::from_secs(300);
+/// It gives up after this time if the volume keeps log for a backup that is late.
+const UNSHIPPED_MAX: Duration = Duration::from_secs(10);
+
+/// Re-encrypt old data, so that earlier keys open nothing
+///
+/// It rewrites all that was written before the last `key set`, also in named forks. If the disks are too full, it says
+/// how much space it needs.
+#[derive(clap::Args)]
+#[command(after_help = examples(&["quorate reseal db --key new.key"]))]
+pub struct ResealArguments {
+    #[arg(help = VOLUME)]
+    volume: VolumePath,
+}
+
+pub fn reseal(ctx: Context, arguments: &ResealArguments) -> Result<(), CliError> {
+    let ResealArguments { volume: path } = arguments;
+    reseal_one(&ctx, path)?;
+    family::on_forks(&ctx.without_results(), path, &|ctx, fork, _| reseal_one(ctx, fork))?;
+    let forks = report_old_log(&ctx, path)?;
+    let mut json = facts(&sealing(ctx.open_reader(path)?.own_health())?);
+    json["forks_not_resealed"] = json!(forks);
+    if forks.is_empty() {
+        return ctx.print(json, "the newest state is sealed with the newest key");
+    }
+    ctx.print(json, format!("old log is left, because forks have inherited it: {}", forks.join(", ")))
+}
+
+/// Reports who keeps old log in the family. Returns the forks among them.
+fn report_old_log(ctx: &Context, path: &VolumePath) -> Result<Vec<String>, CliError> {
+    let mut forks = Vec::new();
+    let family = Volume::family(path.0.clone(), &ctx.options);
+    // The names of the forks from the root down to the volume.
+    let line: Vec<String> = (family.iter().skip(1).filter(|it| !matches!(it.relation, Relation::Fork(_))))
+        .filter_map(|it| Some(it.placement.paths()[0].file_name()?.to_string_lossy().into_owned()))
+        .collect();
+    for (depth, relative) in family.into_iter().enumerate() {
+        let left = ctx.open_reader(&VolumePath(relative.placement))?.own_health().sealing;
+        let mut own = line[..depth.min(line.len())].to_vec();
+        if let Relation::Fork(name) = &relative.relation {
+            own.push(name.clone());
+        }
+        let holders = match (line.get(depth), left) {
+            (None, left) => {
+                let left = left.ok_or_else(not_encrypted)?;
+                note_history(&left, &own);
+                left.held_by_forks
+            }
+            (Some(fork), Some(left)) if left.old_bytes == left.held_bytes => {
+                left.held_by_forks.into_iter().filter(|name| name.as_ref() == Some(fork)).collect()
+            }
+            (Some(fork), _) => {
+                warn(format!("the parent of the fork {fork} is not resealed: run `quorate reseal` without --fork"));
+                forks.push(line[..=depth].join("/"));
+                continue;
+            }
+        };
+        forks.extend(holders.into_iter().map(|name| warn_of_fork(&own, name)));
+    }
+    Ok(forks)
+}
+
+/// `fork` is empty for the root.
+fn note_history(left: &Sealing, fork: &[String]) {
+    if left.held_by_history {
+        let place = if fork.is_empty() { String::new() } else { format!(" of the fork {}", fork.join("/")) };
+        note(format!(
+            "{}{place} stay under earlier keys or plain while a snapshot, the history window or the undo of a rewind \
+             (24 hours) keeps them",
+            render::bytes(left.old_bytes)
+        ));
+    }
+}
+
+/// Returns the fork's whole name.
+fn warn_of_fork(parents: &[String], name: Option<String>) -> String {
+    const KEEPS: &str = "keeps the state that it began with plain or under earlier keys";
+    let Some(name) = name else {
+        warn(format!("a scratch fork, such as a replica's, {KEEPS}: end it, and run this again"));
+        return "(scratch)".into();
+    };
+    let flag = if parents.is_empty() { String::new() } else { format!(" --fork {}", parents.join("/")) };
+    let whole = [parents, std::slice::from_ref(&name)].concat().join("/");
+    warn(format!(
+        "the fork {whole} {KEEPS}: run `quorate fork VOLUME {name}{flag} --reset` or `--remove`, and then this again; \
+         both discard its writes, which `quorate clone VOLUME TARGET --fork {whole}` saves"
+    ));
+    whole
+}
+
+fn reseal_one(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+    ctx.open_reader(path)?.take_keys_of_parent(&ctx.options)?;
+    sealing(ctx.open_reader(path)?.own_health())?;
+    // The progress can be read without asking for the key each time.
+    let mut keyless = ctx.clone();
+    keyless.options = keyless.options.keys(None).caretaker(true);
+    ctx.with_any_writer(path, |writer| {
+        let health = || {
+            writer.here().map_or_else(|| keyless.open_reader(path).map(|it| it.own_health()), |it| Ok(it.own_health()))
+        };
+        wait(ctx, || Ok((writer.reseal_own(TURN)?, health()?)))?;
+        writer.here().into_iter().for_each(|volume| finish_coding(ctx, volume));
+        Ok(())
+    })
+}
+
+fn wait(ctx: &Context, turn: impl Fn() -> Result<(bool, Health), CliError>) -> Result<(), CliError> {
+    let (mut progress, mut last) = (Spinner::new(ctx, "reseal"), (Instant::now(), u64::MAX));
+    while let (false, health) = turn()? {
+        // After a clock that was ahead, a reader's lag stands still at the objective.
+        let unshipped = health.backup.as_ref().is_some_and(|backup| backup.lag >= backup.rpo);
+        let now = sealing(health)?;
+        let left = now.old_bytes - now.held_bytes;
+        progress.show(&facts(&now), &format!("{} left", render::bytes(left)))?;
+        if left < last.1 {
+            last = (Instant::now(), left);
+        } else if unshipped && last.0.elapsed() > UNSHIPPED_MAX {
+            return Err(CliError::new(
+                "the old log is kept for a backup that is late: run `quorate backup run` with the new key, and then this again",
+            ));
+        } else if last.0.elapsed() > STUCK_MAX {
+            return Err(CliError::new(
+                "no old log was freed for five minutes: look for full disks, damage and long readers with `quorate info`, and run it again",
+            ));
+        }
+    }
+    progress.finish();
+    Ok(())
+}

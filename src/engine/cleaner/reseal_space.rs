@@ -1,0 +1,84 @@
+//! Decides how much old log a reseal may rewrite before it must free some, and how much space it asks for.
+
+use crate::base::lsn::format::{EXTENT, FRAME};
+use crate::engine::format::stripe::STRIPE;
+
+/// The space in a slot for the fillers up to a frame's end, a checkpoint, and the space that is kept ahead of the log.
+const OVERHEAD: u64 = 3 * FRAME;
+/// The cleaner frees log before it has rewritten so much.
+const UNFREED_MAX: u64 = 16 * EXTENT;
+/// A refusal asks for so much more in each slot than a step needs.
+const MARGIN: u64 = 8 * FRAME;
+
+/// The work that is left, in bytes of one slot.
+#[derive(Clone, Copy, Debug)]
+pub struct ResealWork {
+    /// Old log that is not cleaned yet.
+    pub left: u64,
+    /// The most by which the slot grows for good: past states keep the old log, or fragments become copies.
+    pub growth: u64,
+    pub has_fragments: bool,
+}
+
+/// The slowest is the least.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Pace {
+    Stop,
+    /// So many addresses are rewritten, freed and coded before the next.
+    Steps(u64),
+    AtOnce,
+}
+
+impl ResealWork {
+    /// The least that can be freed.
+    pub fn unit(&self) -> u64 {
+        if self.has_fragments { STRIPE } else { FRAME }
+    }
+
+    /// The pace of a slot that can get `room` more bytes.
+    pub fn pace(&self, room: u64) -> Pace {
+        if room >= self.room_for(UNFREED_MAX) + EXTENT {
+            return Pace::AtOnce;
+        }
+        let Some(spare) = room.checked_sub(self.room_for(self.unit())) else { return Pace::Stop };
+        Pace::Steps(((spare / 4 / self.unit() + 1) * self.unit()).min(EXTENT))
+    }
+
+    /// The room with which a slot gets through. Only whole stripes are coded, so one more may be in copies later.
+    pub fn room_to_ask_for(&self) -> u64 {
+        self.room_for(self.unit()) + self.unit() + MARGIN + self.left / 32
+    }
+
+    /// Rewritten records are longer by their seals, and by the ends of blocks.
+    fn room_for(&self, step: u64) -> u64 {
+        let written = self.left.min(step) + self.growth;
+        written + written / 8 + OVERHEAD
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Pace::{AtOnce, Steps, Stop};
+    use super::*;
+
+    #[test]
+    fn the_room_decides_the_pace_and_the_room_that_is_asked_for_is_enough() {
+        // In frames: left, growth, and room.
+        for (left, growth, has_fragments, room, want) in [
+            (80, 0, false, 4, Stop),
+            (80, 0, false, 5, Steps(FRAME)),
+            (80, 0, false, 45, Steps(11 * FRAME)),
+            (80, 0, false, 160, AtOnce),
+            (80, 80, false, 90, Stop),
+            (80, 0, true, 11, Stop),
+            (80, 0, true, 40, Steps(STRIPE)),
+            (1, 0, true, 5, Steps(STRIPE)),
+            (9000, 0, true, 1000, Steps(EXTENT)),
+            (9000, 0, true, 1300, AtOnce),
+        ] {
+            let work = ResealWork { left: left * FRAME, growth: growth * FRAME, has_fragments };
+            assert_eq!(work.pace(room * FRAME), want, "{work:?} {room}");
+            assert!(work.pace(work.room_to_ask_for() - MARGIN - work.unit()) > Stop);
+        }
+    }
+}

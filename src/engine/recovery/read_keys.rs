@@ -1,0 +1,78 @@
+//! Reads the keys of a volume without opening it: its superblocks, and the manifest that they name.
+
+use crate::config::keys::Keys;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::disk::SlotDirs;
+use crate::engine::recovery::recover::named_manifests;
+use crate::engine::recovery::rescue::newest_decision;
+use crate::engine::recovery::survey::Survey;
+use crate::engine::recovery::unlock::by_manifest;
+use crate::engine::seal::key_store::KeyStore;
+use crate::engine::seal::keyring::KeyList;
+use crate::engine::slot::fork_places::parent_of;
+use crate::engine::slot::placement::{Azs, with_path};
+use crate::engine::slot::workers::start;
+use crate::error::OpenError;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// How often the superblocks are read, because a writer may free the manifest that they have named.
+const TRIES: usize = 3;
+
+/// The list of a volume's keys. None if it is plain.
+pub fn list_at(at: &Placement) -> Result<Option<KeyList>, OpenError> {
+    Ok(unlock(at, None, survey(at, None)?)?.list())
+}
+
+/// The keys of the root of the fork in these AZs. Without `keys` only their list is read.
+pub fn of_root(fork: &[PathBuf; 3], keys: Option<&Keys>) -> Result<Arc<KeyStore>, OpenError> {
+    for parent in std::iter::successors(parent_of(fork), parent_of).map(Placement::from) {
+        let found = survey(&parent, keys)?;
+        if !found.0.geometry.is_fork {
+            return unlock(&parent, keys, found);
+        }
+    }
+    Err(OpenError::Fork { path: fork[0].clone(), why: "it does not lie in its parent's directories".into() })
+}
+
+/// Refuses keys that do not open the root, if these AZs are a fork's. The fork itself may still take them.
+pub fn check_root(azs: &Azs, options: &Options) -> Result<(), OpenError> {
+    if options.caretaker && options.keys.is_none() {
+        return Ok(());
+    }
+    match of_root(&azs.paths, options.keys.as_ref()) {
+        Ok(root) => Ok(root.check_key()?),
+        Err(e @ OpenError::Key(_)) => Err(e),
+        // It is not a fork, or the open of its parent reports the fault.
+        Err(_) => Ok(()),
+    }
+}
+
+fn survey(at: &Placement, keys: Option<&Keys>) -> Result<(Survey, SlotDirs), OpenError> {
+    let azs = Azs::open(at, true, true)?;
+    let workers =
+        start(&azs, &Options { keys: keys.cloned(), caretaker: true, io_uring: false, ..Options::default() })?;
+    let survey = match Survey::take(&*workers) {
+        // A rescue reads a fork whose parent has branches.
+        Err(OpenError::Diverged(_)) => Survey::take_all(&*workers),
+        taken => taken,
+    };
+    let survey = survey.map_err(|e| with_path(e, &azs))?;
+    let dirs = survey.answering_dirs(&*workers);
+    Ok((survey, dirs))
+}
+
+fn unlock(at: &Placement, keys: Option<&Keys>, mut found: (Survey, SlotDirs)) -> Result<Arc<KeyStore>, OpenError> {
+    for _ in 0..TRIES {
+        let (own, dirs) = found;
+        if let Some(choice) = newest_decision(&own.votes()) {
+            let history = &choice.decision.history;
+            if named_manifests(&own, history).first().map_or(Ok(true), |lsn| by_manifest(&own, &dirs, history, *lsn))? {
+                return Ok(own.key_store);
+            }
+        }
+        found = survey(at, keys)?;
+    }
+    Err(found.0.quorum_error("no slot in reach has the manifest with the keys"))
+}

@@ -1,0 +1,127 @@
+//! Keeps a reseal within the free space of the disks. It gathers the facts for [`ResealWork`], and releases the old log
+//! to the cleaner a step at a time.
+
+use super::Cleaner;
+use crate::base::lsn::{Lsn, Slot, format};
+use crate::engine::checkpoint::freed::bytes_in;
+use crate::engine::cleaner::reseal_space::{Pace, ResealWork};
+use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::slot::placement::{Azs, cold_health};
+use crate::engine::slot::reserve;
+use crate::error::HistoryError;
+use crate::health::Away;
+use std::os::unix::fs::MetadataExt;
+
+/// A file system with slots that are written.
+struct Disk {
+    device: u64,
+    slots: Vec<Slot>,
+    free: u64,
+    /// The least space that one of its slots has ahead of the log.
+    ahead: u64,
+}
+
+impl Disk {
+    fn room_of_slot(&self) -> u64 {
+        self.free / self.slots.len() as u64 + self.ahead
+    }
+}
+
+impl Cleaner {
+    /// The address up to which old log may be cleaned now. It fails only while no space is on its way.
+    pub(super) fn reseal_limit(&self, below: Lsn, azs: &Azs) -> Result<Lsn, HistoryError> {
+        let limit = self.state.lock().reseal_below;
+        let kept = self.replication.lock().kept().to_vec();
+        let Some(next) = self.first_old(&self.state.lock(), &kept, below, format::FRAME) else { return Ok(below) };
+        let is_step_done = self.is_freed_below(limit);
+        let is_blocked = self.replication.lock().is_short_of_space();
+        let is_at_rest = (is_step_done || is_blocked && self.is_freed_below(next.from)) && !self.codes_settled_log();
+        let work = self.reseal_work(&kept, next.from, below);
+        let Some(disk) = self.disks(azs, is_blocked).into_iter().min_by_key(Disk::room_of_slot) else {
+            return Ok(below);
+        };
+        let pace = work.pace(disk.room_of_slot());
+        self.replication.lock().allocate_sparingly(pace != Pace::AtOnce);
+        let step = match pace {
+            Pace::AtOnce => return Ok(below),
+            Pace::Stop if is_at_rest => return Err(self.no_room(&disk, &work, &kept, azs)),
+            Pace::Stop => work.unit(),
+            Pace::Steps(step) => step,
+        };
+        let end = (next.from.floor(work.unit()) + step).min(below);
+        Ok(if is_at_rest { end } else { end.min(limit) })
+    }
+
+    /// Whether stripes are being coded. That frees space, so it does not wait for their age.
+    fn codes_settled_log(&self) -> bool {
+        let redo = self.checkpointer.redo();
+        if !self.replication.lock().codes_new_log() {
+            return false;
+        }
+        self.replication.lock().code_soon(redo);
+        self.replication.poll();
+        let replicator = self.replication.lock();
+        replicator.is_coding() || replicator.needs_checkpoint_to_code()
+    }
+
+    fn reseal_work(&self, kept: &[EpochEntry], from: Lsn, below: Lsn) -> ResealWork {
+        let left = bytes_in(kept, from, below);
+        let live = left.min(self.pages_bound());
+        let past = self.timeline.retention().clone();
+        let pinned_below = past.pins.iter().map(|pin| pin.lsn).max().unwrap_or(from).clamp(from, below);
+        let by_window = if past.window.time_us > 0 { past.window.bytes } else { 0 };
+        let held = bytes_in(kept, from, pinned_below).saturating_add(by_window).min(live);
+        let replicator = self.replication.lock();
+        let cold = replicator.cold();
+        let growth = match cold.is_on() {
+            true if replicator.codes_new_log() => held / u64::from(cold.wanted.number().max(1)),
+            true => live,
+            false => held,
+        };
+        ResealWork { left, growth, has_fragments: cold.is_on() }
+    }
+
+    /// Space ahead of the log does not count if `is_blocked`, because the cleaner reseals nothing on full slots.
+    fn disks(&self, azs: &Azs, is_blocked: bool) -> Vec<Disk> {
+        let mut disks: Vec<Disk> = Vec::new();
+        for slot in Slot::ALL {
+            let replicator = self.replication.lock();
+            let allocated_to = match replicator.away(slot) {
+                None if !is_blocked => replicator.quorum().allocated_to(slot),
+                None | Some(Away::Full) => Lsn::NONE,
+                Some(_) => continue,
+            };
+            drop(replicator);
+            let ahead = allocated_to.0.saturating_sub(self.core.log_buffer.tail().0);
+            let path = azs.slot(slot);
+            // A slot that does not answer is about to leave, and some file systems report no size.
+            let (Ok(directory), Ok(space)) = (path.metadata(), rustix::fs::statvfs(&path)) else { continue };
+            match disks.iter_mut().find(|disk| disk.device == directory.dev()) {
+                Some(disk) => {
+                    disk.slots.push(slot);
+                    disk.ahead = disk.ahead.min(ahead);
+                }
+                None if space.f_blocks == 0 => (),
+                None => {
+                    let free = space.f_bavail.saturating_mul(space.f_frsize);
+                    disks.push(Disk { device: directory.dev(), slots: vec![slot], free, ahead });
+                }
+            }
+        }
+        disks
+    }
+
+    /// Space that becomes free goes to the reserves and to missing copies first.
+    fn no_room(&self, disk: &Disk, work: &ResealWork, kept: &[EpochEntry], azs: &Azs) -> HistoryError {
+        let tail = self.core.log_buffer.tail();
+        let for_fragments = if work.has_fragments { reserve::cold_size(bytes_in(kept, Lsn::NONE, tail)) } else { 0 };
+        let of_slot = |slot: &Slot| {
+            let reserved = cold_health([azs.slot(*slot)], Default::default()).reserve_bytes;
+            let gaps = self.replication.lock().quorum().gaps(*slot);
+            let missing: u64 = gaps.iter().map(|gap| bytes_in(kept, gap.from, gap.to.min(tail))).sum();
+            work.room_to_ask_for() + missing + (reserve::full_size(tail) + for_fragments).saturating_sub(reserved)
+        };
+        let needed = disk.slots.iter().map(of_slot).sum::<u64>().next_multiple_of(1 << 20);
+        HistoryError::NoRoom { slot: disk.slots[0], needed, free: disk.free }
+    }
+}

@@ -1,0 +1,231 @@
+//! Takes a change of keys, and a reseal, from a volume to its named forks.
+//!
+//! | step | after a kill |
+//! |---|---|
+//! | forks with a data key of their own get the root's | the former keys open all |
+//! | the root gets the new keys | the keys that open the root open all |
+//! | each fork gets the new data key | the same. A fork that is left has a condition, and gets the key when it is opened for writing |
+
+use crate::base::states::Relation;
+use crate::config::keys::Keys;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::reader::open_without_parent;
+use crate::engine::recovery::read_keys;
+use crate::engine::seal::family::ForkKey;
+use crate::engine::slot::placement::Azs;
+use crate::error::{AskError, ForkError, ForksLeft, HistoryError, KeyError, OpenError};
+use crate::health::condition::{Condition, ConditionKind};
+use crate::volume::Volume;
+use crate::volume::family::Relative;
+use crate::volume::forks::parent::Parent;
+use crate::volume::reader::Reader;
+use std::time::{Duration, Instant};
+
+/// The most walks of one change. A later one finds the forks that were made or removed during the one before.
+const WALKS_MAX: usize = 3;
+/// A fork that is opened for a reseal is given this time at least, because its close drops the work in hand.
+const RESEAL_MIN: Duration = Duration::from_secs(10);
+
+/// The named forks of a volume, with theirs.
+#[derive(Clone, Debug)]
+pub(crate) struct ForksOf {
+    at: Placement,
+    /// They have no keys.
+    options: Options,
+}
+
+type Failure = (String, ForkError);
+
+impl ForksOf {
+    pub fn new(azs: &Azs) -> ForksOf {
+        let options =
+            Options { allow_volatile: azs.allow_volatile, allow_remote: azs.allow_remote, ..Options::default() };
+        ForksOf { at: Placement::from(azs.paths.clone()), options }
+    }
+
+    /// Makes sure that each fork can follow a change of the volume's keys. `present` is none for a plain volume.
+    pub fn prepare_rekey(&self, present: Option<Keys>) -> Result<(), KeyError> {
+        let options = self.options.clone().keys(present);
+        let failures = self.on_each(&options, |fork| {
+            if let Some(writer) = self.keyless_reader(fork)?.running_writer() {
+                match writer.members() {
+                    Err(e) if writer.refuses_requests() || is_lasting(&e) => return Err(e.into()),
+                    // The change asks the next writer, if this one is leaving.
+                    _ => (),
+                }
+            }
+            if options.keys.is_some() && matches!(key_of(fork, &self.at)?, ForkKey::Own { .. }) {
+                give_key_of_root(fork, &options)?;
+            }
+            Ok(())
+        });
+        failures.into_iter().next().map_or(Ok(()), |(name, e)| Err(KeyError::Fork { name, why: e.to_string() }))
+    }
+
+    /// Gives each fork the data key that the volume has got with `keys`.
+    pub fn finish_rekey(&self, keys: &Keys) -> Result<(), ForksLeft> {
+        let options = self.options.clone().keys(keys.clone());
+        let mut failures = Vec::new();
+        for _ in 0..WALKS_MAX {
+            let mut has_changed = false;
+            let has_failed_before = !failures.is_empty();
+            failures = self.on_each(&options, |fork| {
+                if key_of(fork, &self.at)? != ForkKey::Present {
+                    give_key_of_root(fork, &options)?;
+                    has_changed = true;
+                }
+                Ok(())
+            });
+            if !has_changed && (failures.is_empty() || has_failed_before) {
+                break;
+            }
+        }
+        ForksLeft::unless_empty("the new keys are set, and open all forks, but some still write as before", failures)
+    }
+
+    /// Reseals one fork after the other. Returns whether all have ended within `most`.
+    pub fn reseal(&self, keys: Option<Keys>, most: Duration) -> Result<bool, ForksLeft> {
+        let options = self.options.clone().keys(keys);
+        let begun = Instant::now();
+        let mut is_done = true;
+        let failures = self.on_each(&options, |fork| {
+            is_done = is_done && self.reseal_one(fork, &options, most.saturating_sub(begun.elapsed()))?;
+            Ok(())
+        });
+        ForksLeft::unless_empty("the volume is resealed, but not all of its forks", failures).map(|()| is_done)
+    }
+
+    fn reseal_one(&self, fork: &Placement, options: &Options, most: Duration) -> Result<bool, ForkError> {
+        let read = || open_without_parent(fork, &options.clone().caretaker(true)).map(|inner| Reader { inner });
+        read()?.take_keys_of_parent(options)?;
+        let reader = read()?;
+        let Some(writer) = reader.running_writer() else {
+            let health = reader.own_health();
+            // A writer that was killed may have freed log, and not punched it.
+            let has_died = health.conditions.iter().any(|it| it.kind() == Some(ConditionKind::WriterDied));
+            if !has_died && health.sealing.is_some_and(|sealing| sealing.old_bytes == 0) {
+                return Ok(true);
+            }
+            let volume = Volume::open(fork.clone(), options)?;
+            let is_done = volume.reseal_own(most.max(RESEAL_MIN))?;
+            volume.close()?;
+            return Ok(is_done);
+        };
+        let begun = Instant::now();
+        loop {
+            let is_done = writer.reseal_own(most)?;
+            if is_done || begun.elapsed() >= most {
+                return Ok(is_done);
+            }
+        }
+    }
+
+    fn keyless_reader(&self, fork: &Placement) -> Result<Reader, OpenError> {
+        Ok(Reader { inner: open_without_parent(fork, &self.options.clone().caretaker(true))? })
+    }
+
+    /// Runs `work` on each fork, parents first. Forks that cannot be listed fail under the name `*`.
+    fn on_each(&self, options: &Options, mut work: impl FnMut(&Placement) -> Result<(), ForkError>) -> Vec<Failure> {
+        let mut failures = Vec::new();
+        for Relative { relation, placement, forks_unknown, .. } in Volume::family(self.at.clone(), options) {
+            let (name, done) = match relation {
+                Relation::Parent(_) => continue,
+                Relation::Itself => ("*".into(), Ok(())),
+                Relation::Fork(name) => (name, work(&placement)),
+            };
+            failures.extend(done.err().or(forks_unknown.map(ForkError::from)).map(|e| (name, e)));
+        }
+        failures
+    }
+}
+
+/// Whether the writer would not answer a second request either.
+fn is_lasting(e: &AskError) -> bool {
+    match e {
+        AskError::Io { source, .. } => source.kind() == std::io::ErrorKind::PermissionDenied,
+        _ => matches!(e, AskError::Stopped { .. }),
+    }
+}
+
+/// The fork is read first, so that the root is not the older of the two.
+fn key_of(fork: &Placement, root: &Placement) -> Result<ForkKey, OpenError> {
+    Ok(ForkKey::of(read_keys::list_at(fork)?.as_ref(), read_keys::list_at(root)?.as_ref()))
+}
+
+/// Has the fork's writer take the root's newest data key.
+fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError> {
+    let reader = Volume::open_read_only(fork.clone(), options)?;
+    let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
+    // A writer refuses the request if its keys have changed since the reader's open. So it cannot undo a later change.
+    let given = Parent::Elsewhere(&reader, options).with_writer(
+        |volume| volume.handle.writer.keys.take_key_of_root(),
+        |writer| writer.set_keyring(&root.of_fork(reader.inner.geometry().log, options.keys.as_ref()), true),
+    );
+    given.map_err(|e| match e {
+        ForkError::Ask(AskError::Refused { pid, why }) => {
+            let why = format!("close the fork if that process runs an earlier release: {why}");
+            AskError::Refused { pid, why }.into()
+        }
+        other => other,
+    })
+}
+
+/// The condition of a fork whose keys are not those of its root. Other conditions report volumes that cannot be read.
+pub(in crate::volume) fn condition(fork: &Placement, root: &Placement) -> Option<Condition> {
+    let cause = match key_of(fork, root).ok().filter(|key| !key.is_as_root())? {
+        ForkKey::Own { .. } => {
+            format!("the fork opens only with the keys {:?}", read_keys::list_at(fork).ok()??.usable_ids())
+        }
+        _ => "a change of keys is unfinished, so the fork is still plain or under a former key".into(),
+    };
+    Some(Condition::new(ConditionKind::ForkKeysDiffer, cause))
+}
+
+impl Reader {
+    /// Finishes a change of keys that has not reached this volume, if it is a named fork.
+    #[doc(hidden)]
+    pub fn take_keys_of_parent(&self, options: &Options) -> Result<(), ForkError> {
+        let Some(azs) = self.inner.azs().filter(|_| self.is_fork()) else { return Ok(()) };
+        let root = read_keys::of_root(&azs.paths, None)?.list();
+        if ForkKey::of(self.inner.key_store().list().as_ref(), root.as_ref()).is_as_root() {
+            return Ok(());
+        }
+        give_key_of_root(&Placement::from(azs.paths.clone()), options)
+    }
+}
+
+impl Volume {
+    /// None if there is no family to walk.
+    fn named_forks(&self) -> Option<ForksOf> {
+        self.handle.azs().filter(|_| self.handle.writer.keys.is_in_family()).map(ForksOf::new)
+    }
+
+    pub(in crate::volume) fn rekey_family(&self, keys: &Keys) -> Result<(), HistoryError> {
+        let writer = &self.handle.writer;
+        writer.check_open()?;
+        writer.check_keys_may_change()?;
+        writer.key_store().check_key()?;
+        if let Some(forks) = self.named_forks() {
+            keys.ids()?;
+            forks.prepare_rekey(writer.key_store().user_keys_and(keys))?;
+        }
+        writer.keys.rekey(keys)?;
+        Ok(self.named_forks().map_or(Ok(()), |forks| forks.finish_rekey(keys))?)
+    }
+
+    pub(in crate::volume) fn reseal_family(&self, most: Duration) -> Result<bool, HistoryError> {
+        let begun = Instant::now();
+        if !self.reseal_own(most)? {
+            return Ok(false);
+        }
+        let keys = self.handle.writer.key_store().user_keys.lock().clone();
+        Ok(self.named_forks().map_or(Ok(true), |forks| forks.reseal(keys, most.saturating_sub(begun.elapsed())))?)
+    }
+
+    /// Does what [`Volume::reseal`] does, without the forks.
+    #[doc(hidden)]
+    pub fn reseal_own(&self, most: Duration) -> Result<bool, HistoryError> {
+        self.handle.writer.cleaner.reseal(most, self.handle.azs())
+    }
+}
