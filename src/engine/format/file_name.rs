@@ -11,6 +11,8 @@ const PGS_MAX: u64 = format::NUMBER_LIMIT / format::EXTENT;
 pub const NOTE: &str = "backup";
 pub const FENCE: &str = "fenced";
 pub const CONDITION: &str = "condition-";
+/// It takes the place of the note if the backup is stopped while an AZ is away.
+pub const NOTE_ENDED: &str = "backup-ended";
 /// The beginning of the name of a break in the history.
 pub const BREAK: &str = "break-";
 /// The secrets that the command `serve` keeps there. They end in `.new` while they are written.
@@ -26,7 +28,7 @@ pub const SETTINGS: &str = "settings";
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
 pub fn is_beside_slots(name: &str) -> bool {
-    [NOTE, FENCE].contains(&name)
+    [NOTE, NOTE_ENDED, FENCE].contains(&name)
         || name.starts_with("lock-")
         || name.starts_with(CONDITION)
         || name.starts_with(BREAK)

@@ -1,12 +1,16 @@
 //! The files `backup` and `fenced` of the AZs. The first tells a writer which log is not shipped yet. The second keeps
 //! the volume from being opened for writing after it was given up for a standby.
+//!
+//! A backup that is stopped while an AZ is away leaves a note without a bucket, which outranks the one that comes back. Its
+//! file has another name, so that earlier releases see no backup.
 
 use super::dir::{Access, DiskDir, SideDir, WriteMode};
 use super::dirs::SideDirs;
 use super::{SideCopy, SideFile, in_half};
+use crate::base::time::{micros_of, wall_now};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::{BackupNote, FILE_BYTES};
-use crate::engine::format::file_name::{FENCE, NOTE};
+use crate::engine::format::file_name::{FENCE, NOTE, NOTE_ENDED};
 use crate::engine::slot::placement::Azs;
 use crate::error::OpenError;
 use std::io;
@@ -30,22 +34,39 @@ impl NoteFile {
     }
 }
 
+fn is_end(note: &BackupNote) -> bool {
+    note.bucket.is_empty() && note.term == u64::MAX
+}
+
 impl SideFile for NoteFile {
     type Value = Arc<BackupNote>;
 
     fn load(&self, dir: &dyn SideDir) -> SideCopy<Arc<BackupNote>> {
-        SideCopy::of(dir, self.name(), FILE_BYTES, |file| BackupNote::of_file(&file.bytes.ok()?).map(Arc::new))
+        let read =
+            |name| SideCopy::of(dir, name, FILE_BYTES, |file| BackupNote::of_file(&file.bytes.ok()?).map(Arc::new));
+        match read(self.name()) {
+            SideCopy::Absent if !self.is_fence => read(NOTE_ENDED),
+            copy => copy,
+        }
     }
 
-    /// Only a fence and the first note are flushed. An older note that a power cut brings back only holds more log.
+    /// Only a fence, an end and the first note are flushed. An older note that a power cut brings back only holds more log.
     fn store(&self, dir: &dyn SideDir, note: &Arc<BackupNote>) -> io::Result<()> {
-        let mode = if self.is_fence { WriteMode::InPlace } else { WriteMode::Unflushed };
-        dir.write(self.name(), &note.to_file().map_err(io::Error::other)?, Access::Mode(self.mode), mode)
+        let name = if is_end(note) { NOTE_ENDED } else { self.name() };
+        let mode = if name != NOTE { WriteMode::InPlace } else { WriteMode::Unflushed };
+        dir.write(name, &note.to_file().map_err(io::Error::other)?, Access::Mode(self.mode), mode)
     }
 
     fn choose(&self, copies: &[SideCopy<Arc<BackupNote>>]) -> Option<Arc<BackupNote>> {
-        let newest = copies.iter().filter_map(SideCopy::good).max_by_key(|note| note.told_us);
+        let good = || copies.iter().filter_map(SideCopy::good);
+        // A stop leaves one note at most. So two are of a later backup, whatever the clock has said.
+        let runs = good().filter(|note| !is_end(note)).count() >= 2;
+        let newest = good().filter(|note| !(runs && is_end(note))).max_by_key(|note| (note.told_us, is_end(note)));
         if self.is_fence { in_half(copies) } else { newest }.cloned()
+    }
+
+    fn is_lacking(&self, copy: &SideCopy<Arc<BackupNote>>, chosen: &Arc<BackupNote>) -> bool {
+        *copy == SideCopy::Absent || copy.good().is_some_and(|own| is_end(own) && !is_end(chosen))
     }
 }
 
@@ -54,7 +75,7 @@ impl SideFile for NoteFile {
 pub(crate) struct BackupFiles {
     pub note: Option<Arc<BackupNote>>,
     pub fence: Option<Arc<BackupNote>>,
-    /// An AZ that has answered has no note.
+    /// An AZ that has answered lacks the note that counts, or the end of the backup.
     lacks_note: bool,
 }
 
@@ -71,8 +92,9 @@ impl BackupFiles {
     pub fn of_all(all: Vec<NoteCopies>) -> BackupFiles {
         let (notes, fences): (Vec<_>, Vec<_>) = all.into_iter().map(|[note, fence]| (note, fence)).unzip();
         let [note, fence] = NoteFile::both(0);
-        let lacks_note = notes.iter().any(|copy| copy.good().is_none());
-        BackupFiles { note: note.choose(&notes), fence: fence.choose(&fences), lacks_note }
+        let chosen = note.choose(&notes);
+        let lacks_note = chosen.as_ref().is_some_and(|chosen| notes.iter().any(|copy| note.is_lacking(copy, chosen)));
+        BackupFiles { note: chosen.filter(|note| !is_end(note)), fence: fence.choose(&fences), lacks_note }
     }
 }
 
@@ -85,7 +107,7 @@ pub(crate) fn write(azs: &Azs, note: &BackupNote) -> Result<(), OpenError> {
 /// Gives the note to the AZs that have none, because their disks are new. Otherwise the volume would forget its backup
 /// once all three were replaced between two runs.
 pub(crate) fn spread(azs: &Azs) -> Result<(), OpenError> {
-    if azs.backup.note.is_some() && azs.backup.lacks_note {
+    if azs.backup.lacks_note {
         NoteFile { is_fence: false, mode: azs.file_mode }.fill(&azs.side_dirs(), &azs.side_dirs())?;
     }
     Ok(())
@@ -102,9 +124,47 @@ pub(crate) fn renew(az: &Path, all: &[PathBuf], mode: u32) -> Result<(), OpenErr
 }
 
 pub(crate) fn remove_note(azs: &Azs) -> Result<(), OpenError> {
-    Ok(azs.side_dirs().change(|dir| dir.remove(NOTE)).map(drop)?)
+    let file = NoteFile { is_fence: false, mode: azs.file_mode };
+    let dirs = azs.side_dirs();
+    let last = with_short_timeout(|| file.read(&dirs));
+    // This comes first, because it frees the space for the other file on full disks.
+    if dirs.change(|dir| dir.remove(NOTE))?.iter().all(Option::is_some) {
+        dirs.change(|dir| dir.remove(NOTE_ENDED))?;
+    } else if let Some(last) = last.filter(|last| !is_end(last)) {
+        let told_us = last.told_us.max(micros_of(wall_now()));
+        file.write(&dirs, Arc::new(BackupNote { term: u64::MAX, told_us, ..BackupNote::default() }))?;
+    }
+    Ok(())
 }
 
 pub(crate) fn remove_fence(azs: &Azs) -> Result<(), OpenError> {
     Ok(azs.side_dirs().change(|dir| dir.remove(FENCE)).map(drop)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_end_of_a_backup_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "cccaae24\n18446744073709551615 0 0 0 0 5 0 0 0 0 0\n\n\n";
+        std::fs::write(dir.path().join("backup-ended"), format!("{text:4096}")).unwrap();
+        assert!(BackupFiles::load(dir.path())[0].good().is_some_and(|note| is_end(note) && note.told_us == 5));
+    }
+
+    #[test]
+    fn the_end_of_a_backup_outranks_the_note_of_a_disk_that_was_away() {
+        // A number is the time of a note, or negative that of an end. With 0 there is no file.
+        let table =
+            [([-5, -5, 4], false), ([-5, 0, 5], false), ([-5, 0, 6], true), ([-5, 3, 3], true), ([0, 0, 4], true)];
+        for (times, runs) in table {
+            let copy = |time: i64| {
+                let term = if time < 0 { u64::MAX } else { 1 };
+                let note = BackupNote { term, told_us: time.unsigned_abs(), ..BackupNote::default() };
+                [if time == 0 { SideCopy::Absent } else { SideCopy::Good(Arc::new(note)) }, SideCopy::Absent]
+            };
+            assert_eq!(BackupFiles::of_all(times.map(copy).into()).note.is_some(), runs, "{times:?}");
+        }
+    }
 }
