@@ -42,6 +42,28 @@ fn is_inherited(kind: ConditionKind) -> bool {
     )
 }
 
+/// Adds `--fork` to the advised commands that work on one volume. `own` has the names that lead from the family's first
+/// volume to the one that reports the condition.
+pub(crate) fn name_fork(condition: &mut Condition, own: &[String]) {
+    let mut names: Vec<&str> = own.iter().map(String::as_str).collect();
+    match &condition.relation {
+        Relation::Itself => (),
+        Relation::Parent(steps) => names.truncate(own.len().saturating_sub(*steps)),
+        Relation::Fork(name) => names.extend(name.split('/')),
+    }
+    let is_unreadable = condition.kind() == Some(ConditionKind::VolumeUnreadable);
+    let with_flag = |part: &str| {
+        let names = match part.strip_prefix("quorate ").and_then(|command| command.split(' ').next()) {
+            // Its parent removes it.
+            Some("fork") if is_unreadable => &names[..names.len().saturating_sub(1)],
+            Some("compact" | "fork" | "info" | "settings" | "top" | "window") => &names[..],
+            _ => &[],
+        };
+        if names.is_empty() { part.into() } else { format!("{part} --fork {}", names.join("/")) }
+    };
+    condition.action = Vec::from_iter(condition.action.split('`').map(with_flag)).join("`");
+}
+
 /// Adds the conditions of relatives. The worst stay first, and a volume's own before others of their kind.
 pub(crate) fn add(conditions: &mut Vec<Condition>, of_relatives: Vec<Condition>) {
     conditions.extend(of_relatives);

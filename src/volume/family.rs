@@ -97,8 +97,9 @@ impl Volume {
             return;
         }
         let forks = kin.forks.clone().unwrap_or_default();
-        let azs = azs.clone();
-        relatives::add(&mut health.conditions, self.handle.relatives.conditions(&forks, move || survey(&azs, kin)));
+        let own = azs.clone();
+        relatives::add(&mut health.conditions, self.handle.relatives.conditions(&forks, move || survey(&own, kin)));
+        name_forks(health, azs, self.is_fork());
     }
 }
 
@@ -107,8 +108,19 @@ impl Reader {
         // A child of the process that has opened the volume knows no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
             relatives::add(&mut health.conditions, survey(azs, Kin::of(&self.inner)));
+            name_forks(health, azs, self.is_fork());
         }
     }
+}
+
+/// Makes the advised commands name the forks that they are for.
+fn name_forks(health: &mut Health, azs: &Azs, is_fork: bool) {
+    let places = std::iter::successors(is_fork.then(|| azs.paths.clone()), fork_places::parent_of);
+    let mut own =
+        Vec::from_iter(places.map(|azs| azs[0].file_name().unwrap_or_default().to_string_lossy().into_owned()));
+    own.pop();
+    own.reverse();
+    health.conditions.iter_mut().for_each(|condition| relatives::name_fork(condition, &own));
 }
 
 /// `known` saves an open of the volume at `at`. Another volume is opened only if its directories suggest a relative.
@@ -180,7 +192,7 @@ impl Relative {
         let own = own.unwrap_or_else(|e| {
             let mut condition = unreadable(&e);
             if let Relation::Fork(name) = &self.relation {
-                let name = name.rsplit_once('/').map_or(name.clone(), |(parent, own)| format!("{own} --fork {parent}"));
+                let name = name.rsplit('/').next().unwrap_or(name);
                 condition.action +=
                     &format!("; `quorate fork VOLUME {name} --remove` deletes a fork that is not needed");
             }

@@ -74,7 +74,7 @@ fn health_and_the_check_list_the_same_conditions_of_forks() {
     // The volume itself can still be read.
     inner.paths()[..2].iter().for_each(|az| fs::remove_dir_all(az).unwrap());
     assert!(ok(&["metrics", db]).contains("\nquorate_status 2\n"));
-    assert!(run(&["info", db, "--check"]).out.contains("`quorate fork VOLUME inner --fork trial --remove`"));
+    assert!(run(&["info", db, "--check"]).out.contains("`quorate fork VOLUME inner --remove --fork trial`"));
     ok(&["fork", db, "inner", "--fork", "trial", "--remove", "--destroy"]);
     assert_eq!(checked_causes(&[db]), [""; 0]);
     volume.close().unwrap();

@@ -40,7 +40,7 @@ fn on_each(ctx: &Context, family: Vec<Relative>, work: Work<'_>) -> Result<(), C
     let mut own = Ok(());
     let mut failures = Vec::new();
     for (position, relative) in family.into_iter().enumerate() {
-        warn_of_unfinished(&relative);
+        warn_of_unfinished(ctx, &relative);
         let Relative { relation, placement, forks_unknown, .. } = relative;
         // The JSON of a fork begins with its own result.
         let ctx = &if matches!(relation, Relation::Parent(_)) { ctx.without_json_results() } else { ctx.clone() };
@@ -87,15 +87,25 @@ pub fn fork_names(options: &Options, path: &VolumePath) -> Result<Vec<String>, C
 /// Warns of a volume's unfinished forks, and fails if its forks cannot be listed.
 pub fn check_own_forks(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let family = Volume::family(path.0.clone(), &ctx.options);
-    let own = family.into_iter().find(|relative| relative.relation == Relation::Itself).inspect(warn_of_unfinished);
+    let own = family
+        .into_iter()
+        .find(|relative| relative.relation == Relation::Itself)
+        .inspect(|own| warn_of_unfinished(ctx, own));
     own.and_then(|own| own.forks_unknown).filter(|_| ctx.branch().is_none()).map_or(Ok(()), |e| Err(e.into()))
 }
 
-fn warn_of_unfinished(relative: &Relative) {
+fn warn_of_unfinished(ctx: &Context, relative: &Relative) {
+    let mut parent = Vec::from_iter(ctx.fork.iter().flat_map(|names| names.split('/')));
+    match &relative.relation {
+        Relation::Parent(steps) => parent.truncate(parent.len().saturating_sub(*steps)),
+        Relation::Fork(name) => parent.push(name),
+        _ => (),
+    }
+    let flag = if parent.is_empty() { String::new() } else { format!(" --fork {}", parent.join("/")) };
     for name in &relative.unfinished {
         warn(format!(
             "the fork {name} cannot be opened, because it is unfinished or its state is of another history: \
-             `quorate fork VOLUME {name} --remove` deletes it"
+             `quorate fork VOLUME {name} --remove{flag}` deletes it"
         ));
     }
 }
