@@ -121,7 +121,7 @@ pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, 
 
 /// The same, but a fork can read only its own pages, and does not count as in use.
 pub(crate) fn open_without_parent(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
-    let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
+    let azs = Azs::open(&parent::place_after_reset(at, options)?, options.allow_volatile, options.allow_remote)?;
     let workers = start(&azs, options)?;
     let highest_claims = || {
         let claims = workers.each(SlotSet::ALL, |_, dir| superblock_io::highest_claim(dir));

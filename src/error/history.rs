@@ -158,4 +158,23 @@ pub enum ForkError {
     /// The parent's writer did not do it.
     #[error(transparent)]
     Ask(#[from] AskError),
+    /// A reset needs all disks, because one that is away would keep the old fork.
+    #[error(
+        "the fork {name:?} is reset only with all its disks, and {} is away or empty: bring the disk back or replace it, then run `quorate repair`",
+        path.printable()
+    )]
+    DiskAway {
+        /// The fork.
+        name: String,
+        /// The directory of an AZ, or of a slot that was moved.
+        path: PathBuf,
+    },
+    /// The fork is the old one or the new one, and its next open for writing deletes the other.
+    #[error("the fork {name:?} may or may not be reset: {why}; remove the cause, and reset it again")]
+    ResetUnfinished {
+        /// The fork.
+        name: String,
+        /// The cause.
+        why: String,
+    },
 }

@@ -40,6 +40,8 @@ pub enum Action {
     ForkCreated,
     /// A named fork was removed.
     ForkRemoved,
+    /// A named fork was put on another state.
+    ForkReset,
 }
 
 /// A thing that a volume found or repaired. See [`Options::on_event`](crate::Options::on_event).

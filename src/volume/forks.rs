@@ -2,6 +2,7 @@
 
 pub(super) mod keys;
 mod parent;
+mod reset;
 
 use crate::base::states::Fork;
 use crate::base::time::time_of;
@@ -97,6 +98,7 @@ impl Volume {
         if !writer.timeline.retention().named_forks().any(|(_, held)| held == name) {
             return Err(ForkError::Missing(name.into()));
         }
+        self.settle_reset_of(&at)?;
         Ok(Volume::open(at, &Options { keys, ..options.clone() })?)
     }
 

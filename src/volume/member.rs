@@ -63,6 +63,7 @@ impl Volume {
     pub fn join(at: impl Into<Placement>, options: &Options) -> Result<Member, OpenError> {
         Volume::check_backup(options, options.keys.is_some())?;
         let at = at.into();
+        Volume::settle_reset(&at, options)?;
         if options.tier.is_some() {
             Volume::end_lingering(&at, options);
         }

@@ -96,7 +96,9 @@ impl Volume {
     /// # Errors
     /// As [`Volume::open`], but for the lock.
     pub fn take_over(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
-        Volume::opened_by(Action::TakenOver, options, || OpenVolume::open(&at.into(), options, true))
+        let at = at.into();
+        Volume::settle_reset(&at, options)?;
+        Volume::opened_by(Action::TakenOver, options, || OpenVolume::open(&at, options, true))
     }
 
     /// Opens the volume read-only, beside a writer or without one. It takes no lock and writes nothing. At least three

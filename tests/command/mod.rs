@@ -10,6 +10,7 @@ mod escapes;
 mod family;
 mod files;
 mod first_hour;
+mod fork_reset;
 mod forks;
 mod help;
 mod history;

@@ -177,6 +177,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     if only_reads {
         return cli.command.run(ctx);
     }
+    Volume::settle_reset(&volume.0, &ctx.options)?;
     // Any writer may have filled a new slot.
     cli.command.run(ctx.clone()).inspect(|()| settings::mend(&ctx, volume))
 }

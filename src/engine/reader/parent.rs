@@ -2,6 +2,7 @@
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::reader::{ReadOnlyVolume, open};
@@ -9,6 +10,7 @@ use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::PLAIN;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
+use crate::engine::slot::fork_swap::{self, ForkSwap};
 use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::error::{HistoryError, KeyError, OpenError};
@@ -55,6 +57,18 @@ pub(crate) fn base_of(
     let gone = || refuse(NOT_HELD.into());
     let base = volume.held_base(geometry.log, locks).ok_or_else(gone)?;
     Ok(Some(Arc::new(base.map_err(|e| refuse(format!("its parent's state cannot be read: {e}")))?)))
+}
+
+/// The directories from which the volume at `at` is read. They differ for a fork whose reset was interrupted after its
+/// decision. It waits for a reset that is under way.
+pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Placement, OpenError> {
+    let Some((parent, name)) = with_short_timeout(|| fork_swap::pending(at)) else { return Ok(at.clone()) };
+    let azs = Azs::open(&parent, options.allow_volatile, options.allow_remote)?;
+    let _turn = DirectoryLocks::of_opening(azs.present())?;
+    let swap = ForkSwap { parent: &azs, name: &name };
+    // The open of the fork reports a parent that cannot be read.
+    let is_held = |id| open_holder(&parent, id, options).is_ok_and(|it| it.past.forks().any(|(pin, _)| pin.id == id));
+    Ok(if swap.has_begun() || swap.new_identity().is_some_and(is_held) { swap.place_of_new() } else { at.clone() })
 }
 
 /// Opens the parent. A rescue takes another branch of it, if only that one holds the fork's state.

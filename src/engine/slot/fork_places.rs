@@ -8,8 +8,8 @@ use crate::config::placement::{FORKS, Placement, is_fork_name};
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
-use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
+use crate::engine::slot::{fork_links, fork_swap, locks};
 use crate::error::OpenError;
 use crate::os::lock::NumberLock;
 use std::collections::BTreeSet;
@@ -158,12 +158,14 @@ pub(crate) fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Makes the three directories of a new fork.
+/// Makes the three directories of a new fork, with links for the slots that belong on other disks.
 pub(crate) fn make(parent: &Azs, fork: &Placement) -> Result<(), OpenError> {
-    match parent.probes.iter().position(Option::is_none) {
-        Some(az) => Err(OpenError::Missing(parent.paths[az].clone())),
-        None => parent.paths.iter().zip(fork.paths()).try_for_each(|(parent, own)| make_in(parent, own)),
+    if let Some(az) = parent.probes.iter().position(Option::is_none) {
+        return Err(OpenError::Missing(parent.paths[az].clone()));
     }
+    let own = az_paths(fork)?;
+    parent.paths.iter().zip(&own).try_for_each(|(parent, own)| make_in(parent, own))?;
+    fork_links::make(parent, &fork_swap::name_of(&own[0]), &own)
 }
 
 /// Makes the directory that a fork lacks in an AZ of its parent, because that disk was replaced.

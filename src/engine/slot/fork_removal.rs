@@ -8,6 +8,7 @@ use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::file::sync_dir;
 use crate::engine::format::file_name::{FileName, SETTINGS};
 use crate::engine::slot::fork_places::{self, DirectoryLocks, REMOVED, has_slots};
+use crate::engine::slot::fork_swap::ForkSwap;
 use crate::engine::slot::placement::{Azs, io_at};
 use crate::engine::slot::replace::volume_in;
 use crate::error::OpenError;
@@ -20,12 +21,9 @@ use uuid::Uuid;
 pub(crate) fn delete(parent: &Azs, name: &str) -> Result<bool, OpenError> {
     let azs: Vec<&PathBuf> = parent.present().into_iter().flatten().collect();
     let directories: Vec<PathBuf> = azs.iter().map(|az| az.join(FORKS).join(name)).collect();
-    let id = identity(&directories);
-    let mut was_there = false;
-    for own in &directories {
-        delete_moved_slots(own, id)?;
-        was_there |= unless_missing(fs::remove_dir_all(own)).map_err(io_at(own))?.is_some();
-    }
+    let swap = ForkSwap { parent, name };
+    if swap.has_begun() { swap.finish() } else { swap.delete_new().and_then(|()| swap.delete_old()) }?;
+    let was_there = delete_directories(&directories)?;
     let has_all = azs.iter().filter(|az| has_slots(az)).count() == parent.paths.len();
     for az in azs {
         let forks = az.join(FORKS);
@@ -38,6 +36,17 @@ pub(crate) fn delete(parent: &Azs, name: &str) -> Result<bool, OpenError> {
         // It stays while it has other entries.
         let changed = if fs::remove_dir(&forks).is_ok() || !forks.exists() { az } else { &forks };
         sync_dir(changed).map_err(io_at(changed))?;
+    }
+    Ok(was_there)
+}
+
+/// Deletes the AZs of one fork, with its moved slots. Returns whether there was one.
+pub(super) fn delete_directories(directories: &[PathBuf]) -> Result<bool, OpenError> {
+    let id = identity(directories);
+    let mut was_there = false;
+    for own in directories {
+        delete_moved_slots(own, id)?;
+        was_there |= unless_missing(fs::remove_dir_all(own)).map_err(io_at(own))?.is_some();
     }
     Ok(was_there)
 }
@@ -63,7 +72,7 @@ pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
 }
 
 /// The fork's identity by its slots, and if possible by one that was not moved.
-fn identity(directories: &[PathBuf]) -> Option<Uuid> {
+pub(super) fn identity(directories: &[PathBuf]) -> Option<Uuid> {
     let slots = directories.iter().flat_map(|own| Slot::ALL.map(|slot| own.join(format!("slot-{slot}"))));
     let (moved, inside): (Vec<PathBuf>, Vec<PathBuf>) = slots.partition(|slot| slot.is_symlink());
     inside.iter().chain(&moved).find_map(|slot| volume_in(slot))
@@ -85,7 +94,7 @@ fn delete_moved_slots(own: &Path, id: Option<Uuid>) -> Result<(), OpenError> {
 }
 
 /// Deletes only the files that a slot has. Superblocks go last, so that a second try knows whose they are.
-fn delete_slot(slot: &Path) -> io::Result<()> {
+pub(super) fn delete_slot(slot: &Path) -> io::Result<()> {
     let mut names = Vec::new();
     for entry in fs::read_dir(slot)? {
         names.extend(entry?.file_name().into_string().ok());
@@ -100,7 +109,7 @@ fn delete_slot(slot: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

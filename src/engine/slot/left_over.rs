@@ -2,6 +2,7 @@
 //! be used again.
 
 use crate::base::lsn::SLOTS;
+use crate::config::placement::FORKS;
 use crate::engine::disk::file::sync_dir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock};
@@ -30,8 +31,9 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
     let (mut found, mut has_log) = (LeftOver::Formatting, false);
     let mut first_superblocks = 0;
     for slot in slots {
-        // The slot was moved to another directory, so it had been in use.
-        if slot.is_symlink() {
+        // The slot was moved to another directory, so it had been in use. Only a fork can begin with such a slot.
+        let is_of_fork = slot.ancestors().nth(2).is_some_and(|forks| forks.ends_with(FORKS));
+        if slot.is_symlink() && !(is_of_fork && slot.is_dir()) {
             return None;
         }
         let entries = match fs::read_dir(slot) {

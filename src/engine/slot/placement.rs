@@ -324,9 +324,7 @@ fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
     let named = |with: &str| name.to_str().is_some_and(|name| name.starts_with(with));
     match kind {
         Ok(kind) if kind.is_file() || kind.is_socket() => named("lock-"),
-        Ok(kind) if kind.is_dir() && std::path::absolute(entry.path()).is_ok_and(|dir| left_over.contains(&dir)) => {
-            true
-        }
+        Ok(_) if std::path::absolute(entry.path()).is_ok_and(|dir| left_over.contains(&dir)) => true,
         Ok(kind) if kind.is_dir() && (named("az-") || named("slot-")) => fs::read_dir(entry.path())
             .is_ok_and(|mut all| all.all(|inner| inner.is_ok_and(|inner| is_left_over(&inner, left_over)))),
         _ => false,

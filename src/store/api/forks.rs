@@ -78,6 +78,14 @@ impl Store {
         Store::over(self.volume().open_fork(name, options).map_err(of_fork)?)
     }
 
+    /// Puts a named fork on this store's newest state, and deletes all that it has written. A fork that is in use is not reset.
+    ///
+    /// # Errors
+    /// [`StoreError::Fork`] with those of [`Volume::reset_fork`](crate::Volume::reset_fork).
+    pub fn reset_fork(&self, name: &str) -> Result<Fork, StoreError> {
+        self.volume().reset_fork(name, None).map_err(of_fork)
+    }
+
     /// Removes a named fork with all that it has written. A fork that is in use is not removed.
     ///
     /// # Errors

@@ -85,6 +85,7 @@ pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
 
 /// Opens the volume for writing. A process that has it open only for SQLite's connections is asked to close it.
 pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
+    Volume::settle_reset(at, options)?;
     let begun = Instant::now();
     loop {
         match OpenVolume::open(at, options, false) {
@@ -129,6 +130,7 @@ impl Volume {
 impl Volume {
     /// Like [`Volume::open`], but it asks no process to close the volume.
     pub(crate) fn open_unless_held(at: &Placement, options: &Options) -> Result<Volume, OpenError> {
+        Volume::settle_reset(at, options)?;
         Volume::opened_by(crate::health::event::Action::Opened, options, || OpenVolume::open(at, options, false))
     }
 

@@ -245,6 +245,11 @@ impl Decisions {
         Decisions { restarts, ..self }
     }
 
+    /// The command line has worked before, so a failed start does not end the process.
+    pub fn having_served(self) -> Decisions {
+        Decisions { is_new: false, ..self }
+    }
+
     /// Returns the actions in their order. New routes come first, so nothing is stopped that still gets connections.
     pub fn step(&mut self, now: Duration, event: ClusterEvent, load: &ClusterLoad) -> Vec<ClusterAction> {
         let mut actions = Vec::new();

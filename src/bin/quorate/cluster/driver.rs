@@ -7,7 +7,7 @@ mod queries;
 mod replicas;
 mod reporting;
 
-pub use changes::ClusterChange;
+pub use changes::{ChangeReply, ChangeStage, ClusterChange, PendingChange, ResetOrder};
 pub use reporting::DriverState;
 
 use super::candidate::REPORT_LIFE;
@@ -22,7 +22,6 @@ use super::runner::{RunnerEvent, RunnerOrder, RunningServer, ServerRunner};
 use super::systemd;
 use crate::cluster::error::ClusterError;
 use crate::context::{note, warn};
-use changes::{ChangeReply, ChangeStage, PendingChange};
 use crossbeam_channel::{Receiver, Sender};
 use quorate::{Condition, ConditionKind, Volume};
 use replicas::KeptReplica;
@@ -57,6 +56,15 @@ pub enum DriverMessage {
     LoginTrouble(Option<String>),
     Replica(u32, ReplicaEvent),
     Change(ClusterChange, ChangeReply),
+}
+
+/// Why a driver has ended.
+pub enum DriverEnd {
+    /// It was asked to stop.
+    Stopped,
+    /// The server has shut down by itself.
+    ShutDown,
+    Reset(ResetOrder, ChangeReply),
 }
 
 /// What the driver has while this process writes the volume in one epoch.
@@ -129,8 +137,12 @@ impl ClusterDriver {
         })
     }
 
-    /// Returns whether it was asked to stop. Otherwise the server has shut down by itself.
-    pub fn run(mut self, first: DriverMessage, inbox: &Receiver<DriverMessage>) -> Result<bool, ClusterError> {
+    /// The driver that follows one which has ended for this change.
+    pub fn resuming(self, change: PendingChange) -> ClusterDriver {
+        ClusterDriver { decisions: self.decisions.having_served(), change: Some(change), ..self }
+    }
+
+    pub fn run(mut self, first: DriverMessage, inbox: &Receiver<DriverMessage>) -> Result<DriverEnd, ClusterError> {
         let mut message = first;
         loop {
             let event = self.hear(message)?;
@@ -139,7 +151,7 @@ impl ClusterDriver {
             let awaited_replica = self.decisions.awaits_replica();
             for action in self.decisions.step(self.begun.elapsed(), event, &load) {
                 if action == ClusterAction::Exit {
-                    return self.error.map_or(Ok(self.is_stopping), Err);
+                    return self.end();
                 }
                 self.act(action, &load);
             }
@@ -156,6 +168,19 @@ impl ClusterDriver {
             // The channel stays open, because the driver has a sender.
             let next = deadline.map_or_else(|| inbox.recv().ok(), |deadline| inbox.recv_deadline(deadline).ok());
             message = next.unwrap_or(DriverMessage::Poll);
+        }
+    }
+
+    fn end(self) -> Result<DriverEnd, ClusterError> {
+        match self.change {
+            Some(PendingChange { stage: ChangeStage::Asked(ClusterChange::Reset(order)), reply })
+                if !self.is_stopping =>
+            {
+                // Writes that are not durable would be deleted anyway.
+                self.error.into_iter().for_each(warn);
+                Ok(DriverEnd::Reset(order, reply))
+            }
+            _ => self.error.map_or(Ok(if self.is_stopping { DriverEnd::Stopped } else { DriverEnd::ShutDown }), Err),
         }
     }
 
@@ -337,7 +362,8 @@ impl ClusterDriver {
                 }
                 self.term = None;
                 let ended = "`quorate serve` has stopped or lost the volume meanwhile: see its log, and try again";
-                self.change.take().into_iter().for_each(|change| change.finish(Some(ended)));
+                let cut_off = self.change.take_if(|change| self.is_stopping || !change.asks_for_reset());
+                cut_off.into_iter().for_each(|change| change.finish(Some(ended)));
                 ClusterEvent::Released
             }
             RunnerEvent::Panicked => {
@@ -359,6 +385,7 @@ impl ClusterDriver {
             ClusterChange::Upgrade(_) => ClusterEvent::Upgrade,
             ClusterChange::Restart(_) => ClusterEvent::Restart,
             ClusterChange::Rewind(_) => ClusterEvent::Rewind,
+            ClusterChange::Reset(_) => ClusterEvent::Stop,
         };
         let pending = PendingChange { stage: ChangeStage::Asked(change), reply };
         if self.change.is_some() || !self.decisions.stays_writer() {

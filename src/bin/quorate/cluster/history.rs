@@ -84,6 +84,11 @@ impl FoundHistory {
         Ok(FoundHistory { history, notes, last, now })
     }
 
+    /// Whether no server has run on this volume yet.
+    pub fn is_first_start(&self) -> bool {
+        self.last.as_ref().is_some_and(|last| last.volume != self.now.volume)
+    }
+
     fn was_copy(&self) -> bool {
         self.last.as_ref().is_some_and(|last| last.is_copy)
     }

@@ -1,6 +1,6 @@
 //! Passwords, host rules and tokens of the database servers.
 
-mod accounts;
+pub mod accounts;
 pub mod files;
 pub mod guard;
 mod hba;

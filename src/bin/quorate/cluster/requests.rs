@@ -1,18 +1,20 @@
 //! The requests to a running `serve`. Each is answered on a thread of its own, and may wait for the driver.
 
 use super::control::ANSWER_MAX;
-use super::driver::{ClusterChange, DriverMessage, DriverState};
+use super::driver::{ClusterChange, DriverMessage, DriverState, ResetOrder};
 use super::error::ClusterError;
 use super::history::review;
+use super::login::accounts::{AccountSession, StoredToken};
 use super::login::served::Logins;
 use super::runner::RunningServer;
 use super::server::kinds::Engine;
 use super::server::programs::Programs;
 use super::server::{private, records};
 use super::upgrade::{self, UpgradeOrder};
+use crate::context::warn;
 use crossbeam_channel::Sender;
 use jiff::Timestamp;
-use quorate::{Lsn, Point, Volume};
+use quorate::{Lsn, Options, Placement, Point, Volume};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,6 +29,8 @@ pub struct ClusterAccess {
     pub engine: Engine,
     pub logins: Logins,
     pub volume: Volume,
+    /// Those with which the volume is opened.
+    pub options: Options,
     pub shared: Arc<DriverState>,
     pub driver: Sender<DriverMessage>,
 }
@@ -53,14 +57,11 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
             Ok(cluster.status())
         }
         "rewind" => {
-            let point = match (request["snapshot"].as_str(), request["lsn"].as_u64()) {
-                (Some(name), _) => Point::from(name),
-                (_, Some(lsn)) => Point::Lsn(Lsn(lsn)),
-                _ => return Err(ClusterError::new("the request names no state")),
-            };
+            let point = named_state(request).ok_or_else(|| ClusterError::new("the request names no state"))?;
             // The view keeps the state while the servers stop.
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
         }
+        "reset" => cluster.reset(request),
         "check_upgrade" => Ok(json!({ "version": cluster.upgrade_target(request)?.major_version() })),
         "upgrade" => cluster.upgrade(request),
         "candidate" => cluster.hear_candidate(request),
@@ -71,6 +72,10 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
         "token" => cluster.token(request),
         other => Err(ClusterError::new(format!("`quorate serve` knows no request {other:?}: it runs another release"))),
     }
+}
+
+fn named_state(request: &Value) -> Option<Point> {
+    request["snapshot"].as_str().map(Point::from).or(request["lsn"].as_u64().map(|lsn| Point::Lsn(Lsn(lsn))))
 }
 
 impl ClusterAccess {
@@ -94,6 +99,35 @@ impl ClusterAccess {
         let Some(server) = self.shared.server.lock().clone() else { return Ok(Value::Null) };
         let version = records::version(&server.store, server.launch.kind)?;
         Ok(json!({ "version": version, "data": server.lasting_path.to_str(), "uid": server.launch.account.uid }))
+    }
+
+    fn reset(&self, request: &Value) -> Result<Value, ClusterError> {
+        let is_own =
+            |name: &&str| self.volume.is_fork() && self.logins.directories().iter().all(|az| az.ends_with(name));
+        let name = request["fork"].as_str().filter(is_own);
+        let name = name.ok_or_else(|| ClusterError::new("the request does not name the fork that is served"))?;
+        if let Some(member) = self.volume.own_health().members.first() {
+            return Err(ClusterError::new(format!(
+                "the fork {name:?} is also in use by process {}: stop that process for the reset",
+                member.pid
+            )));
+        }
+        // The keys may have changed since the start.
+        Volume::open_read_only(Placement::new(self.logins.directories()), &self.options).map_err(|e| {
+            ClusterError::new(format!("`quorate serve` could not open the fork again, so restart it first: {e}"))
+        })?;
+        let tokens = self.stored_tokens().inspect_err(|e| warn(format!("the tokens end with the reset: {e}")));
+        let order = ResetOrder { name: name.into(), at: named_state(request), tokens: tokens.unwrap_or_default() };
+        self.change(ClusterChange::Reset(order))
+    }
+
+    /// MariaDB and MySQL have their tokens among their data.
+    fn stored_tokens(&self) -> Result<Vec<StoredToken>, ClusterError> {
+        if !self.logins.guard().may_have_tokens() {
+            return Ok(Vec::new());
+        }
+        let _awake = self.awake()?;
+        self.logins.guard().with_session(AccountSession::tokens)
     }
 
     fn upgrade_target(&self, request: &Value) -> Result<Programs, ClusterError> {

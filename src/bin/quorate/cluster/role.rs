@@ -41,9 +41,9 @@ impl Drop for RoleWatch {
 pub fn watch(member: Member, driver: Sender<DriverMessage>) -> Result<RoleWatch, ClusterError> {
     let is_over = Arc::<AtomicBool>::default();
     let watch = RoleWatch(is_over.clone());
-    // The driver is gone only while the process ends.
-    let tell = move |news| _ = driver.send(DriverMessage::Role(news));
     crate::cluster::spawn("role", move || {
+        // The next driver has another member. The channel is gone only while the process ends.
+        let tell = |news| _ = (!is_over.load(Ordering::SeqCst)).then(|| driver.send(DriverMessage::Role(news)));
         let mut stands_by = false;
         let mut has_written = false;
         let mut last_trouble = None;
@@ -67,9 +67,9 @@ pub fn watch(member: Member, driver: Sender<DriverMessage>) -> Result<RoleWatch,
             if let Some(stuck) = health.stuck.filter(|stuck| is_hopeless(stuck.kind)) {
                 return tell(RoleNews::Hopeless(stuck.to_string()));
             }
-            if health.trouble != last_trouble && !is_over.load(Ordering::SeqCst) {
+            if health.trouble != last_trouble {
                 last_trouble = health.trouble.clone();
-                health.trouble.into_iter().map(RoleNews::Trouble).for_each(&tell);
+                health.trouble.into_iter().map(RoleNews::Trouble).for_each(tell);
             }
             if let NotHere::Elsewhere { address, .. } = not_here
                 && !std::mem::replace(&mut stands_by, true)

@@ -64,7 +64,7 @@ pub struct ImportDatabaseArguments {
 }
 
 #[cfg(feature = "serve")]
-pub use requests::{peers, rewind, run};
+pub use requests::{peers, reset, rewind, run};
 
 #[cfg(not(feature = "serve"))]
 pub fn run(_: &crate::context::Context, _: ClusterCommand) -> Result<(), crate::cli_error::CliError> {
@@ -74,4 +74,14 @@ pub fn run(_: &crate::context::Context, _: ClusterCommand) -> Result<(), crate::
 #[cfg(not(feature = "serve"))]
 pub fn peers(_: &crate::context::Context, _: &VolumePath) -> Vec<String> {
     Vec::new()
+}
+
+#[cfg(not(feature = "serve"))]
+pub fn reset(
+    _: &crate::context::Context,
+    _: &VolumePath,
+    _: &str,
+    _: Option<&crate::input::past_state::Found>,
+) -> Result<bool, crate::cli_error::CliError> {
+    Ok(false)
 }

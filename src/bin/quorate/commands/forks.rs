@@ -1,5 +1,7 @@
 //! The commands `fork` and `forks`, the global flag `--fork`, and what other commands print about forks.
 
+mod reset;
+
 use crate::cli_error::CliError;
 use crate::commands::protection::Protection;
 use crate::commands::{family, settings};
@@ -14,7 +16,7 @@ use clap::{Arg, Command};
 use quorate::{Condition, Fork, ForkError, Reader};
 use serde_json::{Value, json};
 
-/// Make a writable fork of a state, without a copy; or remove one
+/// Make a writable fork of a state, without a copy; or reset or remove one
 ///
 /// A fork reads the volume's state for all that it has not written, and keeps six copies of its own writes. Other commands
 /// work on it with `--fork NAME`. The volume holds that state until the fork is removed.
@@ -22,6 +24,7 @@ use serde_json::{Value, json};
 #[command(after_help = examples(&[
     "quorate fork db trial --at monday",
     "quorate fork db second --fork trial",
+    "quorate fork db trial --reset",
     "quorate fork db trial --remove",
 ]))]
 pub struct ForkArguments {
@@ -35,24 +38,24 @@ pub struct ForkArguments {
     /// Leave the fork and its own forks out of backups, restores and standbys
     #[arg(long, conflicts_with = "remove")]
     no_backup: bool,
+    /// Put the fork on the newest state, or that of `--at`, and delete all that it has written. It keeps its settings, and a
+    /// running `serve` goes on with the new state
+    #[arg(long, conflicts_with_all = ["remove", "no_backup"])]
+    reset: bool,
     /// Remove the fork, with all that it has written
     #[arg(long, conflicts_with = "at")]
     remove: bool,
 }
 
 pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
-    let ForkArguments { volume: path, name, at, no_backup, remove } = arguments;
+    let ForkArguments { volume: path, name, at, no_backup, reset, remove } = arguments;
+    if *reset {
+        return reset::run(ctx, path, name, at.as_deref());
+    }
     let own = VolumePath(path.0.fork(name).map_err(CliError::usage)?);
     let reader = ctx.open_reader(path)?;
     if *remove {
-        Protection::read(ctx, path)?.check("remove a fork")?;
-        // An unfinished fork has too few slots to read settings from.
-        if settings::may_exist(&own) {
-            let unknown = |e: CliError| {
-                CliError::new(format!("{}. So the fork may be protected: add --destroy to remove it anyway", e.message))
-            };
-            Protection::read(ctx, &own).map_err(unknown)?.check("remove it")?;
-        }
+        check_protection(ctx, path, &own, "remove")?;
         let away = own.slots().into_iter().filter(|slot| !slot.exists()).filter_map(|slot| slot.read_link().ok());
         let away: Vec<_> = away.collect();
         reader.remove_fork(name, &ctx.options)?;
@@ -76,6 +79,19 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     }
     let name = ctx.fork.as_ref().map_or_else(|| name.clone(), |parent| format!("{parent}/{name}"));
     ctx.print(facts(&fork), format_args!("forked the state at LSN {}; use it with --fork {name}", fork.lsn))
+}
+
+/// `verb` is what would be done to the fork at `own`.
+fn check_protection(ctx: &Context, path: &VolumePath, own: &VolumePath, verb: &str) -> Result<(), CliError> {
+    Protection::read(ctx, path)?.check(format!("{verb} a fork"))?;
+    // An unfinished fork has too few slots to read settings from.
+    if settings::may_exist(own) {
+        let unknown = |e: CliError| {
+            CliError::new(format!("{}. So the fork may be protected: add --destroy to {verb} it anyway", e.message))
+        };
+        Protection::read(ctx, own).map_err(unknown)?.check(format!("{verb} it"))?;
+    }
+    Ok(())
 }
 
 /// List the forks, with the space that their own writes take

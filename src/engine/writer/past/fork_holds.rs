@@ -117,6 +117,8 @@ impl OpenVolume {
         let w = &*self.writer;
         w.check_open()?;
         self.commit_queued()?;
+        let is_former = |(id, name)| id != fork.id && Some(name) == fork.name;
+        let replaces = w.timeline.retention().named_forks().any(is_former);
         let hold = || {
             let ended = [w.forks.ended(self.azs()), self.replaced_by(&fork)?].concat();
             let change = RetentionChange::HoldFork { fork: fork.clone(), state: state.clone(), ended, data_key };
@@ -128,13 +130,14 @@ impl OpenVolume {
             held => held,
         };
         if let Some(name) = &fork.name {
-            w.record(Action::ForkCreated, name, held.as_ref().err().map(ToString::to_string));
+            let action = if replaces { Action::ForkReset } else { Action::ForkCreated };
+            w.record(action, name, held.as_ref().err().map(ToString::to_string));
         }
         held
     }
 
-    /// The pins of this name that killed creations have left. Only a creation that is still at work may replace them,
-    /// because a late request would take the pin of a fork that was made since.
+    /// The pins of this name from before a reset, or that killed creations have left. Only a process that is still at work
+    /// may replace them, because a late request would take the pin of a fork that was made since.
     fn replaced_by(&self, fork: &ForkPin) -> Result<Vec<Uuid>, HistoryError> {
         let (Some(name), Some(azs)) = (&fork.name, self.azs()) else { return Ok(Vec::new()) };
         let named: Vec<(Uuid, String)> = self.writer.timeline.retention().named_forks().collect();

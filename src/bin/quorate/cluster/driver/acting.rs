@@ -88,6 +88,7 @@ impl ClusterDriver {
             engine: self.config.kind.engine,
             logins: self.config.endpoints()?.logins.clone(),
             volume: volume.clone(),
+            options: self.config.endpoints()?.fork_options.clone(),
             shared: self.shared.clone(),
             driver: self.messages.clone(),
         };

@@ -1,10 +1,11 @@
-//! A restart, upgrade or rewind that a command has asked for, from the request to its answer. There is one at a time.
+//! A restart, upgrade, rewind or reset that a command has asked for, from the request to its answer. There is one at a time.
 
 use crate::cluster::error::ClusterError;
+use crate::cluster::login::accounts::StoredToken;
 use crate::cluster::runner::RunnerOrder;
 use crate::cluster::upgrade::UpgradeOrder;
 use crossbeam_channel::Sender;
-use quorate::{Lsn, View};
+use quorate::{Lsn, Point, View};
 use serde_json::{Value, json};
 use std::ffi::OsString;
 
@@ -13,6 +14,15 @@ pub enum ClusterChange {
     Restart(Option<Vec<OsString>>),
     Upgrade(UpgradeOrder),
     Rewind(View),
+    /// The fork becomes another volume, so the driver ends, and the next one answers.
+    Reset(ResetOrder),
+}
+
+pub struct ResetOrder {
+    pub name: String,
+    /// A state of the parent. None for its newest.
+    pub at: Option<Point>,
+    pub tokens: Vec<StoredToken>,
 }
 
 pub type ChangeReply = Sender<Result<Value, ClusterError>>;
@@ -24,6 +34,8 @@ pub enum ChangeStage {
     Rewinding,
     /// It starts on the past state. A rewind to this LSN undoes that.
     Rewound(Lsn),
+    /// It starts on the new fork, or after this error on the old one.
+    Reset(Result<(), ClusterError>),
 }
 
 pub struct PendingChange {
@@ -43,13 +55,18 @@ impl PendingChange {
 
     /// Whether the next start of the server, or its failure, ends the change.
     pub fn awaits_start(&self) -> bool {
-        matches!(self.stage, ChangeStage::Restarting | ChangeStage::Rewound(_))
+        matches!(self.stage, ChangeStage::Restarting | ChangeStage::Rewound(_) | ChangeStage::Reset(_))
     }
 
-    /// Answers the command. `trouble` tells why the server does not run. A rewind that has happened is no failure.
+    pub fn asks_for_reset(&self) -> bool {
+        matches!(self.stage, ChangeStage::Asked(ClusterChange::Reset(_)))
+    }
+
+    /// Answers the command. `trouble` tells why the server does not run. A rewind or reset that has happened is no failure.
     pub fn finish(self, trouble: Option<&str>) {
         let answer = match (self.stage, trouble) {
             (ChangeStage::Rewound(undo), _) => Ok(json!({ "undo": undo.0, "trouble": trouble })),
+            (ChangeStage::Reset(result), _) => result.map(|()| json!({ "trouble": trouble })),
             (_, Some(why)) => Err(ClusterError::new(why)),
             (_, None) => Ok(Value::Null),
         };

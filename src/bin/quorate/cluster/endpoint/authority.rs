@@ -91,7 +91,9 @@ impl AuthorityPlace<'_> {
                     .map_err(ClusterError::new)?;
             }
             if published.as_ref() != Some(&issued.authority) {
-                self.publish(&issued.authority, published.is_some())?;
+                // After a reset a fork has the file of its parent, and its clients know its own authority.
+                let is_kept = known.is_some() && self.store.volume().is_fork();
+                self.publish(&issued.authority, published.is_some() && !is_kept)?;
             }
             in_table.as_ref().map_or(Ok(()), |old| self.remove_from_table(old.authority == issued.authority))
         };

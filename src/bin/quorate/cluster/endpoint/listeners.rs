@@ -8,7 +8,7 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::local_socket::{self, ACCEPT_PAUSE};
 use crate::context::warn;
 use rustix::event::{PollFd, PollFlags};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, PipeReader, PipeWriter};
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixListener;
@@ -22,14 +22,28 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 const TRYING_MAX: Duration = Duration::from_millis(500);
 const TRY_AGAIN: Duration = Duration::from_millis(20);
 
-/// Returns the socket of an address, and passes it on from now on. `passed` is the one that systemd has bound. `flag` is the
-/// option that chooses the port.
+/// A listening socket, which is passed on to the other processes of a volume until this is dropped.
+pub struct SharedListener {
+    pub socket: TcpListener,
+    address: SocketAddr,
+    flag: &'static str,
+    _stop: PipeWriter,
+}
+
+impl SharedListener {
+    /// The same socket for a fork that has got a new identity.
+    pub fn for_volume(&self, volume: &str) -> Result<SharedListener, ClusterError> {
+        listen(volume, self.address, Some(&self.socket), self.flag)
+    }
+}
+
+/// Returns the socket of an address. `passed` is the one that systemd has bound. `flag` is the option that chooses the port.
 pub fn listen(
     volume: &str,
     address: SocketAddr,
     passed: Option<&TcpListener>,
-    flag: &str,
-) -> Result<TcpListener, ClusterError> {
+    flag: &'static str,
+) -> Result<SharedListener, ClusterError> {
     let name = format!("quorate-{volume}-{address}");
     let begun = Instant::now();
     let found = loop {
@@ -40,8 +54,9 @@ pub fn listen(
     };
     let shared = found.and_then(|(source, listener)| {
         let own = listener.try_clone()?;
-        std::thread::Builder::new().name("listeners".into()).spawn(move || pass_on(&source, &own))?;
-        Ok(listener)
+        let (stopped, stop) = io::pipe()?;
+        std::thread::Builder::new().name("listeners".into()).spawn(move || pass_on(&source, &own, &stopped))?;
+        Ok(SharedListener { socket: listener, address, flag, _stop: stop })
     });
     shared.map_err(|e| {
         ClusterError::new(match e.kind() {
@@ -84,10 +99,13 @@ fn fetch(name: &str) -> io::Result<(UnixListener, TcpListener)> {
     Ok((source.into(), listener.into()))
 }
 
-/// Runs until the process ends.
-fn pass_on(source: &UnixListener, listener: &TcpListener) {
+fn pass_on(source: &UnixListener, listener: &TcpListener, stopped: &PipeReader) {
     loop {
-        let waited = rustix::event::poll(&mut [PollFd::new(source, PollFlags::IN)], None).map_err(io::Error::from);
+        let mut both = [PollFd::new(stopped, PollFlags::IN), PollFd::new(source, PollFlags::IN)];
+        let waited = rustix::event::poll(&mut both, None).map_err(io::Error::from);
+        if !both[0].revents().is_empty() {
+            return;
+        }
         match waited.and_then(|_| source.accept()) {
             Ok((stream, _)) if local_socket::is_trusted(&stream) => {
                 let sent = local_socket::send_sockets(&stream, &[source.as_fd(), listener.as_fd()]);

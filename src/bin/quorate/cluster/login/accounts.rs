@@ -22,6 +22,15 @@ pub struct AccountSession {
     engine: Engine,
     client: Command,
     session: Option<ClientSession>,
+    /// Tokens from before a reset, which the next check gives back to their accounts.
+    carried: Vec<StoredToken>,
+}
+
+/// A token as the server has it. The user and the hash are in hex.
+pub struct StoredToken {
+    user: String,
+    hash: String,
+    expires: i64,
 }
 
 /// The accounts after a check.
@@ -33,9 +42,9 @@ pub struct AccountFacts {
 }
 
 impl AccountSession {
-    pub fn new(engine: Engine, mut client: Command) -> AccountSession {
+    pub fn new(engine: Engine, mut client: Command, carried: Vec<StoredToken>) -> AccountSession {
         client.args(["--batch", "--unbuffered", "--skip-reconnect", "--force"]);
-        AccountSession { engine, client, session: None }
+        AccountSession { engine, client, session: None, carried }
     }
 
     /// Runs statements. The session outlasts their errors: after the load of a dump its password may be gone.
@@ -63,8 +72,29 @@ impl AccountSession {
         rows.pop().ok_or_else(|| ClusterError::new("the server has answered without a row"))
     }
 
+    /// The tokens that are good now.
+    pub fn tokens(&mut self) -> Result<Vec<StoredToken>, ClusterError> {
+        let with = mysql::with_changes(self.engine);
+        let rows =
+            self.run(&format!("{with}SELECT DISTINCT HEX(user) AS name, HEX(hash) AS hex, expires FROM live;"))?;
+        let token = |row: &ResultRow| {
+            Ok(StoredToken {
+                user: row.text("name")?.into(),
+                hash: row.text("hex")?.into(),
+                expires: row.number("expires")?,
+            })
+        };
+        rows.iter().map(token).collect()
+    }
+
     /// Makes all changes that the accounts need.
     pub fn check(&mut self) -> Result<AccountFacts, ClusterError> {
+        for StoredToken { user, hash, expires } in std::mem::take(&mut self.carried) {
+            let added = self.run(&format!(
+                "SET @new_hash = UNHEX('{hash}'); REPLACE INTO mysql.quorate_tokens VALUES (UNHEX('{user}'), '', @new_hash, {expires});"
+            ));
+            added.and_then(|_| self.check()).and(self.run("SET @new_hash = NULL;"))?;
+        }
         let before = self.row(&format!(
             "SELECT MAX(IF(expires <= UNIX_TIMESTAMP(), expires, NULL)) AS ended, MIN(IF(expires > UNIX_TIMESTAMP(), expires, NULL)) \
              AS next_end, (SELECT COUNT(*) {PASSWORD_CHECKS}) AS checks FROM mysql.quorate_tokens;"

@@ -112,6 +112,10 @@ impl AccountGuard {
         self.0.lock().changed_at.is_some_and(|changed| replicated < changed) && replicated.elapsed() > REPLICA_DELAY_MAX
     }
 
+    pub fn may_have_tokens(&self) -> bool {
+        self.0.lock().next_end.is_some()
+    }
+
     pub fn issue(&self, user: String, expires: i64) -> Result<String, ClusterError> {
         let guard = self.clone();
         self.with_session(move |session| {

@@ -3,7 +3,7 @@
 //! `serve` logs in as `quorate_admin`, on a Unix socket. PostgreSQL knows it by the account of its process. MariaDB and
 //! MySQL know it by a secret that lasts as long as this process.
 
-use super::accounts::AccountSession;
+use super::accounts::{AccountSession, StoredToken};
 use super::files::{private_directory, read_as, with_input, write_as};
 use super::guard::AccountGuard;
 use super::host_rules::{ADMIN, OTHER_SOURCE, Sources};
@@ -50,6 +50,8 @@ struct SharedLogins {
     /// Where PostgreSQL has tokens checked. It is not set for a server that was built without LDAP.
     token_port: OnceLock<u16>,
     guard: AccountGuard,
+    /// The tokens from before a reset, until the server is ready.
+    carried: Mutex<Vec<StoredToken>>,
 }
 
 impl Logins {
@@ -65,6 +67,7 @@ impl Logins {
             rules: Mutex::default(),
             token_port: OnceLock::new(),
             guard: AccountGuard::default(),
+            carried: Mutex::default(),
         })))
     }
 
@@ -87,6 +90,9 @@ impl Logins {
             self.write_rules(launch, site)?;
             self.equip(launch);
             return Ok(());
+        }
+        if !self.0.carried.lock().is_empty() {
+            records::replace(&launch.account, &site.data(launch.kind).join(HAS_TOKENS), "")?;
         }
         let options = format!("[client]\nuser={ADMIN}\npassword={secret}\n");
         write_as(&launch.account, &private.join("client.cnf"), "277", options.as_bytes())?;
@@ -169,8 +175,14 @@ impl Logins {
         if self.0.engine == Engine::Postgres {
             return Ok(());
         }
-        let session = AccountSession::new(self.0.engine, self.client(launch, data)?);
+        let carried = std::mem::take(&mut *self.0.carried.lock());
+        let session = AccountSession::new(self.0.engine, self.client(launch, data)?, carried);
         self.0.guard.start(session, records::stored(store, launch.kind, HAS_TOKENS)?.is_some(), on_trouble)
+    }
+
+    /// Has the next server accept these tokens, for those of their users who log in by token there.
+    pub fn carry_tokens(&self, tokens: Vec<StoredToken>) {
+        *self.0.carried.lock() = tokens;
     }
 
     pub fn guard(&self) -> &AccountGuard {

@@ -38,6 +38,20 @@ impl LoginSetup<'_> {
             }
             return Ok(());
         }
+        self.set_up(launch)
+    }
+
+    /// Gives the superuser the password that was made for a fork before its reset. The parent may have another one by now.
+    pub fn keep_made_password(&self, launch: &Launch) -> Result<(), ClusterError> {
+        match Password::made_earlier(self.directories) {
+            Some(file) if self.is_done(launch)? => {
+                LoginSetup { given: Some(&Password::read(&file)?), ..*self }.set_up(launch)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn set_up(&self, launch: &Launch) -> Result<(), ClusterError> {
         let failed = |e: ClusterError| ClusterError::new(format!("cannot set up the logins: {}", e.message));
         match launch.kind.engine {
             Engine::Postgres => postgres::set_up(self, launch),

@@ -58,6 +58,7 @@ impl Preparation<'_> {
         if let Some(access) = config.endpoints() {
             add_cluster_options(launch, access, store)?;
         }
+        let is_new_fork = store.volume().is_fork() && found.as_ref().is_some_and(FoundHistory::is_first_start);
         if let Some(found) = found {
             found.apply(launch, store, site, &*config.notes, is_stopped)?;
         }
@@ -67,6 +68,10 @@ impl Preparation<'_> {
                     .run_if_asked(launch)?;
             }
             ClientAccess::Endpoints(access) => {
+                if is_new_fork {
+                    let directories = access.logins.directories();
+                    LoginSetup { store, site, given: None, directories, is_stopped }.keep_made_password(launch)?;
+                }
                 access.logins.prepare(launch, store, site, is_stopped)?;
                 replica::record_writer_options(launch, &site.data(config.kind));
             }

@@ -8,6 +8,7 @@ use crate::cluster::config::ServerChoice;
 use crate::cluster::control;
 use crate::commands::settings::Settings;
 use crate::context::{Context, warn};
+use crate::input::past_state::Found;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::{Lsn, Point};
@@ -54,6 +55,19 @@ pub fn rewind(ctx: &Context, path: &VolumePath, point: &Point, lsn: Lsn) -> Resu
     let undo =
         answer["undo"].as_u64().ok_or_else(|| CliError::new("`quorate serve` has not told how to undo the rewind"));
     undo.map(Some)
+}
+
+/// Has the `serve` that writes the fork `name` at `path` reset it. Returns false if there is none.
+pub fn reset(ctx: &Context, path: &VolumePath, name: &str, at: Option<&Found>) -> Result<bool, CliError> {
+    let Some(served) = control::find(|| ctx.open_reader(path))? else { return Ok(false) };
+    let answer = served.ask(match at.map(|found| &found.point) {
+        Some(Point::Snapshot(snapshot)) => json!({ "request": "reset", "fork": name, "snapshot": snapshot }),
+        _ => json!({ "request": "reset", "fork": name, "lsn": at.map(|found| found.moment.lsn.0) }),
+    })?;
+    if let Some(why) = answer["trouble"].as_str() {
+        warn(format!("the fork was reset, but its server does not run: {why}"));
+    }
+    Ok(true)
 }
 
 /// The peers of the server, if a `serve` runs it now.

@@ -3,6 +3,7 @@
 
 mod owner;
 mod plan;
+mod reset;
 mod services;
 mod status;
 
@@ -10,8 +11,10 @@ use super::ServeArguments;
 use crate::cli_error::CliError;
 use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, ServerChoice};
 use crate::cluster::control::MARK;
-use crate::cluster::driver::{ClusterDriver, DriverMessage};
+use crate::cluster::driver::{ChangeStage, ClusterDriver, DriverEnd, DriverMessage, PendingChange};
+use crate::cluster::endpoint::listeners::SharedListener;
 use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig, EndpointListeners, listeners};
+use crate::cluster::error::ClusterError;
 use crate::cluster::login::password::Password;
 use crate::cluster::login::served::Logins;
 use crate::cluster::server::account::Account;
@@ -25,12 +28,13 @@ use crate::context::{Context, note, warn};
 use crate::input::misnamed;
 use crate::memory;
 use crate::signals::stop_signals;
-use crossbeam_channel::Sender;
+use crossbeam_channel::{Receiver, Sender};
 use owner::{KnownSettings, ServeOwner};
-use quorate::{MemberInfo, Volume};
+use quorate::{Member, MemberInfo, Volume};
 use signal_hook::consts::{SIGCHLD, SIGHUP};
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError> {
     let passed = systemd::passed_listeners()?;
@@ -45,34 +49,81 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     let has_new_settings = chosen != stored;
     plan::enter_server_flags(arguments, &mut chosen)?;
     ctx.options = ctx.options.cache_bytes(memory::cache(plan::size(&chosen, Setting::Cache), 8));
-    let (config, owner) = configure(&ctx, arguments, (&stored, &chosen), &passed, &messages)?;
-    let ctx = &ctx;
-
-    let options = ctx.options.clone().heir(0).silent_after(arguments.silent_after).address(owner.url() + MARK);
-    let member = Volume::join(path.0.clone(), &options.on_event(|event| note(event)));
-    let member = member.map_err(|e| misnamed::explain(path, e))?;
-    let serve = || {
-        if has_new_settings
-            && let Err(e) = settings::change(ctx, path, |settings| plan::enter_flags(arguments, settings))
-        {
-            warn(format!("the options hold for this process only: {}", e.message));
-        }
-        let policy = plan::policy(&chosen, owner.reader.is_some());
-        let config = Arc::new(config);
-        let _candidate = candidate::watch(config.clone(), member.clone(), owner.volume.clone())?;
-        let _watch = settings::watch(ctx, path, move |now| owner.follow(now))?;
-        let _role = role::watch(member.clone(), messages.clone())?;
-        ClusterDriver::new(config, policy, messages)?.run(DriverMessage::Poll, &inbox)?;
-        Ok(())
-    };
-    let result = serve();
-    let is_last =
-        member.writer().is_ok_and(|volume| !volume.own_health().members.iter().any(MemberInfo::can_take_over));
-    member.leave().unwrap_or_else(warn);
-    if is_last && result.is_ok() {
-        services::ship_rest(ctx, path);
+    let mut process = configure(&ctx, arguments, (&stored, &chosen), &passed, &messages)?;
+    let member = process.join(arguments.silent_after)?;
+    if has_new_settings && let Err(e) = settings::change(&ctx, path, |settings| plan::enter_flags(arguments, settings))
+    {
+        warn(format!("the options hold for this process only: {}", e.message));
     }
-    result
+    let mut end = process.serve(member, None, &inbox)?;
+    while let DriverEnd::Reset(order, reply) = end {
+        let result = reset::carry_out(&ctx, path, &order).inspect_err(|e| warn(&e.message));
+        let result = result.map(|fork| note(format!("the fork was reset to the state at LSN {}", fork.lsn)));
+        let change =
+            PendingChange { stage: ChangeStage::Reset(result.map_err(|e| ClusterError::new(e.message))), reply };
+        if reset::is_stopped(&inbox) {
+            change.finish(Some("`quorate serve` was stopped meanwhile"));
+            break;
+        }
+        process.config.endpoints().inspect(|access| access.logins.carry_tokens(order.tokens));
+        let member = process.join(arguments.silent_after)?;
+        process.follow_identity()?;
+        end = process.serve(member, Some(change), &inbox)?;
+    }
+    Ok(())
+}
+
+/// The parts that outlast the reset of a fork. New clients wait in the backlog of the sockets meanwhile.
+struct ServeProcess {
+    config: Arc<ClusterConfig>,
+    owner: ServeOwner,
+    /// The volume's identity.
+    volume: String,
+    sockets: Vec<SharedListener>,
+}
+
+impl ServeProcess {
+    fn join(&self, silent_after: Duration) -> Result<Member, CliError> {
+        let ServeOwner { ctx, path, settings, .. } = &self.owner;
+        let cache = memory::cache(plan::size(&settings.lock().chosen, Setting::Cache), 8);
+        let options = ctx.options.clone().cache_bytes(cache).heir(0).silent_after(silent_after);
+        let options = options.address(self.owner.url() + MARK).on_event(|event| note(event));
+        Volume::join(path.0.clone(), &options).map_err(|e| misnamed::explain(path, e))
+    }
+
+    /// Other processes find the sockets by the volume's identity.
+    fn follow_identity(&mut self) -> Result<(), CliError> {
+        self.volume = self.owner.ctx.open_reader(&self.owner.path)?.own_health().volume.to_string();
+        self.sockets = self.sockets.iter().map(|socket| socket.for_volume(&self.volume)).collect::<Result<_, _>>()?;
+        Ok(())
+    }
+
+    /// Serves or stands by until the driver ends, and leaves the volume.
+    fn serve(
+        &self,
+        member: Member,
+        change: Option<PendingChange>,
+        inbox: &Receiver<DriverMessage>,
+    ) -> Result<DriverEnd, CliError> {
+        let ServeOwner { ctx, path, driver: messages, .. } = &self.owner;
+        let drive = || {
+            let owner = self.owner.clone();
+            let policy = plan::policy(&owner.settings.lock().chosen, owner.reader.is_some());
+            let _candidate = candidate::watch(self.config.clone(), member.clone(), self.volume.clone())?;
+            let _watch = settings::watch(ctx, path, move |now| owner.follow(now))?;
+            let _role = role::watch(member.clone(), messages.clone())?;
+            let driver = ClusterDriver::new(self.config.clone(), policy, messages.clone())?;
+            Ok(change.into_iter().fold(driver, ClusterDriver::resuming).run(DriverMessage::Poll, inbox)?)
+        };
+        let result = drive();
+        let is_last =
+            member.writer().is_ok_and(|volume| !volume.own_health().members.iter().any(MemberInfo::can_take_over));
+        member.leave().unwrap_or_else(warn);
+        if is_last && result.is_ok() {
+            services::ship_rest(ctx, path);
+        }
+        result
+    }
 }
 
 fn configure(
@@ -81,7 +132,7 @@ fn configure(
     (stored, settings): (&Settings, &Settings),
     passed: &[TcpListener],
     driver: &Sender<DriverMessage>,
-) -> Result<(ClusterConfig, ServeOwner), CliError> {
+) -> Result<ServeProcess, CliError> {
     let path = arguments.volume.clone();
     let reader = ctx.open_reader(&path)?;
     let volume = reader.own_health().volume.to_string();
@@ -114,7 +165,13 @@ fn configure(
     if reader.is_none() && arguments.readers.is_some() && settings.readers() != Some(0..=0) {
         return Err(CliError::usage("replicas need a reader endpoint: add --reader-port"));
     }
-    let open = |number, address, flag| listeners::listen(&volume, address, passed.get(number), flag);
+    let mut sockets = Vec::new();
+    let mut open = |number, address, flag| {
+        let shared = listeners::listen(&volume, address, passed.get(number), flag)?;
+        let socket = shared.socket.try_clone().map_err(|e| CliError::new(format!("{address}: {e}; raise `ulimit -n`")));
+        sockets.push(shared);
+        socket
+    };
     let listeners = EndpointListeners {
         writer: vec![open(0, writer, "--port")?],
         reader: reader.into_iter().map(|address| open(1, address, "--reader-port")).collect::<Result<_, _>>()?,
@@ -130,7 +187,7 @@ fn configure(
         fork_options: ctx.options.clone(),
     };
     let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone(), is_new: true }.into());
-    let owner = ServeOwner { ctx: ctx.clone(), path, volume, kind, writer, reader, settings, driver: driver.clone() };
+    let owner = ServeOwner { ctx: ctx.clone(), path, kind, writer, reader, settings, driver: driver.clone() };
     let config = ClusterConfig {
         kind,
         account,
@@ -142,7 +199,7 @@ fn configure(
         access: ClientAccess::Endpoints(Box::new(access)),
         owner: Box::new(owner.clone()),
     };
-    Ok((config, owner))
+    Ok(ServeProcess { config: Arc::new(config), owner, volume, sockets })
 }
 
 /// A second signal to stop ends the process at once, whatever it waits for. Its servers die with it.

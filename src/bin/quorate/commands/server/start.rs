@@ -4,7 +4,7 @@ use super::{ServerArguments, ServerCommand};
 use crate::cli_error::CliError;
 use crate::cluster::config::{ClientAccess, ClusterConfig, ClusterOwner, ServerChoice, StartPlan};
 use crate::cluster::decisions::ClusterPolicy;
-use crate::cluster::driver::{ClusterDriver, DriverMessage};
+use crate::cluster::driver::{ClusterDriver, DriverEnd, DriverMessage};
 use crate::cluster::login::password::Password;
 use crate::cluster::report::ClusterStatus;
 use crate::cluster::role::RoleNews;
@@ -42,7 +42,7 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
         if config.role == ServerRole::Own {
             context::close(volume);
         }
-        let is_refresh = ended? && stops.load(Ordering::SeqCst) == 0;
+        let is_refresh = matches!(ended?, DriverEnd::Stopped) && stops.load(Ordering::SeqCst) == 0;
         if !is_refresh {
             return Ok(());
         }

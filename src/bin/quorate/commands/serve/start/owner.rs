@@ -21,8 +21,6 @@ use std::sync::Arc;
 pub struct ServeOwner {
     pub ctx: Context,
     pub path: VolumePath,
-    /// The volume's identity.
-    pub volume: String,
     pub kind: &'static ServerKind,
     pub writer: SocketAddr,
     pub reader: Option<SocketAddr>,

@@ -1,0 +1,27 @@
+//! `quorate fork --reset`.
+
+use super::{check_protection, facts};
+use crate::cli_error::CliError;
+use crate::commands::{cluster, ties};
+use crate::context::Context;
+use crate::input::past_state;
+use crate::input::volume_path::VolumePath;
+use quorate::ForkError;
+
+pub fn run(ctx: &Context, parent: &VolumePath, name: &str, at: Option<&str>) -> Result<(), CliError> {
+    let own = VolumePath(parent.0.fork(name).map_err(CliError::usage)?);
+    let reader = ctx.open_reader(parent)?;
+    check_protection(ctx, parent, &own, "reset")?;
+    let found = at.map(|text| past_state::find(&reader, text)).transpose()?;
+    ties::check_outside(ctx, parent, at, "a fork")?;
+    let peers = cluster::peers(ctx, &own);
+    let fork = match reader.reset_fork(name, found.as_ref().map(|found| found.point.clone()), &ctx.options) {
+        Err(ForkError::InUse(_)) if cluster::reset(ctx, &own, name, found.as_ref())? => {
+            let mut forks = ctx.open_reader(parent)?.forks().into_iter();
+            forks.find(|fork| fork.name.as_deref() == Some(name)).ok_or_else(|| ForkError::Missing(name.into()))?
+        }
+        reset => reset?,
+    };
+    ties::record_stale(ctx, &own, peers);
+    ctx.print(facts(&fork), format_args!("reset the fork {name} to the state at LSN {}", fork.lsn))
+}
