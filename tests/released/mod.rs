@@ -13,6 +13,8 @@ mod command;
 #[cfg(feature = "full")]
 mod data;
 #[cfg(feature = "full")]
+mod fork_keys;
+#[cfg(feature = "full")]
 mod fork_window;
 #[cfg(feature = "full")]
 mod format_4;

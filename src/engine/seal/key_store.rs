@@ -80,7 +80,8 @@ impl KeyStore {
     /// This handle's user keys, and others. None on a plain volume.
     pub fn user_keys_and(&self, others: &Keys) -> Option<Keys> {
         self.list()?;
-        self.user_keys.lock().iter().chain([others]).cloned().reduce(Keys::and)
+        // An error names the last one.
+        [others].into_iter().chain(&*self.user_keys.lock()).cloned().reduce(Keys::and)
     }
 
     /// Makes a plain fork of an encrypted volume a handle without a key.

@@ -1,6 +1,6 @@
 //! `key set` and `reseal` on a volume with named forks.
 
-use super::{command, fails, json, ok, run, text};
+use crate::command::{command, fails, json, ok, run, text};
 use crate::common::{self, Child, Random, let_time_pass};
 use quorate::{Keys, Options, Placement, Store};
 use std::path::Path;

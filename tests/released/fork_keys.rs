@@ -1,0 +1,42 @@
+//! The encrypted forks that `tests/vectors/fork_keys/write.sh` has stored. Those of release 0.3.0 have data keys of their own.
+
+use super::data::{Stored, vectors};
+use crate::command::command;
+
+fn check_forks(stored: &Stored, key: &str) {
+    for fork in ["both", "outer", "outer/inner"] {
+        let get = |name| stored.ok(&["get", "db", "notes", name, "--fork", fork, "--key", key]);
+        assert_eq!([get("old"), get("new")], ["of the parent", fork]);
+    }
+}
+
+/// All that a command prints when it fails.
+fn failure(stored: &Stored, args: &[&str]) -> String {
+    let output = command(args).current_dir(stored.0.path()).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[test]
+fn stored_forks_open_with_a_key_that_only_their_root_has() {
+    let stored = Stored::extract(&vectors().join("fork_keys/format_4.tar.gz"));
+    check_forks(&stored, "spare");
+    stored.ok(&["info", "db", "--check"]);
+}
+
+#[test]
+fn forks_of_release_0_3_0_get_all_keys_and_no_change_locks_them_out() {
+    let stored = Stored::extract(&vectors().join("fork_keys/0.3.0.tar.gz"));
+    check_forks(&stored, "daily");
+    let check = failure(&stored, &["info", "db", "--check", "--json"]);
+    assert!(check.contains("fork outer/inner: the fork opens only with") && !check.contains("fork both"), "{check}");
+    stored.ok(&["key", "new", "next"]);
+    let refusal = failure(&stored, &["key", "set", "db", "next", "--key", "spare"]);
+    assert!(refusal.contains("not changed, because the fork outer"), "{refusal}");
+    stored.ok(&["put", "db", "notes", "more", "1", "--fork", "outer", "--key", "daily"]);
+    assert_eq!(stored.ok(&["get", "db", "notes", "more", "--fork", "outer", "--key", "spare"]), "1");
+    stored.ok(&["key", "set", "db", "next", "--key", "daily"]);
+    stored.ok(&["reseal", "db", "--key", "next"]);
+    check_forks(&stored, "next");
+    stored.ok(&["info", "db", "--check"]);
+}
