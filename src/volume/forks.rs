@@ -183,7 +183,7 @@ impl Reader {
     /// Those of `Volume::create_fork`; the writer cannot be asked.
     pub fn create_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
-        Parent::Elsewhere(self, options).create(name, at, false)
+        Parent::Elsewhere(self, options).with_present_keys(|parent| parent.create(name, at, false))
     }
 
     /// Does what [`Volume::create_fork_without_backup`] does, in the same way.
@@ -197,7 +197,7 @@ impl Reader {
         options: &Options,
     ) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
-        Parent::Elsewhere(self, options).create(name, at, true)
+        Parent::Elsewhere(self, options).with_present_keys(|parent| parent.create(name, at, true))
     }
 
     /// Does what [`Volume::remove_fork`] does, in the same way. A volume that was given up for a standby cannot release

@@ -33,8 +33,8 @@ fn forks_of_release_0_3_0_get_all_keys_and_no_change_locks_them_out() {
     stored.ok(&["key", "new", "next"]);
     let refusal = failure(&stored, &["key", "set", "db", "next", "--key", "spare"]);
     assert!(refusal.contains("not changed, because the fork outer"), "{refusal}");
-    stored.ok(&["put", "db", "notes", "more", "1", "--fork", "outer", "--key", "daily"]);
-    assert_eq!(stored.ok(&["get", "db", "notes", "more", "--fork", "outer", "--key", "spare"]), "1");
+    stored.ok(&["fork", "db", "more", "--fork", "outer", "--key", "daily"]);
+    assert_eq!(stored.ok(&["get", "db", "notes", "new", "--fork", "outer/more", "--key", "spare"]), "outer");
     stored.ok(&["key", "set", "db", "next", "--key", "daily"]);
     stored.ok(&["reseal", "db", "--key", "next"]);
     check_forks(&stored, "next");

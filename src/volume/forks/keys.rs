@@ -97,16 +97,9 @@ impl ForksOf {
     }
 
     fn reseal_one(&self, fork: &Placement, options: &Options, most: Duration) -> Result<bool, ForkError> {
-        let read = || open_without_parent(fork, &options.clone().caretaker(true)).map(|inner| Reader { inner });
-        read()?.take_keys_of_parent(options)?;
-        let reader = read()?;
+        let reader = self.keyless_reader(fork)?;
+        reader.take_keys_of_parent(options)?;
         let Some(writer) = reader.running_writer() else {
-            let health = reader.own_health();
-            // A writer that was killed may have freed log, and not punched it.
-            let has_died = health.conditions.iter().any(|it| it.kind() == Some(ConditionKind::WriterDied));
-            if !has_died && health.sealing.is_some_and(|sealing| sealing.old_bytes == 0) {
-                return Ok(true);
-            }
             let volume = Volume::open(fork.clone(), options)?;
             let is_done = volume.reseal_own(most.max(RESEAL_MIN))?;
             volume.close()?;
@@ -183,15 +176,28 @@ pub(in crate::volume) fn condition(fork: &Placement, root: &Placement) -> Option
 }
 
 impl Reader {
-    /// Finishes a change of keys that has not reached this volume, if it is a named fork.
+    /// Finishes a change of keys that has not reached this volume, if it is a named fork. Returns whether there was one.
     #[doc(hidden)]
-    pub fn take_keys_of_parent(&self, options: &Options) -> Result<(), ForkError> {
-        let Some(azs) = self.inner.azs().filter(|_| self.is_fork()) else { return Ok(()) };
+    pub fn take_keys_of_parent(&self, options: &Options) -> Result<bool, ForkError> {
+        let Some(azs) = self.inner.azs().filter(|_| self.is_fork()) else { return Ok(false) };
         let root = read_keys::of_root(&azs.paths, None)?.list();
         if ForkKey::of(self.inner.key_store().list().as_ref(), root.as_ref()).is_as_root() {
-            return Ok(());
+            return Ok(false);
         }
-        give_key_of_root(&Placement::from(azs.paths.clone()), options)
+        give_key_of_root(&Placement::from(azs.paths.clone()), options).map(|()| true)
+    }
+}
+
+impl Parent<'_> {
+    /// Calls `make` with this parent, once it has the keys that a new fork gets. Its next writer would change them.
+    pub fn with_present_keys<R>(self, make: impl FnOnce(Parent<'_>) -> Result<R, ForkError>) -> Result<R, ForkError> {
+        match self {
+            Parent::Elsewhere(reader, options) if reader.take_keys_of_parent(options)? => {
+                let newer = Volume::open_read_only(self.azs()?.paths.clone(), options)?;
+                make(Parent::Elsewhere(&newer, options))
+            }
+            _ => make(self),
+        }
     }
 }
 

@@ -79,7 +79,7 @@ impl Reader {
     /// Those of `Volume::reset_fork`; the writer cannot be asked.
     pub fn reset_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
-        Parent::Elsewhere(self, options).reset(name, at)
+        Parent::Elsewhere(self, options).with_present_keys(|parent| parent.reset(name, at))
     }
 }
 

@@ -48,9 +48,10 @@ fn reseal_names_the_forks_that_keep_old_log_and_its_advice_ends_that() {
     let is_plain = || common::run("grep", &["-rqF", "-D", "skip", "inherited", db]);
     assert!(is_plain());
     ok(&["fork", db, "inner", "--fork", "outer", "--remove", "--key", key]);
-    ok(&["fork", db, "outer", "--remove", "--key", key]);
+    ok(&["fork", db, "outer", "--reset", "--key", key]);
     assert_eq!(reseal(&[]).0, "[]");
     assert!(!is_plain());
+    assert_eq!(ok(&["get", db, "t", "old", "--fork", "outer", "--key", key]), "inherited");
 }
 
 #[test]

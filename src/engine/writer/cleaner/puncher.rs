@@ -58,7 +58,7 @@ impl Puncher {
         // After a clean end a process that runs only shortly does not punch what an earlier one may have left.
         let from = self.core.opened_at + self.core.options.merge_after;
         let follows_unclean = self.follows_unclean && engine.is_quiet();
-        if now < from && !follows_unclean && !engine.has_new_ranges_to_punch() && !r.requested {
+        if now < from && !follows_unclean && !engine.has_new_ranges_to_punch() && !r.requested && !r.is_resealing {
             return Some(from - now);
         }
         engine.punch(now);

@@ -44,10 +44,13 @@ impl Cleaner {
     pub fn reseal(&self, most: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
         self.core.check_open()?;
         self.core.key_store().check_key()?;
+        self.state.lock().is_resealing = true;
         let ended = self.reseal_for(most, azs);
         if !matches!(ended, Ok(false)) {
             self.replication.lock().allocate_sparingly(false);
-            self.state.lock().reseal_below = Lsn::NONE;
+            let mut r = self.state.lock();
+            r.reseal_below = Lsn::NONE;
+            r.is_resealing = false;
         }
         ended
     }

@@ -65,6 +65,8 @@ pub struct CleanerState {
     pub(super) nothing_at: Option<u64>,
     /// All log below this address is cleaned, because older keys have sealed it.
     pub(super) reseal_below: Lsn,
+    /// A caller waits until that log is punched.
+    pub(super) is_resealing: bool,
     /// The unit of cleaning: see [`cleaning_unit`](crate::engine::cleaner::liveness::cleaning_unit).
     pub(super) unit: u64,
     /// The random number that chooses the next sample.
