@@ -19,13 +19,20 @@ use crate::error::{HistoryError, RemoteError};
 use crate::health::Sealing;
 use crate::volume::history::{Point, find_state};
 use crate::volume::view::View;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The backup in a bucket, as it was when this was opened. Its calls take `None` for the newest state.
 pub struct Archive {
-    pub(super) states: StoredStates,
+    pub(super) states: Arc<StoredStates>,
     pub(super) options: Options,
-    damage: Option<RemoteError>,
+    pub(super) damage: Option<RemoteError>,
+    /// The keys of the family's root. They open its forks.
+    pub(super) root_keys: Arc<KeyStore>,
+    /// The number of its parents.
+    pub(super) depth: usize,
+    pub(super) is_rescue: bool,
+    pub(super) is_branch: bool,
 }
 
 /// The way to a state.
@@ -62,14 +69,32 @@ impl Archive {
                 "there is no branch of term {term}: `quorate backup status` lists them"
             )));
         }
-        Archive::of(&calls, log::line_with_term(&calls, term)?, options)
+        Ok(Archive { is_branch: true, ..Archive::of(&calls, log::line_with_term(&calls, term)?, options)? })
     }
 
     fn of(calls: &Calls, line: Line, options: &Options) -> Outcome<Archive> {
+        let is_rescue = options.rescue;
+        let (log, damage) = Archive::read_log(calls, line, is_rescue)?;
+        log.check_is_root()?;
+        let options = options.clone().rescue(false);
+        let states = Arc::new(StoredStates::new(log, &options, None)?);
+        Ok(Archive {
+            root_keys: states.key_store.clone(),
+            states,
+            options,
+            damage,
+            depth: 0,
+            is_rescue,
+            is_branch: false,
+        })
+    }
+
+    /// The log that counts, and the damage before which a rescue ends it.
+    pub(super) fn read_log(calls: &Calls, line: Line, is_rescue: bool) -> Outcome<(RemoteLog, Option<RemoteError>)> {
         let mut damage = None;
         let mut read = |line| {
             let (log, found) =
-                if options.rescue { RemoteLog::rescue(calls, line)? } else { (RemoteLog::of(calls, line)?, None) };
+                if is_rescue { RemoteLog::rescue(calls, line)? } else { (RemoteLog::of(calls, line)?, None) };
             damage = damage.take().or(found);
             Ok::<_, RemoteError>(log)
         };
@@ -77,8 +102,7 @@ impl Archive {
         if let Some(damage) = damage.as_ref().filter(|_| log.head.is_none()) {
             return Err(damage.clone().into());
         }
-        let options = options.clone().rescue(false);
-        Ok(Archive { states: StoredStates::new(log, &options, None)?, options, damage })
+        Ok((log, damage))
     }
 
     /// The object before which a rescued backup ends. States that were shipped later are missing.
@@ -103,14 +127,6 @@ impl Archive {
     /// Those of the bucket, and of keys.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>, BackupError> {
         Ok(report::snapshots(&self.states.open(&self.states.newest)?.past))
-    }
-
-    /// The names of the forks that the volume had at the newest state. The backup does not have their writes.
-    ///
-    /// # Errors
-    /// Those of the bucket, and of keys.
-    pub fn forks_left_out(&self) -> Result<Vec<String>, BackupError> {
-        Ok(self.states.open(&self.states.newest)?.past.named_forks().map(|(_, name)| name).collect())
     }
 
     /// The checkpoints that the volume kept at the newest state, oldest first. The bucket may have older states, too:
@@ -145,7 +161,11 @@ impl Archive {
     /// # Errors
     /// [`BackupError::NotKept`] tells which states there are.
     pub fn find(&self, at: Option<Point>) -> Result<Moment, BackupError> {
-        match self.way_to(at)? {
+        self.moment_of(&self.way_to(at)?)
+    }
+
+    pub(super) fn moment_of(&self, way: &Way) -> Outcome<Moment> {
+        match way {
             Way::Direct(state) => self.states.moment(state.as_ref().unwrap_or(&self.states.newest)),
             Way::Kept(_, found) => Ok(found.moment),
         }

@@ -161,11 +161,15 @@ impl Archive {
 
     /// Checks that this is the backup of `volume`, and not of a copy of its directories that has gone another way. If the
     /// volume ships to this bucket, it must also own the backup, and the bucket must have all that counted as shipped. Open
-    /// the reader before the archive, since a backup may go on meanwhile.
+    /// the reader before the archive, since a backup may go on meanwhile. The forks are checked in the same way.
     ///
     /// # Errors
     /// [`BackupError::Mismatch`], and those of the bucket.
     pub fn check_volume(&self, volume: &Reader) -> Result<(), BackupError> {
+        self.check_own_volume(volume).and_then(|()| self.check_forks_of(volume))
+    }
+
+    fn check_own_volume(&self, volume: &Reader) -> Outcome<()> {
         let (log, health) = (&self.states.log, volume.own_health());
         let bucket = log.calls.name();
         if log.line.geometry.log != volume.view().state().reads().pages.reader.geometry().log {
@@ -211,7 +215,8 @@ impl Archive {
     }
 
     /// Checks that every piece is there that a state needs, and every claim. With `all` it verifies each record, and
-    /// otherwise each piece's header and length, and the records of one piece in a hundred. It needs no key.
+    /// otherwise each piece's header and length, and the records of one piece in a hundred. It needs no key, and
+    /// includes the forks.
     ///
     /// # Errors
     /// [`RemoteError::Lost`](crate::RemoteError::Lost) or [`Damaged`](crate::RemoteError::Damaged) names the first bad
@@ -236,11 +241,22 @@ impl Archive {
             expected -= u64::from(objects::number_of(CLAIMS, name) == Some(expected) && expected > 0);
             Ok(true)
         })?;
-        if expected > 0 { Err(log.calls.lost(&numbered(CLAIMS, expected)).into()) } else { Ok(checked) }
+        if expected > 0 {
+            return Err(log.calls.lost(&numbered(CLAIMS, expected)).into());
+        }
+        log.forget_pieces();
+        self.each_fork(|_, fork| {
+            let own = fork.verify(all)?;
+            checked.pieces += own.pieces;
+            checked.bytes += own.bytes;
+            Ok(())
+        })?;
+        Ok(checked)
     }
 
     /// Makes a state from the bucket alone, reads up to 1,000 random pages of it, and leaves a proof in the bucket. With
-    /// `own` it takes that view's state, and compares the pages. Returns the number of pages.
+    /// `own` it takes that view's state, and compares the pages. Returns the number of pages. Each
+    /// [`fork`](Archive::fork) has a drill of its own.
     ///
     /// It also passes if the bucket is full or may only be read, and then leaves no proof: see [`Archive::drill_report`].
     ///

@@ -27,10 +27,13 @@
 mod archive;
 mod check;
 mod findings;
+mod forks;
 mod outside;
+mod promotion;
 mod quick;
 mod restore;
 mod standby;
+mod switch;
 mod token;
 
 pub use crate::bucket::{Bucket, ObjectStore};
@@ -41,8 +44,10 @@ pub use crate::engine::shipping::error::BackupError;
 pub use archive::Archive;
 pub use check::{ArchiveStatus, Checked};
 pub use findings::{record_drill, record_verify};
-pub use outside::{ship, stop, switch_over};
+pub use outside::{ship, stop};
+pub use restore::Restored;
 pub use standby::{Standby, StandbyHealth};
+pub use switch::switch_over;
 pub use token::{Authority, Grant, Limits, Rights, Token, TokenError, Usage};
 
 use crate::bucket::stream;

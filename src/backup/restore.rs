@@ -2,23 +2,58 @@
 
 use crate::backup::archive::{Archive, Way};
 use crate::base::lsn::{EpochNumber, Lsn};
+use crate::base::states::Moment;
 use crate::bucket::Bucket;
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::{FORKS, Placement};
+use crate::engine::checkpoint::fork_pin::is_left_out;
+use crate::engine::checkpoint::retention::Pin;
 use crate::engine::format::superblock::Geometry;
+use crate::engine::page::fork_base::ForkBase;
 use crate::engine::quorum::epochs::reach;
+use crate::engine::remote::fork_list::ForkState;
 use crate::engine::seal::keyring::KeyList;
+use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::identity_of_copy;
+use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::shipping::mirror::{Mirror, Target};
 use crate::engine::slot::fork_places;
+use crate::engine::slot::left_over::{self, LeftOver};
+use crate::engine::slot::locks;
+use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::lifecycle::open::{OpenVolume, new_directories, new_id};
-use crate::error::RemoteError;
+use crate::engine::writer::past::retention_change::RetentionChange;
+use crate::error::{ErrorKind, RemoteError};
 use crate::health::Upstream;
 use crate::health::event::Action;
 use crate::volume::Volume;
 use crate::volume::history::Point;
+use std::sync::Arc;
+use std::time::SystemTime;
+use uuid::Uuid;
+
+/// The result of [`Archive::restore_report`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The new volume.
+    pub volume: Volume,
+    /// Its named forks, with the states that they have got. The fork of a fork is `PARENT/NAME`.
+    pub forks: Vec<(String, Moment)>,
+    /// The forks that it lacks, each with the reason.
+    pub forks_left_out: Vec<(String, String)>,
+}
+
+/// A restore of forks: the time of their states unless those are the newest, and the results so far.
+#[derive(Default)]
+struct ForksRestore {
+    time: Option<SystemTime>,
+    restored: Vec<(String, Moment)>,
+    left_out: Vec<(String, String)>,
+}
 
 impl Archive {
     /// Creates a volume with a state of the backup in empty directories, and opens it. That takes the time for one
@@ -31,33 +66,162 @@ impl Archive {
     /// The new volume has an identity of its own, and the snapshots that the state had. It is encrypted if the options
     /// have keys. It keeps cold log as the original did, unless [`Options::cold`] says otherwise.
     ///
+    /// The named forks of that state come along, as they were at its time. Their own writes are fetched before this
+    /// returns. [`Archive::restore_report`] tells which forks the backup lacks.
+    ///
     /// # Errors
     /// Those of [`Archive::find`] and [`Volume::create`]. After an error or a kill the directories may hold an
     /// unfinished volume, which every open refuses. Restoring to them again begins anew.
     pub fn restore(&self, at: Option<Point>, to: impl Into<Placement>) -> Result<Volume, BackupError> {
-        let (to, log, way) = (to.into(), &self.states.log, self.way_to(at)?);
+        Ok(self.restore_report(at, to)?.volume)
+    }
+
+    /// Does the same as [`Archive::restore`], and reports the forks. One whose backup is damaged is an error, unless the
+    /// archive was opened with [`Options::rescue`].
+    ///
+    /// # Errors
+    /// Those of [`Archive::restore`].
+    pub fn restore_report(&self, at: Option<Point>, to: impl Into<Placement>) -> Result<Restored, BackupError> {
+        self.states.log.check_is_root()?;
+        let opened = self.open_unfinished(self.way_to(at.clone())?, &to.into(), new_id()?, None)?;
+        let w = &opened.writer;
+        let mut forks = ForksRestore::default();
+        let has_forks = w.timeline.retention().named_forks().next().is_some();
+        if let Some(azs) = opened.azs().filter(|_| has_forks) {
+            forks.time = at.map(|point| self.time_of(point)).transpose()?;
+            self.restore_forks(&opened, &FamilyPlace::root(azs), &mut forks)?;
+        }
+        w.finish_clone()?;
+        w.record(Action::Restored, &self.states.log.calls.name(), None);
+        Ok(Restored { volume: Volume::from(opened), forks: forks.restored, forks_left_out: forks.left_out })
+    }
+
+    /// The time that a restore point stands for. Forks may have commits between the volume's last one and that time.
+    fn time_of(&self, point: Point) -> Outcome<SystemTime> {
+        let named = match &point {
+            Point::Time(time) => Some(*time),
+            Point::Snapshot(name) => self.snapshots()?.iter().find(|it| it.name == *name).map(|it| it.time),
+            _ => None,
+        };
+        named.map_or_else(|| Ok(self.find(Some(point))?.time), Ok)
+    }
+
+    /// Restores the forks whose states `parent` holds, and releases the states of those that the backup lacks.
+    fn restore_forks(&self, parent: &OpenVolume, place: &FamilyPlace, forks: &mut ForksRestore) -> Outcome<()> {
+        let w = &parent.writer;
+        let past = w.timeline.retention().clone();
+        let mut released = Vec::new();
+        for (id, name, pin) in past.forks().filter_map(|(fork, pin)| Some((fork.id, fork.name?, pin))) {
+            let place = place.fork(&name);
+            let why = match self.states.log.line.forks.iter().find(|fork| fork.id == id).map(|fork| fork.state) {
+                _ if is_left_out(id) => "it was made without a backup".into(),
+                None | Some(ForkState::Expired) => "the backup does not have it".into(),
+                state => match self.restore_fork(parent, id, pin, &place, forks) {
+                    Ok(()) => continue,
+                    Err(e) if e.is_without_state() && state != Some(ForkState::Stored) => {
+                        "its first upload had not finished".into()
+                    }
+                    Err(BackupError::NotKept(why)) => why,
+                    Err(e) => match e.into_loss() {
+                        e if self.is_rescue && e.kind() == ErrorKind::Damaged => e.to_string(),
+                        e => return Err(e.of_fork(&name)),
+                    },
+                },
+            };
+            place.delete(&self.options)?;
+            forks.left_out.push((place.name, why));
+            released.push(id);
+        }
+        if !released.is_empty() {
+            w.checkpoint_with(RetentionChange::ReleaseForks(released), w.history_deadline())?;
+        }
+        Ok(())
+    }
+
+    fn restore_fork(
+        &self,
+        parent: &OpenVolume,
+        id: Uuid,
+        pin: &Pin,
+        place: &FamilyPlace,
+        forks: &mut ForksRestore,
+    ) -> Outcome<()> {
+        let options = Options { window: None, door: false, on_event: None, ..self.options.of_fork() };
+        let fork = Archive { options, ..self.open_fork(id, false)? };
+        let way = fork.way_to(forks.time.map(Point::Time))?;
+        let moment = fork.moment_of(&way)?;
+        let w = &parent.writer;
+        let base = w
+            .views
+            .look_back(|finder, _| finder.fork_base(&finder.below(finder.past.base_of(pin), pin.lsn)?, &w.reads, ()))?;
+        place.make(&self.options)?;
+        let volume = identity_of_copy(id, w.geometry.volume);
+        let opened = fork.open_unfinished(way, &place.placement(), volume, Some(&Arc::new(base)))?;
+        forks.restored.push((place.name.clone(), moment));
+        fork.restore_forks(&opened, place, forks)?;
+        opened.writer.finish_clone()?;
+        let volume = Volume::from(opened);
+        // All its log is here. If the copies are not compared in time, the check says so.
+        volume.wait_repaired(self.options.stall_max);
+        Ok(volume.close()?)
+    }
+
+    /// Deletes the forks of a restore that was cut short.
+    fn clear_forks(&self, to: &Placement) -> Outcome<()> {
+        // The creation reports directories that cannot be used.
+        let Ok(azs) = Azs::open(to, self.options.allow_volatile, self.options.allow_remote) else { return Ok(()) };
+        let root = FamilyPlace::root(&azs);
+        if left_over::examine(&azs.slots()) == Some(LeftOver::Clone)
+            && root.superblock().is_some_and(|own| !own.is_standby())
+            && locks::holder(&azs).0.is_none()
+        {
+            root.forks()?.iter().try_for_each(|fork| fork.delete(&self.options).map(drop))?;
+            // It may have been made just before the first fork's directory. If it has other files, the creation refuses.
+            azs.paths.iter().for_each(|az| drop(std::fs::remove_dir(az.join(FORKS))));
+        }
+        Ok(())
+    }
+
+    /// Makes one volume, which is marked as unfinished. A fork has a `base`.
+    fn open_unfinished(
+        &self,
+        way: Way,
+        to: &Placement,
+        volume: Uuid,
+        base: Option<&Arc<ForkBase>>,
+    ) -> Outcome<OpenVolume> {
+        let log = &self.states.log;
         let state = if let Way::Direct(Some(state)) = &way { state } else { &self.states.newest };
         let key_store = self.states.key_store(state.keyring())?;
         let keys = self.options.keys.clone();
         let options = Options { upstream: Some(log.calls.0.clone()), caretaker: false, ..self.options.clone() };
-        let options = Options { keys: keys.clone().filter(|_| state.keyring().is_some()), ..options };
+        let options = Options { keys: keys.clone().filter(|_| state.keyring().is_some() || base.is_some()), ..options };
         options.check_limit()?;
         Volume::check_backup(&options, keys.is_some())?;
 
         // The volume begins as if an opener had ended the log at the state (I48, see the protocol page).
-        let (volume, mut target) = (new_id()?, Target::of(state));
+        let mut target = Target::of(state);
         let number = EpochNumber::after(target.history.last().epoch, volume.as_u128() as u64).0;
         target.history = target.history.succeed(state.lsn, number, reach(state.lsn));
-        fork_places::check_outside(&to)?;
-        let (azs, first_locks) = new_directories(&to, &options, 1, true)?;
+        if base.is_none() {
+            fork_places::check_outside(to)?;
+            self.clear_forks(to)?;
+        }
+        let (azs, first_locks) = new_directories(to, &options, 1, true)?;
         let upstream = Upstream { url: log.calls.0.own_url(), follows: false, trouble: None, term: log.line.term };
         let mut mirror =
             Mirror::new(start(&azs, &options)?, azs, Geometry { volume, ..log.line.geometry }, upstream, &options)?;
         mirror.choose_cold(self.states.newest.cold())?;
         mirror.show(target, Lsn::NONE, true, log)?;
+        // A fork may stay closed for longer than the bucket keeps its state.
+        if base.is_some() {
+            while mirror.fill(Lsn::NONE, log)? {}
+            mirror.publish()?;
+        }
         log.forget_pieces();
-        let mode = OpenMode { overrules: BY_FORCE, is_clone: true, keys: Some(&key_store), ..OpenMode::default() };
-        let opened = OpenVolume::open_as(&to, &options, mode)?;
+        let mode =
+            OpenMode { overrules: BY_FORCE, is_clone: true, keys: Some(&key_store), base, ..OpenMode::default() };
+        let opened = OpenVolume::open_as(to, &options, mode)?;
         let w = &opened.writer;
         if mirror.has_all_slots() {
             // The directories were blank, and each write has ended. So repair need not wait for late ones.
@@ -66,16 +230,14 @@ impl Archive {
         drop((mirror, first_locks));
 
         let fits = |list: KeyList| list.unwrap(keys.as_ref()).is_ok();
-        if let Some(keys) = keys.as_ref().filter(|_| !w.key_store().list().is_some_and(fits)) {
+        if let Some(keys) = keys.as_ref().filter(|_| base.is_none() && !w.key_store().list().is_some_and(fits)) {
             w.keys.rekey(keys)?;
         }
         if let Way::Kept(_, found) = way {
             let (view, _) = w.views.view_of(|finder| finder.below(found.base, found.moment.lsn))?;
             w.rewind(view, found.moment.lsn, w.history_deadline())?;
         }
-        w.finish_clone()?;
-        w.record(Action::Restored, &log.calls.name(), None);
-        Ok(Volume::from(opened))
+        Ok(opened)
     }
 }
 

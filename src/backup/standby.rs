@@ -1,5 +1,6 @@
 //! The public handle of a volume that follows a bucket, and its thread.
 
+use crate::backup::promotion;
 use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::base::states::HistoryBreak;
@@ -14,15 +15,14 @@ use crate::engine::disk::control_socket::{self, ControlServer};
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family};
+use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::shipping::standby::Following;
-use crate::engine::writer::lifecycle::locking::OpenMode;
-use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::ErrorKind;
 use crate::error::refusal::Refusal;
-use crate::error::{OpenError, RemoteError};
+use crate::error::{NO_BACKUP_OF_FORK, OpenError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::condition_list::ConditionList;
-use crate::health::event::Action;
 use crate::health::facts::Facts;
 use crate::health::status::ProcessStatus;
 use crate::health::{Upstream, panics};
@@ -34,8 +34,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// The slots' directories are checked, and filled gaps written down, this often.
 const SLOT_CHECK: Duration = Duration::from_secs(5);
-/// A promotion claims this often, because the last owner may just be taking a term.
-const CLAIMS_MAX: usize = 4;
 
 /// A read-only copy of a volume that follows its backup: see [`Volume::follow`]. Dropping it stops following.
 #[derive(Debug)]
@@ -55,12 +53,14 @@ pub struct StandbyHealth {
     pub lsn: Lsn,
     /// The time of that state's commit, in whole seconds.
     pub committed: Option<SystemTime>,
-    /// The last time at which the bucket had nothing newer.
+    /// The last time at which the bucket had nothing newer, also of the named forks.
     pub level: Option<SystemTime>,
     /// Bytes of older log that have still to come.
     pub bytes_left: u64,
     /// Log that this volume had and the bucket's has not. It was discarded.
     pub dropped: Option<(Lsn, Lsn)>,
+    /// The same for its forks, with their names.
+    pub dropped_in_forks: Vec<(String, Lsn, Lsn)>,
     /// The last error, until a poll succeeds again.
     pub trouble: Option<String>,
     /// It follows no more, because another process has asked for that, or because its thread has panicked. After a panic
@@ -149,16 +149,17 @@ impl Volume {
     /// bucket are discarded. No key is needed.
     ///
     /// When this returns, any process can [join](Volume::join) the volume or [read](Volume::open_read_only) it. Older log
-    /// is read from the bucket until it has arrived.
+    /// is read from the bucket until it has arrived. The named forks are there once [`StandbyHealth::level`] is set.
     ///
     /// # Errors
-    /// [`RemoteError::Ahead`] if the directories hold a volume with commits of its own that nothing has replaced,
-    /// [`OpenError::ForksAtRisk`] if it might lose named forks, and the errors of a bucket and of [`Volume::create`].
+    /// [`Ahead`](crate::RemoteError::Ahead) if the directories hold a volume with commits of its own that nothing has
+    /// replaced, [`OpenError::ForksAtRisk`] if it might lose named forks, and the errors of a bucket and of
+    /// [`Volume::create`].
     pub fn follow(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Standby, BackupError> {
         let (at, signal) = (at.into(), Arc::<Signal>::default());
         Volume::end_lingering(&at, options);
         let following = Following::start(&at, &Calls(bucket.clone()), options)?;
-        signal.change(|state| enter(state, &following, None, None));
+        signal.change(|state| enter(state, &following, &ForkFollowers::default(), None, None));
         let (own, own_options) = (signal.clone(), options.clone());
         let thread = panics::spawn("quorate-standby", None, move || {
             panics::caught(|| run(following, &own, &own_options)).unwrap_or_else(|why| {
@@ -177,19 +178,20 @@ impl Volume {
     /// Those of [`Volume::open`]. The volume must be a standby that is not following just now.
     pub fn promote_alone(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
-        let upstream =
-            Volume::open_read_only(at.clone(), options)?.own_health().upstream.filter(|upstream| upstream.follows);
+        let reader = Volume::open_read_only(at.clone(), options)?;
+        let health = reader.own_health();
+        let upstream = health.upstream.filter(|upstream| upstream.follows);
         let upstream = upstream.ok_or_else(|| OpenError::Options("the volume is no standby: open it".into()))?;
-        open_promoted(&at, options, &upstream.url, None)
+        if reader.is_fork() {
+            return Err(OpenError::Options(NO_BACKUP_OF_FORK.into()));
+        } else if let Some(holder) = health.holder {
+            return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
+        }
+        let root = reader.inner.azs().map(FamilyPlace::root);
+        drop(reader);
+        root.map_or(Ok(()), |root| promotion::open_forks(&root, options, HistoryBreak::Promotion))?;
+        promotion::open(&at, options, &upstream.url, HistoryBreak::Promotion)
     }
-}
-
-fn open_promoted(at: &Placement, options: &Options, bucket: &str, end: Option<Lsn>) -> Result<Volume, OpenError> {
-    let opened = OpenVolume::open_as(at, options, OpenMode { is_clone: true, ..OpenMode::default() })?;
-    opened.writer.record(Action::Promoted, bucket, None);
-    let volume = Volume::from(opened);
-    volume.record_break(if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion });
-    Ok(volume)
 }
 
 impl Standby {
@@ -215,7 +217,7 @@ impl Standby {
 
     /// Makes the standby the volume's writer. It has every commit that counted as shipped, and the old writer is fenced
     /// when it next ships. `end` is the state that [`switch_over`](super::switch_over) has returned, if there was a
-    /// switch.
+    /// switch. Its named forks are promoted with it.
     ///
     /// The volume goes on with the backup, by [`Options::backup`]. Without that it has the default settings.
     ///
@@ -230,13 +232,11 @@ impl Standby {
         let backup = options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain));
         let options = options.backup(backup);
         Volume::check_backup(&options, !is_plain)?;
-        let is_outbid = |claimed: &Outcome<()>| matches!(claimed, Err(BackupError::Remote(RemoteError::Outbid { .. })));
-        (1..CLAIMS_MAX).fold(
-            following.claim(end),
-            |claimed, _| if is_outbid(&claimed) { following.claim(end) } else { claimed },
-        )?;
+        claim_family(&mut following, end)?;
+        let kind = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
+        promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, kind)?;
         drop(following);
-        let volume = open_promoted(&self.at, &options, self.bucket.name(), end)?;
+        let volume = promotion::open(&self.at, &options, self.bucket.name(), kind)?;
         volume.prove_ownership()?;
         Ok(volume)
     }
@@ -248,7 +248,14 @@ impl Drop for Standby {
     }
 }
 
-fn enter(state: &mut SignalState, following: &Following, level: Option<SystemTime>, trouble: Option<String>) {
+fn enter(
+    state: &mut SignalState,
+    following: &Following,
+    forks: &ForkFollowers,
+    level: Option<SystemTime>,
+    trouble: Option<String>,
+) {
+    let trouble = trouble.or_else(|| forks.trouble());
     let (last, mirror) = (following.last.as_ref().map(|last| last.position), &following.mirror);
     if state.level_at.is_none() || level != state.health.level {
         state.level_at = Some(Instant::now());
@@ -265,7 +272,8 @@ fn enter(state: &mut SignalState, following: &Following, level: Option<SystemTim
         lsn: last.map_or(mirror.end, |last| last.state),
         committed: last.map(|last| time_of(last.stamp.saturating_mul(1_000_000))),
         level,
-        bytes_left: mirror.bytes_left(),
+        bytes_left: mirror.bytes_left() + forks.bytes_left(),
+        dropped_in_forks: forks.dropped(),
         dropped: following.dropped,
         trouble,
         stopped: false,
@@ -279,6 +287,9 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
     let mut poll_at = Instant::now();
     let mut check_at = Instant::now() + SLOT_CHECK;
     let (mut level, mut trouble, mut server, mut has_filled) = (None, None, (0, None), true);
+    let mut forks = ForkFollowers::default();
+    // The last time at which the volume itself had everything.
+    let mut own_level = None;
     loop {
         if server.0 != following.mirror.shown.number && options.door {
             drop(server.1.take());
@@ -293,13 +304,17 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             }
             if is_due && following.poll()? {
                 return Ok(true);
-            } else if is_due {
-                level = following.is_level().then_some(begun).or(level);
-                if following.mirror.end > before {
+            }
+            // The list of forks counts only with the log that has their pins.
+            let has_forks_log = following.is_level() && forks.step(&following, is_due);
+            if is_due {
+                own_level = following.is_level().then_some(begun).or(own_level);
+                if following.mirror.end > before || has_forks_log {
                     backoff.reset();
                 }
                 poll_at = Instant::now() + backoff.advance();
             }
+            level = if forks.are_level() { own_level } else { level };
             let fills = following.fill()?;
             has_filled |= fills;
             // The superblocks are written in the step of the last frame, because a caller may stop once nothing is left.
@@ -307,7 +322,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             if !fills && std::mem::take(&mut has_filled) {
                 following.mirror.publish()?;
             }
-            Outcome::Ok(fills || following.mirror.code()?)
+            Outcome::Ok(fills || following.mirror.code()? || following.is_level() && forks.is_busy())
         };
         let stepped = step();
         if following.mirror.end > before {
@@ -315,7 +330,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
         }
         trouble = stepped.as_ref().err().map(BackupError::to_string);
         poll_at = if stepped.is_err() { Instant::now() + options.poll.1.max(Duration::from_secs(1)) } else { poll_at };
-        signal.publish(options, |state| enter(state, &following, level, trouble.clone()));
+        signal.publish(options, |state| enter(state, &following, &forks, level, trouble.clone()));
         let rest = if matches!(stepped, Ok(true)) {
             Duration::ZERO
         } else {
@@ -326,7 +341,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
         match stop {
             Some(Asker::Handle) => return Some(following),
             Some(Asker::OtherProcess) => {
-                drop((server, following));
+                drop((forks, server, following));
                 signal.change(|state| (state.health.stopped, state.health.trouble) = (true, None));
                 return None;
             }

@@ -125,9 +125,11 @@ impl DirectoryStore {
         for name in names {
             let path = self.path(name)?;
             or_none(fs::remove_file(&path))?;
-            if let Some(above) = path.parent().filter(|_| name.matches('/').count() > 1) {
+            for above in path.ancestors().take(name.matches('/').count()).skip(1) {
                 // This fails while the directory has other objects.
-                let _ = fs::remove_dir(above);
+                if fs::remove_dir(above).is_err() {
+                    break;
+                }
             }
         }
         Ok(())
@@ -161,6 +163,7 @@ fn could_be_own(name: &str) -> bool {
 /// Below its first directory the name of a backup's object has hexadecimal digits only, and perhaps `.end`. Nothing
 /// else may fail a list.
 fn is_foreign(name: &str) -> bool {
+    let name = name.strip_prefix("forks/").and_then(|fork| fork.split_once('/')).map_or(name, |(_, own)| own);
     let below = name.split_once('/').map_or("", |(_, below)| below);
     !below.trim_end_matches(".end").chars().all(|c| c == '/' || c.is_ascii_hexdigit())
 }

@@ -3,6 +3,7 @@
 #[cfg(any(feature = "backup-s3", feature = "backup-gcs", feature = "backup-azure"))]
 mod cloud;
 pub(crate) mod directory;
+pub(crate) mod forks;
 mod ssh;
 pub(crate) mod stream;
 mod trouble;
@@ -46,6 +47,8 @@ pub struct Bucket {
     name: Arc<str>,
     /// [`Bucket::url`] makes the same bucket of the name.
     is_url: bool,
+    /// The bucket of the family, if this one is a fork's.
+    root: Option<Arc<Bucket>>,
 }
 
 impl Bucket {
@@ -79,7 +82,7 @@ impl Bucket {
             }
             _ => cloud(scheme, host, path.trim_matches('/'))?,
         };
-        Ok(Bucket { store, name: url.trim_end_matches('/').into(), is_url: true })
+        Ok(Bucket { store, name: url.trim_end_matches('/').into(), is_url: true, root: None })
     }
 
     /// A directory whose file system has hard links. The first upload makes it, if the directory above is there.
@@ -96,7 +99,12 @@ impl Bucket {
         if url.len() > URL_MAX {
             return Err(refuse(&"the path is too long for a bucket; name a link to it"));
         }
-        Ok(Bucket { store: Arc::new(directory::DirectoryStore::new(whole)), name: url.into(), is_url: true })
+        Ok(Bucket {
+            store: Arc::new(directory::DirectoryStore::new(whole)),
+            name: url.into(),
+            is_url: true,
+            root: None,
+        })
     }
 
     /// A bucket at the other end of a byte stream, where [`serve`](crate::backup::serve) answers. `connect` is called
@@ -112,7 +120,7 @@ impl Bucket {
     /// A store of your own. Errors and [`Health`](crate::Health) call it by `name`, which is cut to 200 characters.
     pub fn new(name: &str, store: impl ObjectStore + 'static) -> Bucket {
         let name: String = name.chars().filter(|c| !c.is_control()).take(200).collect();
-        Bucket { store: Arc::new(store), name: name.into(), is_url: false }
+        Bucket { store: Arc::new(store), name: name.into(), is_url: false, root: None }
     }
 
     /// Its URL, or the name that it was given.

@@ -34,7 +34,7 @@ use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::placement::{Azs, az_health, cold_health, device_bytes};
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::workers::{Workers, start};
-use crate::engine::slot::{locks, possible_gaps, superblock_io};
+use crate::engine::slot::{fork_backup, locks, possible_gaps, superblock_io};
 use crate::engine::snapshots::find::StateFinder;
 use crate::engine::snapshots::{report, unshipped};
 use crate::error::{HistoryError, OpenError, ReadError, ReplaceError, Unknown};
@@ -121,7 +121,7 @@ pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, 
 
 /// The same, but a fork can read only its own pages, and does not count as in use.
 pub(crate) fn open_without_parent(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
-    let azs = Azs::open(&parent::place_after_reset(at, options)?, options.allow_volatile, options.allow_remote)?;
+    let mut azs = Azs::open(&parent::place_after_reset(at, options)?, options.allow_volatile, options.allow_remote)?;
     let workers = start(&azs, options)?;
     let highest_claims = || {
         let claims = workers.each(SlotSet::ALL, |_, dir| superblock_io::highest_claim(dir));
@@ -156,6 +156,7 @@ pub(crate) fn open_without_parent(at: &Placement, options: &Options) -> Result<R
     };
     let missing = missing(&*workers, &recovered, recovered.survey.ours());
     workers.finish_open();
+    fork_backup::inherit_note(&mut azs, &recovered.survey.geometry);
     let dirs = recovered.survey.own_dirs(&*workers);
     let mut volume = ReadOnlyVolume::new(recovered, settled, dirs, ReaderSlots::Real { workers, azs }, options)?;
     volume.reads.pages.reader.source.set_read_last(SlotSet::ALL.minus(volume.recovered.survey.ours()));
@@ -576,6 +577,7 @@ impl ReadOnlyVolume {
             upstream: r.survey.upstream().cloned(),
         };
         let azs = real.map(|(_, azs)| azs.only(r.survey.ours()));
+        let is_fork_of_standby = geometry.is_fork && health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let facts = Facts {
             // A writer that was running at the open, and has closed the volume since, has removed its lock files.
             is_unclosed: !r.clean
@@ -583,6 +585,8 @@ impl ReadOnlyVolume {
                 && azs.as_ref().is_some_and(|azs| locks::is_left(azs, health.epoch)),
             is_fenced: azs.as_ref().is_some_and(|azs| azs.backup.fence.is_some()),
             is_switching: azs.iter().flat_map(|azs| &azs.backup.fence).any(|fence| fence.is_switching()),
+            is_held: health.holder.is_some()
+                || is_fork_of_standby && azs.as_ref().is_some_and(fork_backup::is_parent_held),
             ..Facts::on_slots(&health)
         };
         let has_bucket = health.backup.is_some() || health.upstream.is_some();

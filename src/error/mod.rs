@@ -31,7 +31,8 @@ pub use upkeep::{ColdError, ReplaceError};
 pub use write::{CloseError, CommitId, Undecodable, Unknown, WriteError};
 
 /// Refuses the backup of a fork.
-pub(crate) const NO_BACKUP_OF_FORK: &str = "a fork cannot be backed up: clone it into a volume of its own first";
+pub(crate) const NO_BACKUP_OF_FORK: &str =
+    "a fork cannot be backed up alone: the backup and the standbys of its parent carry it, so name that volume";
 
 /// Names the process that has a volume open.
 pub(crate) fn describe_holder(pid: u32) -> String {

@@ -61,7 +61,7 @@ impl SideFacts {
         }
         let peers = self.settings.get(STALE_PEERS).into_iter().flat_map(|names| names.split(','));
         found.extend(of_stale_peers(&peers.map(|name| name.trim().into()).collect()));
-        // A standby has no backup of its own, and no files of forks.
+        // A standby has no backup of its own, and reports the forks that it fails to fetch.
         if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
             return found;
         }

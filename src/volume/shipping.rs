@@ -62,7 +62,7 @@ pub(super) fn begin(volume: &OpenVolume) {
     drop(backup_files::spread(azs));
     #[cfg(feature = "backup")]
     if let Some(backup) = w.options.backup.clone() {
-        use crate::engine::shipping::{error::BackupError, origin::OwnWriter, shipper::Shipper};
+        use crate::engine::shipping::{error::BackupError, forks::scheduler::ship_family, origin::OwnWriter};
         use crate::engine::slot::side::condition_files;
         use crate::health::condition::ConditionKind;
         use crate::health::panics;
@@ -74,10 +74,11 @@ pub(super) fn begin(volume: &OpenVolume) {
             let w = &origin.writer;
             // This backup goes on for one that has died. Where that cannot be written, the shipper fails at its note.
             drop(condition_files::set(&origin.azs, ConditionKind::BackupStopped, None));
-            let result = panics::caught(|| Shipper::new(&origin, &backup, note).run());
+            let result = panics::caught(|| ship_family(&origin, &backup, note, Default::default()));
             w.backup.shipper_ended(match result {
                 Ok(Ok(_)) if !w.tickets.is_over() => Ok(()),
                 Ok(Err(BackupError::Remote(e))) => Err(e),
+                Ok(Err(e @ BackupError::Fork { .. })) => Err(w.backup.late(&e.to_string())),
                 _ => Err(match w.tickets.ended() {
                     Some(why) => w.backup.late(&format!("this writer ships no more, because it has ended: {why}")),
                     None => w.backup.late("the backup has ended"),

@@ -4,6 +4,7 @@
 use crate::base::lsn::{Slot, SlotSet};
 use crate::base::time::micros_of;
 use crate::engine::checkpoint::retention::Retention;
+use crate::engine::slot::fork_backup::is_marked_left_out;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
@@ -118,7 +119,10 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Vec<String>)
         Ok(None) | Err(SettingsError::Away) => (),
         Err(e) => facts.settings_lost = Some(e.to_string()),
     }
-    facts.forks_missing = forks.into_iter().filter(|name| fork_places::bytes_of(azs, name) == 0).collect();
+    facts.forks_missing = forks
+        .into_iter()
+        .filter(|name| fork_places::bytes_of(azs, name) == 0 && !is_marked_left_out(azs, name))
+        .collect();
     let found = facts.conditions(health);
     health.conditions = in_order(std::mem::take(&mut health.conditions).into_iter().chain(found));
 }

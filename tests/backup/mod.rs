@@ -5,6 +5,7 @@ mod catching_up;
 mod conditions;
 mod costs;
 mod faulty_store;
+mod forks;
 mod known_failures;
 mod owners;
 mod pruning;

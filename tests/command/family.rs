@@ -175,20 +175,25 @@ fn cold_changes_the_form_of_forks_and_not_that_of_parents() {
 fn status_switch_and_promote_name_the_forks_that_a_backup_leaves_out() {
     let dir = common::dir();
     let (db, _) = &with_trial(dir.path());
+    ok(&["fork", db, "local", "--no-backup"]);
     let far = &text(&dir.path().join("far")).to_string();
     let bucket = &format!("file://{}", text(&dir.path().join("bucket")));
     ok(&["backup", "run", db, bucket, "--once", "--plain"]);
     let names_the_fork = |args: &[&str]| {
         let out = ok(&[args, &["--json"]].concat());
-        assert_eq!(json(out.lines().last().unwrap())["forks_left_out"], serde_json::json!(["trial"]), "{args:?}");
+        assert_eq!(json(out.lines().last().unwrap())["forks_left_out"], serde_json::json!(["local"]), "{args:?}");
     };
-    assert!(ok(&["backup", "status", db]).contains("the fork trial"));
+    assert!(ok(&["backup", "status", db]).contains("the fork local"));
     names_the_fork(&["backup", "status", bucket]);
     names_the_fork(&["switch", db]);
     // The fork stays in use on a parent that takes no writer.
-    ok(&["repair", db, "--fork", "trial"]);
+    ok(&["put", db, "t", "own", "2", "--fork", "local"]);
+    ok(&["repair", db, "--fork", "local"]);
     ok(&["follow", far, "--from", bucket, "--once"]);
     names_the_fork(&["promote", far]);
+    assert!(checked_causes(&[far]).iter().all(|cause| !cause.contains("local")));
+    ok(&["follow", db, "--from", bucket, "--once"]);
+    assert_eq!(ok(&["scan", db, "t", "--fork", "local"]), "old\t1\nown\t2\n");
 }
 
 #[test]

@@ -110,15 +110,17 @@ fn a_fork_whose_settings_are_damaged_may_be_protected() {
 }
 
 #[test]
-fn a_restored_volume_tells_that_its_forks_are_missing() {
+fn a_restore_names_the_forks_that_it_leaves_out_and_only_lost_ones_get_a_warning() {
     let dir = common::dir();
     let db = &volume(&dir);
     ok(&["fork", db, "trial"]);
-    fs::create_dir(dir.path().join("bucket")).unwrap();
+    ok(&["fork", db, "local", "--no-backup"]);
     let bucket = format!("file://{}", text(&dir.path().join("bucket")));
-    assert!(run(&["backup", "run", db, &bucket, "--once", "--plain"]).err.contains("they are not backed up"));
+    ok(&["backup", "run", db, &bucket, "--once", "--plain"]);
     let restored = text(&dir.path().join("restored")).to_string();
-    ok(&["restore", &bucket, &restored, "--wait"]);
+    assert!(run(&["restore", &bucket, &restored, "--wait"]).err.contains("the fork local is left out"));
+    ok(&["info", &restored, "--check"]);
+    (0..3).for_each(|az| fs::remove_dir_all(format!("{restored}/az-{az}/forks")).unwrap());
     assert!(ok(&["forks", &restored]).contains("its files are missing"));
     let verified = run(&["verify", &restored]);
     assert!(verified.code == 0 && verified.err.contains("trial --remove"), "{}", verified.err);

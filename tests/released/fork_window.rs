@@ -61,3 +61,17 @@ fn a_new_fork_takes_a_window_and_then_commits() {
         stored.ok(&["verify", "db"]);
     }
 }
+
+/// `holder/held` has no log at all.
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn forks_of_release_0_3_0_are_backed_up() {
+    let stored = Stored::extract(&vectors().join("fork_window/0.3.0.tar.gz"));
+    let bucket = &format!("file://{}/bucket", stored.0.path().display());
+    stored.ok(&["backup", "run", "db", bucket, "--once"]);
+    stored.ok(&["restore", bucket, "new"]);
+    for fork in ["closed", "parent/child", "killed", "rewound", "holder/held"] {
+        let [old, new] = ["db", "new"].map(|volume| stored.ok(&["scan", volume, "notes", "--fork", fork]));
+        assert_eq!(old, new, "{fork}");
+    }
+}

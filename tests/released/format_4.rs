@@ -2,6 +2,7 @@
 //! stored them.
 
 use super::data::{Stored, vectors};
+use crate::command::{ok, text};
 use quorate::{HistoryBreak, Keys, Options, Volume};
 
 #[test]
@@ -21,5 +22,25 @@ fn stored_volumes_keep_their_breaks_and_settings() {
         }
         let settings: serde_json::Value = serde_json::from_str(&stored.ok(&["settings", "rewound", "--json"])).unwrap();
         assert_eq!([&settings["server_options"], &settings["stale_peers"]], ["-c 'cluster_name=a b'", "slot:far"]);
+    }
+}
+
+/// `write_forks.sh` beside that script has stored them.
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn stored_buckets_with_forks_are_read_restored_and_followed_without_a_key() {
+    for archive in ["bucket-with-forks-plain.tar.gz", "bucket-with-forks-encrypted.tar.gz"] {
+        let stored = Stored::extract(&vectors().join("format_4").join(archive));
+        let bucket = &format!("file://{}/bucket", text(stored.0.path()));
+        let status: serde_json::Value = serde_json::from_str(&ok(&["backup", "status", bucket, "--json"])).unwrap();
+        assert_eq!(status["forks"], serde_json::json!(["trial", "trial/inner"]));
+        assert_eq!(status["forks_left_out"], serde_json::json!(["local"]));
+        ok(&["backup", "verify", bucket]);
+        ok(&["follow", text(&stored.0.path().join("far")), "--from", bucket, "--once"]);
+        assert!(stored.ok(&["backup", "drill", "far"]).contains("\nfork trial/inner: "));
+        stored.ok(&["restore", bucket, "new"]);
+        for place in [bucket, "far", "new"] {
+            assert_eq!(stored.ok(&["scan", place, "notes", "--fork", "trial/inner"]), "a\troot\nb\ttrial\nc\tinner\n");
+        }
     }
 }

@@ -44,26 +44,35 @@ fn a_former_writer_follows_only_with_forks_that_the_bucket_holds() {
         let is_blamed = Arc::new(AtomicBool::new(false));
         let blamed = is_blamed.clone();
         let note = move |event: &Event| _ = blamed.fetch_or(matches!(event, Event::BackupFailed), Ordering::SeqCst);
-        let old = Volume::create(near.clone(), &options.clone().backup(backup.clone()).on_event(note)).unwrap();
+        let shipping = options.clone().backup(backup.clone()).on_event(note);
+        let old = Volume::create(near.clone(), &shipping).unwrap();
         drop(write(&old, 1));
         old.create_fork("shipped", None).unwrap();
         write(&old, 2).wait_shipped(PATIENCE).unwrap();
+        old.close().unwrap();
+        let old = Volume::open(near.clone(), &options).unwrap();
         let new = follow(&far).unwrap().promote(None).unwrap();
         old.create_fork("unshipped", None).unwrap();
+        old.close().unwrap();
+        let old = Volume::open(near.clone(), &shipping).unwrap();
         assert!(old.sync().wait_shipped(PATIENCE).is_err());
         drop(old);
         assert!(!is_blamed.load(Ordering::SeqCst), "a fence is no fault of the bucket");
 
         let Err(BackupError::Open(OpenError::ForksAtRisk(names))) = follow(&near) else { panic!("it follows") };
-        assert_eq!(names, ["shipped", "unshipped"][usize::from(keys.is_none())..]);
+        assert_eq!(names, ["unshipped"]);
         assert_eq!([in_fork(&near, "shipped"), in_fork(&near, "unshipped")], [1, 2]);
         let fenced = Volume::open_read_only(near.clone(), &options).unwrap();
         names.iter().for_each(|name| fenced.remove_fork(name, &options).unwrap());
         assert!(fenced.remove_fork("unshipped", &options).is_err(), "only its pin is left, and that stays");
         let last = write(&new, 3);
         last.wait_shipped(PATIENCE).unwrap();
-        assert!(follow(&near).unwrap().wait(PATIENCE, |health| health.lsn >= last.lsn() && health.bytes_left == 0));
-        assert!(keys.is_some() || in_fork(&near, "shipped") == 1);
+        assert!(
+            follow(&near)
+                .unwrap()
+                .wait(PATIENCE, |health| health.lsn >= last.lsn() && health.level.is_some() && health.bytes_left == 0)
+        );
+        assert_eq!(in_fork(&near, "shipped"), 1);
 
         // A switch discards nothing, so all forks stay.
         new.create_fork("switched", None).unwrap();

@@ -29,6 +29,7 @@ const ENCRYPT: CommandTrait = Feature("encrypt", cfg!(feature = "encrypt"));
 const SIM: CommandTrait = Feature("sim", cfg!(feature = "sim"));
 
 pub const OPENS_NO_VOLUME: &str = "--fork is for commands that open a volume; `quorate fork` makes a fork";
+const HAS_FORKS: &str = "the command works on a backup with all its forks: leave --fork out";
 const FORK_NOT_MOVED: &str =
     "a fork lies in its parent's directories, and cannot be moved; `quorate clone` copies it elsewhere";
 
@@ -107,12 +108,12 @@ pub const GROUPS: &[(&str, &[CommandRow])] = &[
     ("Backups and standbys", &[
         ("backup", &[]),
         ("backup run", &[MayDestroy]),
-        ("backup status", &[NoKey]),
-        ("backup verify", &[NoKey]),
-        ("backup drill", &[]),
+        ("backup status", &[NoKey, NoFork(HAS_FORKS)]),
+        ("backup verify", &[NoKey, NoFork(HAS_FORKS)]),
+        ("backup drill", &[NoFork(HAS_FORKS)]),
         ("backup stop", &[NoKey, Destroys("end the backup")]),
         ("backup serve", &[NoKey]),
-        ("restore", &[OnlyReads]),
+        ("restore", &[OnlyReads, NoFork(HAS_FORKS)]),
         ("follow", &[NoKey, NoFork(OPENS_NO_VOLUME), MayDestroy]),
         ("switch", &[]),
         ("promote", &[NoKey]),

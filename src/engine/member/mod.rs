@@ -26,6 +26,7 @@ use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::engine::reader::parent::base_of;
 use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::open::{fence_check, recover};
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::Writer;
@@ -102,6 +103,30 @@ impl Membership {
         options: &Options,
         publish: fn(OpenVolume) -> Arc<OpenVolume>,
     ) -> Result<Arc<Membership>, OpenError> {
+        Membership::join_as(at, options, publish, true, None)
+    }
+
+    /// Joins a fork to read its log. The fork does not count as in use. `root` has the keys of its family.
+    #[cfg(feature = "backup")]
+    pub fn join_without_parent(
+        at: Placement,
+        options: &Options,
+        root: &KeyStore,
+    ) -> Result<Arc<Membership>, OpenError> {
+        match Membership::join_as(at.clone(), options, Arc::new, false, None) {
+            // A writer whose keys another process has changed has only the new data key.
+            Err(OpenError::Key(_)) => Membership::join_as(at, options, Arc::new, false, Some(root)),
+            joined => joined,
+        }
+    }
+
+    fn join_as(
+        at: Placement,
+        options: &Options,
+        publish: fn(OpenVolume) -> Arc<OpenVolume>,
+        reads_parent: bool,
+        known: Option<&KeyStore>,
+    ) -> Result<Arc<Membership>, OpenError> {
         options.check_limit()?;
         if options.rescue {
             return Err(OpenError::Options("a rescue or a branch cannot be joined: open it for reading".into()));
@@ -109,6 +134,7 @@ impl Membership {
         let options = options.clone().caretaker(false);
         let azs = Azs::open(&at, options.allow_volatile, options.allow_remote)?;
         let workers = start(&azs, &options)?;
+        known.inspect(|known| workers.key_store.copy_keys(known));
         let follow = || Follower::new(&*workers, &recover(&*workers)?, &options);
         let follower = (1..TRIES).fold(follow(), |result, _| match result {
             Ok(_) | Err(FollowError::Open(OpenError::Key(_))) => result,
@@ -119,12 +145,10 @@ impl Membership {
             FollowError::Read(e) => e.into(),
             other => refusal(other.to_string()),
         })?;
-        follower.reads.base.store(base_of(
-            &follower.reads.pages.reader.geometry(),
-            &azs,
-            &workers.key_store,
-            &options,
-        )?);
+        if reads_parent {
+            let geometry = follower.reads.pages.reader.geometry();
+            follower.reads.base.store(base_of(&geometry, &azs, &workers.key_store, &options)?);
+        }
         if options.tier.is_some() {
             directories::check_writable(&azs)?;
         }

@@ -269,6 +269,12 @@ impl RemoteLog {
         Ok(piece.header.clone())
     }
 
+    /// Fails if this is the backup of a fork, which is of no use alone.
+    pub fn check_is_root(&self) -> Remote<()> {
+        let why = "is the backup of a fork: name that of its volume, without `/forks/` and the rest";
+        if self.line.geometry.is_fork { Err(RemoteError::Url(format!("{} {why}", self.calls.name()))) } else { Ok(()) }
+    }
+
     /// The position of the next piece.
     pub fn end(&self) -> Lsn {
         self.spans.last().map_or(Lsn::NONE, |span| span.to)

@@ -3,6 +3,7 @@
 
 pub(crate) mod calls;
 pub(crate) mod fallback;
+pub(crate) mod fork_list;
 pub(crate) mod log;
 pub(crate) mod objects;
 #[cfg(feature = "backup")]

@@ -5,6 +5,7 @@
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::superblock::{Geometry, geometry_is_sane};
+use crate::engine::remote::fork_list::{self, ListedFork};
 use crate::error::Undecodable;
 use bytes::{Buf, BufMut};
 use uuid::Uuid;
@@ -24,6 +25,8 @@ pub const MARK: &[u8] = b"QUORMARK";
 /// The most bytes of a claim or a line.
 pub const OBJECT_MAX: u64 = 8 << 20;
 const VERSION: u32 = 1;
+/// The version of a line of a fork, or with forks. Release 0.3.0 refuses it, and so promotes no volume without its forks.
+const WITH_FORKS: u32 = 2;
 
 /// The name of a claim, a line, a drill or a step of the clock.
 pub fn numbered(prefix: &str, number: u64) -> String {
@@ -69,17 +72,27 @@ impl std::fmt::Display for PieceName {
 
 /// Puts magic, checksum and version before the fields.
 pub fn framed(magic: &[u8; 8], fields: &[u8]) -> Vec<u8> {
-    let checked = [&VERSION.to_le_bytes(), fields].concat();
+    framed_as(VERSION, magic, fields)
+}
+
+fn framed_as(version: u32, magic: &[u8; 8], fields: &[u8]) -> Vec<u8> {
+    let checked = [&version.to_le_bytes(), fields].concat();
     [magic, &crc32fast::hash(&checked).to_le_bytes()[..], &checked].concat()
 }
 
 /// The fields of an object, or what is wrong with it.
 pub fn unframed<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<&'a [u8], &'static str> {
+    unframed_up_to(VERSION, magic, bytes).map(|(_, fields)| fields)
+}
+
+/// The same with its version.
+fn unframed_up_to<'a>(newest: u32, magic: &[u8; 8], bytes: &'a [u8]) -> Result<(u32, &'a [u8]), &'static str> {
     let mut rest = bytes.strip_prefix(magic).filter(|rest| rest.len() >= 8).ok_or("it is no object of a backup")?;
     if rest.get_u32_le() != crc32fast::hash(rest) {
         return Err("its checksum is wrong");
     }
-    if rest.get_u32_le() == VERSION { Ok(rest) } else { Err("a later release has written it") }
+    let version = rest.get_u32_le();
+    if (VERSION..=newest).contains(&version) { Ok((version, rest)) } else { Err("a later release has written it") }
 }
 
 /// The next `N` numbers. None is as large as the limit of addresses.
@@ -179,6 +192,7 @@ pub struct Line {
     pub branches: Vec<(u64, u64)>,
     /// The seconds for which states are kept, if a user has named them.
     pub keep: Option<u64>,
+    pub forks: Vec<ListedFork>,
 }
 
 impl Line {
@@ -203,27 +217,36 @@ impl Line {
         put_numbers(&mut out, &[self.spans.len() as u64, self.branches.len() as u64]);
         self.spans.iter().for_each(|span| put_numbers(&mut out, &[span.term, span.from.0, span.to.0]));
         self.branches.iter().for_each(|(term, age)| put_numbers(&mut out, &[*term, *age]));
+        let version = if g.is_fork || !self.forks.is_empty() { WITH_FORKS } else { VERSION };
+        if version == WITH_FORKS {
+            put_numbers(&mut out, &[g.is_fork.into()]);
+            fork_list::encode(&self.forks, &mut out);
+        }
         put_numbers(&mut out, self.keep.as_slice());
-        let bytes = framed(Line::MAGIC, &out);
+        let bytes = framed_as(version, Line::MAGIC, &out);
         Undecodable::unless(Line::decode(&bytes).is_ok(), "the lineage of a backup").map(|()| bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Line, &'static str> {
-        Line::of(unframed(Line::MAGIC, bytes)?).ok_or("it is no line")
+        let (version, fields) = unframed_up_to(WITH_FORKS, Line::MAGIC, bytes)?;
+        Line::of(version, fields).ok_or("it is no line")
     }
 
-    fn of(mut rest: &[u8]) -> Option<Line> {
+    fn of(version: u32, mut rest: &[u8]) -> Option<Line> {
         let (volume, log, [page, block, pg_size]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
         let (page_size, block_size) = (page.try_into().ok()?, block.try_into().ok()?);
-        let geometry = Geometry { volume, log, page_size, block_size, pg_size, is_fork: false };
         let [term, promoted, horizon, pruned, begun, spans, branches] = take_numbers(&mut rest)?;
         let span = |[term, from, to]: [u64; 3]| Span { term, from: Lsn(from), to: Lsn(to) };
         let spans: Vec<Span> = (0..spans).map(|_| take_numbers(&mut rest).map(span)).collect::<Option<_>>()?;
         let branches = (0..branches).map(|_| take_numbers(&mut rest).map(<(u64, u64)>::from)).collect::<Option<_>>()?;
+        let is_fork = version == WITH_FORKS && take_numbers(&mut rest)? == [1];
+        let forks = if version == WITH_FORKS { fork_list::decode(&mut rest)? } else { Vec::new() };
+        let geometry = Geometry { volume, log, page_size, block_size, pg_size, is_fork };
         let keep = if rest.is_empty() { None } else { Some(take_numbers::<1>(&mut rest)?[0]) };
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);
-        let line = Line { term, geometry, promoted, horizon: Lsn(horizon), pruned, begun, spans, branches, keep };
+        let line =
+            Line { term, geometry, promoted, horizon: Lsn(horizon), pruned, begun, spans, branches, keep, forks };
         (is_ordered && rest.is_empty() && geometry_is_sane(&geometry)).then_some(line)
     }
 }
@@ -254,6 +277,7 @@ mod tests {
                 spans,
                 branches: vec![],
                 keep: None,
+                forks: vec![],
             }
         };
         assert_eq!([1, 2].map(|term| line(term).encode().is_ok()), [true, false]);

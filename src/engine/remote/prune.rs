@@ -6,9 +6,12 @@ use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::remote::Remote;
 use crate::engine::remote::calls::{Calls, PAGE};
-use crate::engine::remote::log::RemoteLog;
-use crate::engine::remote::objects::{Line, PIECES, PieceName};
+use crate::engine::remote::fork_list::{ForkState, ListedFork};
+use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::remote::objects::{CLAIMS, CLOCK_STEPS, DRILLS, LINES, Line, PIECES, PieceName, number_of};
 use crate::engine::remote::piece::PieceHeader;
+use std::collections::BTreeSet;
+use uuid::Uuid;
 
 /// The log that the states from a horizon on need.
 pub struct Needed(Vec<EpochEntry>);
@@ -84,4 +87,48 @@ pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) ->
 
 fn is_close(line: &Line, name: PieceName) -> bool {
     line.spans.iter().any(|span| span.to == name.from && span.term <= name.term)
+}
+
+/// Whether the bucket has objects of a fork. Its claims come first, and go last.
+pub fn has_fork(calls: &Calls, id: Uuid) -> Remote<bool> {
+    Ok(log::highest(&Calls(calls.0.of_fork(id)), CLAIMS)? > 0)
+}
+
+/// Deletes the backups of the forks that have expired, with those of their forks. Returns the number of objects.
+pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> Remote<u64> {
+    let mut waiting: Vec<Uuid> =
+        list.iter().filter(|fork| fork.state == ForkState::Expired).map(|fork| fork.id).collect();
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    while let Some(id) = waiting.pop() {
+        let fork = Calls(calls.0.of_fork(id));
+        match log::newest_line(&fork) {
+            Err(e) if e.is_damage() => (),
+            line => {
+                waiting.extend(line?.iter().flat_map(|line| &line.forks).map(|it| it.id).filter(|id| seen.insert(*id)))
+            }
+        }
+        found.push(fork);
+    }
+    // A line goes after the forks that it lists, so the next try finds the rest.
+    found.iter().rev().map(delete_all).sum()
+}
+
+fn delete_all(calls: &Calls) -> Remote<u64> {
+    let mut count = 0;
+    for prefix in [LINES, PIECES, DRILLS, CLOCK_STEPS, CLAIMS] {
+        let mut names = Vec::new();
+        calls.list_on(prefix, "", |name, _| {
+            if number_of(prefix, name).is_some() || PieceName::parse(name).is_some() {
+                names.push(name.to_string());
+                count += 1;
+            }
+            if names.len() >= PAGE {
+                calls.remove(&std::mem::take(&mut names))?;
+            }
+            Ok(true)
+        })?;
+        calls.remove(&names)?;
+    }
+    Ok(count)
 }

@@ -1,6 +1,7 @@
 //! A drill: makes a state from the bucket alone, reads random pages of it, and leaves a proof there.
 
 use crate::base::lsn::{Lsn, PageId};
+use crate::base::page::Page;
 use crate::config::options::Options;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::remote::calls::Calls;
@@ -40,13 +41,13 @@ pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) 
     let open = states.open(state)?;
     let view = open.view()?;
     let changed = view.map()?.current.sorted(Lsn::MAX).last().map_or(0, |(page, _)| page.0 + 1);
-    let ids = open.next_page.max(changed);
+    let ids = open.next_page.max(changed).max(view.reads().base().map_or(0, |base| base.marks().end));
     // One id of each thousandth, so a small volume is read whole.
     let (step, mut count) = (ids.div_ceil(PAGES).max(1), 0);
     for first in (0..ids).step_by(step as usize) {
         let page = PageId(first + getrandom::u64().unwrap_or(0) % step);
-        let stored = or_none(view.read(page))?;
-        if own.map(|own| or_none(own.read(page))).transpose()?.is_some_and(|own| own.as_deref() != stored.as_deref()) {
+        let stored = read(&view, page)?;
+        if own.map(|own| read(own, page)).transpose()?.is_some_and(|own| own.as_deref() != stored.as_deref()) {
             return Err(BackupError::Differs { page, lsn: state.lsn });
         }
         count += u64::from(stored.is_some());
@@ -55,8 +56,12 @@ pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) 
     Ok(Drilled { pages: count, no_proof })
 }
 
-fn or_none<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
-    match read {
+/// None if there is no such page, or a fork that is read without its parent inherits it.
+fn read(view: &ReadPoint, page: PageId) -> Result<Option<Page>, ReadError> {
+    match view.read(page) {
+        Err(ReadError::Closed) if view.reads().pages.reader.geometry().is_fork && view.reads().check_open().is_ok() => {
+            Ok(None)
+        }
         Err(ReadError::NoSuchPage(_)) => Ok(None),
         other => other.map(Some),
     }

@@ -60,6 +60,14 @@ pub enum BackupError {
     /// The volume could not be closed.
     #[error(transparent)]
     Close(#[from] CloseError),
+    /// The work on a named fork has failed.
+    #[error("fork {name}: {cause}")]
+    Fork {
+        /// `NAME`, or `PARENT/NAME` for the fork of a fork.
+        name: String,
+        /// Its error.
+        cause: Box<BackupError>,
+    },
 }
 
 impl BackupError {
@@ -77,7 +85,45 @@ impl BackupError {
             Self::Unsettled(_) | Self::SwitchUnfinished(_) => ErrorKind::OutcomeUnknown,
             Self::Mismatch(_) | Self::Differs { .. } => ErrorKind::Damaged,
             Self::NotKept(_) => ErrorKind::NotFound,
+            Self::Fork { cause, .. } => cause.kind(),
         }
+    }
+
+    pub(crate) fn of_fork(self, fork: &str) -> BackupError {
+        match self {
+            Self::Fork { name, cause } => Self::Fork { name: format!("{fork}/{name}"), cause },
+            cause => Self::Fork { name: fork.into(), cause: Box::new(cause) },
+        }
+    }
+
+    /// The error of the bucket, also that of a fork.
+    pub(crate) fn of_bucket(&self) -> Option<&RemoteError> {
+        match self {
+            Self::Remote(e) => Some(e),
+            Self::Fork { cause, .. } => cause.of_bucket(),
+            _ => None,
+        }
+    }
+
+    /// No first upload has finished.
+    pub(crate) fn is_without_state(&self) -> bool {
+        matches!(self, Self::Remote(RemoteError::NoBackup { .. } | RemoteError::Seeding { .. }))
+    }
+
+    /// The error for a fork whose backup is known to have had a state.
+    pub(crate) fn into_loss(self) -> BackupError {
+        match self {
+            Self::Remote(RemoteError::NoBackup { bucket } | RemoteError::Seeding { bucket }) => {
+                RemoteError::Lost { bucket, object: "with the fork's log".into() }.into()
+            }
+            other => other,
+        }
+    }
+
+    pub(crate) fn too_deep() -> BackupError {
+        let most = super::forks::DEPTH_MAX;
+        OpenError::Placement(format!("a backup has at most {most} levels of forks; make deeper ones with --no-backup"))
+            .into()
     }
 }
 

@@ -2,11 +2,12 @@
 //!
 //! A [`shipper`] reads the log of its [`origin`], and the [`cutter`] makes pieces of it. [`states`] finds a state in a
 //! bucket, and a [`drill`] reads one. A [`mirror`] writes a bucket's log to six slots, for a restore or for a
-//! [`standby`].
+//! [`standby`]. [`forks`] does the same for a volume's named forks.
 
 pub(crate) mod cutter;
 pub(crate) mod drill;
 pub(crate) mod error;
+pub(crate) mod forks;
 pub(crate) mod judge;
 pub(crate) mod mirror;
 pub(crate) mod origin;

@@ -11,6 +11,7 @@ use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
@@ -22,15 +23,24 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// The longest wait for a writer's answer to a note.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// How often a member asks its caller whether to finish.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The longest wait until a member sees the commits that a writer has acknowledged.
+const SEEN_MAX: Duration = Duration::from_secs(30);
+/// The longest wait for a proof that the newest commits stay.
+const PROVED_MAX: Duration = Duration::from_secs(1);
+/// The cache of a member that only ships.
+pub const MEMBER_CACHE: u64 = 8 << 20;
+
 /// The task of a shipper.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Order {
+    #[default]
     GoOn,
     /// Ship the rest, and end.
     Finish,
@@ -45,6 +55,8 @@ pub trait Origin {
     /// The end of the last acknowledged MTR.
     fn durable(&self) -> Outcome<Lsn>;
     fn view(&self) -> ReadPoint;
+    /// The forks whose states it holds now. Their pins may not be durable yet.
+    fn named_forks(&self) -> Vec<(Uuid, String)>;
     fn order(&self) -> Order;
     /// A caller waits until the log up to here is shipped.
     fn wanted(&self) -> Lsn;
@@ -83,6 +95,10 @@ impl Origin for OwnWriter {
 
     fn view(&self) -> ReadPoint {
         self.writer.view()
+    }
+
+    fn named_forks(&self) -> Vec<(Uuid, String)> {
+        self.writer.timeline.retention().named_forks().collect()
     }
 
     fn order(&self) -> Order {
@@ -133,11 +149,13 @@ impl Origin for OwnWriter {
 }
 
 pub struct JoinedOrigin<'a> {
-    pub member: &'a Membership,
-    pub azs: Azs,
-    pub is_done: &'a dyn Fn() -> bool,
+    member: &'a Membership,
+    azs: Azs,
+    order: &'a dyn Fn() -> Order,
+    /// Set for a fork, whose directories may be removed or become those of another fork.
+    fork: Option<&'a FamilyPlace>,
     /// The last note, and the epoch whose writer has it.
-    pub told: RefCell<Option<(BackupNote, u64)>>,
+    told: RefCell<Option<(BackupNote, u64)>>,
 }
 
 /// Fails if a process writes the volume and does not answer.
@@ -164,12 +182,31 @@ pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, 
     vdl.map(Some).map_err(|why| format!("{holder} writes the volume, and cannot be told: {why}"))
 }
 
-impl JoinedOrigin<'_> {
+impl<'a> JoinedOrigin<'a> {
+    pub fn new(member: &'a Membership, azs: Azs, order: &'a dyn Fn() -> Order, fork: Option<&'a FamilyPlace>) -> Self {
+        JoinedOrigin { member, azs, order, fork, told: RefCell::default() }
+    }
+
+    /// Calls `ship` once the member shows `least`. Fails if it has left out commits that may have been acknowledged.
+    pub fn ship_settled(&self, least: Lsn, ship: impl FnOnce() -> Outcome<Lsn>) -> Outcome<Lsn> {
+        self.member.wait_until(least, SEEN_MAX)?;
+        // A running writer soon proves its last commits. Otherwise they are reported below.
+        drop(self.member.unsettled().map(|unsettled| self.member.wait_until(unsettled.visible, PROVED_MAX)));
+        let shipped = ship()?;
+        self.member.unsettled().map_or(Ok(shipped), |unsettled| Err(BackupError::Unsettled(unsettled)))
+    }
+
+    /// Calls `work`, unless the directories are no longer this volume's.
+    fn if_here<T>(&self, work: impl FnOnce() -> T) -> Outcome<Option<T>> {
+        let Some(place) = self.fork else { return Ok(Some(work())) };
+        Ok(place.hold(self.reader().geometry().log)?.map(|_turn| work()))
+    }
+
     /// A writer reads the files at its open, and may just have missed the last note.
     fn tell_new_writer(&self) {
         let epoch = self.member.follower.history().last().epoch;
         if let Some((note, told)) = self.told.borrow_mut().as_mut().filter(|(_, told)| *told != epoch)
-            && tell_writer(&self.azs, Some(note)).is_ok()
+            && matches!(self.if_here(|| tell_writer(&self.azs, Some(note))), Ok(Some(Ok(_))))
         {
             *told = epoch;
         }
@@ -190,7 +227,7 @@ impl Origin for JoinedOrigin<'_> {
     }
 
     fn durable(&self) -> Outcome<Lsn> {
-        if (self.is_done)() {
+        if self.order() == Order::Finish {
             // The member may not have looked since the last writer came and went.
             self.member.read_to_end();
         }
@@ -211,8 +248,13 @@ impl Origin for JoinedOrigin<'_> {
         self.member.view().0
     }
 
+    fn named_forks(&self) -> Vec<(Uuid, String)> {
+        // It fails only after the member has left.
+        self.member.follower.look_back(|finder| Ok(finder.past.named_forks().collect())).unwrap_or_default()
+    }
+
     fn order(&self) -> Order {
-        if (self.is_done)() { Order::Finish } else { Order::GoOn }
+        (self.order)()
     }
 
     fn wanted(&self) -> Lsn {
@@ -232,16 +274,18 @@ impl Origin for JoinedOrigin<'_> {
 
     fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
         if is_own {
-            let written = backup_files::write(&self.azs, note);
+            let written = self.if_here(|| backup_files::write(&self.azs, note));
             *self.told.borrow_mut() = Some((note.clone(), 0));
             self.tell_new_writer();
-            written?;
+            written?.transpose()?;
         }
         Ok(())
     }
 
     fn report(&self, event: Event) {
-        self.member.options.deliver(event);
+        if !matches!(self.if_here(|| ()), Ok(None)) {
+            self.member.options.deliver(event);
+        }
     }
 
     fn is_awaited(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The loop of a backup: it waits for log, ships it when the objective demands it, and takes a term when it has none.
 //! Deleting and drills run beside it, so that they delay no piece.
 
+mod fork_list;
 mod free_space;
 mod presence;
 mod term;
@@ -19,6 +20,7 @@ use crate::engine::remote::owner::Owner;
 use crate::engine::remote::piece::{LOG_MAX, Position};
 use crate::engine::shipping::cutter::{CutPiece, Cutter, Label};
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::scheduler::Family;
 use crate::engine::shipping::origin::{Order, Origin};
 use crate::engine::shipping::{Outcome, drill, wall_seconds};
 use crate::engine::slot::side::condition_files;
@@ -28,6 +30,7 @@ use crate::error::older_releases::NOT_DELETED;
 use crate::health::condition::ConditionKind;
 use crate::health::event::Event;
 use crate::health::panics;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -40,6 +43,8 @@ const PIECES_MAX: u64 = 256;
 const FENCE_CHECK_EVERY: Duration = SECOND;
 /// A busy owner checks this often whether its line is still there.
 const LINE_CHECK: Duration = Duration::from_secs(600);
+/// An idle shipper checks this often whether the uploads of its forks have news for it.
+const FORK_CHECK: Duration = Duration::from_millis(500);
 /// A backup that is to end ships up to the log's end this often, to get a state that can be restored.
 const LAST_PASSES: u32 = 8;
 
@@ -53,6 +58,8 @@ pub struct Shipper<'a> {
     origin: &'a dyn Origin,
     backup: Backup,
     calls: Calls,
+    family: &'a Arc<Family>,
+    forks: fork_list::KnownForks,
     note: BackupNote,
     /// The end of the bucket's log, once the bucket was read.
     position: Option<Position>,
@@ -92,11 +99,13 @@ fn due_after(rpo: Duration, upload: Duration) -> Duration {
 }
 
 impl<'a> Shipper<'a> {
-    pub fn new(origin: &'a dyn Origin, backup: &Backup, note: BackupNote) -> Shipper<'a> {
+    pub fn new(origin: &'a dyn Origin, backup: &Backup, note: BackupNote, family: &'a Arc<Family>) -> Shipper<'a> {
         Shipper {
             origin,
             backup: backup.clone(),
             calls: Calls(backup.bucket.clone()),
+            family,
+            forks: Default::default(),
             note,
             position: None,
             uncounted: None,
@@ -168,6 +177,11 @@ impl<'a> Shipper<'a> {
             since.map_or(Duration::ZERO, |since| due_after(self.backup.rpo, self.upload).saturating_sub(now - since));
         if order == Order::Finish {
             self.ship_rest(durable)?;
+            self.list_forks()?;
+            if !self.origin.reader().geometry().is_fork {
+                self.family.finish(|| self.origin.order() == Order::Quit);
+                self.list_forks()?;
+            }
             self.write_end_marker()?;
             self.reap(self.origin.is_awaited())?;
             if self.origin.is_awaited() {
@@ -175,10 +189,12 @@ impl<'a> Shipper<'a> {
             }
             return Ok(true);
         } else if bytes == 0 && self.uncounted.is_none() {
+            self.list_forks()?;
             self.idle(durable)?;
             *since = Some(Instant::now());
-        } else if left.is_zero() || wanted > end {
+        } else if left.is_zero() || wanted > end || self.do_forks_wait() {
             self.ship(durable, true)?;
+            self.list_forks()?;
             *since = Some(now);
         } else if bytes >= LOG_MAX {
             self.ship(durable, false)?;
@@ -193,7 +209,9 @@ impl<'a> Shipper<'a> {
         match self.unmarked.map(|since| quiet.saturating_sub(since.elapsed())) {
             Some(Duration::ZERO) => self.write_end_marker()?,
             left => {
-                self.origin.wait_for_log(durable, left.unwrap_or(if self.chores.is_empty() { NEVER } else { SECOND }))
+                let left = left.unwrap_or(if self.chores.is_empty() { NEVER } else { SECOND });
+                let has_forks = self.forks.listed.iter().any(|fork| fork.is_carried());
+                self.origin.wait_for_log(durable, if has_forks { left.min(FORK_CHECK) } else { left })
             }
         }
         Ok(())

@@ -8,7 +8,6 @@ use crate::config::placement::Placement;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::{ColdSetting, Geometry};
-use crate::engine::recovery::forks_kept;
 use crate::engine::recovery::recover::recover;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::remote::calls::Calls;
@@ -16,6 +15,8 @@ use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{CLAIMS, LINES, MARK, PieceName, Purpose, end_of_term, numbered};
 use crate::engine::remote::owner::{self, Claimed};
 use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::mirror::{Mirror, Target};
 use crate::engine::shipping::states::StoredState;
 use crate::engine::shipping::{Outcome, judge};
@@ -29,19 +30,23 @@ use crate::error::{OpenError, RemoteError};
 use crate::health::Upstream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use uuid::Uuid;
 
 /// One poll in this many that find nothing also looks for a new term. The mark that closes a term may be deleted.
 const FENCE_CHECK_EVERY: u64 = 60;
 /// So does a poll that comes this much too late. The next piece may have come and been lost meanwhile.
 const LATE: Duration = Duration::from_secs(1);
 
+/// A promotion claims this often, because the last owner may just be taking a term.
+const CLAIMS_MAX: usize = 4;
+
 pub struct Following<F = Workers> {
     pub mirror: Mirror<F>,
-    log: RemoteLog,
+    pub log: RemoteLog,
     /// The last piece that was written whole.
     pub last: Option<Arc<PieceHeader>>,
     /// The name under which the next piece will come; none if the line must be read again.
-    next: Option<PieceName>,
+    pub next: Option<PieceName>,
     misses: u64,
     /// The begin of the last request for the next piece.
     asked: Instant,
@@ -118,6 +123,11 @@ impl Following {
     pub fn start(at: &Placement, calls: &Calls, options: &Options) -> Outcome<Following> {
         Following::start_on(at, calls, options, start)
     }
+
+    /// The same for a named fork. A new copy gets the identity `volume`.
+    pub fn start_fork(at: &Placement, calls: &Calls, options: &Options, volume: Uuid) -> Outcome<Following> {
+        Following::start_as(at, calls, options, start, Some(volume))
+    }
 }
 
 impl<F: VolumeAccess> Following<F> {
@@ -128,8 +138,21 @@ impl<F: VolumeAccess> Following<F> {
         options: &Options,
         start: impl Fn(&Azs, &Options) -> Result<Arc<F>, OpenError>,
     ) -> Outcome<Following<F>> {
+        Following::start_as(at, calls, options, start, None)
+    }
+
+    fn start_as(
+        at: &Placement,
+        calls: &Calls,
+        options: &Options,
+        start: impl Fn(&Azs, &Options) -> Result<Arc<F>, OpenError>,
+        fork: Option<Uuid>,
+    ) -> Outcome<Following<F>> {
         options.check_limit()?;
         let log = RemoteLog::open(calls)?;
+        if fork.is_none() {
+            log.check_is_root()?;
+        }
         let mut options = options.clone().keys(None).caretaker(true).backup(None);
         options.upstream = Some(calls.0.clone());
         let found = match Azs::open(at, options.allow_volatile, options.allow_remote) {
@@ -146,8 +169,8 @@ impl<F: VolumeAccess> Following<F> {
             _ => {
                 // Nothing is made for a bucket that has no state.
                 log.newest_whole()?;
-                fork_places::check_outside(at)?;
-                (new_directories(at, &options, 1, true)?.0, Geometry { volume: new_id()?, ..log.line.geometry })
+                let volume = fork.map_or_else(|| fork_places::check_outside(at).and_then(|()| new_id()), Ok)?;
+                (new_directories(at, &options, 1, true)?.0, Geometry { volume, ..log.line.geometry })
             }
         };
         let upstream = Upstream { url: calls.0.own_url(), follows: true, trouble: None, term: log.line.term };
@@ -197,29 +220,16 @@ impl<F: VolumeAccess> Following<F> {
             if (has_more || !local.is_recovered) && !is_given_up && !is_replaced {
                 return Err(RemoteError::Ahead { bucket, common }.into());
             }
-            self.check_forks(has_more || !local.is_recovered)?;
+            let Mirror { azs, options, .. } = &self.mirror;
+            former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
+            self.log.newest_whole()?;
+            former_writer::give_up(azs, &self.log.calls.0, is_given_up || is_replaced, options)?;
             self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
             // From here on the volume cannot be a writer again by accident.
             let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };
-            self.log.newest_whole()?;
             backup_files::write(&self.mirror.azs, &fence)?;
         }
         self.jump(common)
-    }
-
-    /// Fails if the bucket's history may not hold the states of a former writer's named forks.
-    fn check_forks(&self, discards_log: bool) -> Outcome<()> {
-        let Mirror { azs, options, .. } = &self.mirror;
-        if fork_places::names(azs)?.is_empty() {
-            return Ok(());
-        }
-        let state = StoredState::newest(&self.log)?;
-        // A sealed manifest shows no pins. The bucket has got them all if it has got all log.
-        if state.keyring().is_some() && !discards_log {
-            return Ok(());
-        }
-        let past = state.outline.map(|outline| outline.manifest.past).unwrap_or_default();
-        Ok(forks_kept::check(azs, &past, options)?)
     }
 
     /// The end of the log that a volume and the bucket share, and whether that is all of the bucket's.
@@ -399,8 +409,8 @@ impl<F: VolumeAccess> Following<F> {
         filled
     }
 
-    /// Takes the backup over: from then on nothing more of the last owner counts. `end` is a state that must be there.
-    pub fn claim(&mut self, end: Option<Lsn>) -> Outcome<()> {
+    /// Catches up before a claim, which stops the owner's commits and all standbys. `end` is a state that must be there.
+    pub fn prepare_claim(&mut self, end: Option<Lsn>) -> Outcome<()> {
         let calls = self.log.calls.clone();
         let log = RemoteLog::open(&calls)?;
         let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
@@ -408,11 +418,24 @@ impl<F: VolumeAccess> Following<F> {
             let why = format!("the switch has ended at LSN {end}; check that this is its bucket");
             return Err(RemoteError::Late { bucket: calls.name(), shipped, why }.into());
         }
-        // A claim stops the owner's commits and all standbys, so what can fail without it comes first.
         if log::is_newest(&calls, log.line.term)? {
             (self.log, self.next) = (log, None);
             self.catch_up(self.log.line.term)?;
         }
+        Ok(())
+    }
+
+    /// Takes the backup over: from then on nothing more of the last owner counts.
+    pub fn claim(&mut self, end: Option<Lsn>) -> Outcome<()> {
+        (1..CLAIMS_MAX).fold(self.claim_once(end), |claimed, _| match claimed {
+            Err(BackupError::Remote(RemoteError::Outbid { .. })) => self.claim_once(end),
+            claimed => claimed,
+        })
+    }
+
+    fn claim_once(&mut self, end: Option<Lsn>) -> Outcome<()> {
+        self.prepare_claim(end)?;
+        let calls = self.log.calls.clone();
         let (geometry, epoch) = (self.mirror.shown.geometry, self.mirror.shown.number);
         let highest = log::highest(&calls, CLAIMS)?.max(self.log.line.term);
         let claimed = Claimed::after(&calls, highest, geometry.volume, epoch, Purpose::Promote)?;

@@ -9,6 +9,7 @@ use crate::engine::checkpoint::retention::{RestoreBase, Retention};
 use crate::engine::format::record::{Record, RecordKind};
 use crate::engine::format::sealed;
 use crate::engine::page::cache::{PageIndex, Pages};
+use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::quorum::epochs::EpochHistory;
@@ -18,10 +19,12 @@ use crate::engine::remote::log::{Outline, RemoteLog};
 use crate::engine::remote::piece::{Piece, PieceHeader, Position};
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::shipping::Outcome;
+use crate::engine::shipping::error::BackupError;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::error::KeyError;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// A state that is whole in a bucket, as it shows without a key.
 pub struct StoredState {
@@ -122,7 +125,9 @@ pub struct StoredStates {
     pub log: Arc<RemoteLog>,
     pub newest: Arc<StoredState>,
     /// The keys of the newest manifest. They open older states although the user keys have changed since.
-    key_store: Arc<KeyStore>,
+    pub key_store: Arc<KeyStore>,
+    /// The states of a fork's parent. Without them a fork shows only its own pages.
+    pub parent: Option<Arc<StoredStates>>,
     options: Options,
 }
 
@@ -137,7 +142,7 @@ impl StoredStates {
             None if key_store.insists && known.is_none() => return Err(KeyError::NotSealed.into()),
             None => (),
         }
-        Ok(StoredStates { log: log.into(), newest, key_store, options: options.clone() })
+        Ok(StoredStates { log: log.into(), newest, key_store, parent: None, options: options.clone() })
     }
 
     /// The keys of a manifest.
@@ -214,6 +219,9 @@ impl StoredStates {
         if !state.base.is_none() {
             manifest = decode_manifest(state.base, &reads.pages.record(PageId::ROOT, state.base, 16 << 10)?)?;
         }
+        if let Some(parent) = &self.parent {
+            reads.base.store(Some(parent.open(&parent.newest)?.held_base(self.log.line.geometry.log)?.into()));
+        }
         let (past, next_page) = (manifest.past_at(state.base), manifest.next_page);
         Ok(OpenState { reads, history: state.history.clone(), past, lsn: state.lsn, next_page })
     }
@@ -232,6 +240,14 @@ pub struct OpenState {
 impl OpenState {
     pub fn finder(&self) -> StateFinder<'_> {
         StateFinder { reader: &self.reads.pages.reader, history: &self.history, past: &self.past, durable: self.lsn }
+    }
+
+    /// The state that it holds for a fork.
+    fn held_base(&self, id: Uuid) -> Outcome<ForkBase> {
+        let removed = || BackupError::NotKept("the fork was removed: `quorate restore --at` brings it back".into());
+        let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(removed)?;
+        let finder = self.finder();
+        Ok(finder.fork_base(&finder.below(self.past.base_of(pin), pin.lsn)?, &self.reads, ())?)
     }
 
     /// A view of the state itself.

@@ -68,7 +68,7 @@ fn is_first(superblock: &Superblock) -> bool {
     (superblock.number, superblock.version) == (1, 1) && superblock.upstream.is_none()
 }
 
-fn read_superblock(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read_superblock(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(2 * superblock::PLACE as u64).read_to_end(&mut bytes)?;
     Ok(bytes)

@@ -20,6 +20,7 @@ mod boxed_answer;
 pub(crate) mod cold;
 pub(crate) mod earlier_writes;
 pub(crate) mod evidence;
+pub(crate) mod fork_backup;
 mod fork_links;
 pub(crate) mod fork_places;
 pub(crate) mod fork_removal;

@@ -38,7 +38,7 @@ pub enum BucketCommand {
     Follow(standby::FollowArguments),
     /// Stop commits and ship the rest, so a standby can take over
     ///
-    /// No commit is lost. Then run `promote` on the standby.
+    /// No commit is lost, of the volume or of the forks in its backup. Then run `promote` on the standby.
     #[command(after_help = examples(&["quorate switch db"]))]
     Switch {
         #[arg(help = VOLUME)]
@@ -55,7 +55,7 @@ pub enum BucketCommand {
 pub enum BackupCommand {
     /// Ship the log until this command is stopped
     ///
-    /// It runs beside any program that writes the volume.
+    /// It runs beside any program that writes the volume, and ships the named forks too.
     #[command(after_help = examples(&[
         "quorate backup run db file:///backup/db --once",
         "quorate backup run db s3://backups/db --key db.key --rpo 5s --keep 30d",
@@ -206,7 +206,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }
 
-/// Tells of a backup that this one displaces, of plain pages that go along without `plain`, and of forks that do not.
+/// Tells of a backup that this one displaces, and of plain pages that go along without `plain`.
 pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket, plain: bool) -> Result<(), CliError> {
     if let Some(other) = ctx.open_reader(volume)?.own_health().backup.filter(|other| other.bucket != bucket.name()) {
         warn(format!("the volume keeps log for one bucket, so the backup in {} may get a gap", other.bucket));
@@ -217,7 +217,6 @@ pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket,
              replaces them, and `quorate backup status` tells when the bucket has none",
         );
     }
-    crate::commands::forks::note_left_out(ctx, volume, "backed up: clone a fork to keep it");
     Ok(())
 }
 
@@ -260,12 +259,22 @@ fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) 
             bucket.name()
         ));
     }
-    let backup = Backup::to(bucket).plain(plain || is_own).drill(Duration::MAX);
-    let what = "on the standby: they stay here, and `quorate clone VOLUME TARGET --fork NAME` saves one";
-    let forks = crate::commands::forks::note_left_out(ctx, volume, what);
+    let backup = Backup::to(bucket.clone()).plain(plain || is_own).drill(Duration::MAX);
     let end = backup::switch_over(volume.0.clone(), &backup, &telling(ctx, true))?;
+    let stored = backup::Archive::open(bucket, &ctx.options).and_then(|archive| archive.forks());
+    let forks = stored.map_err(CliError::from).and_then(|stored| forks_but(ctx, volume, &stored));
+    let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
+    let what = "on the standby: they stay here, and `quorate clone VOLUME TARGET --fork NAME` saves one";
+    crate::commands::forks::note_names(&forks, what);
     let text = format!("the volume has ended at LSN {end}; on the standby run `quorate promote DIR --end {end}`");
     ctx.print(json!({ "switched": end.0, "forks_left_out": forks }), text)
+}
+
+/// The names of a volume's forks, except those that are `stored` in its backup.
+fn forks_but(ctx: &Context, volume: &VolumePath, stored: &[String]) -> Result<Vec<String>, CliError> {
+    let mut names = super::family::fork_names(&ctx.options, volume)?;
+    names.retain(|name| !stored.contains(name));
+    Ok(names)
 }
 
 fn no_backup(volume: &VolumePath) -> CliError {

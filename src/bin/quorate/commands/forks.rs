@@ -141,6 +141,10 @@ pub fn info_line(reader: &Reader) -> Option<String> {
 
 /// Warns of each fork whose state the volume holds, although its files are gone.
 pub fn warn_of_missing(reader: &Reader) {
+    // Standbys and promoted volumes lack some forks on purpose, and have no condition for them.
+    if reader.own_health().condition(quorate::ConditionKind::SlotUnavailable).is_none() {
+        return;
+    }
     let names = reader.forks().into_iter().filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| fork.name);
     for Condition { cause, action, .. } in names.filter_map(|name| quorate::side_files::of_missing_forks(&[name])) {
         warn(format!("{cause}; {action}"));
@@ -174,7 +178,7 @@ pub fn naming_fork(command: Command, name: &str) -> Command {
     let of_fork = |arg: Arg| {
         let name = name.to_string();
         let parse = move |text: std::ffi::OsString| match VolumePath::parse(&text)? {
-            volume if volume.url().is_some() => Err("a backup has no forks: leave --fork out".to_string()),
+            volume if volume.url().is_some() => Ok(volume),
             volume => {
                 name.split('/').try_fold(volume, |parent, name| existing(&parent, name)).map_err(|e| e.to_string())
             }

@@ -90,7 +90,7 @@ fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), 
         crate::cluster::server::private::check_options(engine, &settings.server_choice().options)?;
     }
     if ctx.fork.is_some() && changed.contains(&Setting::Backup) && settings.get(Setting::Backup).is_some() {
-        return Err(CliError::usage("a fork cannot be backed up: make a volume of it with `quorate clone`"));
+        return Err(CliError::usage("a fork cannot be backed up alone: the backup of its parent carries it"));
     }
     Ok(())
 }

@@ -22,6 +22,10 @@ impl Shipper<'_> {
         if log.head.as_ref() != Some(&last) || log.line.geometry.volume != self.origin.reader().volume() {
             return Ok(false);
         }
+        if prune::delete_forks(&self.calls, &self.next_list(&log.line.forks))? > 0 {
+            self.space_sought = None;
+            return Ok(true);
+        }
         let mut next = Line { term: log.line.term + 1, spans: log.spans.clone(), ..log.line.clone() };
         let moved = match self.is_time_to_prune(&next) {
             true => prune::move_horizon(&log, &mut next, self.cutoff(&log.line))?,

@@ -45,8 +45,19 @@ type Footing = (Option<RemoteLog>, Option<Arc<PieceHeader>>);
 
 /// The line of a new backup.
 pub fn first_line(geometry: Geometry) -> Line {
-    let (spans, branches, keep) = Default::default();
-    Line { term: 0, geometry, promoted: 0, horizon: Lsn::NONE, pruned: 0, begun: wall_seconds(), spans, branches, keep }
+    let (spans, branches, keep, forks) = Default::default();
+    Line {
+        term: 0,
+        geometry,
+        promoted: 0,
+        horizon: Lsn::NONE,
+        pruned: 0,
+        begun: wall_seconds(),
+        spans,
+        branches,
+        keep,
+        forks,
+    }
 }
 
 /// The part of the time since an upload that counts towards `keep`. A pause of more than a day may be a wrong clock,
@@ -80,6 +91,10 @@ impl Shipper<'_> {
         // An adoption and another time to keep are stored at once, also without new log.
         let is_changed = |log: &RemoteLog| self.keep(&log.line) != log.line.keep.unwrap_or(KEEP);
         let must_take = log.as_ref().is_some_and(|log| !is_own || log.end() != position.end || is_changed(log));
+        if let Some(log) = &log {
+            self.forks.listed.clone_from(&log.line.forks);
+            self.forks.keep = self.keep(&log.line);
+        }
         self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
         self.note.trouble = self.chore_trouble();
         if must_take || is_outbid {
@@ -228,7 +243,7 @@ impl Shipper<'_> {
     }
 
     /// The seconds for which states are kept.
-    fn keep(&self, line: &Line) -> u64 {
+    pub(super) fn keep(&self, line: &Line) -> u64 {
         self.backup.keep.map(|keep| keep.as_secs()).or(line.keep).unwrap_or(KEEP)
     }
 
@@ -295,6 +310,7 @@ impl Shipper<'_> {
                 moved => needed = moved?,
             }
         }
+        self.fill_list(&mut line, log.is_none())?;
         if self.backup.anew {
             owner::replace_lost_claims(&calls, last_term)?;
         }
@@ -305,6 +321,7 @@ impl Shipper<'_> {
         }
         (self.note.term, self.note.is_paused, self.backup.anew, self.backup.adopt) = (line.term, false, false, false);
         self.tell();
+        self.take_list(line.forks.clone());
         if let Some(needed) = needed {
             let spared = PieceName { term: line.term, from: Lsn::NONE };
             self.beside(DELETER, move || {

@@ -4,6 +4,7 @@ use crate::base::lsn::SlotSet;
 use crate::config::options::Options;
 use crate::engine::disk::short_timeout;
 use crate::engine::follower::Follower;
+use crate::engine::page::fork_base::ForkBase;
 use crate::engine::recovery::open::LockStep;
 use crate::engine::slot::earlier_writes;
 use crate::engine::slot::locks::{self, Locks};
@@ -12,6 +13,7 @@ use crate::engine::slot::workers::Workers;
 use crate::error::{OpenError, SlotFaults};
 use crate::health::Holder;
 use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Overrules every writer.
@@ -26,6 +28,8 @@ pub(crate) struct OpenMode<'a> {
     pub is_clone: bool,
     /// Data keys that the process has already.
     pub keys: Option<&'a crate::engine::seal::key_store::KeyStore>,
+    /// The state that a fork inherits, if its parent cannot be opened yet.
+    pub base: Option<&'a Arc<ForkBase>>,
     /// The member that opens, and the AZs as it has found them.
     pub heir: Option<(&'a Follower, &'a Azs)>,
     /// The keys that a volume gets if its creation was cut short before it had any.

@@ -21,7 +21,7 @@ use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::slot::workers::{Workers, start};
-use crate::engine::slot::{fork_places, left_over};
+use crate::engine::slot::{fork_backup, fork_places, left_over};
 use crate::engine::writer::Writer;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode, refusal};
 use crate::engine::writer::members::server::{MemberServer, ServerPeers};
@@ -141,8 +141,10 @@ impl OpenVolume {
         }
         let base = match heir {
             Some(heir) => heir.reads.base(),
+            None if mode.base.is_some() => mode.base.cloned(),
             None => base_of(&opened.geometry, &azs, &workers.key_store, options)?,
         };
+        fork_backup::inherit_note(&mut azs, &opened.geometry);
         let handle = OpenVolume::assemble(opened, azs, workers, locks, options, heir.is_some(), base)?;
         let w = &*handle.writer;
         if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {

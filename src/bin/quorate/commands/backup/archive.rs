@@ -13,13 +13,16 @@ use crate::input::restore_point;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
-use quorate::backup::{Archive, BackupError, Drilled, record_drill, record_verify};
-use quorate::{Clock, Cold, ConditionKind, Health, Moment, Options, Placement, Point, Reader, View};
+use quorate::backup::{Archive, BackupError, Drilled, Restored, record_drill, record_verify};
+use quorate::{Clock, Cold, ConditionKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 /// A restore that is not to wait for its copies still gives them this time, which is enough for a small volume.
 const COPIES_MAX: Duration = Duration::from_secs(1);
+
+const LEFT_OUT: &str = "it was made with --no-backup, or its first upload has not finished";
 
 #[derive(clap::Subcommand)]
 pub enum ArchiveCommand {
@@ -74,6 +77,30 @@ impl Named {
         Ok((open(ctx, &url.ok_or_else(|| no_backup(&self.target))?, &ctx.options)?, Some(reader)))
     }
 
+    /// The forks of the volume, or of the backup's newest state, that are not among the `stored` ones.
+    fn forks_left_out(&self, ctx: &Context, archive: &Archive, stored: &[String]) -> Vec<String> {
+        let forks = match self.target.url() {
+            None => super::forks_but(ctx, &self.target, stored),
+            Some(_) => archive.forks_left_out().map_err(CliError::from),
+        };
+        forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default()
+    }
+
+    /// The forks of the volume by their names, if one is named.
+    fn forks_here(&self, ctx: &Context) -> Result<BTreeMap<String, VolumePath>, CliError> {
+        let forks = self.target.url().is_none().then(|| family::forks(&ctx.options, &self.target)).transpose()?;
+        Ok(forks.into_iter().flatten().collect())
+    }
+
+    /// The forks that a check covers. It reports the others.
+    fn checked_forks(&self, ctx: &Context, archive: &Archive) -> Result<Vec<String>, CliError> {
+        let stored = archive.forks()?;
+        for name in self.forks_left_out(ctx, archive, &stored) {
+            note(format!("the backup lacks the fork {name}: {LEFT_OUT}"));
+        }
+        Ok(stored)
+    }
+
     /// The health of the volume, if one is named and the backup is its own.
     fn health_of_owner(&self, ctx: &Context) -> Option<Health> {
         if self.target.url().is_some() || !ctx.reads_as_writer() {
@@ -87,10 +114,10 @@ impl Named {
     }
 
     /// Gives the result of a check to `record`, if it is about the backup of the volume that is named.
-    fn record(
+    fn record<T>(
         &self,
         ctx: &Context,
-        result: &Result<(), CliError>,
+        result: &Result<T, CliError>,
         record: fn(Placement, &Options, Option<&str>) -> Result<(), BackupError>,
     ) {
         let is_own = self.health_of_owner(ctx).is_some();
@@ -106,6 +133,10 @@ fn open(ctx: &Context, url: &str, options: &Options) -> Result<Archive, CliError
     let archive = match ctx.branch() {
         Some(branch) => Archive::open_branch(bucket(url)?, branch.parse().map_err(no_term)?, options)?,
         None => Archive::open(bucket(url)?, options)?,
+    };
+    let archive = match &ctx.fork {
+        Some(name) => archive.fork(name)?,
+        None => archive,
     };
     if let Some(damage) = archive.damage() {
         warn(format!("rescue: the newest states are missing, and an earlier one counts as the newest: {damage}"));
@@ -156,7 +187,8 @@ pub fn view(ctx: &Context, url: &str, at: Option<&str>) -> Result<View, CliError
 
 /// Make a new volume from a backup
 ///
-/// The volume opens within seconds, and fetches the rest while a program has it open.
+/// The volume opens within seconds, and fetches the rest while a program has it open. Its named forks come along, as they
+/// were at that time.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate restore file:///backup/db new --wait",
@@ -183,7 +215,12 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     let archive = open(ctx, url, &ctx.options_with_cold(cold).whole_max(COPIES_MAX))?;
     let point = point(&archive, at.as_deref())?;
     let Moment { lsn, time, .. } = archive.find(point.clone())?;
-    let volume = quorate::Volume::in_new_directory(&target.0, || archive.restore(point, target.0.clone()))?;
+    let Restored { volume, forks, forks_left_out, .. } =
+        quorate::Volume::in_new_directory(&target.0, || archive.restore_report(point, target.0.clone()))?;
+    for (name, state) in &forks {
+        note(format!("the fork {name} has its state of {}", render::local(state.time)));
+    }
+    forks_left_out.iter().for_each(|(name, why)| warn(format!("the fork {name} is left out: {why}")));
     let waited =
         wait.then(|| wait_until_repaired(ctx, &AnyWriter::Here(&volume), "restore", Duration::MAX)).transpose();
     if matches!(waited, Ok(Some((_, true)))) {
@@ -199,7 +236,11 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     if !is_whole {
         note("older pages come from the bucket while a program has the volume open; `quorate repair` fetches them now");
     }
-    let facts = json!({ "restored": health.volume.to_string(), "lsn": lsn.0, "time": render::rfc3339(time), "whole": is_whole });
+    let facts = json!({
+        "restored": health.volume.to_string(), "lsn": lsn.0, "time": render::rfc3339(time), "whole": is_whole,
+        "forks": Vec::from_iter(forks.iter().map(|(name, _)| name)),
+        "forks_left_out": Vec::from_iter(forks_left_out.iter().map(|(name, _)| name)),
+    });
     ctx.print(
         facts,
         format_args!("restored the state of {} (LSN {lsn}) to volume {}", render::local(time), health.volume),
@@ -216,13 +257,8 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
         warn(format!("{outside}, so the backup lacks a part of the database"));
     }
     let status = archive.status()?;
-    let forks = match &reader {
-        Some(_) => family::fork_names(&ctx.options, &named.target),
-        // An encrypted backup shows its forks only to a key.
-        None if (status.encrypted || status.partly_encrypted) && ctx.key_files.is_empty() => Ok(Vec::new()),
-        None => archive.forks_left_out().map_err(CliError::from),
-    };
-    let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
+    let stored = archive.forks()?;
+    let forks = named.forks_left_out(ctx, &archive, &stored);
     let own = reader.and_then(|reader| reader.own_health().backup);
     if ctx.json {
         let state = |state: Moment| json!({ "lsn": state.lsn.0, "time": render::rfc3339(state.time) });
@@ -232,7 +268,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
             "partly_encrypted": status.partly_encrypted,
             "objects": status.objects, "bytes": status.bytes, "proved": status.proved.map(render::rfc3339),
             "branches": status.branches, "unfinished": archive.unfinished(), "backup": own.as_ref().map(super::facts),
-            "forks_left_out": forks,
+            "forks": stored, "forks_left_out": forks,
         });
         return ctx.print(facts, "");
     }
@@ -252,7 +288,20 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     line("log", format!("{} in {}, {kind}", render::bytes(status.bytes), render::count(status.objects, "object")))?;
     line("proved", status.proved.map_or("never: run `quorate backup drill`".into(), render::local))?;
     status.branches.iter().try_for_each(|term| line("branch", format!("read or restore it with --branch {term}")))?;
-    forks.iter().try_for_each(|name| line("left out", format!("the fork {name}: clone it to keep it")))?;
+    let here = named.forks_here(ctx)?;
+    for name in &stored {
+        let own = archive.fork(name)?.status()?;
+        // The volume's check reports a fork that cannot be opened.
+        let backup = here.get(name).and_then(|path| ctx.open_reader(path).ok()?.own_health().backup);
+        let lag =
+            backup.map(|it| format!("; lag {}, {} to ship", render::duration(it.lag), render::bytes(it.bytes_left)));
+        let lag = lag.unwrap_or_default();
+        line(
+            "fork",
+            format!("{name}: up to {}, in {}{lag}", render::local(own.newest.time), render::bytes(own.bytes)),
+        )?;
+    }
+    forks.iter().try_for_each(|name| line("left out", format!("the fork {name}: {LEFT_OUT}")))?;
     own.iter().try_for_each(|own| line("backup", super::line(own)))
 }
 
@@ -270,6 +319,7 @@ fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError
     check_volume(ctx, &archive, reader.as_ref())?;
     drop(reader);
     let checked = archive.verify(all)?;
+    named.checked_forks(ctx, &archive)?;
     archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, &named.target, state))?;
     let seen = ctx.audit.as_ref().map(|_| archive.status()).transpose()?.and_then(|status| status.audit);
     let lines = ctx.audit.as_ref().map(|audit| audit.verify(seen)).transpose().map_err(CliError::new)?;
@@ -281,9 +331,53 @@ fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError
 }
 
 pub fn drill(ctx: &Context, named: &Named) -> Result<(), CliError> {
+    let mut opened = None;
+    let own = recorded_drill(ctx, named, |must_compare| {
+        let (archive, reader) = named.open(ctx)?;
+        check_volume(ctx, &archive, reader.as_ref())?;
+        compare_pages(ctx, &named.target, opened.insert(archive), reader, must_compare)
+    })?;
+    let forks = opened.map_or(Ok(Vec::new()), |archive| drill_forks(ctx, named, &archive))?;
+    for (name, fork) in forks.iter().filter(|_| !ctx.json) {
+        ctx.print_text(format_args!("fork {name}: {fork}"))?;
+    }
+    let forks =
+        forks.iter().map(|(name, fork)| json!({ "fork": name, "pages": fork.pages, "compared": fork.is_compared }));
+    let facts = json!({
+        "ok": true, "lsn": own.lsn.0, "pages": own.pages, "compared": own.is_compared, "proof": own.has_proof,
+        "forks": Vec::from_iter(forks),
+    });
+    ctx.print(facts, format_args!("OK: {own}"))
+}
+
+fn drill_forks(ctx: &Context, named: &Named, archive: &Archive) -> Result<Vec<(String, PassedDrill)>, CliError> {
+    let here = named.forks_here(ctx)?;
+    let is_owner = named.health_of_owner(ctx).is_some();
+    let drill = |name: &String| {
+        let fork = archive.fork(name)?;
+        let path = here.get(name);
+        // A fork that was reset since the last upload is another volume.
+        let reader = path.map(|path| ctx.open_reader(path)).transpose()?.filter(|own| fork.check_volume(own).is_ok());
+        let recorded_in = path.filter(|_| is_owner && reader.is_some());
+        let compare = |must_compare| compare_pages(ctx, path.unwrap_or(&named.target), &fork, reader, must_compare);
+        let passed = match recorded_in {
+            Some(path) => recorded_drill(ctx, &Named { target: path.clone(), url: None }, compare),
+            None => compare(false),
+        };
+        passed.map_err(|e| CliError { message: format!("fork {name}: {}", e.message), ..e })
+    };
+    named.checked_forks(ctx, archive)?.into_iter().map(|name| drill(&name).map(|passed| (name, passed))).collect()
+}
+
+/// Runs the drill of one volume, and records its result there. `drill` learns whether it must compare.
+fn recorded_drill(
+    ctx: &Context,
+    named: &Named,
+    drill: impl FnOnce(bool) -> Result<PassedDrill, CliError>,
+) -> Result<PassedDrill, CliError> {
     let failed = named.health_of_owner(ctx).and_then(|health| health.condition(ConditionKind::DrillFailed).cloned());
     let has_differed = failed.is_some_and(|failed| quorate::older_releases::is_difference(&failed.cause));
-    let result = compare_pages(ctx, named, has_differed);
+    let result = drill(has_differed);
     // Another failure must not take the place of a difference, which only a comparison ends.
     if result.is_ok() || !has_differed {
         named.record(ctx, &result, record_drill);
@@ -291,9 +385,28 @@ pub fn drill(ctx: &Context, named: &Named) -> Result<(), CliError> {
     result
 }
 
-fn compare_pages(ctx: &Context, named: &Named, must_compare: bool) -> Result<(), CliError> {
-    let (archive, reader) = named.open(ctx)?;
-    check_volume(ctx, &archive, reader.as_ref())?;
+struct PassedDrill {
+    lsn: Lsn,
+    pages: u64,
+    is_compared: bool,
+    has_proof: bool,
+}
+
+impl std::fmt::Display for PassedDrill {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let compared = if self.is_compared { "equal the volume's" } else { "not compared" };
+        let pages = render::count(self.pages, "page");
+        write!(f, "{pages} of the state at LSN {} were read from the bucket, and {compared}", self.lsn)
+    }
+}
+
+fn compare_pages(
+    ctx: &Context,
+    path: &VolumePath,
+    archive: &Archive,
+    reader: Option<Reader>,
+    must_compare: bool,
+) -> Result<PassedDrill, CliError> {
     let lsn = archive.find(None)?.lsn;
     let own = match reader.map(|reader| reader.view_at(lsn)).transpose() {
         Ok(own) => own,
@@ -309,15 +422,10 @@ fn compare_pages(ctx: &Context, named: &Named, must_compare: bool) -> Result<(),
         }
     };
     // The drill reports a state that cannot be read.
-    archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, &named.target, state))?;
+    archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, path, state))?;
     let Drilled { pages, no_proof, .. } = archive.drill_report(own.as_ref())?;
     if let Some(refusal) = &no_proof {
         note(format!("the drill has passed, but `backup status` will not show it: {refusal}"));
     }
-    let compared = if own.is_some() { ", and equal the volume's" } else { ", and not compared" };
-    let text =
-        format!("OK: {} of the state at LSN {lsn} were read from the bucket{compared}", render::count(pages, "page"));
-    let facts =
-        json!({ "ok": true, "lsn": lsn.0, "pages": pages, "compared": own.is_some(), "proof": no_proof.is_none() });
-    ctx.print(facts, text)
+    Ok(PassedDrill { lsn, pages, is_compared: own.is_some(), has_proof: no_proof.is_none() })
 }

@@ -3,7 +3,7 @@
 use super::{URL, bucket};
 use crate::cli_error::CliError;
 use crate::commands::protection::Protection;
-use crate::commands::settings;
+use crate::commands::{family, settings};
 use crate::context::{Context, close, note, warn};
 use crate::help::examples;
 use crate::input::parse;
@@ -11,7 +11,7 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::signals;
 use quorate::backup::{Archive, StandbyHealth};
-use quorate::{Cold, Condition, ConditionKind, EpochNumber, Lsn, Volume};
+use quorate::{Cold, Condition, ConditionKind, EpochNumber, Lsn, Options, Volume};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -69,6 +69,11 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
         if let Some((from, to)) = health.dropped.filter(|_| health.dropped != told.dropped) {
             warn(format!("the log from LSN {from} to {to} is not in the bucket's history, and was discarded"));
         }
+        for (name, from, to) in health.dropped_in_forks.iter().filter(|it| !told.dropped_in_forks.contains(it)) {
+            warn(format!(
+                "fork {name}: the log from LSN {from} to {to} is not in the bucket's history, and was discarded"
+            ));
+        }
         match &health.trouble {
             Some(trouble) if *once || health.stopped => return Err(CliError::new(trouble)),
             Some(trouble) if health.trouble != told.trouble => warn(trouble),
@@ -91,6 +96,9 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let options = ctx.options.clone().caretaker(false);
     // A missing key must not stop the standby.
     let reader = Volume::open_read_only(path.0.clone(), &options)?;
+    if reader.is_fork() {
+        return Err(CliError::usage("a fork is promoted with its parent: leave --fork out"));
+    }
     if let Some(following) = reader.running_writer() {
         // Nor must a bucket that is out of reach, or lacks the state.
         let newest = (!alone).then(|| Archive::open(bucket(url)?, &options)?.find(None).map_err(CliError::from));
@@ -121,12 +129,15 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let epoch = volume.own_health().epoch;
     let stays_here = url.starts_with("file://");
     let plain = if volume.own_health().sealing.is_none() && !stays_here { " --plain" } else { "" };
-    let without_files = volume.forks().into_iter().filter(|fork| fork.device_bytes == Some(0));
-    let forks: Vec<String> = without_files.filter_map(|fork| fork.name).collect();
     close(volume);
-    let what =
-        "here, because a backup leaves their files out: `quorate fork VOLUME NAME --remove` releases the state of one";
+    let forks = forks_without_files(&options, path);
+    let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
+    let what = "here, because the backup lacks them: if the old volume no longer needs one, `quorate fork VOLUME NAME --remove` \
+                releases its state";
     crate::commands::forks::note_names(&forks, what);
+    if family::fork_names(&options, path).is_ok_and(|names| !names.is_empty()) {
+        note("the forks are promoted too; `quorate repair` compares the copies of those that no process opens");
+    }
     note(match alone {
         true => "nothing fences the old writer: see to it that it takes no more commits; then give this volume a new \
                  backup, or the old one with `backup run --adopt`"
@@ -137,4 +148,17 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         json!({ "promoted": epoch, "forks_left_out": forks }),
         format_args!("the volume can be written now (epoch {})", EpochNumber(epoch)),
     )
+}
+
+/// The forks whose states a volume or its forks hold, although their files are not there.
+fn forks_without_files(options: &Options, path: &VolumePath) -> Result<Vec<String>, CliError> {
+    let forks = family::forks(options, path)?.into_iter().map(|(name, path)| (name + "/", path));
+    let mut names = Vec::new();
+    for (prefix, path) in [(String::new(), path.clone())].into_iter().chain(forks) {
+        let held = Volume::open_read_only(path.0, options)?.forks().into_iter();
+        names.extend(
+            held.filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| Some(prefix.clone() + &fork.name?)),
+        );
+    }
+    Ok(names)
 }

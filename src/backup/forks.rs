@@ -1,0 +1,138 @@
+//! The named forks in a backup.
+
+use crate::backup::archive::Archive;
+use crate::engine::reader::open_without_parent;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::fork_list::{ForkState, ListedFork};
+use crate::engine::remote::log;
+use crate::engine::remote::objects::Line;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::{DEPTH_MAX, identity_of_copy};
+use crate::engine::shipping::states::StoredStates;
+use crate::error::{KeyError, RemoteError};
+use crate::volume::reader::Reader;
+use uuid::Uuid;
+
+impl Archive {
+    /// The names of the forks that the backup has, parents first. The fork of a fork is `PARENT/NAME`. It needs no key.
+    ///
+    /// # Errors
+    /// Those of the bucket.
+    pub fn forks(&self) -> Result<Vec<String>, BackupError> {
+        let mut names = Vec::new();
+        self.each_fork(|listed, fork| {
+            names.push(listed.name.clone());
+            names.extend(fork.forks()?.iter().map(|inner| format!("{}/{inner}", listed.name)));
+            Ok(())
+        })?;
+        Ok(names)
+    }
+
+    /// The names of the forks that the volume had at the newest state, and the backup lacks: they were made without a
+    /// backup, or their first upload has not finished. An encrypted backup of release 0.3.0 shows them only to a key.
+    ///
+    /// # Errors
+    /// Those of the bucket, and of keys.
+    pub fn forks_left_out(&self) -> Result<Vec<String>, BackupError> {
+        let list = &self.states.log.line.forks;
+        let mut held: Vec<(Uuid, String)> = match self.states.open(&self.states.newest) {
+            Err(BackupError::Key(KeyError::Missing { .. })) => {
+                list.iter().filter(|fork| fork.exists()).map(|fork| (fork.id, fork.name.clone())).collect()
+            }
+            newest => newest?.past.named_forks().collect(),
+        };
+        held.retain(|(id, _)| self.stored_forks().all(|fork| fork.id != *id));
+        let mut names: Vec<String> = held.into_iter().map(|(_, name)| name).collect();
+        self.each_fork(|listed, fork| {
+            names.extend(fork.forks_left_out()?.iter().map(|inner| format!("{}/{inner}", listed.name)));
+            Ok(())
+        })?;
+        Ok(names)
+    }
+
+    /// The backup of one of the [`forks`](Archive::forks), to read or to check it. It is restored with its parent.
+    ///
+    /// # Errors
+    /// [`BackupError::NotKept`] if the backup has no such fork, and the errors of the bucket.
+    pub fn fork(&self, name: &str) -> Result<Archive, BackupError> {
+        let (own, inner) = name.split_once('/').map_or((name, None), |(own, inner)| (own, Some(inner)));
+        let Some(listed) = self.stored_forks().find(|fork| fork.name == own) else {
+            return Err(BackupError::NotKept(format!(
+                "{} has no fork {own:?}: `quorate backup status` lists its forks, and `quorate restore --at` brings back one \
+                 that was removed",
+                self.states.log.calls.name()
+            )));
+        };
+        let fork = self.open_fork(listed.id, true).map_err(|e| e.into_loss().of_fork(own))?;
+        match inner {
+            Some(inner) => fork.fork(inner).map_err(|e| e.of_fork(own)),
+            None => Ok(fork),
+        }
+    }
+
+    fn stored_forks(&self) -> impl Iterator<Item = &ListedFork> {
+        self.states.log.line.forks.iter().filter(|fork| fork.state == ForkState::Stored)
+    }
+
+    /// Calls `work` with the backup of each of the volume's own forks, which shows only that fork's own pages.
+    pub(super) fn each_fork(&self, mut work: impl FnMut(&ListedFork, Archive) -> Outcome<()>) -> Outcome<()> {
+        self.stored_forks().try_for_each(|listed| {
+            let done = self.open_fork(listed.id, false).and_then(|fork| work(listed, fork));
+            done.map_err(|e| e.into_loss().of_fork(&listed.name))
+        })
+    }
+
+    /// With `inherits` its views also read the state that this backup's newest one holds for it.
+    pub(super) fn open_fork(&self, id: Uuid, inherits: bool) -> Outcome<Archive> {
+        if self.depth >= DEPTH_MAX {
+            return Err(BackupError::too_deep());
+        }
+        let calls = Calls(self.states.log.calls.0.of_fork(id));
+        let newest = log::newest_line(&calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
+        if newest.geometry.log != id || !newest.geometry.is_fork {
+            return Err(RemoteError::OtherVolume { bucket: calls.name(), volume: newest.geometry.volume }.into());
+        }
+        let line = if self.is_branch { self.matching_branch(&calls, newest)? } else { newest };
+        let (log, damage) = Archive::read_log(&calls, line, self.is_rescue)?;
+        let mut states = StoredStates::new(log, &self.options, Some(&self.root_keys))?;
+        states.parent = inherits.then(|| self.states.clone());
+        Ok(Archive {
+            states: states.into(),
+            options: self.options.clone(),
+            root_keys: self.root_keys.clone(),
+            damage,
+            depth: self.depth + 1,
+            ..*self
+        })
+    }
+
+    /// The newest of a fork's lines that the copy of this branch has written.
+    fn matching_branch(&self, calls: &Calls, newest: Line) -> Outcome<Line> {
+        let id = newest.geometry.log;
+        let mut lines = vec![newest.clone()];
+        for (term, _) in newest.branches.iter().rev() {
+            lines.push(log::line_with_term(calls, *term)?);
+        }
+        let owners = [identity_of_copy(id, self.states.log.line.geometry.volume), id];
+        let found = owners.iter().find_map(|owner| lines.iter().find(|line| line.geometry.volume == *owner));
+        Ok(found.cloned().unwrap_or(newest))
+    }
+
+    /// Does for the forks of `volume` what [`Archive::check_volume`] does.
+    pub(super) fn check_forks_of(&self, volume: &Reader) -> Outcome<()> {
+        let Some(azs) = volume.inner.azs() else { return Ok(()) };
+        let options = self.options.clone().keys(None).caretaker(true).allow_volatile(azs.allow_volatile);
+        for listed in self.stored_forks() {
+            let place = FamilyPlace::root(azs).fork(&listed.name);
+            // The volume's own check reports a fork that cannot be opened. Its backup may well be in order.
+            let opened = open_without_parent(&place.placement(), &options);
+            if let Some(inner) = opened.ok().filter(|fork| fork.geometry().log == listed.id) {
+                let fork = || self.open_fork(listed.id, false).map_err(BackupError::into_loss);
+                place.named(|| fork()?.check_volume(&Reader { inner }))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,130 @@
+//! Gives a volume and its forks up for a standby.
+
+use crate::backup::outside::{azs_of, ship_up_to};
+use crate::base::lsn::Lsn;
+use crate::config::backup::Backup;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::origin::{check_writer, tell_writer};
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::backup_files;
+use crate::engine::writer::lifecycle::locking::refusal;
+use crate::error::RemoteError;
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+/// Gives a volume up for a standby, without the loss of a commit. A running writer turns read-only, later opens for
+/// writing are refused, and the rest of the log is shipped. The same happens to its named forks, except those without a
+/// backup. Returns the last state, for [`Standby::promote`](super::Standby::promote).
+///
+/// To take the volume back, let it [follow](crate::Volume::follow) the bucket, and promote it.
+///
+/// # Errors
+/// [`BackupError::SwitchUnfinished`] if the volume takes no commits, and the bucket may lack the last ones. Call this again
+/// then. Otherwise those of [`ship`](super::ship), and the volume is as it was before.
+pub fn switch_over(at: impl Into<Placement>, backup: &Backup, options: &Options) -> Result<Lsn, BackupError> {
+    let at = &at.into();
+    let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));
+    let switch = Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false };
+    switch.run().map_err(|e| if is_unfinished() { BackupError::SwitchUnfinished(Box::new(e)) } else { e })
+}
+
+struct Switch<'a> {
+    at: &'a Placement,
+    backup: &'a Backup,
+    options: &'a Options,
+    newly_fenced: Vec<Azs>,
+    /// A writer may have got the request to end.
+    has_writer: bool,
+}
+
+impl Switch<'_> {
+    fn run(mut self) -> Outcome<Lsn> {
+        // Most of the log goes while commits go on, and a bucket that does not work stops nothing.
+        let shipped = self.ship(Lsn::NONE, BTreeMap::new())?;
+        let azs = azs_of(self.at, self.options)?;
+        let root = FamilyPlace::root(&azs);
+        check_answers(&azs)?;
+        for (_, fork) in root.carried_forks()? {
+            fork.named(|| check_answers(&fork.azs(self.options)?))?;
+        }
+        let fence = BackupNote { shipped, ..fence_of(&azs, self.backup) };
+        // An open that began before the fence was there has its lock by the second round.
+        let switched = self.round(&root, &fence).and_then(|_| self.round(&root, &fence));
+        match switched {
+            Ok(shipped) => {
+                for (id, fork) in root.carried_forks()? {
+                    let azs = fork.azs(self.options)?;
+                    fork.named(|| finish(&azs, self.fence_of_fork(&azs, id)))?;
+                }
+                finish(&azs, BackupNote { shipped, ..fence })?;
+            }
+            // A standby was promoted meanwhile.
+            Err(BackupError::Remote(RemoteError::Fenced { .. })) => (),
+            // The fences stay with a writer that has the request, because that one ends whenever it reads it.
+            Err(_) if !self.has_writer => self.newly_fenced.iter().rev().try_for_each(backup_files::remove_fence)?,
+            Err(_) => (),
+        }
+        switched
+    }
+
+    fn ship(&self, least: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
+        ship_up_to(self.at.clone(), self.backup, self.options, &|| true, least, of_forks)
+    }
+
+    /// Stops all commits, and ships them.
+    fn round(&mut self, root: &FamilyPlace, fence: &BackupNote) -> Outcome<Lsn> {
+        let end = self.stop_commits(root.azs(self.options)?, fence)?;
+        let mut ends = BTreeMap::new();
+        // A fork can get forks until it is fenced.
+        while let Some(forks) =
+            Some(root.carried_forks()?).filter(|all| all.iter().any(|(id, _)| !ends.contains_key(id)))
+        {
+            for (id, fork) in forks {
+                let azs = fork.azs(self.options)?;
+                let fence = self.fence_of_fork(&azs, id);
+                ends.insert(id, fork.named(|| self.stop_commits(azs, &fence))?);
+            }
+        }
+        self.ship(end, ends)
+    }
+
+    /// Returns the end of the running writer's commits.
+    fn stop_commits(&mut self, azs: Azs, fence: &BackupNote) -> Outcome<Lsn> {
+        if azs.backup.fence.is_none() {
+            self.newly_fenced.push(azs.clone());
+        }
+        if azs.backup.fence.as_ref().is_none_or(|old| !old.is_paused || old.bucket != fence.bucket) {
+            backup_files::write(&azs, fence)?;
+        }
+        let told = tell_writer(&azs, Some(fence));
+        self.has_writer |= told != Ok(None);
+        Ok(told.map_err(refusal)?.unwrap_or(Lsn::NONE))
+    }
+
+    fn fence_of_fork(&self, azs: &Azs, id: Uuid) -> BackupNote {
+        fence_of(azs, &Backup { bucket: self.backup.bucket.of_fork(id), ..self.backup.clone() })
+    }
+}
+
+fn fence_of(azs: &Azs, backup: &Backup) -> BackupNote {
+    BackupNote { is_fenced: true, is_paused: true, ..BackupNote::of(backup, azs.backup.note.as_deref()) }
+}
+
+/// A request cannot be taken back, so a writer that does not answer gets none.
+fn check_answers(azs: &Azs) -> Outcome<()> {
+    let advice = "continue or end it, and run the switch again: this one has not begun";
+    check_writer(azs).map_err(|why| refusal(format!("{why}; {advice}")).into())
+}
+
+fn finish(azs: &Azs, fence: BackupNote) -> Outcome<()> {
+    let finished = BackupNote { is_paused: false, ..fence };
+    backup_files::write(azs, &finished)?;
+    // A writer that misses this has ended all the same, and only advises one more switch.
+    drop(tell_writer(azs, Some(&finished)));
+    Ok(())
+}

@@ -1,0 +1,268 @@
+//! The forks of a standby. Each is a standby of its own backup, and the root's thread polls them in turn.
+
+use super::place::FamilyPlace;
+use super::{OPEN_MAX, former_writer, identity_of_copy};
+use crate::base::lsn::Lsn;
+use crate::bucket::Bucket;
+use crate::config::options::Options;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::fork_list::{ForkState, ListedFork};
+use crate::engine::remote::log;
+use crate::engine::remote::objects::PieceName;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::standby::Following;
+use crate::engine::slot::fork_places;
+use crate::error::{OpenError, RemoteError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// After this time a fork that has more to fetch gives way to the others.
+const TURN: Duration = Duration::from_millis(500);
+/// The pause after a fork's error.
+const RETRY: Duration = Duration::from_secs(1);
+/// The slots of an open fork are checked this often.
+const SLOT_CHECK: Duration = Duration::from_secs(5);
+/// A closed fork is opened after this many polls that find nothing, to check its slots and its line.
+const QUIET_POLLS: u32 = 60;
+
+/// A standby as its forks see it.
+#[derive(Clone)]
+struct Parent {
+    place: FamilyPlace,
+    volume: Uuid,
+    list: Vec<ListedFork>,
+    bucket: Bucket,
+    options: Options,
+}
+
+impl Parent {
+    fn of(place: FamilyPlace, following: &Following) -> Parent {
+        Parent {
+            place,
+            volume: following.mirror.shown.geometry.volume,
+            list: following.log.line.forks.clone(),
+            bucket: following.log.calls.0.clone(),
+            options: Options { door: false, on_event: None, ..following.mirror.options.clone() },
+        }
+    }
+
+    fn root(following: &Following) -> Parent {
+        Parent::of(FamilyPlace::root(&following.mirror.azs), following)
+    }
+
+    fn calls(&self, fork: &ListedFork) -> Calls {
+        Calls(self.bucket.of_fork(fork.id))
+    }
+
+    /// Deletes the copies of forks that were removed. False if one stays because it is in use.
+    fn delete_removed(&self) -> Outcome<bool> {
+        let mut is_done = true;
+        for fork in self.place.forks()? {
+            let Some(own) = fork.superblock() else { continue };
+            let listed = self.list.iter().find(|listed| listed.id == own.geometry.log);
+            if listed.map_or(own.is_standby(), |listed| !listed.exists()) {
+                let options = &self.options;
+                is_done &=
+                    fork.named(|| Ok(!former_writer::is_only_a_copy(&fork, options)? || fork.delete(options)?))?;
+            }
+        }
+        Ok(is_done)
+    }
+
+    fn open(&self, fork: &ListedFork) -> Outcome<Following> {
+        let place = self.place.fork(&fork.name);
+        let calls = self.calls(fork);
+        match place.superblock() {
+            Some(own) if own.geometry.log == fork.id => fork_places::make_missing(&place.placement()),
+            Some(_) => {
+                let why = "an earlier fork of this name is in use here, or has commits of its own; end its readers, or save \
+                           it with `quorate clone` and delete it with `quorate fork --remove`";
+                return Err(OpenError::Placement(why.into()).into());
+            }
+            None => {
+                log::RemoteLog::open(&calls)?.newest_whole()?;
+                place.make(&self.options)?;
+            }
+        }
+        Following::start_fork(&place.placement(), &calls, &self.options, identity_of_copy(fork.id, self.volume))
+    }
+
+    /// Calls `step` with each fork that has a backup, parents first, and fetches all its log.
+    fn complete(&self, step: &dyn Fn(&mut Following) -> Outcome<()>) -> Outcome<()> {
+        self.delete_removed()?;
+        for fork in self.list.iter().filter(|fork| fork.is_carried()) {
+            let place = self.place.fork(&fork.name);
+            let completed = place.named(|| {
+                let mut following = match self.open(fork) {
+                    Err(e) if e.is_without_state() && fork.state == ForkState::Pending => return Ok(None),
+                    Err(e) if matches!(e.of_bucket(), Some(RemoteError::Ahead { .. })) && self.owns(fork)? => {
+                        return Ok(None);
+                    }
+                    following => following.map_err(BackupError::into_loss)?,
+                };
+                step(&mut following)?;
+                while following.fill()? {}
+                following.mirror.publish()?;
+                Ok(Some(Parent::of(place.clone(), &following)))
+            })?;
+            completed.map_or(Ok(()), |parent| parent.complete(step))?;
+        }
+        Ok(())
+    }
+
+    /// Whether a promotion that was cut short has made the fork here the owner of its backup.
+    fn owns(&self, fork: &ListedFork) -> Outcome<bool> {
+        let own = self.place.fork(&fork.name).superblock();
+        Ok(log::newest_line(&self.calls(fork))?.zip(own).is_some_and(|(line, own)| line.geometry == own.geometry))
+    }
+}
+
+/// Takes over the backups of a standby and its forks. All that can fail without a claim comes first.
+pub fn claim_family(root: &mut Following, end: Option<Lsn>) -> Outcome<()> {
+    if log::newest_line(&root.log.calls)?.is_some_and(|line| !line.forks.is_empty()) {
+        root.prepare_claim(end)?;
+        Parent::root(root).complete(&|fork| fork.prepare_claim(None))?;
+    }
+    root.claim(end)?;
+    Parent::root(root).complete(&|fork| fork.claim(None))
+}
+
+#[derive(Default)]
+struct FollowedFork {
+    open: Option<Following>,
+    /// Its state when it last had all of the bucket's.
+    as_parent: Option<Parent>,
+    /// The name of its next piece, if its last poll found nothing newer.
+    next: Option<PieceName>,
+    is_busy: bool,
+    quiet_polls: u32,
+    slots_checked: Option<Instant>,
+    bytes_left: u64,
+    dropped: Option<(String, Lsn, Lsn)>,
+    trouble: Option<(String, Instant)>,
+}
+
+impl FollowedFork {
+    /// Works for one turn. Returns whether new log has come.
+    fn step(&mut self, parent: &Parent, fork: &ListedFork) -> Outcome<bool> {
+        let place = parent.place.fork(&fork.name);
+        self.quiet_polls = self.quiet_polls.wrapping_add(1);
+        let is_quiet = self.open.is_none() && !self.is_busy && !self.quiet_polls.is_multiple_of(QUIET_POLLS);
+        if let Some(next) = self.next.filter(|_| is_quiet)
+            && parent.calls(fork).read(&next.to_string(), 0..1)?.is_none()
+        {
+            return Ok(false);
+        }
+        let following = match &mut self.open {
+            Some(following) => following,
+            closed => closed.insert(parent.open(fork).map_err(BackupError::into_loss)?),
+        };
+        let begun = Instant::now();
+        if self.slots_checked.is_none_or(|at| at.elapsed() >= SLOT_CHECK) {
+            self.slots_checked = Some(begun);
+            fork_places::make_missing(&place.placement());
+            following.mirror.check_slots()?;
+        }
+        let before = following.mirror.end;
+        let mut has_more = following.poll()?;
+        while has_more && begun.elapsed() < TURN {
+            has_more = following.poll()?;
+        }
+        self.next = following.next.filter(|_| !has_more);
+        if following.fill()? {
+            while following.fill()? && begun.elapsed() < 2 * TURN {}
+            following.mirror.publish()?;
+            has_more = true;
+        }
+        self.is_busy = has_more || following.mirror.code()?;
+        self.bytes_left = following.mirror.bytes_left();
+        self.dropped = following.dropped.map(|(from, to)| (place.name.clone(), from, to)).or(self.dropped.take());
+        if following.is_level() {
+            self.as_parent = Some(Parent::of(place, following));
+        }
+        if following.mirror.end > before {
+            self.quiet_polls = 0;
+        }
+        Ok(following.mirror.end > before)
+    }
+}
+
+#[derive(Default)]
+pub struct ForkFollowers {
+    forks: BTreeMap<Uuid, FollowedFork>,
+    /// The list by which each volume's removed forks were last deleted.
+    applied: BTreeMap<Uuid, Vec<ListedFork>>,
+    not_deleted: Option<String>,
+}
+
+impl ForkFollowers {
+    /// Gives a turn to the forks that have work left, or with `polls` to all. Returns whether new log has come.
+    pub fn step(&mut self, root: &Following, polls: bool) -> bool {
+        let mut has_new_log = false;
+        let mut seen = BTreeSet::new();
+        let mut applied = std::mem::take(&mut self.applied);
+        let mut waiting = vec![Parent::root(root)];
+        self.not_deleted = None;
+        while let Some(parent) = waiting.pop() {
+            if applied.remove(&parent.volume).as_ref() == Some(&parent.list) || self.delete_removed(&parent) {
+                self.applied.insert(parent.volume, parent.list.clone());
+            }
+            for listed in parent.list.iter().filter(|fork| fork.state == ForkState::Stored && seen.insert(fork.id)) {
+                has_new_log |= self.step_one(&parent, listed, polls);
+                waiting.extend(self.forks.get(&listed.id).and_then(|fork| fork.as_parent.clone()));
+            }
+        }
+        self.forks.retain(|id, _| seen.contains(id));
+        has_new_log
+    }
+
+    fn delete_removed(&mut self, parent: &Parent) -> bool {
+        parent.list.iter().filter(|fork| !fork.exists()).for_each(|fork| drop(self.forks.remove(&fork.id)));
+        parent.delete_removed().map_err(|e| self.not_deleted = Some(e.to_string())).unwrap_or(false)
+    }
+
+    fn step_one(&mut self, parent: &Parent, listed: &ListedFork, polls: bool) -> bool {
+        let others_open = self.forks.iter().filter(|(id, fork)| **id != listed.id && fork.open.is_some()).count();
+        let is_crowded = self.forks.len() > OPEN_MAX;
+        let fork = self.forks.entry(listed.id).or_insert_with(|| FollowedFork { is_busy: true, ..Default::default() });
+        if !polls && !fork.is_busy || fork.trouble.as_ref().is_some_and(|(_, at)| at.elapsed() < RETRY) {
+            return false;
+        }
+        let stepped = parent.place.fork(&listed.name).named(|| fork.step(parent, listed));
+        fork.trouble = stepped.as_ref().err().map(|e| (e.to_string(), Instant::now()));
+        if stepped.is_err() {
+            fork.next = None;
+            fork.is_busy = false;
+        }
+        // A fork that waits for its bucket stays open, because it counts the time of that wait.
+        let is_broken = stepped.as_ref().is_err_and(|e| e.of_bucket().is_none());
+        if is_broken || others_open >= OPEN_MAX || is_crowded && !fork.is_busy && fork.quiet_polls >= QUIET_POLLS {
+            fork.open = None;
+        }
+        stepped.unwrap_or(false)
+    }
+
+    pub fn is_busy(&self) -> bool {
+        self.forks.values().any(|fork| fork.is_busy)
+    }
+
+    /// The bucket had nothing newer at the last poll of each.
+    pub fn are_level(&self) -> bool {
+        self.forks.values().all(|fork| fork.next.is_some())
+    }
+
+    pub fn bytes_left(&self) -> u64 {
+        self.forks.values().map(|fork| fork.bytes_left).sum()
+    }
+
+    /// The log that was discarded, with the name of its fork.
+    pub fn dropped(&self) -> Vec<(String, Lsn, Lsn)> {
+        self.forks.values().filter_map(|fork| fork.dropped.clone()).collect()
+    }
+
+    pub fn trouble(&self) -> Option<String> {
+        self.not_deleted.clone().or_else(|| self.forks.values().find_map(|fork| Some(fork.trouble.clone()?.0)))
+    }
+}

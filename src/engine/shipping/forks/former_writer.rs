@@ -1,0 +1,95 @@
+//! The forks of a volume that is given up for a standby: their fences, and whether the volume may follow with them.
+
+use crate::bucket::Bucket;
+use crate::config::options::Options;
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::reader::open_without_parent;
+use crate::engine::recovery::forks_kept;
+use crate::engine::remote::log::RemoteLog;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::origin::tell_writer;
+use crate::engine::shipping::states::StoredState;
+use crate::engine::slot::locks;
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::backup_files;
+use crate::error::{OpenError, RemoteError};
+
+/// Gives a fork up. Its running writer ends.
+fn fence(azs: &Azs, bucket: &Bucket) -> Outcome<()> {
+    if azs.backup.fence.is_none() {
+        let last = azs.backup.note.as_deref().cloned().unwrap_or_default();
+        let fence = BackupNote { bucket: bucket.name().into(), is_fenced: true, is_paused: false, ..last };
+        backup_files::write(azs, &fence)?;
+        // A writer that cannot be told goes on until its close, and the check shows the fence.
+        drop(tell_writer(azs, Some(&fence)));
+    }
+    Ok(())
+}
+
+/// Fences the forks of a volume that a standby has replaced. It goes on after an error.
+pub fn fence_all(root: &FamilyPlace, bucket: &Bucket, options: &Options) -> Outcome<()> {
+    let forks = root.carried_forks()?.into_iter();
+    let results = forks.map(|(id, fork)| fork.named(|| fence(&fork.azs(options)?, &bucket.of_fork(id))));
+    Vec::from_iter(results).into_iter().collect()
+}
+
+fn is_all_shipped(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
+    let volume = open_without_parent(&fork.placement(), options)?;
+    let note = volume.azs().and_then(|azs| azs.backup.note.as_ref());
+    Ok(note.is_some_and(|note| !volume.view().reads().pages.reader.has_log(note.position, volume.visible())))
+}
+
+/// Whether a fork and its forks have nothing that the bucket never got.
+pub fn is_only_a_copy(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
+    let Some(own) = fork.superblock() else { return Ok(false) };
+    let is_copy = own.is_standby() || is_all_shipped(fork, options)?;
+    fork.forks()?.iter().try_fold(is_copy, |is_copy, inner| Ok(is_copy && is_only_a_copy(inner, options)?))
+}
+
+/// Fails if the bucket's history may not hold the state of a fork that exists only here.
+pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Options) -> Outcome<()> {
+    let root = FamilyPlace::root(azs);
+    if root.forks()?.is_empty() {
+        return Ok(());
+    }
+    let state = StoredState::newest(log)?;
+    let is_sealed = state.keyring().is_some();
+    let past = state.outline.map(|outline| outline.manifest.past).unwrap_or_default();
+    let without_pin = match forks_kept::check(azs, &past, options) {
+        Err(OpenError::ForksAtRisk(names)) => names,
+        checked => return Ok(checked?),
+    };
+    let mut at_risk = Vec::new();
+    for name in without_pin {
+        let fork = root.fork(&name);
+        let id = fork.superblock().map(|own| own.geometry.log);
+        let is_safe = match log.line.forks.iter().find(|listed| Some(listed.id) == id) {
+            Some(listed) if !listed.exists() => is_only_a_copy(&fork, options)?,
+            // A sealed manifest shows no pins. The bucket has got them all if it has got all log.
+            listed => is_sealed && (listed.is_some() || !discards_log),
+        };
+        at_risk.extend((!is_safe).then_some(name));
+    }
+    if at_risk.is_empty() { Ok(()) } else { Err(OpenError::ForksAtRisk(at_risk).into()) }
+}
+
+/// Fences the forks that have a backup in `bucket`, because they are to follow it. Nothing changes if one is being written,
+/// or has commits that the bucket lacks and `may_discard` is false.
+pub fn give_up(azs: &Azs, bucket: &Bucket, may_discard: bool, options: &Options) -> Outcome<()> {
+    let mut checked = Vec::new();
+    for (id, fork) in FamilyPlace::root(azs).carried_forks()? {
+        fork.named(|| {
+            let azs = fork.azs(options)?;
+            let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(()) };
+            if let (Some(holder), _) = locks::holder(&azs) {
+                return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch }.into());
+            } else if !may_discard && !is_all_shipped(&fork, options)? {
+                return Err(RemoteError::Ahead { bucket: bucket.name().into(), common: note.shipped }.into());
+            }
+            checked.push((id, azs));
+            Ok(())
+        })?;
+    }
+    checked.iter().try_for_each(|(id, azs)| fence(azs, &bucket.of_fork(*id)))
+}

@@ -1,0 +1,190 @@
+//! The directories of a volume in a family, and what they show without an open and without a key.
+
+use crate::base::lsn::Slot;
+use crate::config::options::Options;
+use crate::config::placement::{FORKS, Placement};
+use crate::engine::checkpoint::fork_pin::is_left_out;
+use crate::engine::disk::file::sync_dir;
+use crate::engine::disk::owner;
+use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::format::file_name::FileName;
+use crate::engine::format::superblock::Superblock;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::slot::fork_places::{self, DirectoryLocks};
+use crate::engine::slot::fork_swap::{self, ForkSwap};
+use crate::engine::slot::placement::{Azs, each_az, io_at};
+use crate::engine::slot::{fork_backup, fork_removal, left_over};
+use crate::error::OpenError;
+use std::fs;
+use std::path::{Path, PathBuf};
+use uuid::Uuid;
+
+#[derive(Clone)]
+pub struct FamilyPlace {
+    /// `NAME` or `PARENT/NAME`. It is empty for the volume at which the walk began.
+    pub name: String,
+    paths: [PathBuf; 3],
+}
+
+/// The files of an AZ's slots that can be listed.
+fn files_in(az: &Path) -> impl Iterator<Item = (FileName, PathBuf)> {
+    let entries = Slot::ALL.into_iter().flat_map(|slot| fs::read_dir(az.join(format!("slot-{slot}")))).flatten();
+    entries.flatten().filter_map(|entry| Some((FileName::parse(entry.file_name().to_str()?)?, entry.path())))
+}
+
+impl FamilyPlace {
+    pub fn root(azs: &Azs) -> FamilyPlace {
+        FamilyPlace { name: String::new(), paths: azs.paths.clone() }
+    }
+
+    pub fn fork(&self, name: &str) -> FamilyPlace {
+        FamilyPlace {
+            name: if self.name.is_empty() { name.into() } else { format!("{}/{name}", self.name) },
+            paths: self.paths.each_ref().map(|az| az.join(FORKS).join(name)),
+        }
+    }
+
+    /// A fork's name among those of its parent.
+    pub fn own_name(&self) -> &str {
+        self.name.rsplit_once('/').map_or(&self.name, |(_, own)| own)
+    }
+
+    pub fn placement(&self) -> Placement {
+        Placement::from(self.paths.clone())
+    }
+
+    pub fn azs(&self, options: &Options) -> Result<Azs, OpenError> {
+        Azs::open(&self.placement(), options.allow_volatile, options.allow_remote)
+    }
+
+    fn parent_paths(&self) -> [PathBuf; 3] {
+        fork_places::parent_of(&self.paths).unwrap_or_else(|| self.paths.clone())
+    }
+
+    pub fn parent_azs(&self, options: &Options) -> Result<Azs, OpenError> {
+        Azs::open(&Placement::from(self.parent_paths()), options.allow_volatile, options.allow_remote)
+    }
+
+    /// Runs work on a fork, and adds its name to an error.
+    pub fn named<T>(&self, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+        work().map_err(|e| e.of_fork(&self.name))
+    }
+
+    fn ask<T: Send + 'static>(&self, call: fn(&Path) -> Option<T>) -> Vec<T> {
+        let (answers, _) = with_short_timeout(|| each_az(self.paths.each_ref().map(Some), call));
+        answers.into_iter().flatten().flatten().collect()
+    }
+
+    /// The newest superblock of the volume that most AZs have. A disk that was away may have an earlier fork of this name.
+    pub fn superblock(&self) -> Option<Superblock> {
+        let found = self.ask(|az| {
+            let files = files_in(az).filter(|(name, _)| matches!(name, FileName::Epoch(_)));
+            let all = files.filter_map(|(_, path)| Superblock::newest(&left_over::read_superblock(&path).ok()?).ok());
+            all.max_by_key(|own| (own.number, own.version))
+        });
+        let votes = |id: Uuid| found.iter().filter(|other| other.geometry.log == id).count();
+        found.iter().max_by_key(|own| (votes(own.geometry.log), own.geometry.log, own.number, own.version)).cloned()
+    }
+
+    pub fn is_fork(&self) -> bool {
+        fork_places::parent_of(&self.paths).is_some() && self.superblock().is_some_and(|own| own.geometry.is_fork)
+    }
+
+    /// It rises with each open for writing.
+    pub fn highest_claim(&self) -> Option<u64> {
+        let found = self.ask(|az| {
+            files_in(az)
+                .filter_map(|(name, _)| if let FileName::Claim(epoch) = name { Some(epoch) } else { None })
+                .max()
+        });
+        found.into_iter().max()
+    }
+
+    /// Keeps the fork `id` from being removed or reset, until the result is dropped. None if it is not here.
+    pub fn hold(&self, id: Uuid) -> Result<Option<DirectoryLocks>, OpenError> {
+        let parent = self.parent_paths();
+        let (readable, _) = with_short_timeout(|| each_az(parent.each_ref().map(Some), |az| fs::read_dir(az).is_ok()));
+        let turn = DirectoryLocks::of_opening([0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az])))?;
+        let is_here = match self.superblock() {
+            Some(own) => own.geometry.log == id,
+            // It is damaged, or may not be read. Its open tells which.
+            None => fork_places::names_at(&parent)?.contains(self.own_name()),
+        };
+        Ok(is_here.then_some(turn))
+    }
+
+    /// Finishes a reset that was cut short after the parent had pinned the state of the new fork `id`.
+    pub fn finish_reset(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
+        let Some((_, name)) = with_short_timeout(|| fork_swap::pending(&self.placement())) else { return Ok(()) };
+        let parent = &self.parent_azs(options)?;
+        let _alone = DirectoryLocks::of_change(parent)?;
+        let swap = ForkSwap { parent, name: &name };
+        if swap.new_identity() == Some(id) && !fork_places::has_writer(parent, &self.placement())? {
+            swap.finish()?;
+        }
+        Ok(())
+    }
+
+    /// Its forks that have a directory.
+    pub fn forks(&self) -> Result<Vec<FamilyPlace>, OpenError> {
+        Ok(fork_places::names_at(&self.paths)?.iter().map(|name| self.fork(name)).collect())
+    }
+
+    /// The forks that backups carry, with theirs. Parents come first.
+    pub fn carried_forks(&self) -> Result<Vec<(Uuid, FamilyPlace)>, OpenError> {
+        let mut all: Vec<(Uuid, FamilyPlace)> = Vec::new();
+        let mut waiting = self.forks()?;
+        while let Some(fork) = waiting.pop() {
+            let id = fork.superblock().filter(|own| own.geometry.is_fork).map(|own| own.geometry.log);
+            if let Some(id) = id.filter(|id| !is_left_out(*id) && all.iter().all(|(other, _)| other != id)) {
+                waiting.extend(fork.forks()?);
+                all.push((id, fork));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Deletes a fork's files. False if it is in use.
+    pub fn delete(&self, options: &Options) -> Result<bool, OpenError> {
+        let parent = self.parent_azs(options)?;
+        let _alone = DirectoryLocks::of_change(&parent)?;
+        if self.superblock().is_some_and(|own| fork_places::unused(&parent, vec![own.geometry.log]).is_empty()) {
+            return Ok(false);
+        }
+        fork_removal::delete(&parent, self.own_name()).map(|_| true)
+    }
+
+    /// Makes empty directories for the copy of a fork.
+    pub fn make(&self, options: &Options) -> Outcome<()> {
+        if self.name.split('/').count() > super::DEPTH_MAX {
+            return Err(BackupError::too_deep());
+        }
+        let parent = self.parent_azs(options)?;
+        let is_blank =
+            left_over::may_be_cleared(&Slot::ALL.map(|slot| self.paths[slot.az()].join(format!("slot-{slot}"))), true);
+        if !is_blank || !self.forks()?.is_empty() {
+            let why = "its directories have files that cannot be read; check their permissions, or delete them with `quorate \
+                       fork --remove`";
+            return Err(OpenError::Placement(why.into()).into());
+        }
+        fork_removal::delete(&parent, self.own_name())?;
+        fork_places::make(&parent, &self.placement())?;
+        Ok(fork_removal::unmark(&self.placement(), self.own_name())?)
+    }
+
+    /// Records that a fork has no files because it never arrived.
+    pub fn mark_left_out(&self, options: &Options) -> Result<(), OpenError> {
+        for az in self.parent_azs(options)?.present().into_iter().flatten().filter(|az| files_in(az).next().is_some()) {
+            let forks = az.join(FORKS);
+            let mark = fork_backup::left_out_mark(az, self.own_name());
+            if !forks.is_dir() {
+                owner::make_dir(&forks, az).and_then(|()| sync_dir(az)).map_err(io_at(&forks))?;
+            }
+            if !mark.exists() {
+                fs::File::create_new(&mark).and_then(|_| sync_dir(&forks)).map_err(io_at(&mark))?;
+            }
+        }
+        Ok(())
+    }
+}

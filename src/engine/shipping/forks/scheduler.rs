@@ -1,0 +1,332 @@
+//! Decides which forks of a family are shipped now. Its thread starts with the first fork.
+
+use super::place::FamilyPlace;
+use super::upload::{Activity, Upload};
+use super::{OPEN_MAX, former_writer};
+use crate::base::backoff::Backoff;
+use crate::base::lsn::Lsn;
+use crate::base::time::NEVER;
+use crate::config::backup::Backup;
+use crate::config::options::Options;
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::format::superblock::Geometry;
+use crate::engine::remote::fork_list::{ForkState, ListedFork};
+use crate::engine::seal::key_store::KeyStore;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::origin::{Order, Origin};
+use crate::engine::shipping::shipper::Shipper;
+use crate::engine::writer::lifecycle::locking::refusal;
+use crate::engine::writer::wake::Progress;
+use crate::error::{OpenError, RemoteError};
+use crate::health::panics;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// The longest time between two checks whether a fork that is not open here has changed.
+const CHECK_MAX: Duration = Duration::from_secs(2);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
+/// The last upload of a fork is tried this often while other processes take its term.
+const LAST_TRIES: u32 = 4;
+
+/// Ships a volume and its forks until the origin says otherwise. `least` has states of forks that must be shipped.
+pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
+    let family = Arc::new(Family {
+        root: origin.reader().geometry(),
+        place: FamilyPlace::root(origin.azs()),
+        keys: origin.reader().key_store.clone(),
+        options: origin.options().clone(),
+        backup: backup.clone(),
+        least,
+        is_in_doubt: AtomicBool::new(false),
+        state: Mutex::default(),
+        bell: Progress::new(),
+    });
+    let shipped = panics::caught(|| Shipper::new(origin, backup, note, &family).run());
+    family.change(|state| state.order = Order::Quit);
+    let thread = family.state.lock().thread.take();
+    // A panic is in the result.
+    drop(thread.map(JoinHandle::join));
+    let shipped = shipped.map_err(refusal)?;
+    let has_directories = origin.azs().present().iter().any(Option::is_some);
+    if has_directories && matches!(shipped, Err(BackupError::Remote(RemoteError::Fenced { .. }))) {
+        former_writer::fence_all(&family.place, &backup.bucket, &family.options)?;
+    }
+    let of_forks = family.state.lock().result.take();
+    shipped.and_then(|lsn| of_forks.unwrap_or(Ok(())).map(|()| lsn))
+}
+
+/// All that the shippers of one family share.
+pub struct Family {
+    pub(super) root: Geometry,
+    place: FamilyPlace,
+    pub(super) keys: Arc<KeyStore>,
+    pub(super) options: Options,
+    backup: Backup,
+    pub(super) least: BTreeMap<Uuid, Lsn>,
+    /// A fork has found another owner, so the root may have been replaced as well.
+    is_in_doubt: AtomicBool,
+    state: Mutex<FamilyState>,
+    bell: Progress,
+}
+
+#[derive(Default)]
+struct FamilyState {
+    order: Order,
+    /// The forks to ship of each volume that has a state in the bucket, by the identity of its log.
+    lists: BTreeMap<Uuid, Vec<ListedFork>>,
+    /// The time for which the root's backup keeps states.
+    keep: Option<Duration>,
+    thread: Option<JoinHandle<()>>,
+    /// Set when the thread ends.
+    result: Option<Outcome<()>>,
+}
+
+impl Family {
+    fn change(&self, change: impl FnOnce(&mut FamilyState)) {
+        change(&mut self.state.lock());
+        self.bell.moved();
+    }
+
+    /// A shipper reports that the bucket has a state of its volume, and lists these forks.
+    pub fn publish(self: &Arc<Self>, id: Uuid, list: &[ListedFork], keep: u64) -> Outcome<()> {
+        let carried: Vec<ListedFork> = list.iter().filter(|fork| fork.is_carried()).cloned().collect();
+        let mut state = self.state.lock();
+        if id == self.root.log {
+            state.keep = Some(Duration::from_secs(keep));
+        }
+        if state.thread.is_none() && state.order == Order::GoOn && !carried.is_empty() {
+            let family = self.clone();
+            let run = move || {
+                let result = panics::caught(|| Scheduler { family: family.clone(), forks: BTreeMap::new() }.run());
+                family.change(|state| state.result = Some(result.unwrap_or_else(|why| Err(refusal(why).into()))));
+            };
+            state.thread = Some(panics::spawn("quorate-forks", None, run).map_err(no_thread)?);
+        }
+        if state.lists.get(&id) != Some(&carried) {
+            state.lists.insert(id, carried);
+            self.bell.moved();
+        }
+        Ok(())
+    }
+
+    pub fn has_state(&self, id: Uuid) -> bool {
+        self.state.lock().lists.contains_key(&id)
+    }
+
+    /// A fork has no files here, so neither it nor its forks can be shipped.
+    pub(super) fn forget(&self, id: Uuid) {
+        self.state.lock().lists.remove(&id);
+    }
+
+    /// Whether the root is to check that it still owns the backup.
+    pub fn take_doubt(&self) -> bool {
+        self.is_in_doubt.swap(false, Ordering::SeqCst)
+    }
+
+    /// Has the rest of all forks shipped, and waits for that unless `gives_up`.
+    pub fn finish(&self, gives_up: impl Fn() -> bool) {
+        self.change(|state| state.order = Order::Finish);
+        let is_running = |state: &FamilyState| state.thread.is_some() && state.result.is_none();
+        loop {
+            let turn = self.bell.turn();
+            if !is_running(&self.state.lock()) || gives_up() {
+                return;
+            }
+            self.bell.wait(turn, CHECK_MAX / 8);
+        }
+    }
+
+    /// The settings of the root's backup.
+    pub(super) fn backup(&self) -> Backup {
+        Backup { keep: self.state.lock().keep, ..self.backup.clone() }
+    }
+
+    /// Whether a volume's line has still to say that one of its forks is stored.
+    fn is_list_old(&self, id: Uuid) -> bool {
+        let lists = &self.state.lock().lists;
+        let mut forks = lists.get(&id).into_iter().flatten();
+        forks.any(|fork| fork.state == ForkState::Pending && lists.contains_key(&fork.id))
+    }
+
+    /// The forks that the lists lead to. The lists of all others are dropped.
+    fn listed_forks(&self) -> BTreeMap<Uuid, (FamilyPlace, ForkState)> {
+        let lists = &mut self.state.lock().lists;
+        let mut found = BTreeMap::new();
+        let mut waiting = vec![(self.root.log, self.place.clone())];
+        while let Some((id, parent)) = waiting.pop() {
+            for fork in lists.get(&id).into_iter().flatten() {
+                let place = parent.fork(&fork.name);
+                if found.insert(fork.id, (place.clone(), fork.state)).is_none() {
+                    waiting.push((fork.id, place));
+                }
+            }
+        }
+        lists.retain(|id, _| *id == self.root.log || found.contains_key(id));
+        found
+    }
+}
+
+fn no_thread(source: std::io::Error) -> OpenError {
+    OpenError::Io { path: "a thread for the backup of forks".into(), source }
+}
+
+/// An upload in its thread.
+struct RunningUpload {
+    order: Mutex<Order>,
+    result: Mutex<Option<Outcome<Option<Activity>>>>,
+}
+
+struct ScheduledFork {
+    running: Option<Arc<RunningUpload>>,
+    /// Its activity before the end of its last upload. None if it needs another one.
+    shipped: Option<Activity>,
+    /// The start of the running upload, or else the time of the next check.
+    due: Instant,
+    backoff: Backoff,
+    /// The uploads that were told to finish after the family was.
+    last_tries: u32,
+    failure: Option<BackupError>,
+}
+
+impl ScheduledFork {
+    fn new() -> ScheduledFork {
+        ScheduledFork {
+            running: None,
+            shipped: None,
+            due: Instant::now(),
+            backoff: RETRY,
+            last_tries: 0,
+            failure: None,
+        }
+    }
+
+    /// Tells its upload to ship the rest. False if none runs, or it is ending already.
+    fn finish(&self) -> bool {
+        let order = self.running.as_ref().map(|running| running.order.lock());
+        order.filter(|order| **order == Order::GoOn).map(|mut order| *order = Order::Finish).is_some()
+    }
+}
+
+struct Scheduler {
+    family: Arc<Family>,
+    forks: BTreeMap<Uuid, ScheduledFork>,
+}
+
+impl Scheduler {
+    fn run(mut self) -> Outcome<()> {
+        loop {
+            let turn = self.family.bell.turn();
+            let order = self.family.state.lock().order;
+            self.take_results();
+            let listed = if order == Order::Quit { BTreeMap::new() } else { self.family.listed_forks() };
+            self.keep_only(&listed.keys().copied().collect());
+            let mut waiting = Vec::new();
+            for (id, (place, _)) in &listed {
+                let is_due =
+                    if order == Order::Finish { self.lacks_last_upload(*id) } else { self.has_changed(*id, place) };
+                waiting.extend(is_due.then_some(*id));
+            }
+            let running = self.forks.values().filter(|fork| fork.running.is_some()).count();
+            if order != Order::GoOn && running == 0 && waiting.is_empty() {
+                return self.forks.into_values().find_map(|fork| fork.failure).map_or(Ok(()), Err);
+            }
+            waiting.sort_by_key(|id| self.forks[id].due);
+            for id in waiting.drain(..waiting.len().min(OPEN_MAX - running)) {
+                let (place, state) = listed[&id].clone();
+                self.start(
+                    Upload { family: self.family.clone(), id, place, is_pending: state == ForkState::Pending },
+                    order,
+                );
+            }
+            self.make_way(waiting.len());
+            let closed = self.forks.iter().filter(|(id, fork)| fork.running.is_none() && !waiting.contains(id));
+            let next = closed.map(|(_, fork)| fork.due).min().filter(|_| order == Order::GoOn);
+            self.family.bell.wait(turn, next.map_or(NEVER, |due| due.saturating_duration_since(Instant::now())));
+        }
+    }
+
+    fn check_interval(&self) -> Duration {
+        (self.family.backup.rpo / 4).min(CHECK_MAX)
+    }
+
+    fn take_results(&mut self) {
+        let interval = self.check_interval();
+        for fork in self.forks.values_mut() {
+            let Some(result) = fork.running.as_ref().and_then(|running| running.result.lock().take()) else { continue };
+            fork.running = None;
+            fork.shipped = result.as_ref().ok().copied().flatten();
+            fork.failure = result.err();
+            if fork.failure.is_none() {
+                fork.backoff.reset();
+            }
+            fork.due = Instant::now() + if fork.failure.is_some() { fork.backoff.advance() } else { interval };
+            let cause = fork.failure.as_ref().and_then(BackupError::of_bucket);
+            if matches!(cause, Some(RemoteError::Fenced { .. } | RemoteError::Diverged { .. })) {
+                self.family.is_in_doubt.store(true, Ordering::SeqCst);
+            }
+        }
+    }
+
+    /// Ends the uploads of all other forks, and then forgets them.
+    fn keep_only(&mut self, ids: &BTreeSet<Uuid>) {
+        self.forks.retain(|id, fork| {
+            ids.contains(id) || fork.running.as_ref().inspect(|running| *running.order.lock() = Order::Quit).is_some()
+        });
+    }
+
+    fn has_changed(&mut self, id: Uuid, place: &FamilyPlace) -> bool {
+        let interval = self.check_interval();
+        let fork = self.forks.entry(id).or_insert_with(ScheduledFork::new);
+        if fork.running.is_some() || Instant::now() < fork.due {
+            return false;
+        }
+        let family = &self.family;
+        fork.shipped.take_if(|last| family.is_list_old(id) || Activity::of(place, id, &family.options) != Some(*last));
+        if fork.shipped.is_some() {
+            fork.due = Instant::now() + interval;
+        }
+        fork.shipped.is_none()
+    }
+
+    fn lacks_last_upload(&mut self, id: Uuid) -> bool {
+        let fork = self.forks.entry(id).or_insert_with(ScheduledFork::new);
+        fork.last_tries += u32::from(fork.finish());
+        match &fork.failure {
+            _ if fork.running.is_some() => false,
+            _ if fork.last_tries == 0 => true,
+            Some(e) => matches!(e.of_bucket(), Some(RemoteError::Outbid { .. })) && fork.last_tries < LAST_TRIES,
+            None => self.family.is_list_old(id),
+        }
+    }
+
+    fn start(&mut self, upload: Upload, order: Order) {
+        let Some(fork) = self.forks.get_mut(&upload.id) else { return };
+        let running = Arc::new(RunningUpload { order: Mutex::new(order), result: Mutex::default() });
+        fork.running = Some(running.clone());
+        fork.due = Instant::now();
+        fork.last_tries += u32::from(order == Order::Finish);
+        let own = running.clone();
+        let run = move || {
+            let result = panics::caught(|| upload.run(&|| *own.order.lock()));
+            *own.result.lock() = Some(result.unwrap_or_else(|why| Err(refusal(why).into())));
+            upload.family.bell.moved();
+        };
+        if let Err(e) = panics::spawn("quorate-fork", None, run) {
+            *running.result.lock() = Some(Err(no_thread(e).into()));
+            self.family.bell.moved();
+        }
+    }
+
+    /// Has the oldest uploads end, for forks that wait.
+    fn make_way(&self, count: usize) {
+        let mut running: Vec<&ScheduledFork> = self.forks.values().filter(|fork| fork.running.is_some()).collect();
+        running.sort_by_key(|fork| fork.due);
+        running.into_iter().take(count).for_each(|fork| _ = fork.finish());
+    }
+}

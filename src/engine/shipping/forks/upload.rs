@@ -1,0 +1,174 @@
+//! Ships one fork as a member of it. The fork does not count as in use, so it can be removed or reset meanwhile.
+
+use super::DEPTH_MAX;
+use super::place::FamilyPlace;
+use super::scheduler::Family;
+use crate::base::lsn::Lsn;
+use crate::base::time::{micros_of, wall_now};
+use crate::config::backup::Backup;
+use crate::config::options::Options;
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::member::Membership;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Order, Origin, tell_writer};
+use crate::engine::shipping::shipper::Shipper;
+use crate::engine::slot::locks;
+use crate::engine::slot::side::backup_files;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::{OpenError, RemoteError};
+use crate::health::event::Event;
+use std::cell::OnceCell;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// It changes whenever a fork gets new log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Activity {
+    claim: u64,
+    /// The end of its running writer's commits.
+    end: Option<Lsn>,
+}
+
+impl Activity {
+    /// None if it is not known.
+    pub fn of(place: &FamilyPlace, id: Uuid, options: &Options) -> Option<Activity> {
+        // A writer takes its lock before its claim, so none comes and goes unseen.
+        let claim = place.highest_claim()?;
+        let azs = place.azs(options).ok()?;
+        if locks::holder(&azs).0.is_none() {
+            return Some(Activity { claim, end: None });
+        }
+        let _turn = place.hold(id).ok()??;
+        let note = BackupNote { wants_checkpoint: false, ..azs.backup.note.as_deref()?.clone() };
+        Some(Activity { claim, end: tell_writer(&azs, Some(&note)).ok()? })
+    }
+}
+
+pub struct Upload {
+    pub family: Arc<Family>,
+    pub id: Uuid,
+    pub place: FamilyPlace,
+    /// Its parent's line does not list it as stored.
+    pub is_pending: bool,
+}
+
+impl Upload {
+    /// Ships until `order` says otherwise. Returns an activity up to which all is shipped.
+    pub fn run(&self, order: &dyn Fn() -> Order) -> Outcome<Option<Activity>> {
+        self.place.named(|| {
+            self.place.finish_reset(self.id, &self.family.options)?;
+            let is_here = self.place.hold(self.id)?.is_some();
+            let shipped = if is_here { self.ship(order) } else { Ok(None) };
+            let Some(_turn) = self.place.hold(self.id)? else {
+                self.family.forget(self.id);
+                return Ok(None);
+            };
+            // Where the note cannot be written the fork has a condition of its disks, or is late.
+            shipped.inspect_err(|e| drop(self.note_failure(e)))
+        })
+    }
+
+    fn options(&self) -> Options {
+        let root = self.family.options.clone();
+        let keys = self.family.keys.user_keys.lock().clone();
+        let options = Options { keys, tier: None, window: None, cold: None, door: true, ..root.of_fork() };
+        // Other events would pass for the root's. The fork's conditions tell the rest.
+        options.cache_bytes(MEMBER_CACHE).on_event(move |event| {
+            if matches!(event, Event::BackupFailed | Event::BackupNotDeleted) {
+                root.deliver(*event);
+            }
+        })
+    }
+
+    fn backup(&self) -> Backup {
+        let root = self.family.backup();
+        Backup { bucket: root.bucket.of_fork(self.id), ..root }
+    }
+
+    fn ship(&self, order: &dyn Fn() -> Order) -> Outcome<Option<Activity>> {
+        if self.place.name.split('/').count() > DEPTH_MAX {
+            return Err(BackupError::too_deep());
+        }
+        let options = self.options();
+        let azs = self.place.azs(&options)?;
+        let member = Membership::join_without_parent(self.place.placement(), &options, &self.family.keys)?;
+        let activity = OnceCell::new();
+        let order = || {
+            let order = order();
+            if order == Order::Finish {
+                activity.get_or_init(|| Activity::of(&self.place, self.id, &options));
+            }
+            order
+        };
+        let origin = JoinedOrigin::new(&member, azs, &order, Some(&self.place));
+        let shipped = origin.ship_settled(self.family.least.get(&self.id).copied().unwrap_or_default(), || {
+            let geometry = origin.reader().geometry();
+            if geometry.log != self.id {
+                return Ok(Lsn::NONE);
+            }
+            self.give_first_state(&origin)?;
+            let backup = self.plan(geometry.volume)?;
+            let note = BackupNote::of(&backup, origin.azs().backup.note.as_deref());
+            Shipper::new(&origin, &backup, note, &self.family).run()
+        });
+        member.leave()?;
+        shipped.map(|_| activity.get().copied().flatten())
+    }
+
+    /// Release 0.3.0 made forks without any log.
+    fn give_first_state(&self, origin: &dyn Origin) -> Outcome<()> {
+        if origin.reader().has_log(Lsn::NONE, origin.durable()?) || origin.azs().backup.fence.is_some() {
+            return Ok(());
+        }
+        let options = Options { door: false, ..self.options() };
+        let fork = match OpenVolume::open(&self.place.placement(), &options, false) {
+            // It is shipped with its first commit, or by the next run.
+            Err(OpenError::Locked { .. } | OpenError::Outbid { .. }) => return Ok(()),
+            fork => fork?,
+        };
+        fork.append_first_state()?;
+        Ok(fork.close(options.stall_max)?)
+    }
+
+    /// The settings of this upload. The copy that owns the root's backup owns those of its forks, so any run finishes an
+    /// adoption that was cut short.
+    fn plan(&self, volume: Uuid) -> Outcome<Backup> {
+        let backup = self.backup();
+        let is_first = !self.family.has_state(self.id);
+        let owner = match RemoteLog::open(&Calls(backup.bucket.clone())) {
+            Err(e) if e.is_damage() || matches!(e, RemoteError::NoBackup { .. }) => None,
+            log => Some(log?.line.geometry.volume),
+        };
+        let anew = is_first && (backup.anew || self.is_pending && owner.is_none());
+        let wants_to_adopt = owner.map_or(anew, |owner| owner != volume) || is_first && backup.adopt;
+        Ok(Backup { anew, adopt: wants_to_adopt && self.owns_root()?, ..backup })
+    }
+
+    /// A promotion takes the root before its forks, so this is asked after the fork's line was read.
+    fn owns_root(&self) -> Outcome<bool> {
+        let line = log::newest_line(&Calls(self.family.backup().bucket))?;
+        Ok(line.is_some_and(|line| line.geometry.volume == self.family.root.volume))
+    }
+
+    /// Makes an error show in the fork's conditions.
+    fn note_failure(&self, error: &BackupError) -> Outcome<()> {
+        if matches!(error.of_bucket(), Some(RemoteError::Fenced { .. } | RemoteError::Outbid { .. })) {
+            return Ok(());
+        }
+        let azs = self.place.azs(&self.family.options)?;
+        let last = azs.backup.note.as_deref();
+        if last.is_none_or(|last| last.trouble.is_none()) {
+            self.family.options.deliver(Event::BackupFailed);
+        }
+        let mut note = BackupNote::of(&self.backup(), last);
+        note.trouble = Some(error.to_string());
+        note.told_us = micros_of(wall_now()).max(note.told_us + 1);
+        backup_files::write(&azs, &note)?;
+        // Readers find the note in the files.
+        drop(tell_writer(&azs, Some(&note)));
+        Ok(())
+    }
+}

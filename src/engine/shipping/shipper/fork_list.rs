@@ -1,0 +1,112 @@
+//! How a shipper keeps the list of forks in its line equal to the pins that it has shipped.
+
+use super::{DELETER, Shipper};
+use crate::base::lsn::{Lsn, PageId};
+use crate::engine::recovery::recover::decode_manifest;
+use crate::engine::remote::fork_list::{self, ForkState, ListedFork};
+use crate::engine::remote::log::RemoteLog;
+use crate::engine::remote::objects::Line;
+use crate::engine::remote::prune;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::origin::Order;
+use uuid::Uuid;
+
+/// The probable length of a manifest.
+const MANIFEST_BYTES: usize = 16 << 10;
+
+#[derive(Default)]
+pub(super) struct KnownForks {
+    /// The list of the newest line that this process knows, and its seconds to keep.
+    pub listed: Vec<ListedFork>,
+    pub keep: u64,
+    /// A manifest in the bucket, and the forks whose states it holds.
+    held: Option<(Lsn, Vec<(Uuid, String)>)>,
+    /// The number of the data key when the list was last checked.
+    data_key: u32,
+}
+
+impl Shipper<'_> {
+    /// Whether the backups of forks wait for this one: for a pin, a new key, or a line that lists them as stored.
+    pub(super) fn do_forks_wait(&self) -> bool {
+        let keys = &self.origin.reader().key_store;
+        let held = self.origin.named_forks();
+        let listed = self.forks.listed.iter().filter(|fork| fork.exists()).map(|fork| fork.id);
+        let has_new_key = !held.is_empty() && keys.newest_number() != self.forks.data_key;
+        let is_stored = |fork: &ListedFork| fork.state == ForkState::Pending && self.family.has_state(fork.id);
+        !keys.is_locked()
+            && (has_new_key || self.forks.listed.iter().any(is_stored) || !listed.eq(held.iter().map(|(id, _)| *id)))
+    }
+
+    /// Writes a new line if the forks have changed, and lets them be shipped. The bucket must have caught up.
+    pub(super) fn list_forks(&mut self) -> Outcome<()> {
+        let reader = self.origin.reader();
+        let Some(position) = self.position.filter(|p| p.whole == p.state && !p.whole.is_none()) else { return Ok(()) };
+        if reader.key_store.is_locked() || self.origin.order() == Order::Quit {
+            return Ok(());
+        }
+        if !reader.geometry().is_fork && self.family.take_doubt() {
+            self.footing()?;
+        }
+        if !self.forks.listed.is_empty() || !self.origin.named_forks().is_empty() {
+            if self.forks.held.as_ref().is_none_or(|(manifest, _)| *manifest != position.base) {
+                self.forks.held = Some((position.base, self.held_at(position.base)?));
+            }
+            if self.next_list(&self.forks.listed) != self.forks.listed {
+                self.take_term()?;
+            }
+        }
+        self.forks.data_key = reader.key_store.newest_number();
+        self.family.publish(reader.geometry().log, &self.forks.listed, self.forks.keep)
+    }
+
+    fn held_at(&self, manifest: Lsn) -> Outcome<Vec<(Uuid, String)>> {
+        if manifest.is_none() {
+            return Ok(Vec::new());
+        }
+        let reader = self.origin.reader();
+        let record = match reader.record(manifest, MANIFEST_BYTES) {
+            Ok(record) => record,
+            // The writer may have freed it during a long upload.
+            Err(faults) => {
+                let stored = RemoteLog::open(&self.calls)?.record(manifest, MANIFEST_BYTES)?.unwrap_or_default();
+                reader.check(&stored, manifest).map_err(|_| reader.lost_record(PageId::ROOT, manifest, faults))?
+            }
+        };
+        Ok(decode_manifest(manifest, &record)?.past.named_forks().collect())
+    }
+
+    /// It keeps the same forks while the pins of the bucket's last manifest are not known.
+    pub(super) fn next_list(&self, list: &[ListedFork]) -> Vec<ListedFork> {
+        let is_last = |manifest: Lsn| self.position.is_some_and(|position| position.base == manifest);
+        let held = match &self.forks.held {
+            Some((manifest, held)) if is_last(*manifest) => held.clone(),
+            _ => list.iter().filter(|fork| fork.exists()).map(|fork| (fork.id, fork.name.clone())).collect(),
+        };
+        fork_list::updated(list, &held, |id| self.family.has_state(id), self.age(), self.forks.keep)
+    }
+
+    /// Gives a new line its list. That of a new backup has the forks at once, or standbys would take them for removed.
+    pub(super) fn fill_list(&mut self, line: &mut Line, is_first: bool) -> Outcome<()> {
+        self.forks.keep = self.keep(line);
+        let list = match is_first {
+            true => fork_list::updated(&[], &self.origin.named_forks(), |_| false, 0, 0),
+            false => self.next_list(&line.forks),
+        };
+        line.forks.clear();
+        for fork in list {
+            if fork.state != ForkState::Expired || prune::has_fork(&self.calls, fork.id)? {
+                line.forks.push(fork);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the list of a line that was written, and begins to delete the forks that have expired.
+    pub(super) fn take_list(&mut self, list: Vec<ListedFork>) {
+        self.forks.listed.clone_from(&list);
+        if list.iter().any(|fork| fork.state == ForkState::Expired) {
+            let calls = self.calls.clone();
+            self.beside(DELETER, move || (None, prune::delete_forks(&calls, &list).map(drop).map_err(Into::into)));
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The facts about backups and standbys that a named fork has from the directories above it.
+
+use crate::bucket::forks::name_of_fork;
+use crate::config::placement::{FORKS, Placement};
+use crate::engine::checkpoint::fork_pin::is_left_out;
+use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::format::superblock::Geometry;
+use crate::engine::slot::fork_places::parent_of;
+use crate::engine::slot::locks;
+use crate::engine::slot::placement::Azs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Gives a fork that its parent's backup has not reached a note that nothing is shipped. So its writer keeps log, and its
+/// lag shows.
+pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
+    let id = geometry.log;
+    let Some(paths) = parent_of(&azs.paths).filter(|_| geometry.is_fork && !is_left_out(id)) else { return };
+    // The open of the parent reports why it cannot be read.
+    let open = || Azs::open(&Placement::from(paths), azs.allow_volatile, azs.allow_remote);
+    let Ok(parent) = with_short_timeout(open) else { return };
+    let Some(note) = parent.backup.note.filter(|_| parent.backup.fence.is_none()) else { return };
+    let bucket = name_of_fork(&note.bucket, parent_of(&parent.paths).is_some(), id);
+    if azs.backup.note.as_ref().is_none_or(|own| own.bucket != bucket) {
+        // An identity begins with the time of its creation, in milliseconds.
+        let told_us = (id.as_u128() >> 80) as u64 * 1000;
+        let BackupNote { rpo, hold, late, .. } = *note;
+        azs.backup.note = Some(Arc::new(BackupNote { bucket, rpo, hold, late, told_us, ..BackupNote::default() }));
+    }
+}
+
+/// Whether a process holds one of a fork's parents. A standby's process follows all its forks, and locks only some.
+pub(crate) fn is_parent_held(azs: &Azs) -> bool {
+    let mut parents = std::iter::successors(parent_of(&azs.paths), parent_of);
+    parents.any(|paths| locks::holder(&Azs { paths, ..azs.clone() }).0.is_some())
+}
+
+/// The empty file in an AZ that records that a promoted volume never got a fork.
+pub(crate) fn left_out_mark(az: &Path, name: &str) -> PathBuf {
+    az.join(FORKS).join(format!(".left-out-{name}"))
+}
+
+pub(crate) fn is_marked_left_out(parent: &Azs, name: &str) -> bool {
+    parent.present().into_iter().flatten().any(|az| left_out_mark(az, name).exists())
+}
