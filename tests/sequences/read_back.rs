@@ -73,7 +73,7 @@ fn bucket(archive: &Archive) -> Outcome<Value> {
         "state": state(archive.view(None)?)?,
         "snapshots": snapshots(archive.snapshots()?, |name| Ok(archive.view(Some(name.into()))?))?,
         "keys": key_ids(archive.sealing()?),
-        "forks": {},
+        "forks": forks(archive.forks()?.into_iter().filter(|name| !name.contains('/')), |name| bucket(&archive.fork(name)?))?,
     }))
 }
 

@@ -1,0 +1,100 @@
+"""Runs one sequence in the current directory. `main.py` starts it in new namespaces, so that it leaves no process or mount."""
+
+import pickle
+import sys
+import traceback
+from collections import Counter
+from copy import deepcopy
+from dataclasses import replace
+
+import checks
+import rules  # noqa: F401
+from call import RULES, Call, Refused, Skip
+from draw import Drawer
+from model import Failure, Step, require
+from world import World
+
+# What may be left when each disk is back and repaired, and no process runs.
+LASTING = {"volume_fenced", "standby_stopped", "backup_late", "backup_stopped", "backup_failing", "drill_failed", "verify_failed"}
+
+
+def take(world, step):
+    """Runs a step and the checks. Returns "done", "refused" or "killed", or None if the step is left out."""
+    before = deepcopy(world.families) if step.kill else None
+    try:
+        call = Call(world, step)
+        RULES[step.rule].apply(call, *step.words)
+        outcome = "killed" if call.was_killed else "done"
+    except Skip:
+        return None
+    except Refused:
+        outcome = "refused"
+    world.has_killed |= call.was_killed
+    world.replicate()
+    is_undecided = outcome == "killed" and RULES[step.rule].after_kill == "atomic"
+    if is_undecided and call.family.role == "primary":
+        # The next writer decides on what was not acknowledged.
+        line = f"quorate compact {call.path}" + (f" --fork {step.fork}" if step.fork else "") + (f" --key {call.key}" if call.key else "")
+        world.shell.must(line)
+        if step.rule == "settings":
+            world.shell.must(line.replace("compact", "settings") + " cache=65MiB")
+    try:
+        changed = checks.all_reads_back(world)
+    except Failure:
+        if not is_undecided:
+            raise
+        world.families = before
+        changed = checks.all_reads_back(world)
+    checks.processes_work(world)
+    for family in (world.families[name] for name in changed if name in world.volume_names()):
+        forks = list(family.volumes)
+        # After a fault the check of each fork must know of it.
+        for fork in reversed(forks) if not RULES[step.rule].is_command else [step.fork if step.fork in forks else ""]:
+            checks.conditions(world, family, fork)
+    return outcome
+
+
+def end_well(world):
+    """Whatever has happened, the usual commands lead back to volumes that are healthy and can be written."""
+    world.end(world.processes)
+    for name in world.volume_names():
+        take(world, Step("plug the disk in", name))
+        family = world.families[name]
+        if family.role != "primary":
+            continue
+        for fork in list(family.volumes):
+            take(world, Step("put", name, fork, ("notes", "last", "end")))
+        if any(condition["name"] not in LASTING for condition in checks.conditions(world, family)):
+            take(world, Step("repair", name))
+            left = [condition for condition in checks.conditions(world, family) if condition["name"] not in LASTING]
+            require(not left, "a condition outlasts the repair", left)
+        world.shell.must(f"quorate verify {family.argument}" + "".join(f" --key {key}" for key in family.keys[:1]), is_check=True)
+    world.checked.clear()
+    checks.all_reads_back(world)
+
+
+def run(seed, length, has_kills, steps=None):
+    """Takes these steps, or draws some."""
+    world = World()
+    result = {"steps": [], "counts": Counter(), "kind": None}
+    try:
+        for step in Drawer(seed, world, has_kills).steps() if steps is None else steps:
+            result["steps"].append(step)
+            lines = len(world.shell.script)
+            outcome = take(world, replace(step, kill=0) if world.processes else step)
+            if outcome:
+                result["counts"][step.rule, outcome] += 1
+            elif len(world.shell.script) == lines:
+                result["steps"].pop()
+            if result["counts"].total() == length:
+                break
+        end_well(world)
+    except Failure as e:
+        result |= {"kind": e.kind, "message": str(e)}
+    except Exception as e:
+        result |= {"kind": type(e).__name__, "message": traceback.format_exc()}
+    return result | {"script": [*world.shell.script, *filter(None, [world.shell.last_check])]}
+
+
+if __name__ == "__main__":
+    pickle.dump(run(**pickle.load(sys.stdin.buffer)), sys.stdout.buffer)
