@@ -40,7 +40,7 @@ pub struct AccessArguments {
     pub allow_network: bool,
     /// The locale with which PostgreSQL's files are created, such as en_US.UTF-8, or de-DE-x-icu for ICU [default: C.UTF-8]
     #[arg(long, value_name = "NAME")]
-    pub locale: Option<String>,
+    locale: Option<String>,
 }
 
 #[derive(clap::Args)]

@@ -99,9 +99,6 @@ impl Launch {
                 "an import into this volume was interrupted: run `quorate cluster import` again, or use a new volume",
             ));
         }
-        if locale.is_some() && kind.engine != Engine::Postgres {
-            return Err(ClusterError::usage("--locale is for PostgreSQL: write `-- --collation-server=NAME`"));
-        }
         let data = site.data(kind);
         let new = data.with_extension("unfinished");
         note(format!("creating the files of {}", kind.name));

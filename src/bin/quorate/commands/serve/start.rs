@@ -193,7 +193,7 @@ fn configure(
         account,
         role: ServerRole::Own,
         isolation,
-        locale: arguments.access.locale.clone(),
+        locale: arguments.access.locale_for(kind)?,
         allows_network,
         notes,
         access: ClientAccess::Endpoints(Box::new(access)),

@@ -25,6 +25,15 @@ use signal_hook::consts::{SIGCHLD, SIGHUP, SIGUSR1};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+impl super::AccessArguments {
+    pub fn locale_for(&self, kind: &ServerKind) -> Result<Option<String>, CliError> {
+        if self.locale.is_some() && kind.engine != POSTGRES.engine {
+            return Err(CliError::usage("--locale is for PostgreSQL: write `-- --collation-server=NAME`"));
+        }
+        Ok(self.locale.clone())
+    }
+}
+
 pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
     let (kind, arguments) = match command {
         ServerCommand::Postgres(arguments) => (&POSTGRES, arguments),
@@ -75,7 +84,7 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
     Ok(ClusterConfig {
         isolation: Default::default(),
         allows_network,
-        locale: arguments.access.locale.clone(),
+        locale: arguments.access.locale_for(kind)?,
         notes,
         kind,
         account,
