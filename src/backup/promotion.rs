@@ -6,7 +6,7 @@ use crate::config::placement::Placement;
 use crate::engine::reader::open_without_parent;
 use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::slot::fork_places;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::{backup_files, left_out_files};
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::OpenError;
@@ -48,9 +48,9 @@ pub fn open_forks(parent: &FamilyPlace, options: &Options, kind: HistoryBreak) -
             },
         })?;
     }
-    let present = fork_places::names(&parent.azs(options)?)?;
-    let mut absent = held.iter().filter(|(_, name)| !present.contains(name));
-    absent.try_for_each(|(_, name)| parent.fork(name).mark_left_out(options))
+    let azs = parent.azs(options)?;
+    let present = fork_places::names(&azs)?;
+    left_out_files::write(&azs, held.iter().filter(|(_, name)| !present.contains(name)).map(|(id, _)| *id).collect())
 }
 
 fn open_fork(fork: &FamilyPlace, is_standby: bool, options: &Options, kind: HistoryBreak) -> Result<(), OpenError> {

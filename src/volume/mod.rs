@@ -332,7 +332,7 @@ impl Volume {
         self.notice_successor();
         let mut health = self.handle.health();
         if let Some(azs) = self.handle.azs().filter(|_| self.is_here()) {
-            let forks = side_files::fork_names(&self.handle.writer.timeline.retention());
+            let forks = self.handle.writer.timeline.retention().named_forks().collect();
             side_files::add_conditions(&mut health, azs, forks);
         }
         health

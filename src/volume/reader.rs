@@ -155,7 +155,7 @@ impl Reader {
         let mut health = self.health_of_log();
         // A child of the process that has opened the volume knows no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
-            super::side_files::add_conditions(&mut health, azs, super::side_files::fork_names(self.inner.past()));
+            super::side_files::add_conditions(&mut health, azs, self.inner.past().named_forks().collect());
         }
         health
     }

@@ -3,11 +3,10 @@
 
 use crate::base::lsn::{Slot, SlotSet};
 use crate::base::time::micros_of;
-use crate::engine::checkpoint::retention::Retention;
-use crate::engine::slot::fork_backup::is_marked_left_out;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
+use crate::engine::slot::side::left_out_files;
 use crate::engine::slot::side::secret_files::{SecretFile, SecretText};
 use crate::engine::slot::side::settings_file::{self, SettingsCopy, SettingsFile};
 use crate::engine::slot::side::{SideCopy, SideFile, new_disks};
@@ -103,7 +102,7 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
 }
 
 /// Adds the conditions of the settings and the named forks.
-pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Vec<String>) {
+pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(uuid::Uuid, String)>) {
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);
     // The sizes of these directories have just been read in this thread.
@@ -119,16 +118,14 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Vec<String>)
         Ok(None) | Err(SettingsError::Away) => (),
         Err(e) => facts.settings_lost = Some(e.to_string()),
     }
-    facts.forks_missing = forks
-        .into_iter()
-        .filter(|name| fork_places::bytes_of(azs, name) == 0 && !is_marked_left_out(azs, name))
-        .collect();
+    forks.retain(|(_, name)| fork_places::bytes_of(azs, name) == 0);
+    if !forks.is_empty() {
+        let left_out = left_out_files::read(azs);
+        facts.forks_missing =
+            forks.into_iter().filter(|(id, _)| !left_out.contains(id)).map(|(_, name)| name).collect();
+    }
     let found = facts.conditions(health);
     health.conditions = in_order(std::mem::take(&mut health.conditions).into_iter().chain(found));
-}
-
-pub(super) fn fork_names(past: &Retention) -> Vec<String> {
-    past.forks().filter_map(|(fork, _)| fork.name).collect()
 }
 
 /// The text of a secret in each directory, or none if it has none. A disk that hangs gives an error soon after another one

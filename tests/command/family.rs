@@ -191,6 +191,13 @@ fn status_switch_and_promote_name_the_forks_that_a_backup_leaves_out() {
     ok(&["repair", db, "--fork", "local"]);
     ok(&["follow", far, "--from", bucket, "--once"]);
     names_the_fork(&["promote", far]);
+    let is_record = |entry: std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with("left-out-");
+    let new_disk = dir.path().join("far/az-0");
+    std::fs::remove_dir_all(&new_disk).and_then(|()| std::fs::create_dir(&new_disk)).unwrap();
+    let writer = Volume::open(far.as_str(), &Options::default()).unwrap();
+    common::until(|| new_disk.read_dir().unwrap().flatten().any(is_record));
+    drop(writer);
+    ok(&["backup", "run", far, bucket, "--once"]);
     assert!(checked_causes(&[far]).iter().all(|cause| !cause.contains("local")));
     ok(&["follow", db, "--from", bucket, "--once"]);
     assert_eq!(ok(&["scan", db, "t", "--fork", "local"]), "old\t1\nown\t2\n");

@@ -15,6 +15,8 @@ pub const CONDITION: &str = "condition-";
 pub const NOTE_ENDED: &str = "backup-ended";
 /// The beginning of the name of a break in the history.
 pub const BREAK: &str = "break-";
+/// The beginning of the name of a fork that a promoted volume never got.
+pub const LEFT_OUT: &str = "left-out-";
 /// The secrets that the command `serve` keeps there. They end in `.new` while they are written.
 const SECRETS: [&str; 3] = [PASSWORD, TOKEN_KEY, TLS_KEYS];
 /// The password that `serve` has made.
@@ -32,6 +34,7 @@ pub fn is_beside_slots(name: &str) -> bool {
         || name.starts_with("lock-")
         || name.starts_with(CONDITION)
         || name.starts_with(BREAK)
+        || name.starts_with(LEFT_OUT)
         || SECRETS.contains(&name.trim_end_matches(".new"))
 }
 

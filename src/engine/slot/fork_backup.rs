@@ -1,7 +1,7 @@
 //! The facts about backups and standbys that a named fork has from the directories above it.
 
 use crate::bucket::forks::name_of_fork;
-use crate::config::placement::{FORKS, Placement};
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::is_left_out;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::BackupNote;
@@ -9,7 +9,6 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::slot::fork_places::parent_of;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Gives a fork that its parent's backup has not reached a note that nothing is shipped. So its writer keeps log, and its
@@ -34,13 +33,4 @@ pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
 pub(crate) fn is_parent_held(azs: &Azs) -> bool {
     let mut parents = std::iter::successors(parent_of(&azs.paths), parent_of);
     parents.any(|paths| locks::holder(&Azs { paths, ..azs.clone() }).0.is_some())
-}
-
-/// The empty file in an AZ that records that a promoted volume never got a fork.
-pub(crate) fn left_out_mark(az: &Path, name: &str) -> PathBuf {
-    az.join(FORKS).join(format!(".left-out-{name}"))
-}
-
-pub(crate) fn is_marked_left_out(parent: &Azs, name: &str) -> bool {
-    parent.present().into_iter().flatten().any(|az| left_out_mark(az, name).exists())
 }

@@ -7,7 +7,6 @@ use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::file::sync_dir;
 use crate::engine::format::file_name::{FileName, SETTINGS};
-use crate::engine::slot::fork_backup::left_out_mark;
 use crate::engine::slot::fork_places::{self, DirectoryLocks, REMOVED, has_slots};
 use crate::engine::slot::fork_swap::ForkSwap;
 use crate::engine::slot::placement::{Azs, io_at};
@@ -34,7 +33,6 @@ pub(crate) fn delete(parent: &Azs, name: &str) -> Result<bool, OpenError> {
         } else if was_there && forks.is_dir() && !mark.exists() {
             File::create(&mark).and_then(|file| file.sync_all()).map_err(io_at(&mark))?;
         }
-        unless_missing(fs::remove_file(left_out_mark(az, name))).map_err(io_at(&forks))?;
         // It stays while it has other entries.
         let changed = if fs::remove_dir(&forks).is_ok() || !forks.exists() { az } else { &forks };
         sync_dir(changed).map_err(io_at(changed))?;

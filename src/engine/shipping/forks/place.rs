@@ -4,8 +4,6 @@ use crate::base::lsn::Slot;
 use crate::config::options::Options;
 use crate::config::placement::{FORKS, Placement};
 use crate::engine::checkpoint::fork_pin::is_left_out;
-use crate::engine::disk::file::sync_dir;
-use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Superblock;
@@ -13,8 +11,8 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::fork_swap::{self, ForkSwap};
-use crate::engine::slot::placement::{Azs, each_az, io_at};
-use crate::engine::slot::{fork_backup, fork_removal, left_over};
+use crate::engine::slot::placement::{Azs, each_az};
+use crate::engine::slot::{fork_removal, left_over};
 use crate::error::OpenError;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -171,20 +169,5 @@ impl FamilyPlace {
         fork_removal::delete(&parent, self.own_name())?;
         fork_places::make(&parent, &self.placement())?;
         Ok(fork_removal::unmark(&self.placement(), self.own_name())?)
-    }
-
-    /// Records that a fork has no files because it never arrived.
-    pub fn mark_left_out(&self, options: &Options) -> Result<(), OpenError> {
-        for az in self.parent_azs(options)?.present().into_iter().flatten().filter(|az| files_in(az).next().is_some()) {
-            let forks = az.join(FORKS);
-            let mark = fork_backup::left_out_mark(az, self.own_name());
-            if !forks.is_dir() {
-                owner::make_dir(&forks, az).and_then(|()| sync_dir(az)).map_err(io_at(&forks))?;
-            }
-            if !mark.exists() {
-                fs::File::create_new(&mark).and_then(|_| sync_dir(&forks)).map_err(io_at(&mark))?;
-            }
-        }
-        Ok(())
     }
 }

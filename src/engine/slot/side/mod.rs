@@ -9,6 +9,7 @@
 //! | backup note | each AZ | two | is the newest |
 //! | fence, conditions | each AZ | two | is in half of the AZs that answer |
 //! | breaks | each AZ | two | has the highest number of its kind |
+//! | forks left out | each AZ | two | is any |
 //! | secrets | the directories that the user names | one | is the first |
 
 pub(crate) mod backup_files;
@@ -16,6 +17,7 @@ pub(crate) mod break_files;
 pub(crate) mod condition_files;
 pub(crate) mod dir;
 pub(crate) mod dirs;
+pub(crate) mod left_out_files;
 pub(crate) mod new_disks;
 pub(crate) mod secret_files;
 pub(crate) mod settings_file;

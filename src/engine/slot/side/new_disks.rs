@@ -6,6 +6,7 @@ use super::break_files::BreakFiles;
 use super::condition_files::{self, ConditionFile};
 use super::dir::DiskDir;
 use super::dirs::{SideDirs, SideError};
+use super::left_out_files::LeftOutFiles;
 use super::secret_files::SecretFile;
 use super::settings_file::SettingsFile;
 use crate::base::lsn::SlotSet;
@@ -15,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Gives the settings to the slots of `own`, and the breaks, the conditions and the keys for TLS to their AZs. Only slots
+/// Gives the settings to the slots of `own`, and the other side files except the notes to their AZs. Only slots
 /// that are known to be this volume's may be among them. The same holds for the AZs of `sources`. It writes nothing if
 /// nothing is lacking.
 pub(crate) fn fill(
@@ -34,6 +35,7 @@ pub(crate) fn fill(
     let settings = SettingsFile { volume: Some(volume) };
     let copies = with_short_timeout(|| settings.copies(&slots));
     let breaks = with_short_timeout(|| BreakFiles { volume, mode }.fill(&from, &to));
+    let left_out = with_short_timeout(|| LeftOutFiles { mode }.fill(&from, &to));
     let conditions = with_short_timeout(|| condition_files::fill(&from, &to, mode));
     let lacks = |newest| own.iter().any(|slot| settings.is_lacking(&copies[slot.index()], &newest));
     if settings.choose(&copies).is_some_and(lacks) {
@@ -42,7 +44,7 @@ pub(crate) fn fill(
         settings.fill_slots(&slots, own)?;
         keys?;
     }
-    breaks.and(conditions)
+    breaks.and(left_out).and(conditions)
 }
 
 /// Copies the side files of an AZ to the directory that takes its place. A lock cannot go along: see
@@ -53,5 +55,6 @@ pub(crate) fn carry_over(old: &Path, new: &Path, volume: Uuid, mode: u32) -> io:
     let new = DiskDir::open(new)?;
     NoteFile::both(mode).iter().try_for_each(|file| file.carry_over(&old, &new))?;
     BreakFiles { volume, mode }.carry_over(&old, &new)?;
+    LeftOutFiles { mode }.carry_over(&old, &new)?;
     ConditionFile::all(mode).iter().try_for_each(|file| file.carry_over(&old, &new))
 }
