@@ -371,3 +371,46 @@ fn a_bucket_from_before_the_switch_back_fences_nobody() {
         None
     );
 }
+
+#[test]
+fn a_volume_that_was_given_up_drops_no_shipped_commit_for_an_outdated_bucket() {
+    let site = Site::new(61);
+    let old = site.create("a");
+    write_shipped(&old, 1);
+    old.close().unwrap();
+    let outdated = quorate::backup::Bucket::directory(site.dir("outdated")).unwrap();
+    site.ship("a", &Backup::to(outdated.clone())).unwrap();
+    let new = site.follow("b").promote(None).unwrap();
+    write_shipped(&new, 2);
+    new.close().unwrap();
+    quorate::backup::switch_over(site.dir("b"), &site.backup(), &site.options()).unwrap();
+
+    assert!(matches!(remote(Volume::follow(site.dir("b"), outdated, &site.options())), RemoteError::Ahead { .. }));
+    drop(site.follow("b"));
+    assert_eq!(number(&site.read("b")), 2);
+}
+
+#[test]
+fn a_volume_that_follows_in_its_first_epoch_after_a_promotion_loses_that_epoch_wholly() {
+    let site = Site::new(62);
+    let old = site.create("a");
+    write_shipped(&old, 1);
+    old.close().unwrap();
+    let before = site.store.with_objects(|objects| objects.clone());
+    let new = site.follow("b").promote(None).unwrap();
+    let dropped = write_shipped(&new, 2);
+    new.close().unwrap();
+    quorate::backup::switch_over(site.dir("b"), &site.backup(), &site.options()).unwrap();
+
+    site.store.with_objects(|objects| *objects = before);
+    let refused = Volume::follow(site.dir("b"), site.store.bucket(), &site.options());
+    assert!(matches!(remote(refused), RemoteError::Ahead { .. }), "the bucket is only an older copy");
+
+    let old = site.open("a", site.backup());
+    write_shipped(&old, 3);
+    old.close().unwrap();
+    assert!(site.follow("b").health().dropped.is_some());
+    assert_eq!(number(&site.read("b")), 3);
+    let (_, runs) = common::data(&site.dir("b").join("az-0/slot-0/seg-00000000"));
+    assert!(runs.iter().all(|(at, bytes)| at + bytes.len() as u64 <= dropped.0), "records of that epoch are left");
+}

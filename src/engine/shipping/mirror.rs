@@ -236,9 +236,12 @@ impl<F: VolumeAccess> Mirror<F> {
             Some(_) => Lsn::MAX,
             None => self.shipped,
         };
-        let cuts = own.filter(has_left).map(own_end).into_iter().chain(own.map(trusted).filter(|at| *at < end));
+        // In its first epoch after a promotion a slot still has the standby's superblock, beside a writer's log.
+        let of_writer = survey.and_then(|survey| survey.files(slot)?.newest()).filter(|newest| !newest.is_standby());
+        let both = || own.into_iter().chain(of_writer);
+        let cuts = both().filter(has_left).map(own_end).chain(both().map(trusted).filter(|at| *at < end));
         // No fragment may lie above the redo point, or hold log that is dropped. The bucket has the rest of its stripe (K12).
-        let coded = own.filter(|own| own.cold.is_on());
+        let coded = both().rfind(|own| own.cold.is_on());
         seeded_bug!(CutWithinStripe: coded = None);
         let cuts = cuts.chain(coded.filter(|own| own.redo > self.shown.redo).map(|_| self.shown.redo));
         let unit = |at: Lsn| if coded.is_some_and(|own| at < own.redo.floor(STRIPE)) { STRIPE } else { format::FRAME };

@@ -93,8 +93,10 @@ impl Local {
         };
         let all = survey.ours().iter().filter_map(|slot| survey.files(slot)).flat_map(|files| &files.superblocks);
         let Some(newest) = survey.newest_superblock() else { return Ok(None) };
-        // The change from a writer to a standby was cut short if its fence is still there.
-        let standby = all.filter(|s| s.is_standby() && azs.backup.fence.is_some()).max_by_key(|s| s.number);
+        // The change from a writer to a standby was cut short if its fence, which has no term, is still there. With another
+        // fence a standby's superblock is from before a promotion.
+        let was_changing = azs.backup.fence.as_ref().is_some_and(|fence| fence.term == 0 && !fence.is_paused);
+        let standby = all.filter(|s| s.is_standby() && was_changing).max_by_key(|s| s.number);
         let (own, geometry) = (standby.unwrap_or(newest), survey.geometry);
         let recovered = recover(workers).ok().filter(|_| own == newest);
         let end = (own.manifest + 1).max(own.history.last().begin);
@@ -217,7 +219,12 @@ impl<F: VolumeAccess> Following<F> {
             let is_replaced = note.is_some_and(|note| line.promoted > note.term);
             // After a switch that was cut short the volume has the only copy of its last commits.
             let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
-            if (has_more || !local.is_recovered) && !is_given_up && !is_replaced {
+            // An earlier bucket of the volume, or an older copy of its present one, lacks commits that were shipped.
+            let is_outdated = files.fence.as_ref().is_some_and(|fence| {
+                (fence.bucket != bucket || is_bucket_behind && !is_replaced)
+                    && bytes_in(own.history.entries(), common, fence.shipped.min(own.end)) > 0
+            });
+            if is_outdated || (has_more || !local.is_recovered) && !is_given_up && !is_replaced {
                 return Err(RemoteError::Ahead { bucket, common }.into());
             }
             let Mirror { azs, options, .. } = &self.mirror;
