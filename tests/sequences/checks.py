@@ -55,12 +55,14 @@ def known_state(world, found):
 
 def compare(world, family):
     found = read_back(world, family, family.argument if family.is_bucket else ",".join(family.disks), "data cannot be read")
-    if family.has_unknown_forks:
+    keys = sorted(world.key_files[key] for key in found[""]["keys"])
+    if family.is_from_past:
+        family.keys = keys
         forks = {name: Volume(known_state(world, facts["state"]), None) for name, facts in found.items() if name}
         family.volumes = {"": family.volumes[""], **forks}
-        family.has_unknown_forks = False
+        family.is_from_past = False
     require_equal(sorted(found), sorted(family.volumes), "other forks")
-    require_equal(sorted(world.key_files[key] for key in found[""]["keys"]), sorted(family.keys), "other keys")
+    require_equal(keys, sorted(family.keys), "other keys")
     for name, volume in family.volumes.items():
         facts = found[name]
         where = "in a fork" if name else "in the volume"

@@ -78,7 +78,7 @@ class Drawer:
         """A family and a fork for a rule, if there is any."""
         world = self.world
         names = {"bucket": world.bucket_names(), "either": list(world.families)}.get(on, world.volume_names())
-        places = [(name, fork) for name in names for fork in ([""] if on in ("root", "bucket") else world.families[name].volumes)]
+        places = [(name, fork) for name in names for fork in ([""] if on in ("root", "bucket", "nothing") else world.families[name].volumes)]
         weights = [6 if place == favorite else 3 if place[0] == favorite[0] else 1 for place in places]
         return self.random.choices(places, weights)[0] if places else None
 

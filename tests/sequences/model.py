@@ -80,8 +80,8 @@ class Family:
     is_disk_away: bool = False
     # A restore has not ended.
     is_partial: bool = False
-    # The next check takes the forks as they are, if each has a state that was once acknowledged.
-    has_unknown_forks: bool = False
+    # It was restored with --at. The next check takes its keys as they are, and its forks if their states were once acknowledged.
+    is_from_past: bool = False
 
     @property
     def is_bucket(self):

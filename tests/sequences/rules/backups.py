@@ -108,12 +108,14 @@ def restore(call, target):
     name, family = call.target(target)
     call.run(call.path, family.argument)
     family.copy_from(call.family)
+    if call.key and ("--at" in call.flags or not family.keys):
+        family.keys = [call.key]
     if "--at" in call.flags:
         family.volumes = {"": Volume(state)}
-        family.has_unknown_forks = True
+        family.is_from_past = True
     for volume in family.volumes.values():
         vars(volume).update(snapshots=None, window=None, points={}, cold=call.flags.get("--cold"), protection="off")
-    vars(family).update(lineage=name, keys=[call.key] if call.key else [], is_partial="--wait" not in call.flags)
+    vars(family).update(lineage=name, is_partial="--wait" not in call.flags)
     call.world.families[name] = family
 
 
