@@ -14,14 +14,14 @@ use std::time::Instant;
 pub const AUDITOR: &str = "auditor";
 
 /// Returns the address of the commit.
-fn commit_ballast(line: &NodeLine) -> Result<u64, String> {
+pub fn commit_ballast(line: &NodeLine) -> Result<u64, String> {
     match line.wait_for(&line.probe(CallKind::Ballast)) {
         NodeAnswer::Done { lsn, .. } => Ok(lsn),
         other => Err(other.failure().into()),
     }
 }
 
-fn read_lists(line: &NodeLine) -> TortureAttempt<Lists> {
+pub fn read_lists(line: &NodeLine) -> TortureAttempt<Lists> {
     match line.probe(CallKind::Audit).recv_timeout(RECOVERY_MAX) {
         Ok(NodeAnswer::Audited(lists)) => Ok(Ok(lists)),
         Ok(NodeAnswer::Damaged(what)) => Err(Breach::Keeps.of(format!("{} has met damaged data: {what}", line.name))),

@@ -1,6 +1,7 @@
 //! Begins and ends the faults of a round.
 
 use super::directories::{self, AwayDirectory};
+use super::family::{self, FORKS};
 use super::lists::ListSet;
 use super::plan::{InjectedFault, name_of};
 use super::processes::{Downtime, Duty};
@@ -42,6 +43,7 @@ impl TortureRound<'_> {
         let undoing = match fault {
             InjectedFault::KillWriter => {
                 let undoing = self.kill(self.processes.writer());
+                self.family.kill_writer();
                 self.kill_sql_writer()?;
                 undoing
             }
@@ -70,8 +72,11 @@ impl TortureRound<'_> {
                 Undoing::Nothing
             }
             InjectedFault::DiskDamaged => {
-                let slot = &self.directories.volume(self.site).slots()[2 * az + self.random.index(2)];
-                directories::damage(slot, &mut self.random)?;
+                let slot = 2 * az + self.random.index(2);
+                for depth in 0..=if self.features().forks { FORKS.len() } else { 0 } {
+                    let volume = family::below(&self.directories.volume(self.site), depth)?;
+                    directories::damage(&volume.slots()[slot], &mut self.random)?;
+                }
                 self.needs_scrub = true;
                 Undoing::Nothing
             }
@@ -163,6 +168,7 @@ impl TortureRound<'_> {
         for line in self.processes.running.values().filter_map(|process| process.line.as_ref()) {
             line.probe(CallKind::Clock(seconds));
         }
+        self.family.kill_writer();
         self.processes.kill(Duty::Backup);
         self.processes.kill(Duty::Standby);
     }

@@ -66,6 +66,11 @@ impl CallLedger {
         }
     }
 
+    /// The ledger of a fork that begins with these lists. Its ids are far from those of its parent.
+    pub fn fork(&self, lists: Lists) -> CallLedger {
+        CallLedger { first: lists, next_id: self.next_id + (1 << 24), ..CallLedger::new(self.zero) }
+    }
+
     pub fn now(&self) -> Duration {
         self.zero.elapsed()
     }

@@ -3,12 +3,13 @@
 //! `plan` draws a round from a seed. `round` plays it: `processes` keeps its processes running, `faults` harms them and
 //! their `directories`, and `operations` runs the operator's commands. `clients` call the `node`s and keep the `ledger`. `audit`
 //! and `history` check the first law, and `settle` the other two. With `--cluster` the processes and the clients are those
-//! of `cluster`.
+//! of `cluster`. `family` keeps named forks beside the volume.
 
 mod audit;
 mod clients;
 mod cluster;
 mod directories;
+mod family;
 mod faults;
 mod headway;
 mod history;

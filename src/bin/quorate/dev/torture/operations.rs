@@ -53,6 +53,7 @@ impl TortureRound<'_> {
             Operation::ReplaceKey => self.change_keys(false),
             Operation::Clone => self.copy("clone", self.volume(), self.now()),
             Operation::Fork => self.fork(),
+            Operation::Reset => self.reset_fork(),
             Operation::ReadPast => self.read_past(),
             Operation::ThreeSlots => self.read_three_slots(),
             Operation::Restore => self.restore(),
@@ -132,6 +133,7 @@ impl TortureRound<'_> {
         self.keys.push(key);
         let keys = self.keys.iter().map(Into::into);
         self.insist(&["key".into(), "set".into(), self.volume()].into_iter().chain(keys).collect::<Vec<_>>())?;
+        self.check_keys_of_forks()?;
         let reseal = ["reseal".into(), self.volume()];
         if self.random.index(2) == 0 && self.command(&reseal)?.status != Some(0) {
             // A backup that is locked out holds the old log, until it is started with the new key.
@@ -145,7 +147,8 @@ impl TortureRound<'_> {
     /// command warns.
     fn copy(&mut self, command: &str, source: OsString, complete_to: Duration) -> Result<(), Halt> {
         let place = self.directories.file("copy");
-        let target = VolumePath(quorate::Placement::new([&place])).to_argument();
+        let copy = VolumePath(quorate::Placement::new([&place]));
+        let target = copy.to_argument();
         let mut arguments = vec![command.into(), source, target.clone()];
         arguments.extend((command == "restore").then(|| "--wait".into()));
         let output = self.persist(&format!("`quorate {command}`"), |round| {
@@ -155,6 +158,9 @@ impl TortureRound<'_> {
         let lists = self.lists_of_copy(&target)?;
         let is_excused = command == "clone" && output.has_warned();
         self.board.ledger.lock().enter_copy(command, if is_excused { Duration::ZERO } else { complete_to }, &lists);
+        if command == "restore" {
+            self.enter_copies_of_forks(command, &copy)?;
+        }
         Ok(remove_tree(&place)?)
     }
 
@@ -192,7 +198,7 @@ impl TortureRound<'_> {
     }
 
     /// Repeats a command until it succeeds, or says with `words` that an earlier try has done its work.
-    fn insist_unless_done(&mut self, arguments: &[OsString], words: &str) -> Result<(), Halt> {
+    pub fn insist_unless_done(&mut self, arguments: &[OsString], words: &str) -> Result<(), Halt> {
         self.persist(&format!("`quorate {}`", arguments[0].display()), |round| {
             let result = round.command(arguments)?.succeeded().map(drop);
             Ok(result.or_else(|why| if why.contains(words) { Ok(()) } else { Err(why) }))
@@ -218,6 +224,7 @@ impl TortureRound<'_> {
         let output = self.command(&arguments)?;
         if output.status == Some(0) && !output.has_warned() {
             self.board.ledger.lock().shipped = begun;
+            self.family.note_shipped(begun);
         }
         self.restore()?;
         self.bring_up();
@@ -286,6 +293,7 @@ impl TortureRound<'_> {
 
     /// The volume's processes die, and the standby is promoted. It must have all that counted as shipped.
     fn promote_after_disaster(&mut self) -> Result<(), Halt> {
+        let forks_left_behind = self.audit_family()?;
         self.take_down_writers();
         self.pause_clients()?;
         self.promote(&[])?;
@@ -295,6 +303,7 @@ impl TortureRound<'_> {
         let shipped = self.board.ledger.lock().shipped;
         self.board.ledger.lock().enter_copy("promotion", shipped, &promoted);
         self.close_ledger(&left_behind, promoted)?;
+        self.promote_family(&forks_left_behind)?;
         self.begin_new_history();
         self.swap_sites()
     }

@@ -56,6 +56,7 @@ pub enum Operation {
     Readers,
     Sleep,
     Recode,
+    Reset,
 }
 
 /// A kill in the middle of an operation's command.
@@ -90,6 +91,8 @@ pub struct RoundFeatures {
     pub mount: bool,
     pub shipping: BackupPlace,
     pub standby: bool,
+    /// A named fork, and a fork of that, last for the whole round.
+    pub forks: bool,
     /// The volume lies on file systems in memory, which the test can fill.
     pub small_disks: bool,
     /// The heirs are `serve` processes with this server.
@@ -170,6 +173,7 @@ impl Operation {
             AddKey | ReplaceKey | ThreeSlots => features.cluster.is_none(),
             Restart | Upgrade | Readers => features.cluster.is_some(),
             Recode => features.cold != Cold::Off,
+            Reset => features.forks,
             Sleep => features.sleeps,
             HandOver => features.heirs,
             ReadPast => features.window && features.cluster.is_none(),
@@ -195,6 +199,7 @@ impl RoundFeatures {
             mount: true,
             shipping: BackupPlace::Beside,
             standby: true,
+            forks: true,
             small_disks: true,
             cluster: None,
             sleeps: false,
@@ -213,6 +218,7 @@ impl RoundFeatures {
             mount: false,
             shipping: if self.shipping == BackupPlace::Off { BackupPlace::Off } else { BackupPlace::InWriter },
             standby: false,
+            forks: false,
             cluster: Some(engine),
             sleeps,
             ..self
@@ -235,6 +241,7 @@ impl RoundFeatures {
             mount: repertoire.can_fuse,
             shipping,
             standby: of_four(3) && shipping != BackupPlace::Off,
+            forks: true,
             small_disks: of_four(1) && repertoire.can_mount,
             cluster: None,
             sleeps: false,
@@ -258,6 +265,7 @@ impl RoundFeatures {
             (self.shipping == BackupPlace::InWriter, "backup in the writer"),
             (self.shipping == BackupPlace::Beside, "backup process"),
             (self.standby, "standby"),
+            (self.forks, "named forks"),
             (self.small_disks, "small disks in memory"),
             (self.sleeps, "sleep"),
         ];
@@ -284,12 +292,13 @@ impl RoundPlan {
         }
         // No fault and no operation needs the mount. It draws no number, so it changes nothing else of a plan.
         features.mount &= !seed.is_multiple_of(4);
-        // Nor does the form of cold log draw one.
+        // Nor do the form of cold log and the forks draw one.
         features.cold = match seed % 7 {
             0 | 3 | 5 if has_place(&RoundFeatures { cold: Cold::Off, ..features }) => Cold::Off,
             2 | 6 => Cold::ThreePlusThree,
             _ => Cold::TwoPlusFour,
         };
+        features.forks &= !seed.is_multiple_of(5) || !has_place(&RoundFeatures { forks: false, ..features });
         let mut faults: Vec<InjectedFault> = repertoire.faults.iter().copied().filter(|m| m.fits(&features)).collect();
         let operations: Vec<Operation> =
             repertoire.operations.iter().copied().filter(|operation| operation.fits(&features)).collect();
@@ -381,7 +390,7 @@ mod tests {
         let pairs =
             episodes.flat_map(|one| one.faults.into_iter().filter_map(move |fault| Some((fault, one.operation?))));
         assert_eq!(pairs.collect::<BTreeSet<_>>().len(), pairs_that_fit(repertoire.cluster));
-        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 15, 14 * 11]);
+        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 16, 14 * 11]);
     }
 
     #[test]

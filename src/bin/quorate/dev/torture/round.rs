@@ -3,6 +3,7 @@
 use super::clients::{ClientThreads, Switchboard};
 use super::cluster::TortureCluster;
 use super::directories::TestDirectories;
+use super::family::{FORKS, TortureFamily};
 use super::faults::OngoingFault;
 use super::headway::Headway;
 use super::mount_client::{MOUNT_POINT, MountThread};
@@ -61,6 +62,7 @@ pub struct TortureRound<'t> {
     /// The site of the volume that is written.
     pub site: usize,
     pub processes: Processes,
+    pub family: TortureFamily,
     pub board: Arc<Switchboard>,
     pub time_line: &'t mut TimeLine,
     pub ongoing: Vec<OngoingFault>,
@@ -112,6 +114,7 @@ impl<'t> TortureRound<'t> {
             processes: Processes::new(launch, board.clone()),
             board: board.clone(),
             time_line,
+            family: TortureFamily::default(),
             ongoing: Vec::new(),
             jolt: None,
             keys: Vec::new(),
@@ -163,6 +166,7 @@ impl<'t> TortureRound<'t> {
         mut goes_on: impl FnMut(&Episode) -> Result<bool, CliError>,
     ) -> Result<(), Halt> {
         self.settle()?;
+        self.make_family()?;
         for episode in episodes {
             if !goes_on(episode)? {
                 break;
@@ -186,10 +190,15 @@ impl<'t> TortureRound<'t> {
                 self.jolt = None;
             }
             self.settle()?;
+            // A promotion may have lost forks that were not shipped yet.
+            self.make_family()?;
+            self.audit_family()?;
+            self.family.bring_up();
         }
         if self.features().shipping != BackupPlace::Off {
             self.restore()?;
         }
+        self.close_family()?;
         self.audit().map(drop)
     }
 
@@ -208,7 +217,7 @@ impl<'t> TortureRound<'t> {
         if self.features().shipping != BackupPlace::Off {
             self.insist(&["backup".into(), "verify".into(), self.url()])?;
         }
-        for duty in self.processes.duties.iter().map(|duty| duty.name()).chain([super::audit::AUDITOR]) {
+        for duty in self.processes.duties.iter().map(|duty| duty.name()).chain([super::audit::AUDITOR]).chain(FORKS) {
             let log = std::fs::read_to_string(self.directories.file(&format!("{duty}.log"))).unwrap_or_default();
             if log.contains("panicked at") {
                 return Err(Breach::Heals.of(format!("a thread of {duty} has panicked")));
@@ -253,6 +262,7 @@ impl<'t> TortureRound<'t> {
         let begun = Instant::now();
         while begun.elapsed() < time {
             self.processes.tend()?;
+            self.write_to_fork()?;
             std::thread::sleep(TICK);
         }
         self.check_refusals()?;
@@ -315,7 +325,10 @@ impl<'t> TortureRound<'t> {
             self.work(0..150)?;
             match jolt {
                 Jolt::Command => child.0.kill().map_err(CliError::new)?,
-                Jolt::Writer => self.processes.kill(self.processes.writer()),
+                Jolt::Writer => {
+                    self.processes.kill(self.processes.writer());
+                    self.family.kill_writer();
+                }
             }
         }
         let begun = Instant::now();
@@ -361,6 +374,7 @@ impl<'t> TortureRound<'t> {
 
     /// Kills the processes that write or ship the volume, and keeps them down.
     pub fn take_down_writers(&mut self) {
+        self.family.take_down();
         let is_meant = |duty: &Duty| duty.may_write() || matches!(duty, Duty::Backup | Duty::SqlWriter(_));
         let mut duties: Vec<Duty> = self.processes.duties.iter().copied().filter(is_meant).collect();
         // The writer goes last, or an heir would take over.
@@ -370,6 +384,7 @@ impl<'t> TortureRound<'t> {
 
     /// Lets all processes start again that an operation has kept down. The standby waits for the backup.
     pub fn bring_up(&mut self) {
+        self.family.bring_up();
         for duty in self.processes.duties.clone().into_iter().filter(|duty| *duty != Duty::Standby) {
             self.processes.release(duty, Downtime::Operation);
         }

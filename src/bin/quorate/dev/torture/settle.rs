@@ -1,5 +1,6 @@
 //! The second and third law: `info --check` tells the truth, and everything becomes well after the faults.
 
+use super::family::FORKS;
 use super::lists::ListEnd;
 use super::operations::PastMark;
 use super::plan::{BackupPlace, InjectedFault, name_of};
@@ -7,6 +8,7 @@ use super::processes::{Downtime, Duty};
 use super::round::{RECOVERY_MAX, TortureRound};
 use super::wire::{CallKind, NodeAnswer, NodeCall};
 use super::{Breach, Halt};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -20,7 +22,9 @@ struct CheckAnswer {
     is_ok: bool,
     text: String,
     /// The name of each condition, and what it tells a person to do.
-    conditions: Vec<(String, String)>,
+    conditions: BTreeSet<(String, String)>,
+    /// All of them are of the closed fork, so no writer ends them.
+    is_of_closed_fork: bool,
 }
 
 /// The progress of the volume after the faults, as far as the clients can tell.
@@ -40,10 +44,12 @@ impl TortureRound<'_> {
         let facts = output.lines.last().cloned().unwrap_or_default();
         let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_string();
         let listed = facts["conditions"].as_array().into_iter().flatten();
-        let conditions: Vec<_> = listed.map(|one| (text(&one["name"]), text(&one["action"]))).collect();
+        let closed_fork = format!("fork {}:", FORKS.join("/"));
+        let is_of_closed_fork = listed.clone().all(|one| text(&one["cause"]).starts_with(&closed_fork));
+        let conditions: BTreeSet<_> = listed.map(|one| (text(&one["name"]), text(&one["action"]))).collect();
         let now = self.now();
         self.time_line.see_conditions(of_standby, conditions.iter().map(|(name, _)| name.as_str()), now);
-        Ok(CheckAnswer { is_ok: output.status == Some(0), text: text(&facts["text"]), conditions })
+        Ok(CheckAnswer { is_ok: output.status == Some(0), text: text(&facts["text"]), conditions, is_of_closed_fork })
     }
 
     /// Waits until `info --check` tells of a fault that has just begun, if it is one that needs a person. In a cluster, half
@@ -90,21 +96,23 @@ impl TortureRound<'_> {
         loop {
             self.processes.tend()?;
             let lack = self.lack(&mut progress)?;
+            let checked = self.now();
             let mut answers = vec![self.check(false)?];
             if self.features().standby && progress.is_shipped {
                 answers.push(self.check(true)?);
             }
             let alarm = answers.iter().find(|answer| !answer.is_ok).map(|answer| answer.text.clone());
             match (lack, alarm) {
-                (None, None) => break,
+                (None, None) => break self.family.note_ok(checked),
                 (Some(lack), _) if begun.elapsed() < RECOVERY_MAX => self.tell(format_args!("not well: {}", lack.1))?,
                 (None, _) if begun.elapsed() < RECOVERY_MAX => (),
                 (Some((_, what)), None) => return Err(Breach::Tells.of(format!("all checks as OK, but {what}"))),
                 (Some((law, what)), Some(alarm)) => return Err(law.of(format!("{what}; the check says: {alarm}"))),
                 (None, Some(alarm)) => return Err(Breach::Heals.of(format!("a condition does not end: {alarm}"))),
             }
-            for (name, action) in answers.into_iter().flat_map(|answer| answer.conditions) {
-                self.obey(&name, &action, begun.elapsed())?;
+            for answer in answers {
+                let is_due = answer.is_of_closed_fork || begun.elapsed() > RECOVERY_MAX / 3;
+                answer.conditions.iter().try_for_each(|(name, action)| self.obey(name, action, is_due))?;
             }
             self.pass((begun.elapsed() / 4).min(4 * CHECK_PAUSE))?;
         }
@@ -184,12 +192,12 @@ impl TortureRound<'_> {
     }
 
     /// Does what a condition tells a person to do. Work that a running writer does by itself gets its time first.
-    fn obey(&mut self, name: &str, action: &str, waited: Duration) -> Result<(), Halt> {
+    fn obey(&mut self, name: &str, action: &str, is_due: bool) -> Result<(), Halt> {
         let has_asked = |command: &str| action.contains(&format!("quorate {command}"));
         let mut is_obeyed = has_asked("backup run") && self.processes.release(Duty::Backup, Downtime::GaveUp);
         is_obeyed |= has_asked("follow") && self.processes.release(Duty::Standby, Downtime::GaveUp);
         for command in ["repair", "backup drill"].into_iter().filter(|command| has_asked(command)) {
-            if waited > RECOVERY_MAX / 3 {
+            if is_due {
                 let arguments: Vec<OsString> = command.split(' ').map(Into::into).chain([self.volume()]).collect();
                 is_obeyed |= self.command(&arguments)?.status == Some(0);
             }
