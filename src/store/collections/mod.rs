@@ -1,5 +1,6 @@
 //! Collections of byte keys in memory. Pure.
 
+mod range_filter;
 pub(crate) mod range_index;
 pub(crate) mod ranges;
 pub(crate) mod shared_map;

@@ -2,9 +2,13 @@
 //!
 //! It is an interval tree: a treap in order of the ranges' begins, in which each node knows the highest end below it.
 
+use crate::store::collections::range_filter::RangeFilter;
 use crate::store::collections::ranges::ByteRange;
 use std::hash::BuildHasher;
 use std::sync::Arc;
+
+/// A search of the tree takes about as long as adding so many ranges to a filter.
+const RANGES_A_SEARCH: usize = 8;
 
 /// The first key behind a range.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,11 +18,15 @@ enum End {
 }
 
 impl End {
-    fn is_above(&self, key: &[u8]) -> bool {
+    fn key(&self) -> Option<&[u8]> {
         match self {
-            End::Key(end) => key < &end[..],
-            End::Open => true,
+            End::Key(end) => Some(end),
+            End::Open => None,
         }
+    }
+
+    fn is_above(&self, key: &[u8]) -> bool {
+        self.key().is_none_or(|end| key < end)
     }
 }
 
@@ -81,30 +89,63 @@ fn join(low: Link, high: Link) -> Link {
     }
 }
 
-/// Each call takes a time that grows with the logarithm of the number of ranges.
+/// Adds the ranges in order.
+fn list<'n>(link: &'n Link, ranges: &mut Vec<(&'n [u8], Option<&'n [u8]>)>) {
+    let Some(node) = link else { return };
+    list(&node.left, ranges);
+    ranges.push((&node.from, node.to.key()));
+    list(&node.right, ranges);
+}
+
+/// Each call takes a time that grows with the logarithm of the number of ranges, on average.
 #[derive(Default)]
-pub(crate) struct RangeIndex(Link);
+pub(crate) struct RangeIndex {
+    root: Link,
+    len: usize,
+    /// It has all ranges, and perhaps some that were removed.
+    filter: Option<RangeFilter>,
+    /// The searches of the tree that have found nothing since a filter was made. They pay for the next one.
+    misses: usize,
+}
 
 impl RangeIndex {
     /// No other range has this number, which is below `u64::MAX`.
     pub fn insert(&mut self, (from, to): ByteRange, number: u64) {
+        self.filter.take_if(|filter| !filter.covers(&from, to.as_deref()));
+        self.len += 1;
         let to = to.map_or(End::Open, |to| End::Key(to.into()));
-        let (low, high) = split(self.0.take(), (&from, number));
+        let (low, high) = split(self.root.take(), (&from, number));
         let node = Node { from, number, reach: to.clone(), to, left: None, right: None };
-        self.0 = join(join(low, Some(Box::new(node))), high);
+        self.root = join(join(low, Some(Box::new(node))), high);
     }
 
     /// Removes the range with this begin and this number.
     pub fn remove(&mut self, from: &[u8], number: u64) {
-        let (low, rest) = split(self.0.take(), (from, number));
-        let (_, high) = split(rest, (from, number + 1));
-        self.0 = join(low, high);
+        let (low, rest) = split(self.root.take(), (from, number));
+        let (removed, high) = split(rest, (from, number + 1));
+        self.len -= usize::from(removed.is_some());
+        self.root = join(low, high);
     }
 
     /// The number of one of the ranges that have this key.
-    pub fn find(&self, key: &[u8]) -> Option<u64> {
+    pub fn find(&mut self, key: &[u8]) -> Option<u64> {
+        if self.filter.as_mut().is_some_and(|filter| !filter.may_have(key)) {
+            return None;
+        }
+        let found = self.search(key);
+        self.misses += usize::from(found.is_none());
+        if self.misses > self.len / RANGES_A_SEARCH {
+            let mut ranges = Vec::with_capacity(self.len);
+            list(&self.root, &mut ranges);
+            self.filter = Some(RangeFilter::new(&ranges));
+            self.misses = 0;
+        }
+        found
+    }
+
+    fn search(&self, key: &[u8]) -> Option<u64> {
         let reaches = |link: &Link| link.as_ref().is_some_and(|node| node.reach.is_above(key));
-        let mut node = self.0.as_ref().filter(|_| reaches(&self.0))?;
+        let mut node = self.root.as_ref().filter(|_| reaches(&self.root))?;
         loop {
             node = if key < &node.from[..] || reaches(&node.left) {
                 node.left.as_ref()?
@@ -118,13 +159,9 @@ impl RangeIndex {
 
     /// A range that has all others. None if there are none.
     pub fn around_all(&self) -> Option<ByteRange> {
-        let root = self.0.as_ref()?;
+        let root = self.root.as_ref()?;
         let first = std::iter::successors(Some(root), |node| node.left.as_ref()).last()?;
-        let to = match &root.reach {
-            End::Key(end) => Some(end.to_vec()),
-            End::Open => None,
-        };
-        Some((first.from.clone(), to))
+        Some((first.from.clone(), root.reach.key().map(<[u8]>::to_vec)))
     }
 }
 
@@ -145,7 +182,7 @@ mod tests {
             let key = number.to_be_bytes();
             index.insert((key.to_vec(), Some(key_after(&key))), number);
         }
-        assert!(height(&index.0) < 48, "{}", height(&index.0));
+        assert!(height(&index.root) < 48, "{}", height(&index.root));
     }
 
     proptest! {

@@ -106,7 +106,7 @@ impl<H> WatchGroup<H> {
         name: &str,
         taken: &mut Vec<H>,
     ) -> Result<ControlFlow<()>, StoreError> {
-        let Some(table) = self.tables.get(name) else { return Ok(ControlFlow::Continue(())) };
+        let Some(table) = self.tables.get_mut(name) else { return Ok(ControlFlow::Continue(())) };
         let Some((from, to)) = table.ranges.around_all() else { return Ok(ControlFlow::Continue(())) };
         let mut keys_left = KEYS_A_WATCH * table.watches.len();
         #[cfg(test)]
@@ -119,20 +119,25 @@ impl<H> WatchGroup<H> {
             return Ok(ControlFlow::Break(()));
         }
         let [old, new] = [old, new].map(|entry| entry.map(|entry| StoredTable::of(name, &entry)));
-        comparison.visit_keys((old, new), &KeySpan { from, to }, |key| {
+        let mut found = Vec::new();
+        let flow = comparison.visit_keys((old, new), &KeySpan { from, to }, |key| {
             #[cfg(test)]
             {
                 self.lookups += 1;
             }
-            while let Some(number) = self.tables.get(name).and_then(|table| table.ranges.find(key)) {
-                taken.extend(self.remove(number));
+            while let Some((number, (watched, _))) = table.ranges.find(key).and_then(|n| self.members.get_key_value(&n))
+            {
+                table.ranges.remove(&watched.keys.from, *number);
+                found.push(*number);
             }
             keys_left -= 1;
-            if keys_left > 0 && self.tables.contains_key(name) {
+            if keys_left > 0 && found.len() < table.watches.len() {
                 ControlFlow::Continue(())
             } else {
                 ControlFlow::Break(())
             }
-        })
+        });
+        taken.extend(found.into_iter().filter_map(|number| self.remove(number)));
+        flow
     }
 }

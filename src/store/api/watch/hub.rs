@@ -47,6 +47,8 @@ pub(crate) struct WatchHub {
     group: Mutex<WatchGroup<Weak<Subscription>>>,
     /// The state of the group, while it has members. It changes only after the watches that are concerned have left.
     group_state: Mutex<Option<Arc<ReadTxn>>>,
+    /// The state at which a watch has begun since the last round.
+    last_base: Mutex<Weak<ReadTxn>>,
     state: Mutex<HubState>,
     sleeper: Arc<Sleeper>,
     /// The steps that rounds have made for single watches.
@@ -101,6 +103,7 @@ impl WatchHub {
             feed,
             group: Mutex::new(WatchGroup::new()),
             group_state: Mutex::default(),
+            last_base: Mutex::default(),
             state: Mutex::default(),
             sleeper: Arc::new(Sleeper(Parked::new())),
             #[cfg(test)]
@@ -108,15 +111,28 @@ impl WatchHub {
         })
     }
 
+    /// The newest state. Watches that begin together share it, because each open view costs the next one some time.
+    pub(super) fn newest(&self) -> Result<Arc<ReadTxn>, StoreError> {
+        let view = self.feed.newest();
+        let last = self.last_base.lock().upgrade();
+        if let Some(same) = last.filter(|last| last.lsn() == view.lsn() && last.snapshot().view.state().check().is_ok())
+        {
+            return Ok(same);
+        }
+        let new = Arc::new(ReadTxn::of(view)?);
+        *self.last_base.lock() = Arc::downgrade(&new);
+        Ok(new)
+    }
+
     /// Begins to find the changes after a state.
     pub(super) fn subscribe(
         self: &Arc<Self>,
         watched: Watched,
-        base: ReadTxn,
+        base: Arc<ReadTxn>,
     ) -> Result<Arc<Subscription>, StoreError> {
         let inbox =
             Inbox { unread: Unread::new(base.lsn()), error: None, is_paused: false, follows_group: false, waker: None };
-        let position = Mutex::new(Some(WatchPosition::new(watched.clone(), Arc::new(base))));
+        let position = Mutex::new(Some(WatchPosition::new(watched.clone(), base)));
         let mut state = self.state.lock();
         if !state.has_thread {
             let hub = self.clone();
@@ -190,6 +206,7 @@ impl WatchHub {
     /// Moves the group on, and then each watch that has a position.
     fn round(&self) -> RoundEnd {
         let mut group = self.group.lock();
+        *self.last_base.lock() = Weak::new();
         let seen = self.feed.newest().lsn();
         let mut round = WatchRound::new(&self.feed);
         let dropped = std::mem::take(&mut self.state.lock().dropped);

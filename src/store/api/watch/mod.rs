@@ -133,10 +133,10 @@ impl<K: Key, V: Value> Watch<K, V> {
     fn new(hub: &Arc<WatchHub>, table: Table<'_, K, V>, keys: KeySpan) -> Result<Watch<K, V>, StoreError> {
         hub.feed.check_here()?;
         let watched = Watched { table: table.name().into(), find: find_table::<K, V>, keys };
-        Watch::after(hub, watched, ReadTxn::of(hub.feed.newest())?)
+        Watch::after(hub, watched, hub.newest()?)
     }
 
-    fn after(hub: &Arc<WatchHub>, watched: Watched, base: ReadTxn) -> Result<Watch<K, V>, StoreError> {
+    fn after(hub: &Arc<WatchHub>, watched: Watched, base: Arc<ReadTxn>) -> Result<Watch<K, V>, StoreError> {
         (watched.find)(&base, &watched.table)?;
         let reported = base.lsn();
         let subscription = hub.subscribe(watched.clone(), base)?;
@@ -160,7 +160,7 @@ impl<K: Key, V: Value> Watch<K, V> {
             }
             past => state_at(&hub.feed, &past)?,
         };
-        Watch::after(hub, self.watched, base)
+        Watch::after(hub, self.watched, Arc::new(base))
     }
 
     /// All changes up to this state were reported. It also moves on while nothing that is watched changes, so store it from

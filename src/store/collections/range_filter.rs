@@ -1,0 +1,99 @@
+//! Tells in a few steps that a key lies in none of many ranges. Pure.
+
+/// A key as a number: the bytes after a prefix. A higher key never has a lower one.
+type KeyNumber = u128;
+
+/// It may take a key that is near a range for one within it, and never the other way round.
+pub(super) struct RangeFilter {
+    /// The bytes with which all ranges begin.
+    prefix: Vec<u8>,
+    /// The first and the last number of each span, in order. No two overlap.
+    spans: Vec<(KeyNumber, KeyNumber)>,
+    /// The place of the last search. The keys of a commit ascend, so the next one is often near.
+    near: usize,
+}
+
+impl RangeFilter {
+    /// The ranges are in order of their begins.
+    pub fn new(ranges: &[(&[u8], Option<&[u8]>)]) -> RangeFilter {
+        let [first, last] = [ranges.first(), ranges.last()].map(|range| range.map_or(&[][..], |range| range.0));
+        let prefix = first.iter().zip(last).take_while(|(a, b)| a == b).map(|(byte, _)| *byte).collect();
+        let mut filter = RangeFilter { prefix, spans: Vec::new(), near: 0 };
+        for (from, to) in ranges {
+            let span = filter.span(from, *to);
+            match filter.spans.last_mut().filter(|before| span.0 <= before.1) {
+                Some(before) => before.1 = before.1.max(span.1),
+                None => filter.spans.push(span),
+            }
+        }
+        filter
+    }
+
+    fn number(&self, key: &[u8]) -> KeyNumber {
+        let Some(rest) = key.strip_prefix(&self.prefix[..]) else {
+            return if key < &self.prefix[..] { 0 } else { KeyNumber::MAX };
+        };
+        let bytes = rest.iter().take(size_of::<KeyNumber>());
+        let unused = KeyNumber::BITS - 8 * bytes.len() as u32;
+        bytes.fold(0, |number, byte| number << 8 | KeyNumber::from(*byte)).unbounded_shl(unused)
+    }
+
+    fn span(&self, from: &[u8], to: Option<&[u8]>) -> (KeyNumber, KeyNumber) {
+        let first = self.number(from);
+        (first, to.map_or(KeyNumber::MAX, |to| self.number(to).max(first)))
+    }
+
+    /// The last number of the span that has this one.
+    fn end_of_span(&mut self, number: KeyNumber) -> Option<KeyNumber> {
+        let is_below = |at: usize| self.spans.get(at).is_some_and(|span| span.1 < number);
+        let near = (self.near..self.near + 2).find(|at| !is_below(*at) && (*at == 0 || is_below(at - 1)));
+        self.near = near.unwrap_or_else(|| self.spans.partition_point(|span| span.1 < number));
+        self.spans.get(self.near).filter(|span| span.0 <= number).map(|span| span.1)
+    }
+
+    pub fn may_have(&mut self, key: &[u8]) -> bool {
+        self.end_of_span(self.number(key)).is_some()
+    }
+
+    /// Whether it may have every key of a range.
+    pub fn covers(&mut self, from: &[u8], to: Option<&[u8]>) -> bool {
+        let (first, last) = self.span(from, to);
+        self.end_of_span(first).is_some_and(|end| last <= end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn key() -> impl Strategy<Value = Vec<u8>> {
+        let parts = prop_oneof![Just(vec![0]), Just(vec![1]), Just(vec![255]), Just(vec![1; 15])];
+        prop::collection::vec(parts, 0..5).prop_map(|parts| parts.concat())
+    }
+
+    #[test]
+    fn keys_between_watched_ones_are_ruled_out_after_a_long_prefix() {
+        let key = |n: u8| [&[7; 40][..], &[n]].concat();
+        let ends: Vec<_> = (1..50).map(|n| (key(4 * n), [key(4 * n), vec![0]].concat())).collect();
+        let mut filter =
+            RangeFilter::new(&ends.iter().map(|(from, to)| (&from[..], Some(&to[..]))).collect::<Vec<_>>());
+        assert!((1..200).all(|n| filter.may_have(&key(n)) == (n % 4 == 0)));
+    }
+
+    proptest! {
+        #[test]
+        fn no_key_of_a_range_is_ruled_out(
+            ranges in prop::collection::btree_set((key(), prop::option::weighted(0.9, key())), 0..5),
+            keys in prop::collection::vec(key(), 20),
+        ) {
+            let ranges: Vec<_> = ranges.iter().map(|(from, to)| (&from[..], to.as_deref())).collect();
+            let mut filter = RangeFilter::new(&ranges);
+            for key in keys.iter().map(Vec::as_slice) {
+                let is_within = ranges.iter().any(|(from, to)| *from <= key && to.is_none_or(|to| key < to));
+                prop_assert!(filter.may_have(key) || !is_within);
+            }
+            prop_assert!(ranges.iter().all(|(from, to)| filter.covers(from, *to)));
+        }
+    }
+}
