@@ -126,7 +126,12 @@ unsafe extern "C" fn read(file: *mut sqlite3_file, out: *mut c_void, len: c_int,
     unsafe { with(file, ffi::SQLITE_IOERR_READ, call) }
 }
 
+const NO_WAL: &str = "a stored database has no WAL mode. After `PRAGMA journal_mode=WAL` without a schema, SQLite commits it \
+    apart from the other databases of a transaction: use `PRAGMA main.journal_mode=WAL`";
+
 unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
+    // SAFETY: the file is an open handle.
+    let host = unsafe { &(*file.cast::<Handle>()).vfs.host };
     let call = |file: &mut SqliteFile| {
         // SAFETY: SQLite passes `len` bytes.
         let passed = || unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), len as usize) };
@@ -135,6 +140,7 @@ unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, len: c
         if matches!(file, SqliteFile::Database(_)) && says_wal(offset as u64, passed()) {
             // SAFETY: SQLite writes a database's header from a page that it has allocated, and waits for this call.
             hide_wal(0, unsafe { std::slice::from_raw_parts_mut(bytes.cast_mut().cast(), len as usize) });
+            host.warn(NO_WAL);
         }
         let bytes = passed();
         match file {

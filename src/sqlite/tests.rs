@@ -161,6 +161,15 @@ fn wal_for_all_attached_databases_leaves_a_stored_one_usable() {
 }
 
 #[test]
+fn wal_for_all_attached_databases_gives_a_warning() {
+    let program = std::env::current_exe().unwrap();
+    let mut test =
+        crate::own_process::test_command(&program, &wal_for_all_attached_databases_leaves_a_stored_one_usable);
+    let said = String::from_utf8(test.env("QUORATE_LOG", "1").output().unwrap().stderr).unwrap();
+    assert!(said.contains("SQLite commits it apart"), "{said}");
+}
+
+#[test]
 fn a_backup_of_a_database_in_wal_mode_leaves_an_exclusive_connection_usable() {
     let (dir, store) = store();
     let plain = Connection::open(dir.path().join("plain")).unwrap();
