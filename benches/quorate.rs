@@ -7,7 +7,7 @@ mod long_log;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use long_log::long_log;
 use quorate::fuzzing::bench::{self, BenchAppender};
-use quorate::{Options, PageId, Store, Table, Volume};
+use quorate::{Options, PageId, Store, Volume};
 use std::hint::black_box;
 use std::path::Path;
 
@@ -69,38 +69,6 @@ fn temporary(c: &mut Criterion) {
     });
 }
 
-/// Writes 20,000 keys and waits until a watch has the last one, beside watches of keys that nobody writes.
-fn watches(c: &mut Criterion) {
-    const CLIENTS: Table<u64, u64> = Table::new("clients");
-    const EVENTS: Table<u64, u64> = Table::new("events");
-    let mut group = c.benchmark_group("20,000 writes");
-    group.sample_size(10);
-    for (name, table, commits) in
-        [("another table", EVENTS, 1), ("keys between", CLIENTS, 1), ("200 commits", EVENTS, 200)]
-    {
-        for idle in [0, 10_000] {
-            let store = Store::temporary().unwrap();
-            let _idle: Vec<_> = (1..=idle).map(|n| store.watch_range(CLIENTS, 4 * n..=4 * n).unwrap()).collect();
-            let mut watch = store.watch_range(CLIENTS, 0..=0).unwrap();
-            let mut value = 0_u64;
-            let mut write = || {
-                value += 1;
-                for commit in 0..commits {
-                    let keys = (commit..20_000).step_by(commits as usize).map(|n: u64| 2 * n + 1);
-                    let written = store.update(|txn| {
-                        let mut table = txn.table(table)?;
-                        keys.clone().try_for_each(|key| table.insert(key, value))
-                    });
-                    written.unwrap().1.wait().unwrap();
-                }
-                store.insert(CLIENTS, 0, value).unwrap().wait().unwrap();
-                watch.wait().unwrap()
-            };
-            group.bench_function(format!("{name}, {idle} idle watches"), |b| b.iter(&mut write));
-        }
-    }
-}
-
 fn read(c: &mut Criterion) {
     let (_dir, volume, ids) = volume(1000);
     ids.iter().for_each(|p| drop(volume.read(*p).unwrap()));
@@ -140,5 +108,5 @@ fn recover_and_repair(c: &mut Criterion) {
     });
 }
 
-criterion_group!(benches, encode, append, commit, temporary, watches, read, recover_and_repair);
+criterion_group!(benches, encode, append, commit, temporary, read, recover_and_repair);
 criterion_main!(benches);

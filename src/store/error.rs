@@ -189,6 +189,13 @@ pub enum StoreError {
          back to an earlier state, or save what is left with `quorate --rescue dump` and then drop all tables"
     )]
     JournalLost(Box<StoreError>),
+    /// The volume is full, and removing these keys needs space that cannot be gained. Nothing was written. See
+    /// [Full disks](crate::manual::full_disks#remove-keys).
+    #[error("no space to remove keys, because the volume is full and {why}; or give the volume more space")]
+    NoSpaceToRemove {
+        /// The cause, and what to do about it.
+        why: &'static str,
+    },
     /// This member is not the writer.
     #[error(transparent)]
     NotHere(#[from] crate::error::NotHere),
@@ -215,7 +222,7 @@ impl StoreError {
             Self::Follow(e) => e.kind(),
             Self::Other(e) => ErrorKind::of(&**e),
             Self::Conflict => ErrorKind::Conflict,
-            Self::TooManyTables => ErrorKind::Full,
+            Self::TooManyTables | Self::NoSpaceToRemove { .. } => ErrorKind::Full,
             Self::Damaged { .. } | Self::Unreached(_) | Self::SameFile(_) | Self::JournalLost(_) => ErrorKind::Damaged,
             Self::NoSuchTable(_) | Self::NoSuchFile(_) | Self::FileIsGone | Self::ChangesGone { .. } => {
                 ErrorKind::NotFound

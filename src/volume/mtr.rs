@@ -7,8 +7,10 @@ use crate::base::spans::At;
 use crate::engine::format::patch::{Patch, WrongRanges};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::Writer;
-use crate::engine::writer::append::content::{ChangeKind, KnownPage, MtrChange, MtrContent};
+use crate::engine::writer::append::content::{ChangeKind, KnownPage, MtrChange, MtrContent, ReserveUse};
 use crate::engine::writer::append::prepare::reserved_space;
+use crate::engine::writer::cleaner::rewrite::BESIDE_PAYLOAD;
+use crate::engine::writer::cleaner::{Cleaner, FreeingFor};
 use crate::error::{ReadError, WriteError};
 use crate::volume::commit::Commit;
 use bytes::{Bytes, BytesMut};
@@ -43,7 +45,7 @@ pub struct Mtr {
 impl super::Volume {
     /// Has `compact` and `close` call `step` until it returns false. It commits an MTR that frees unused pages, and is
     /// given the end of the log before the first step.
-    pub(crate) fn free_unused_with(&self, step: impl Fn(Lsn) -> bool + Send + Sync + 'static) {
+    pub(crate) fn free_unused_with(&self, step: impl Fn(Lsn, FreeingFor) -> bool + Send + Sync + 'static) {
         self.handle.writer.cleaner.set_free_step(Some(Arc::new(step)));
     }
 
@@ -67,11 +69,33 @@ impl super::Volume {
     /// Frees unused pages while the log is in the last extent that its limit allows, for `stall_max` at most.
     pub(crate) fn free_unused_near_limit(&self) {
         let w = &self.handle.writer;
-        let is_near = || {
-            let (held, most) = w.replication.log_bytes(w.log_buffer.tail());
-            held >= most
-        };
-        w.cleaner.free_unused_while(w.appended(), w.options.stall_max, is_near);
+        w.cleaner.free_unused_while(w.appended(), FreeingFor::Space, w.options.stall_max, || self.is_at_limit());
+    }
+
+    /// Whether the log is in the last extent that its limit allows.
+    pub(crate) fn is_at_limit(&self) -> bool {
+        let w = &self.handle.writer;
+        let (held, most) = w.replication.log_bytes(w.log_buffer.tail());
+        held >= most
+    }
+
+    /// Whether it has had more pages than the cache can hold.
+    pub(crate) fn outgrows_cache(&self) -> bool {
+        let w = &self.handle.writer;
+        w.appender.next_page() * u64::from(w.geometry.page_size) > w.options.cache_bytes
+    }
+
+    pub(crate) fn has_parent(&self) -> bool {
+        self.handle.writer.geometry.is_fork
+    }
+
+    pub(crate) fn cleaner(&self) -> &Cleaner {
+        &self.handle.writer.cleaner
+    }
+
+    /// About the bytes of log that a [rewrite](ReserveUse::Rewrite) takes for a page.
+    pub(crate) fn shortest_image(&self, page: &[u8]) -> u64 {
+        self.handle.writer.appender.shortest(page).map_or(page.len(), |packed| packed.len()) as u64 + BESIDE_PAYLOAD
     }
 }
 
@@ -230,8 +254,8 @@ impl Mtr {
 
     /// A new MTR that fails like this one if the volume was rewound since this one began, and may take the same space.
     pub(crate) fn again(&self) -> Mtr {
-        let MtrContent { timeline, uses_set_aside, .. } = self.content;
-        let content = MtrContent { timeline, uses_set_aside, ..MtrContent::default() };
+        let MtrContent { timeline, uses_set_aside, reserve, .. } = self.content;
+        let content = MtrContent { timeline, uses_set_aside, reserve, ..MtrContent::default() };
         Mtr { writer: self.writer.clone(), content, allocated: BTreeMap::new(), wrong: None }
     }
 
@@ -243,6 +267,14 @@ impl Mtr {
     /// After the MTR nothing leads to some pages any more, and later ones free them. So a full volume takes it.
     pub(crate) fn detaches(&mut self) {
         self.content.detaches = true;
+    }
+
+    pub(crate) fn uses_reserve(&mut self, reserve: ReserveUse) {
+        self.content.reserve = reserve;
+    }
+
+    pub(crate) fn reserve_use(&self) -> ReserveUse {
+        self.content.reserve
     }
 
     /// See [`MtrContent::never_folds`].

@@ -14,6 +14,7 @@ mod owners;
 mod power_cuts;
 #[cfg(feature = "mount")]
 mod power_rig;
+mod removed_keys;
 #[cfg(feature = "encrypt")]
 mod reseal;
 #[cfg(feature = "mount")]

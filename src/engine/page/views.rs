@@ -41,6 +41,9 @@ pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
     /// About its bytes.
     fn memory(&self) -> u64;
 
+    /// The cleaner has moved a page: the record `to` has the same version as `from`.
+    fn relocated(&self, page: PageId, from: Lsn, to: Lsn);
+
     /// Reads what it lacks of a state, so that a later use need not. Returns false if that has failed.
     fn follow(&self, state: ReadPoint) -> bool;
 }

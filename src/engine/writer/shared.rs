@@ -134,7 +134,8 @@ impl WriterCore {
         let overlay = 4 * self.options.overlay_bytes;
         // Those of the newest state, of the past state that was read last, and of all other states.
         let write_buffers = 3 * self.options.write_buffer();
-        (used, ring + cache + write_buffers + overlay)
+        let key_filters = self.options.write_buffer() / 2;
+        (used, ring + cache + write_buffers + key_filters + overlay)
     }
 
     pub fn key_store(&self) -> &Arc<KeyStore> {

@@ -373,8 +373,8 @@ impl Store {
     }
 
     /// Merges the write buffer, frees the pages of all that was removed or replaced, and returns when they are free. Without
-    /// this it goes on in the background. [`Volume::compact`] and [`close`](Store::close) finish it. Dropping the store leaves
-    /// the rest to the next open.
+    /// this it goes on in the background. [`Volume::compact`] finishes it, and mostly [`close`](Store::close) does. Dropping the
+    /// store leaves the rest to the next open.
     ///
     /// # Errors
     /// The volume cannot be read or written.
@@ -400,6 +400,9 @@ impl Store {
     /// Closes the volume: see [`Volume::close`]. First it does what [`wait_freed`](Store::wait_freed) does, for half of
     /// [`Options::stall_max`] at most. The next open does the rest. If an [heir](Options::heir) waits, all of it is left to
     /// that one, which begins at its first [`writer`](crate::StoreMember::writer).
+    ///
+    /// Buffered inserts that are scattered over a large table are left to the next writer, too. Until it has merged them, the
+    /// first read and each `len` take longer. Call `wait_freed` first if only readers follow.
     ///
     /// # Errors
     /// Those of [`Volume::close`].

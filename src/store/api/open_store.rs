@@ -11,6 +11,7 @@ use crate::store::background::lifetime::Lifetime;
 use crate::store::background::merge::MergeWorker;
 use crate::store::background::merger::Merger;
 use crate::store::background::recount::Recounter;
+use crate::store::background::shrink::Shrinker;
 use crate::store::catalogue::{Catalogue, old_files};
 use crate::store::commit::Committer;
 use crate::store::error::StoreError;
@@ -62,12 +63,21 @@ impl OpenStore {
         let locks = Arc::new(Locks::new(volume.clone()));
         let freeing = Arc::new(Freeing::new(volume.clone(), locks.clone(), lifetime.clone()));
         let recounter = Arc::new(Recounter::new(volume.clone(), locks.clone(), lifetime.clone()));
-        let worker = MergeWorker::new(volume.clone(), locks.clone(), freeing.clone(), recounter.clone());
+        let shrinker = Arc::new(Shrinker::new(volume.clone(), locks.clone(), freeing.clone()));
+        let worker =
+            MergeWorker::new(volume.clone(), locks.clone(), freeing.clone(), recounter.clone(), shrinker.clone());
         let merger = Arc::new(Merger::new(volume.clone(), locks.clone(), lifetime.clone(), freeing.clone(), worker));
         let stager =
             Arc::new(Stager::new(volume.clone(), locks.clone(), lifetime.clone(), freeing.clone(), merger.clone()));
         OpenStore {
-            committer: Committer::new(volume.clone(), locks.clone(), freeing.clone(), merger.clone(), stager.clone()),
+            committer: Committer::new(
+                volume.clone(),
+                locks.clone(),
+                freeing.clone(),
+                merger.clone(),
+                shrinker,
+                stager.clone(),
+            ),
             watches: WatchHub::new(volume.feed()),
             pool: run::pool(),
             numbers: FileNumbers::new(volume.id()),

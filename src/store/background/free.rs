@@ -120,8 +120,8 @@ pub(crate) struct Freeing {
     /// Parts are freed one after the other, because their entries are told apart by keys that are used again.
     turn: Mutex<()>,
     pub lost: LostParts,
-    /// Steps that were done.
-    steps: AtomicU64,
+    /// Steps that were done, and those in which the shrinking of leaves has freed log.
+    pub(super) steps: AtomicU64,
     /// Pages that these steps have freed.
     pages: AtomicU64,
     /// The end of the last commit that has freed parts itself. Changed under the lock of the trees.

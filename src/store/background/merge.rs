@@ -4,14 +4,18 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::background::free::Freeing;
 use crate::store::background::recount::Recounter;
+use crate::store::background::shrink::Shrinker;
+use crate::store::buffer::filters::MergedKeys;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
 use crate::store::buffer::lost::ListedPages;
+use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
 use crate::store::catalogue::{Catalogue, is_users};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
+use crate::store::locks::journals::Journals;
 use crate::store::tree::Stored;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::{KeyChange, TreeEffects};
@@ -19,12 +23,15 @@ use crate::store::tree::pages::ReadPages;
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A step ends at about this many bytes of log, or an eighth of its journal's limit. Commits wait behind it in the one log.
 const STEP_BYTES: usize = 128 << 10;
 /// The most leaves of a step. They are read at the same time.
 const STEP_LEAVES: usize = 64;
+/// A merge takes some tenths of a second for so many leaves that are not cached.
+const MANY_LEAVES: usize = if cfg!(test) { 128 } else { 2048 };
 /// The most keys of a step.
 const STEP_KEYS: usize = 2048;
 /// So many entries are brought into the processor's cache at once.
@@ -35,6 +42,8 @@ const LEFT_MAX: usize = 256 << 10;
 const LEFT_IF_FULL: usize = 64 << 10;
 /// With less space than this the freeing goes first. A step that waits for space would hold it up.
 const SPACE_FOR_STEP: u64 = 1 << 20;
+/// With less than this the shrinking goes on once it has begun, because it removes keys at a gain and a step at a cost.
+const SPACE_AFTER_SHRINKING: u64 = 16 << 20;
 
 /// A merge under way.
 pub(crate) struct JournalMerge {
@@ -178,11 +187,18 @@ pub(crate) struct MergeWorker {
     locks: Arc<Locks>,
     freeing: Arc<Freeing>,
     recounter: Arc<Recounter>,
+    pub(super) shrinker: Arc<Shrinker>,
 }
 
 impl MergeWorker {
-    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>, recounter: Arc<Recounter>) -> MergeWorker {
-        MergeWorker { volume, locks, freeing, recounter }
+    pub fn new(
+        volume: Volume,
+        locks: Arc<Locks>,
+        freeing: Arc<Freeing>,
+        recounter: Arc<Recounter>,
+        shrinker: Arc<Shrinker>,
+    ) -> MergeWorker {
+        MergeWorker { volume, locks, freeing, recounter, shrinker }
     }
 
     /// Makes one step of the merge. If no journal is closed, it closes the open one if that is older than `before`.
@@ -202,7 +218,11 @@ impl MergeWorker {
         let steps = self.freeing.steps();
         let is_merged = merge.done >= merge.keys.len();
         seeded_bug!(JournalFreedEarly: is_merged = is_merged || merge.done > 0);
-        let step = if is_merged { self.end_merge(merge) } else { self.merge_keys(merge) };
+        let step = match self.shrinker.go_on_below(SPACE_AFTER_SHRINKING) {
+            Ok(false) if is_merged => self.end_merge(merge),
+            Ok(false) => self.merge_keys(merge),
+            shrunk => shrunk.map(|_| None),
+        };
         match step {
             Ok(Some(last)) => {
                 let ended = work.take();
@@ -219,10 +239,37 @@ impl MergeWorker {
         }
     }
 
+    /// Whether a close leaves the journals to the next writer, because their merge would read many leaves and free little. That
+    /// writer's close does not leave them again, so short processes cannot pile them up.
+    pub(super) fn is_worth_leaving(&self) -> bool {
+        if !self.volume.outgrows_cache() {
+            return false;
+        }
+        let own = self.locks.lock_newest().journals.as_ref().filter(|all| all.are_all_own()).map(Journals::layers);
+        // The merge meets an error again, and reports it.
+        own.is_some_and(|layers| matches!(self.are_scattered_inserts(&layers), Ok(true)))
+    }
+
+    /// Whether the entries remove no key, and belong to many leaves. It reads only branches.
+    fn are_scattered_inserts(&self, layers: &BufferLayers) -> Result<bool, StoreError> {
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let none = BufferLayers::default();
+        let entries = || layers.entries_beyond(&none, true);
+        let catalogue = pages.catalogue()?.filter(|_| entries().all(|entry| entry.kind != JournalKind::Remove));
+        let Some(catalogue) = catalogue else { return Ok(false) };
+        let mut leaves = BTreeSet::new();
+        for entry in entries().step_by(entries().count() / (4 * MANY_LEAVES) + 1) {
+            // A table without an entry was removed.
+            let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { return Ok(false) };
+            leaves.insert(table.tree.path_to(&pages, entry.key)?.leaf);
+        }
+        Ok(leaves.len() >= MANY_LEAVES)
+    }
+
     /// Frees space, after a step has found the volume full. Fails with that error if there is nothing to do.
     fn free_space_for(&self, merge: &mut JournalMerge, steps: u64, full: StoreError) -> Result<(), StoreError> {
         let detached = self.detach_replaced_values((merge.catalogue, &merge.mtr), &mut merge.checked);
-        if self.freeing.has_freed_space(steps) {
+        if self.freeing.has_freed_space(steps) || self.shrinker.gain_space()? {
             return Ok(());
         }
         detached?;
@@ -385,7 +432,7 @@ impl MergeWorker {
 
     fn append_step(&self, merge: &mut JournalMerge, count: usize) -> Result<Commit, StoreError> {
         // Keys are hidden only under this lock.
-        let _trees = self.locks.lock_trees()?;
+        let trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::of_merge(&self.volume, merge.mtr.again());
         let done = merge.apply(&mut edit, &layers, count)?;
@@ -394,16 +441,37 @@ impl MergeWorker {
             self.recounter.count_soon(merge.catalogue, table);
         }
         let must_free = edit.must_free;
+        let filtered = self.worth_filters(&edit);
+        let after = self.volume.appended();
         let mut mtr = edit.finish();
         if must_free {
             mtr.detaches();
         }
         let commit = mtr.append().map_err(of_commit)?;
+        let filtered = filtered.map(|pages| (pages, self.volume.newest()));
+        drop(trees);
+        let keys = &merge.keys[merge.done..][..done];
+        if let Some((pages, view)) = filtered.filter(|_| merge.mtr.check_timeline().is_ok())
+            && let Some((first, last)) = keys.first().zip(keys.last())
+        {
+            let buffer = &merge.layer.buffer;
+            let keys = first.bytes(buffer).to_vec()..=last.bytes(buffer).to_vec();
+            let merged = MergedKeys { journal: buffer.journal, after, keys };
+            BufferRegistry::of(&view).filters.add(&view, table, &pages, merged, self.volume.write_buffer_bytes() / 2);
+        }
         merge.done += done;
         if must_free {
             self.freeing.free_soon();
         }
         Ok(commit)
+    }
+
+    /// The pages of a step, if its keys are scattered over a volume that the cache cannot hold.
+    fn worth_filters(&self, edit: &Edit) -> Option<Vec<PageId>> {
+        let (new, mut changed) = self.volume.outgrows_cache().then(|| edit.new_and_changed())?;
+        let is_scattered = changed.len() > new.len();
+        changed.extend(new);
+        is_scattered.then_some(changed)
     }
 
     /// Removes the journal. Entries that could not be merged move on to the open one.

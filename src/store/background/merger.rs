@@ -3,6 +3,7 @@
 use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::engine::disk::limits::start_thread;
+use crate::engine::writer::cleaner::FreeingFor;
 use crate::engine::writer::tickets::Parked;
 use crate::health::condition::ConditionKind;
 use crate::store::background::free::Freeing;
@@ -16,8 +17,8 @@ use crate::store::locks::state::CommitState;
 use crate::volume::Volume;
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// The pause after a step that has failed, or has left entries. It doubles with each further one, up to the second time.
@@ -45,6 +46,10 @@ pub(crate) struct Merger {
     trouble: Mutex<MergeTrouble>,
     /// The number of commits that have removed tables or many buffered entries.
     removals: AtomicU64,
+    /// Keys were removed from a full volume since a commit has last asked for space.
+    has_removed_keys: AtomicBool,
+    /// Once a close has begun: whether it leaves the journals to the next writer.
+    is_left: OnceLock<bool>,
     /// In a simulated volume: the number of commits.
     commits: AtomicU64,
 }
@@ -69,6 +74,8 @@ impl Merger {
             ended: Mutex::default(),
             trouble: Mutex::default(),
             removals: AtomicU64::default(),
+            has_removed_keys: AtomicBool::default(),
+            is_left: OnceLock::new(),
             commits: AtomicU64::default(),
         }
     }
@@ -83,6 +90,12 @@ impl Merger {
     pub fn note_removal(&self) {
         self.removals.fetch_add(1, Ordering::SeqCst);
         self.sleeper.unpark();
+    }
+
+    /// A commit has removed keys from a full volume. There may be many such commits, so the thread keeps its pause.
+    pub fn note_removed_keys(&self, keys: u32) {
+        self.worker.shrinker.note_removed(keys);
+        self.has_removed_keys.store(true, Ordering::SeqCst);
     }
 
     fn removals(&self) -> u64 {
@@ -149,13 +162,17 @@ impl Merger {
         trouble
     }
 
-    /// Gains space for a commit that has found the volume full: by freeing, or else by a merge that is not stuck.
+    /// Gains space for a commit that has found the volume full: by freeing, by a merge that is not stuck, or by shrinking leaves.
     pub fn has_freed_space_or_merged(&self, steps: u64) -> bool {
         self.freeing.has_freed_space(steps) || {
-            let is_stuck = self.trouble.lock().is_unchanged(self.removals());
+            let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
+            let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
             // Its error becomes the condition.
             drop((!is_stuck).then(|| self.merge_all()));
+            // After an error the volume is still full, which the commit reports.
             self.freeing.has_freed_space(steps)
+                || matches!(self.worker.shrinker.gain_space(), Ok(true))
+                || self.freeing.steps() != steps
         }
     }
 
@@ -174,14 +191,17 @@ impl Merger {
     pub fn finish_before_compact_and_close(self: &Arc<Self>) {
         if !self.volume.is_driven() {
             let weak = self.lifetime.unpinned(self);
-            self.volume.free_unused_with(move |begun| weak.pin().is_some_and(|merger| merger.merge_or_free(begun)));
+            self.volume.free_unused_with(move |begun, purpose| {
+                weak.pin().is_some_and(|merger| merger.merge_or_free(begun, purpose))
+            });
         }
     }
 
     /// Makes a step of the merge of the journals that are older than `before`, or else of the freeing. Returns whether it has.
     /// After an error the journals and the parts stay in the catalogue, and `Store::wait_freed` tells why.
-    fn merge_or_free(&self, before: Lsn) -> bool {
-        matches!(self.merge_some(before), Ok(true)) || matches!(self.freeing.free_some(), Ok(true))
+    fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
+        let is_left = purpose == FreeingFor::Close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
+        !is_left && matches!(self.merge_some(before), Ok(true)) || matches!(self.freeing.free_some(), Ok(true))
     }
 
     /// Merges all that was committed before the call.
@@ -232,7 +252,7 @@ impl Merger {
         if !state.has_merger && self.volume.takes_writes() {
             self.merge_soon(&mut state);
         }
-        if state.has_merger {
+        if state.has_merger && self.is_left.get() != Some(&true) {
             self.moved.wait_for(&mut state, POLL_INTERVAL);
         } else {
             drop(state);
@@ -289,6 +309,9 @@ impl MergerThread {
             state.has_merger = false;
             self.has_ended = true;
             return None;
+        }
+        if merger.is_left.get() == Some(&true) {
+            return Some(IDLE);
         }
         if waits && (self.has_failed || state.journals.as_ref().is_some_and(|journals| journals.closed.is_empty())) {
             // Nothing reports a rewind.

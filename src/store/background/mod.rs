@@ -9,6 +9,8 @@ pub(crate) mod merge;
 
 mod trouble;
 
+pub(crate) mod shrink;
+
 pub(crate) mod recount;
 
 pub(crate) mod free;

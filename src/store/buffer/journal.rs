@@ -8,6 +8,8 @@
 //! All numbers are little-endian. [List pages](crate::store::catalogue::page_list) name the pages in order.
 
 use crate::base::lsn::PageId;
+use crate::engine::writer::append::content::ReserveUse;
+use crate::engine::writer::append::fold::DEPTH_MAX;
 use crate::error::{Undecodable, WriteError};
 use crate::store::catalogue::journals::{Journal, JournalSize};
 use crate::store::catalogue::page_list::IDS_AT;
@@ -158,14 +160,26 @@ pub(crate) struct JournalEnd {
 impl JournalEnd {
     /// Of a journal without pages.
     pub fn new(list: PageId) -> JournalEnd {
-        JournalEnd { list, listed: IDS_AT, page: PageId::ROOT, used: 0, deltas: DELTAS_MAX, size: Default::default() }
+        JournalEnd { list, listed: IDS_AT, page: PageId::ROOT, used: 0, deltas: u8::MAX, size: Default::default() }
+    }
+
+    /// Of a journal of this size that an earlier writer has left.
+    pub fn find(pages: &impl ReadPages, journal: &Journal, size: JournalSize) -> Result<JournalEnd, StoreError> {
+        let ids = JournalPages::read(pages, journal)?;
+        let listed = IDS_AT + ids.lists.last().map_or(0, |ids| ids.len());
+        let end = JournalEnd { listed, size, ..JournalEnd::new(ids.last_list) };
+        let Some(page) = ids.iter().next_back() else { return Ok(end) };
+        let len = JournalPage::open(&pages.read(page)?).map_err(|damage| damage.at(page))?.entries.len();
+        Ok(JournalEnd { page, used: PAGE_HEADER + len, deltas: 0, ..end })
     }
 
     /// Adds entries to an MTR, with one patch for each page. Returns the end that the journal has if the MTR is appended.
     pub fn write(mut self, mtr: &mut Mtr, page_size: usize, batch: &JournalBatch) -> Result<JournalEnd, WriteError> {
         let mut left = batch.decoded(page_size)?;
         let mut new_ids = Vec::new();
-        if self.deltas < DELTAS_MAX {
+        // On a full volume the page should be logged again, so that the headers of its deltas can be reclaimed.
+        let deltas_max = if mtr.reserve_use() == ReserveUse::Removal { DEPTH_MAX } else { DELTAS_MAX };
+        if self.deltas < deltas_max {
             let some = self.take(&mut left, page_size - self.used);
             if !some.is_empty() {
                 mtr.patch(self.page, self.used as u32, some);
@@ -244,27 +258,32 @@ impl<'a> JournalPage<'a> {
 }
 
 /// The ids of a journal's pages, as its list pages have them.
-pub(super) struct JournalPages(Vec<bytes::Bytes>);
+pub(super) struct JournalPages {
+    lists: Vec<bytes::Bytes>,
+    last_list: PageId,
+}
 
 impl JournalPages {
     pub fn read(pages: &impl ReadPages, journal: &Journal) -> Result<JournalPages, StoreError> {
         let lists_max = journal.limits.entries as usize * 8 / (pages.page_size() - IDS_AT) + 1;
         let mut lists = Vec::new();
         let mut next = journal.list;
+        let mut last_list = next;
         while next != PageId::ROOT {
             if lists.len() == lists_max {
                 return Err(Damage("its journal has more pages than entries").at(next));
             }
             let list = pages.read(next)?;
+            last_list = next;
             next = PageId(list.first_chunk().map_or(0, |id| u64::from_le_bytes(*id)));
             let count = list[IDS_AT..].as_chunks().0.partition_point(|id| *id != [0; 8]);
             lists.push(list.slice(IDS_AT..IDS_AT + 8 * count));
         }
-        Ok(JournalPages(lists))
+        Ok(JournalPages { lists, last_list })
     }
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = PageId> {
-        self.0.iter().flat_map(|ids| ids.as_chunks().0).map(|id| PageId(u64::from_le_bytes(*id)))
+        self.lists.iter().flat_map(|ids| ids.as_chunks().0).map(|id| PageId(u64::from_le_bytes(*id)))
     }
 }
 

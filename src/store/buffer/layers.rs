@@ -4,7 +4,7 @@ use crate::base::bugs::seeded_bug;
 use crate::store::buffer::index::{BufferedVersion, FIRST_PLACE, WriteBuffer};
 use crate::store::buffer::journal::{JournalEntry, JournalKind};
 use crate::store::buffer::sorted::SortedKey;
-use crate::store::catalogue::journals::JournalSize;
+use crate::store::catalogue::journals::{Journal, JournalSize};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -74,6 +74,13 @@ impl BufferLayers {
         let JournalEntry { table, key, .. } = version.entry;
         let is_newest = newer.iter().all(|layer| layer.buffer.find(table, key, layer.end).is_none());
         (is_newest && self.counts(0, version)).then_some(version.entry)
+    }
+
+    /// Whether no journal but this one has an entry of the key.
+    pub fn is_only_in(&self, journal: &Journal, table: u32, key: &[u8]) -> bool {
+        self.0
+            .iter()
+            .all(|layer| layer.buffer.journal == *journal || layer.buffer.find(table, key, layer.end).is_none())
     }
 
     /// Whether the newest version of a key tells its value.

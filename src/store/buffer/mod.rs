@@ -6,11 +6,12 @@
 //! - A state of the tables is a view of the volume, and nothing else. The view's pages tell which journals it has, and how
 //!   many entries of each. The [`registry`] gives every view the [`layers`] with exactly these entries.
 //! - Only the writer that has made a journal appends to it, and only until a rewind. So all states that have a journal have
-//!   a prefix of the same entries, and can share its index.
+//!   a prefix of the same entries, and can share its index. To append to another, it first gives that a new identity.
 //! - A journal's entries count until the whole journal is freed. Merging one twice changes nothing, so a kill needs no undo.
 //! - A commit that changes a tree directly *hides* the older buffered entries of its keys, in the same MTR.
 
 pub(crate) mod cursor;
+pub(crate) mod filters;
 pub(crate) mod holders;
 pub(crate) mod index;
 pub(crate) mod journal;

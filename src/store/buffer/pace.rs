@@ -11,7 +11,7 @@ pub(crate) const IDLE: Duration = Duration::from_secs(1);
 /// And at this age. Until then long values that it replaces take space.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 /// A larger commit changes the trees directly. An MTR holds twice as much.
-const COMMIT_MAX: u32 = 4 << 20;
+pub(crate) const COMMIT_MAX: u32 = 4 << 20;
 /// Commits can fill this share of a journal while the merge of the one before it has done nothing.
 const HEAD_START: f64 = 0.1;
 

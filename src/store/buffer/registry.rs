@@ -3,6 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::page::views::{ReadPoint, SharedStructure};
+use crate::store::buffer::filters::LeafFilters;
 use crate::store::buffer::holders::{BufferHolder, BufferHolders, HeldBuffers};
 use crate::store::buffer::index::{BufferFiller, WriteBuffer};
 use crate::store::buffer::journal::{JournalPage, JournalPages};
@@ -20,7 +21,10 @@ use std::sync::{Arc, OnceLock, Weak};
 pub(crate) type KeptBuffers = Arc<Vec<Arc<WriteBuffer>>>;
 
 #[derive(Default)]
-pub(crate) struct BufferRegistry(Mutex<RegisteredBuffers>);
+pub(crate) struct BufferRegistry {
+    buffers: Mutex<RegisteredBuffers>,
+    pub filters: LeafFilters,
+}
 
 #[derive(Default)]
 struct RegisteredBuffers {
@@ -47,7 +51,12 @@ fn buffers_of(layers: &BufferLayers) -> KeptBuffers {
 
 impl SharedStructure for BufferRegistry {
     fn memory(&self) -> u64 {
-        self.0.lock().all.iter().filter_map(Weak::upgrade).map(|buffer| buffer.memory()).sum()
+        let buffers: u64 = self.buffers.lock().all.iter().filter_map(Weak::upgrade).map(|buffer| buffer.memory()).sum();
+        buffers + self.filters.memory()
+    }
+
+    fn relocated(&self, page: PageId, from: Lsn, to: Lsn) {
+        self.filters.relocated(page, from, to);
     }
 
     fn follow(&self, state: ReadPoint) -> bool {
@@ -62,7 +71,7 @@ impl BufferRegistry {
 
     /// The buffer of a journal. A new one is empty. Before it fills, older states keep no more than two full ones take.
     pub fn buffer(&self, journal: Journal) -> Result<Arc<WriteBuffer>, StoreError> {
-        let mut known = self.0.lock();
+        let mut known = self.buffers.lock();
         let RegisteredBuffers { all, newest, holders, .. } = &mut *known;
         all.retain(|buffer| buffer.strong_count() > 0);
         if let Some(known) = all.iter().filter_map(Weak::upgrade).find(|buffer| buffer.journal == journal) {
@@ -79,7 +88,7 @@ impl BufferRegistry {
 
     /// Gives a new state the buffers that it probably has. After their merge it would have to read their journals again.
     pub fn hold_newest(&self, holder: &OnceLock<Arc<BufferHolder>>) {
-        let known = &mut *self.0.lock();
+        let known = &mut *self.buffers.lock();
         if !known.newest.is_empty() {
             let held = HeldBuffers { buffers: known.newest.clone(), layers: None };
             known.holders.give(holder.get_or_init(Arc::default), held);
@@ -88,12 +97,12 @@ impl BufferRegistry {
 
     /// Keeps the buffers of a state for later readers.
     pub fn keep(&self, at: Lsn, layers: &BufferLayers) {
-        let before = self.0.lock().keep(at, buffers_of(layers));
+        let before = self.buffers.lock().keep(at, buffers_of(layers));
         drop(before);
     }
 
     pub fn forget_past(&self) {
-        let past = std::mem::take(&mut self.0.lock().past);
+        let past = std::mem::take(&mut self.buffers.lock().past);
         drop(past);
     }
 
@@ -109,7 +118,7 @@ impl BufferRegistry {
         let buffers = buffers_of(&layers);
         let layers = (!layers.0.is_empty()).then(|| Arc::new(layers));
         let holder = if layers.is_some() { Some(holder.get_or_init(Arc::default)) } else { holder.get() };
-        let mut known = self.0.lock();
+        let mut known = self.buffers.lock();
         // Another thread may have been first.
         if let Some(first) = holder.and_then(|holder| holder.layers()) {
             return Ok(Some(first));
@@ -124,7 +133,7 @@ impl BufferRegistry {
 }
 
 /// The last page tells how many entries the state has. The buffer gets those that it lacks.
-fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Result<BufferLayer, StoreError> {
+pub(crate) fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Result<BufferLayer, StoreError> {
     let ids = JournalPages::read(pages, &buffer.journal)?;
     let Some(last) = ids.iter().next_back() else { return Ok(BufferLayer::new(buffer, 0)) };
     let bytes = pages.read(last)?;

@@ -213,6 +213,79 @@ fn a_dropped_store_leaves_its_journal_and_a_closed_one_does_not() {
 }
 
 #[test]
+fn a_close_leaves_scattered_inserts_once_and_no_removal() {
+    for removes in [false, true] {
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let on_disk = || ReadTxn::of(Volume::open_read_only(dir.path(), &options()).unwrap().view()).unwrap();
+        let (store, mut model) = larger_than_its_cache(&dir);
+        change(&store, &mut model, (0..400).map(|n| (n * 80 + 1, n > 0 || !removes)));
+        store.close().unwrap();
+        assert_eq!(journals(&on_disk()), usize::from(!removes));
+        check(&on_disk(), &model);
+        Store::open(dir.path(), &options().cache_bytes(SMALL_CACHE)).unwrap().close().unwrap();
+        assert_eq!(journals(&on_disk()), 0);
+        check(&on_disk(), &model);
+    }
+}
+
+const SMALL_CACHE: u64 = 256 << 10;
+
+/// A store with each 16th key below 32,000, which merges only when it is asked to.
+fn larger_than_its_cache(dir: &tempfile::TempDir) -> (Store, Entries) {
+    let store = Store::create(dir.path(), &options().cache_bytes(SMALL_CACHE).write_buffer_bytes(8 << 20)).unwrap();
+    crate::waits::until(|| !std::mem::replace(&mut store.inner.locks.lock_newest().has_merger, true));
+    let model: Entries = (0..2000).map(|n| (16 * n, vec![7; 420])).collect();
+    store.load(TABLE, model.iter().map(|(key, value)| (key, &value[..]))).unwrap().wait().unwrap();
+    (store, model)
+}
+
+/// Inserts or removes keys.
+fn change(store: &Store, model: &mut Entries, keys: impl Iterator<Item = (u32, bool)>) {
+    let txn = store.write().unwrap();
+    for (key, is_insert) in keys {
+        if is_insert {
+            model.insert(key, vec![1]);
+            txn.table(TABLE).unwrap().insert(key, &[1][..]).unwrap();
+        } else {
+            model.remove(&key);
+            txn.table(TABLE).unwrap().remove(key).unwrap();
+        }
+    }
+    txn.commit().unwrap().wait().unwrap();
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn filters_give_every_state_its_count_also_within_a_merge_and_after_a_rewind() {
+    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let (store, mut model) = larger_than_its_cache(&dir);
+    let len = |txn: &ReadTxn| txn.table(TABLE).unwrap().len().unwrap() as usize;
+    let mut kept = Entries::new();
+    for round in 1..30_u32 {
+        let before = (store.read().unwrap(), model.len());
+        let keys = (0..150).map(|n| crc32fast::hash(&(round * 1000 + n).to_le_bytes()));
+        change(&store, &mut model, keys.map(|hash| (hash % 4000 * 8, hash >> 30 > 0)));
+        store.inner.merger.merge_some(store.volume().appended()).unwrap();
+        store.volume().sync().wait().unwrap();
+        assert_eq!(len(&before.0), before.1, "before round {round}");
+        let now = ReadTxn::of(store.volume().view()).unwrap();
+        assert_eq!(len(&now), model.len(), "after round {round}");
+        if round == 12 {
+            store.volume().snapshot("kept").unwrap();
+            kept = model.clone();
+        } else if round == 20 {
+            store.volume().backtrack("kept").unwrap();
+            model = kept.clone();
+        }
+    }
+    let pages = ReadTxn::of(store.volume().view()).unwrap();
+    let view = &pages.snapshot().view;
+    let registry = super::registry::BufferRegistry::of(view);
+    let filtered = view.pages().unwrap().into_iter().filter(|page| registry.filters.get(view, *page).is_some());
+    assert!(filtered.count() > 100);
+}
+
+#[test]
 fn an_idle_store_merges_and_ends_its_thread() {
     let store = Store::temporary().unwrap();
     (0..2).for_each(|key| store.insert(TABLE, key, &[1][..]).unwrap().wait().unwrap());

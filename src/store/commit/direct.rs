@@ -1,6 +1,7 @@
 //! Commits that change trees and files in place, as one mini-transaction (MTR) if they fit.
 
 use crate::base::lsn::{Lsn, PageId};
+use crate::engine::writer::append::content::ReserveUse;
 use crate::error::WriteError;
 use crate::store::background::free::free_at_once;
 use crate::store::buffer::journal::JournalBatch;
@@ -89,7 +90,11 @@ impl Committer {
         state.long_commit = long.as_ref().map_or(Weak::new(), Arc::downgrade);
         let mut locked = Some(state).filter(|_| long.is_none());
         let mut made = BTreeMap::new();
-        let append = |mtr: Mtr| {
+        let append = |mut mtr: Mtr| {
+            if set.is_removal() {
+                // A journal takes less of the reserve.
+                mtr.uses_reserve(ReserveUse::IfFreeingMuch);
+            }
             let state = locked.get_or_insert_with(|| self.locks.lock_newest());
             let appended = mtr.check_timeline().and_then(|()| match &mut state.journals {
                 Some(journals) => journals.append(mtr, self.volume.page_size(), &hiding),

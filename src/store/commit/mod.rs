@@ -5,11 +5,13 @@ mod buffered;
 pub(crate) mod conflicts;
 pub(crate) mod direct;
 mod recent;
+mod removal;
 pub(crate) mod retries;
 pub(crate) mod write_set;
 
 use crate::store::background::free::Freeing;
 use crate::store::background::merger::Merger;
+use crate::store::background::shrink::Shrinker;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::commit::conflicts::Conflicts;
 use crate::store::commit::write_set::{WriteSet, reads_of};
@@ -27,6 +29,8 @@ use std::time::Duration;
 const HIDING_MAX: u32 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
 /// It waits for so many merges, and keeps other commits from its tables for this time each.
 const MERGES_MAX: (usize, Duration) = (4, Duration::from_secs(60));
+/// A commit is tried again so often on a full volume that holds no less than at an earlier try.
+const TRIES_IN_VAIN: usize = 8;
 
 /// Makes the commits of transactions and of files.
 pub(crate) struct Committer {
@@ -34,6 +38,7 @@ pub(crate) struct Committer {
     locks: Arc<Locks>,
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
+    shrinker: Arc<Shrinker>,
     stager: Arc<Stager>,
     pub conflicts: Arc<Conflicts>,
     /// The number of times that each [`Admission`](crate::store::locks::journals::Admission) was decided.
@@ -54,12 +59,32 @@ enum CommitStep {
     NeedsMerge,
 }
 
+/// Bounds the tries of a commit on a full volume. One that has staged pages leaves them to be freed, which looks like a gain.
+#[derive(Default)]
+struct SpaceTries {
+    lowest_fill: Option<i64>,
+    in_vain: usize,
+}
+
+impl SpaceTries {
+    /// `fill` is that of [`Shrinker::fill`].
+    fn go_on(&mut self, fill: i64) -> bool {
+        if self.lowest_fill.is_none_or(|lowest| fill < lowest) {
+            self.lowest_fill = Some(fill);
+        } else {
+            self.in_vain += 1;
+        }
+        self.in_vain <= TRIES_IN_VAIN
+    }
+}
+
 impl Committer {
     pub fn new(
         volume: Volume,
         locks: Arc<Locks>,
         freeing: Arc<Freeing>,
         merger: Arc<Merger>,
+        shrinker: Arc<Shrinker>,
         stager: Arc<Stager>,
     ) -> Committer {
         Committer {
@@ -67,6 +92,7 @@ impl Committer {
             locks,
             freeing,
             merger,
+            shrinker,
             stager,
             conflicts: Arc::default(),
             #[cfg(test)]
@@ -81,12 +107,22 @@ impl Committer {
         let mut entries = set.as_entries(self.volume.page_size(), self.commit_max());
         let mut merges = 0;
         let mut reserved = None;
+        let mut tries = SpaceTries::default();
         loop {
             let steps = self.freeing.steps();
             let own = reserved.as_ref().or(turn.as_ref());
             let step = match &entries {
                 Some(batch) => self.try_journal(set, batch, own),
                 None => self.try_trees(set, own),
+            };
+            let step = match step {
+                // The merge that it would wait for may need the very space that it frees.
+                Ok(CommitStep::NeedsMerge) if merges == 0 && set.is_removal() => self.merger.merge_all().and(step),
+                step => step,
+            };
+            let step = match step {
+                Err(e) if e.is_full() && set.is_removal() => self.try_reserve(set, own, e),
+                step => step,
             };
             match step {
                 Ok(CommitStep::Done(commit)) => {
@@ -113,7 +149,11 @@ impl Committer {
                     merges += 1;
                     self.merger.merge_all()?;
                 }
-                Err(e) if e.is_full() && self.merger.has_freed_space_or_merged(steps) => (),
+                Err(e)
+                    if e.is_full()
+                        && self.merger.has_freed_space_or_merged(steps)
+                        && tries.go_on(self.shrinker.fill()) => {}
+                Err(e) if e.is_full() && set.is_removal() => return Err(removal::refuse_removal(&self.volume)),
                 Err(e) => return Err(e),
             }
         }

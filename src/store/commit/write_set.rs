@@ -31,6 +31,9 @@ use std::sync::Arc;
 /// A range with more buffered keys is hidden by one entry. Such entries cost each later read some time, so they are rare.
 const HIDDEN_ONE_BY_ONE: usize = 64;
 
+/// The bytes of keys and values that a removal may write: for each key or range that it removes, and in all.
+const BESIDE_REMOVAL: (usize, usize) = (32, 1024);
+
 /// The list of tables is reserved by this name, which no table has.
 const LIST_OF_TABLES: &str = "\0";
 
@@ -179,11 +182,11 @@ impl WriteSet {
         self.tables.iter().any(|(name, table)| is_users(name) && table.is_made())
     }
 
-    /// Whether it changes nothing but entries of users' tables that exist, one by one.
-    fn changes_only_entries(&self) -> bool {
+    /// Whether it changes nothing but entries of users' tables that exist: one by one, or also `by_ranges`.
+    fn changes_only_entries(&self, by_ranges: bool) -> bool {
         let is_plain = |(name, table): (&String, &OpenedTable)| {
             let keeps_tree = |(entry, changes): (&TableEntry, &TableChanges)| {
-                table.before.as_ref() == Some(entry) && changes.removed().is_empty()
+                table.before.as_ref() == Some(entry) && (by_ranges || changes.removed().is_empty())
             };
             table.is_unchanged() || is_users(name) && table.stored().is_some_and(keeps_tree)
         };
@@ -192,10 +195,38 @@ impl WriteSet {
 
     /// The commit as entries of a journal. None if it is larger than `most`, or must change the trees.
     pub fn as_entries(&self, page_size: usize, most: JournalSize) -> Option<JournalBatch> {
-        if !self.changes_only_entries() {
+        if !self.changes_only_entries(false) {
             return None;
         }
-        let mut batch = JournalBatch::default();
+        self.with_written(JournalBatch::default(), page_size, |batch| batch.size().fits(most))
+    }
+
+    /// Whether it removes keys or ranges, and writes at most a few short values beside that, such as a count.
+    pub fn is_removal(&self) -> bool {
+        let mut removed = 0;
+        let mut written = 0;
+        for (_, _, changes) in self.changed_tables() {
+            removed += changes.removed().len();
+            for (key, value) in changes.written(&ALL_KEYS) {
+                match value {
+                    None => removed += 1,
+                    Some(Stored::Inline(value)) if written <= BESIDE_REMOVAL.1 => written += key.len() + value.len(),
+                    Some(_) => return false,
+                }
+            }
+        }
+        let most = (removed * BESIDE_REMOVAL.0).min(BESIDE_REMOVAL.1);
+        removed > 0 && written <= most && self.changes_only_entries(true)
+    }
+
+    /// Adds an entry for each key that it writes. None if a value is too long for that, or the batch no longer `fits`.
+    #[inline]
+    pub fn with_written(
+        &self,
+        mut batch: JournalBatch,
+        page_size: usize,
+        fits: impl Fn(&JournalBatch) -> bool,
+    ) -> Option<JournalBatch> {
         for (_, table, changes) in self.changed_tables() {
             for (key, value) in changes.written(&ALL_KEYS) {
                 let entry = match value {
@@ -203,7 +234,7 @@ impl WriteSet {
                     Some(Stored::Inline(value)) => JournalEntry::change(table.number, key, Some(value)),
                     Some(_) => return None,
                 };
-                entry.fits(page_size).then(|| batch.push(entry)).filter(|()| batch.size().fits(most))?;
+                entry.fits(page_size).then(|| batch.push(entry)).filter(|()| fits(&batch))?;
             }
         }
         Some(batch)

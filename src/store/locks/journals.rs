@@ -7,7 +7,7 @@ use crate::store::buffer::index::WriteBuffer;
 use crate::store::buffer::journal::{JournalBatch, JournalEnd};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
 use crate::store::buffer::pace;
-use crate::store::buffer::registry::BufferRegistry;
+use crate::store::buffer::registry::{BufferRegistry, read_layer};
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::Catalogue;
 use crate::store::catalogue::journals::{Journal, JournalSize};
@@ -22,6 +22,8 @@ use std::time::Instant;
 
 /// With so many journals that wait for the merge, commits go to no other. There are more than one only after kills.
 const CLOSED_MAX: usize = 4;
+/// Removals from a full volume get journals at least as large as a write buffer of this size has.
+const REMOVAL_MEMORY: u64 = 32 << 20;
 /// The space for a merge is checked again after so many bytes of log.
 const SPACE_CHECKED_FOR: u64 = 256 << 10;
 
@@ -85,6 +87,11 @@ impl Journals {
 
     pub fn is_empty(&self) -> bool {
         self.closed.is_empty() && self.open.is_none()
+    }
+
+    /// Whether this writer has made them all.
+    pub fn are_all_own(&self) -> bool {
+        self.layers().0.iter().all(|layer| layer.buffer.journal.number > self.last_found)
     }
 
     /// The address at which a journal was made. Those that it has found count as older than all addresses.
@@ -208,44 +215,117 @@ impl Journals {
     pub fn ensure_capacity(
         &mut self,
         volume: &Volume,
-        (catalogue, mtr): (Catalogue, &Mtr),
+        base: (Catalogue, &Mtr),
         size: JournalSize,
         is_urgent: bool,
     ) -> Result<(), StoreError> {
         if self.has_capacity(size) {
             return Ok(());
         }
-        let usual = pace::limits(volume.write_buffer_bytes());
+        let (mut mtr, new) = self.make(volume, base, size, volume.write_buffer_bytes())?;
+        if is_urgent {
+            mtr.detaches();
+        }
+        // The commit that needs it comes later in the log.
+        let made = mtr.append().map_err(of_commit)?;
+        self.set_open(volume, new, made.lsn());
+        Ok(())
+    }
+
+    /// A journal for a write buffer of so much memory that has space for `size`, and the MTR that makes it.
+    fn make(
+        &self,
+        volume: &Volume,
+        (catalogue, mtr): (Catalogue, &Mtr),
+        size: JournalSize,
+        memory: u64,
+    ) -> Result<(Mtr, OpenJournal), StoreError> {
+        let usual = pace::limits(memory);
         let limits = if size.fits(usual) { usual } else { usual.plus(size) };
         let mut edit = Edit::new(volume, mtr.again());
         let journal = catalogue.make_journal(&mut edit, volume.appended(), limits)?;
         let buffer = self.registry.buffer(journal)?;
-        if is_urgent {
-            edit.mtr().detaches();
-        }
-        // The commit that needs it comes later in the log.
-        let made = edit.finish().append().map_err(of_commit)?;
+        Ok((edit.finish(), OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: Instant::now() }))
+    }
+
+    fn set_open(&mut self, volume: &Volume, new: OpenJournal, at: Lsn) {
         self.close();
-        self.open = Some(OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: Instant::now() });
-        self.announce(volume, made.lsn());
+        self.open = Some(new);
+        self.announce(volume, at);
+    }
+
+    /// Appends the entries of a removal from a full volume. None if too many journals wait for the merge. The caller holds the
+    /// lock of the trees, too.
+    pub fn append_removal(
+        &mut self,
+        volume: &Volume,
+        base: (Catalogue, &Mtr),
+        batch: &JournalBatch,
+    ) -> Result<Option<Commit>, StoreError> {
+        // The oldest one may be in a merge.
+        if let (None, [_, .., last]) = (&self.open, &self.closed[..])
+            && last.size().plus(batch.size()).fits(last.buffer.journal.limits)
+        {
+            self.reopen_last(volume, base, last.buffer.journal)?;
+        }
+        if self.has_capacity(batch.size()) || batch.is_empty() {
+            let mut mtr = base.1.again();
+            mtr.never_folds();
+            return self.append(mtr, volume.page_size(), batch).map(Some).map_err(of_commit);
+        }
+        if self.closed.len() >= 2 * CLOSED_MAX {
+            return Ok(None);
+        }
+        // One MTR: if a refusal left an empty journal, freeing that would look like a reason to try again.
+        let (mtr, mut new) = self.make(volume, base, batch.size(), volume.write_buffer_bytes().max(REMOVAL_MEMORY))?;
+        let commit = new.append(mtr, volume.page_size(), batch).map_err(of_commit)?;
+        self.set_open(volume, new, commit.lsn());
+        Ok(Some(commit))
+    }
+
+    /// Lets the newest closed journal take commits again. Otherwise each process would add one that cannot be merged. It gets
+    /// another address, and so a buffer of its own: the old one may have entries from before a rewind.
+    fn reopen_last(
+        &mut self,
+        volume: &Volume,
+        (catalogue, mtr): (Catalogue, &Mtr),
+        last: Journal,
+    ) -> Result<(), StoreError> {
+        let journal = Journal { made_at: volume.appended(), ..last };
+        let pages = TxnSnapshot::new(volume.newest());
+        let layer = read_layer(&pages, self.registry.buffer(journal)?)?;
+        let end = JournalEnd::find(&pages, &journal, layer.size())?;
+        drop(pages);
+        let mut edit = Edit::new(volume, mtr.again());
+        catalogue.set_journal(&mut edit, &journal)?;
+        let renamed = edit.finish().append().map_err(of_commit)?;
+        self.closed.pop();
+        self.set_open(volume, OpenJournal { buffer: layer.buffer, end, opened_at: Instant::now() }, renamed.lsn());
         Ok(())
     }
 
     /// Appends an MTR with entries for which the open journal has space.
-    pub fn append(&mut self, mut mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
+    pub fn append(&mut self, mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
         let Some(open) = self.open.as_mut().filter(|_| !batch.is_empty()) else {
             assert!(batch.is_empty(), "a journal was opened for the entries");
             return mtr.append();
         };
-        let end = open.end.write(&mut mtr, page_size, batch)?;
+        open.append(mtr, page_size, batch)
+    }
+}
+
+impl OpenJournal {
+    #[inline]
+    fn append(&mut self, mut mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
+        let end = self.end.write(&mut mtr, page_size, batch)?;
         // A reader whose view has the commit waits here until the buffer has it, too.
-        let mut filler = open.buffer.filler();
+        let mut filler = self.buffer.filler();
         let commit = mtr.append()?;
         if batch.size().entries > 1 {
-            open.buffer.prefetch(batch.iter().map(|(entry, _)| entry));
+            self.buffer.prefetch(batch.iter().map(|(entry, _)| entry));
         }
         assert!(batch.iter().all(|(entry, bytes)| filler.push(entry, bytes)), "the journal has room for the entries");
-        open.end = end;
+        self.end = end;
         Ok(commit)
     }
 }

@@ -1,17 +1,25 @@
 //! Counts the entries of a table without reading it whole.
 
+use crate::base::lsn::PageId;
+use crate::store::buffer::filters::LeafFilter;
+use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored::StoredTable;
 use crate::store::catalogue::count::without_unfreed;
 use crate::store::collections::ranges::{self, ALL_KEYS, ByteRange};
+use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::tree::Tree;
-use crate::store::tree::merge::AscendingSearch;
+use crate::store::tree::merge::{LeafPath, count_in_leaf};
+use crate::store::tree::pages::ReadPages;
 use crate::store::tree::range::Entries;
 
 /// A lookup in a tree takes about as long as passing over so many buffered entries.
 const LOOKUP_COST: u64 = 8;
+/// The most leaves that are read at the same time, and the most keys that wait for that.
+const WAITING_LEAVES: usize = 32;
+const WAITING_KEYS: usize = 2048;
 
 /// The entries of a table's tree. While a removed range is being freed it reads that or the tree, whichever is smaller.
 fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
@@ -38,18 +46,69 @@ pub(crate) fn buffered_growth(
     is_late: impl Fn() -> bool,
 ) -> Result<Option<i64>, StoreError> {
     let Some(mut cursor) = table.buffer_cursor(pages, keys)? else { return Ok(Some(0)) };
-    let mut growth = Some(0);
+    let layers = table.layers(pages)?.unwrap_or_default();
+    let registry = BufferRegistry::of(&pages.view);
+    let mut growth = 0;
     let mut lookups = 0;
-    let mut search = AscendingSearch::new(table.tree);
+    let mut is_in_time = true;
+    let mut leaf: Option<(LeafPath, Option<LeafFilter>)> = None;
+    let mut unknown = UnknownKeys::default();
     cursor.visit(|entry| {
-        let is_in_tree = search.has(pages, entry.key)?;
-        growth =
-            growth.filter(|_| !is_late()).map(|sum| sum + i64::from(entry.written().is_some()) - i64::from(is_in_tree));
+        leaf.take_if(|(path, _)| !path.covers(entry.key));
+        let (path, filter) = match &mut leaf {
+            Some(leaf) => leaf,
+            none => {
+                let path = table.tree.path_to(pages, entry.key)?;
+                let filter = registry.filters.get(&pages.view, path.leaf);
+                none.insert((path, filter))
+            }
+        };
+        let is_insert = entry.written().is_some();
+        growth += i64::from(is_insert);
+        growth -= match filter.as_ref().and_then(|filter| filter.has(&layers, table.number, entry.key, is_insert)) {
+            Some(is_in_tree) => i64::from(is_in_tree),
+            None => unknown.add(pages, path.leaf, entry.key)?,
+        };
         lookups += 1;
-        Ok::<_, StoreError>(growth.is_some())
+        is_in_time = !is_late();
+        Ok::<_, StoreError>(is_in_time)
     })?;
     cursor.skipped += lookups * LOOKUP_COST;
-    Ok(growth)
+    is_in_time.then(|| Ok(growth - unknown.look_up(pages)?)).transpose()
+}
+
+/// Keys that wait until their leaves are read together.
+#[derive(Default)]
+struct UnknownKeys {
+    keys: Vec<SmallBytes>,
+    leaves: Vec<PageId>,
+    /// The place of each leaf's first key.
+    firsts: Vec<usize>,
+}
+
+impl UnknownKeys {
+    /// Adds a key. If enough are waiting it first [looks them up](Self::look_up).
+    fn add(&mut self, pages: &TxnSnapshot, leaf: PageId, key: &[u8]) -> Result<i64, StoreError> {
+        let is_full = self.leaves.len() == WAITING_LEAVES || self.keys.len() == WAITING_KEYS;
+        let found = if is_full { self.look_up(pages)? } else { 0 };
+        if self.leaves.last() != Some(&leaf) {
+            self.leaves.push(leaf);
+            self.firsts.push(self.keys.len());
+        }
+        self.keys.push(SmallBytes::copy(key));
+        Ok(found)
+    }
+
+    /// Takes out all keys, and returns the number of those that their leaves have.
+    fn look_up(&mut self, pages: &TxnSnapshot) -> Result<i64, StoreError> {
+        pages.prefetch(&self.leaves);
+        let mut found = 0;
+        while let Some((leaf, first)) = self.leaves.pop().zip(self.firsts.pop()) {
+            found += count_in_leaf(pages, leaf, &self.keys[first..])?;
+            self.keys.truncate(first);
+        }
+        Ok(found)
+    }
 }
 
 /// The stored entries of a range. `loaded` is the count of a tree that the catalogue does not have yet.

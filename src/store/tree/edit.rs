@@ -3,7 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
-use crate::engine::writer::append::content::KnownPage;
+use crate::engine::writer::append::content::{KnownPage, ReserveUse};
 use crate::error::{ReadError, WriteError};
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::error::StoreError;
@@ -66,6 +66,7 @@ impl Edit {
     /// An edit that writes many leaves anew.
     pub fn of_merge(volume: &Volume, mut mtr: Mtr) -> Edit {
         mtr.hands_over_images();
+        mtr.uses_reserve(ReserveUse::IfFreeingMuch);
         Edit { is_merge: true, ..Edit::new(volume, mtr) }
     }
 
@@ -95,6 +96,12 @@ impl Edit {
             }
         }
         (new, old)
+    }
+
+    /// Gives a page new contents, which are logged as an image. So none of its earlier records stays live.
+    pub fn replace(&mut self, page: PageId, image: Vec<u8>) {
+        assert!(self.is_merge, "other edits log a new page as a patch of zeros");
+        self.changed.insert(page, Changed::New(Arc::new(image)));
     }
 
     /// Bytes of the pages that are changed.

@@ -1,11 +1,11 @@
 //! Puts many changes into a tree, leaf by leaf.
 
 use crate::base::lsn::PageId;
+use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
 use crate::store::tree::node::{CellValue, Damage, Entry, Node};
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::{Descent, Tree, node, open};
-use bytes::Bytes;
 
 /// A key, and its new inline value. None removes the key.
 pub(crate) type KeyChange<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -22,7 +22,7 @@ pub(crate) struct TreeEffects {
 }
 
 impl TreeEffects {
-    fn lose(&mut self, value: CellValue<'_>) {
+    pub fn lose(&mut self, value: CellValue<'_>) {
         self.growth -= 1;
         if let CellValue::Overflow { len, root } = value {
             self.overflow.push((len, root));
@@ -40,34 +40,16 @@ pub(crate) struct LeafPath {
 
 impl LeafPath {
     /// Whether the leaf covers a key that is not below the one that has led to it.
-    fn covers(&self, key: &[u8]) -> bool {
+    pub fn covers(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| key < end)
     }
 }
 
-/// Looks for keys that ascend, and descends once for each leaf.
-pub(crate) struct AscendingSearch {
-    tree: Tree,
-    leaf: Option<(LeafPath, Bytes)>,
-}
-
-impl AscendingSearch {
-    pub fn new(tree: Tree) -> AscendingSearch {
-        AscendingSearch { tree, leaf: None }
-    }
-
-    pub fn has(&mut self, pages: &impl ReadPages, key: &[u8]) -> Result<bool, StoreError> {
-        self.leaf.take_if(|(path, _)| !path.covers(key));
-        let (path, bytes) = match &mut self.leaf {
-            Some(leaf) => leaf,
-            none => {
-                let path = self.tree.path_to(pages, key)?;
-                let bytes = pages.read(path.leaf)?;
-                none.insert((path, bytes))
-            }
-        };
-        Ok(open(bytes, path.leaf, Some(1))?.find(key).map_err(|damage| damage.at(path.leaf))?.is_ok())
-    }
+/// The number of these keys that a leaf has.
+pub(crate) fn count_in_leaf(pages: &impl ReadPages, leaf: PageId, keys: &[SmallBytes]) -> Result<i64, StoreError> {
+    let bytes = pages.read(leaf)?;
+    let node = open(&bytes, leaf, Some(1))?;
+    keys.iter().map(|key| Ok(i64::from(node.find(key).map_err(|damage| damage.at(leaf))?.is_ok()))).sum()
 }
 
 impl Tree {

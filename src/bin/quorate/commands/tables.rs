@@ -267,6 +267,8 @@ pub fn delete(ctx: &Context, arguments: &DeleteArguments) -> Result<(), CliError
         if !txn.table(any.table())?.contains(&stored[..])? {
             return Err(no_key(table, key));
         }
+        // It would keep a full volume from freeing space.
+        drop(txn);
         store.remove(any.table(), &stored[..])?.wait()?;
         ctx.print(json!({ "deleted": key, "table": table }), format_args!("deleted {key}"))
     })

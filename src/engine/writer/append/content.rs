@@ -69,6 +69,23 @@ pub(crate) struct KnownPage {
 /// An MTR that detaches pages changes at most this many bytes. A longer one does other things, too.
 const DETACHING_MAX: usize = 128 << 10;
 
+/// With [`ReserveUse::IfFreeingMuch`] an MTR frees this many times as much as it writes.
+const FREEING_MUCH: usize = 16;
+
+/// When an MTR gets the reserve of a full volume.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum ReserveUse {
+    /// If it frees more than it writes, or detaches pages.
+    #[default]
+    IfFreeing,
+    /// The same, but it must free far more. Its pages lie all over the log, so the cleaner would get little back.
+    IfFreeingMuch,
+    /// It lists removed keys. It leaves the space that rewrites and frees need.
+    Removal,
+    /// It empties a unit of the log, and leaves so many bytes to the cleaner for the rest of that.
+    Rewrite { for_cleaner: u32 },
+}
+
 /// The content of an MTR.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MtrContent {
@@ -80,6 +97,7 @@ pub(crate) struct MtrContent {
     pub wide: bool,
     /// The MTR detaches pages: nothing leads to them afterwards, so that later MTRs can free them.
     pub detaches: bool,
+    pub reserve: ReserveUse,
     /// Its pages are written in small parts and seldom read, so they are folded only where they must be.
     pub never_folds: bool,
     /// Each image is a whole allocation, and will be read soon. It is cached as it is, and logged without its zeros.
@@ -147,10 +165,15 @@ impl MtrContent {
         if self.detaches && self.bytes() <= DETACHING_MAX {
             return true;
         }
+        let factor = match self.reserve {
+            ReserveUse::IfFreeing => 1,
+            ReserveUse::IfFreeingMuch => FREEING_MUCH,
+            ReserveUse::Removal | ReserveUse::Rewrite { .. } => return true,
+        };
         let made = self.changes.iter().filter(|c| c.fresh).count();
         // Without changes it takes no log either, as long as no page is made.
         let freed = self.freed().len().saturating_sub(made) * page_size;
-        self.bytes() < freed
+        self.bytes() * factor < freed
     }
 
     /// The bytes of all images and patches.
@@ -165,6 +188,11 @@ impl MtrContent {
         if plain < pack::LEN_MIN || plain as u64 > format::MTR_MAX / 16 * 15 || !self.moved.is_empty() {
             return &[];
         }
+        self.all_packed(pack)
+    }
+
+    /// The same for an MTR that is known to be short enough once it is packed.
+    pub fn all_packed(&self, pack: impl Fn(&[u8]) -> Option<Bytes>) -> &[Option<Bytes>] {
         self.packed.get_or_init(|| self.changes.iter().map(|c| pack(c.what.payload())).collect())
     }
 

@@ -98,7 +98,9 @@ pub fn fold(
                 (None, None) if must => content.folded(page, core.reads.pages.version(page, head)?),
                 (None, None) => continue,
             };
-            let merged = cached.and_then(|cached| merged_delta(&cached, content, page, &after));
+            // A page that is written in small parts gets an image, which stays short when it is relocated.
+            let merged =
+                cached.filter(|_| !content.never_folds).and_then(|cached| merged_delta(&cached, content, page, &after));
             Folded::new(core, packer, Some(head.lsn), after, merged)
         };
         spare = spare.saturating_sub(size);

@@ -8,6 +8,8 @@ pub(crate) mod prepare;
 mod recently_dead;
 
 use crate::base::lsn::{Lsn, PageId};
+use crate::engine::disk::SPACE_LEAST;
+use crate::engine::format::pack;
 use crate::engine::format::record::RecordFields;
 use crate::engine::log::buffer::AppendGuard;
 use crate::engine::quorum::WRITE_QUORUM;
@@ -49,6 +51,9 @@ pub(crate) struct Appender {
     recently_dead: RecentlyDead,
     /// No space can be gained by relocating pages, so MTRs that only free pages may use the cleaner's space.
     exhausted: AtomicBool,
+    /// Space up to this address may come from the reserve. Ordinary MTRs need some beyond it, which a slot allocates only
+    /// beside a whole reserve.
+    lent_to: AtomicU64,
 }
 
 impl Appender {
@@ -74,6 +79,7 @@ impl Appender {
             sealer: ArcSwapOption::from_pointee(sealer),
             recently_dead: RecentlyDead::default(),
             exhausted: AtomicBool::new(false),
+            lent_to: AtomicU64::new(0),
         }
     }
 
@@ -94,6 +100,16 @@ impl Appender {
     /// Whether payloads are packed.
     pub fn packs(&self) -> bool {
         self.packer.packs(&self.core)
+    }
+
+    /// A payload in the shortest form that the volume allows. None if that is the plain one.
+    pub fn shortest(&self, plain: &[u8]) -> Option<Bytes> {
+        self.packs().then(|| pack::pack(plain)).flatten().or_else(|| pack::without_zeros(plain))
+    }
+
+    /// The slots are asked for space up to `end`, also from their reserve.
+    pub fn note_lent(&self, end: Lsn) {
+        self.lent_to.fetch_max(end.ceil(SPACE_LEAST).0, Ordering::Relaxed);
     }
 
     /// See [`Packer::make_default`].

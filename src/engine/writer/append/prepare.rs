@@ -18,7 +18,7 @@ use crate::engine::page::overlay::PageVersion;
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::seal::sealer::Sealer;
 use crate::engine::writer::append::Appender;
-use crate::engine::writer::append::content::{ChangeKind, MtrContent};
+use crate::engine::writer::append::content::{ChangeKind, MtrContent, ReserveUse};
 use crate::engine::writer::append::fold::{DEPTH_MAX, Folded, fold};
 use crate::engine::writer::shared::WriterCore;
 use crate::error::{ReadError, WriteError};
@@ -234,6 +234,9 @@ impl Appender {
         }
         let (folds, freed) = (fold(&self.core, &self.packer, content, &heads)?, content.freed());
         let packed = match self.packs() {
+            _ if matches!(content.reserve, ReserveUse::Rewrite { .. }) => {
+                content.all_packed(|plain| self.shortest(plain))
+            }
             true => content.packed(|plain| self.packer.pack(&self.core, plain)),
             false if content.hands_over_images => content.without_zeros(),
             false => &[],
@@ -274,11 +277,13 @@ impl Appender {
         let frees_space = !content.moved.is_empty() || content.frees_space(self.core.geometry.page_size as usize);
         let tail = append.tail();
         let exhausted = self.exhausted.load(Ordering::Relaxed);
-        let bytes = match frees_space {
-            false => reserved_space(tail),
+        let bytes = match content.reserve {
+            _ if !frees_space => reserved_space(tail).max(self.lent_to.load(Ordering::Relaxed).saturating_sub(tail.0)),
+            ReserveUse::Removal => reserved_space(tail) - (reserved_space(tail) - TABLE_SPACE).min(FREEING_SPACE) / 2,
+            ReserveUse::Rewrite { for_cleaner } => TABLE_SPACE + u64::from(for_cleaner),
             // If nothing can be relocated any more, frees may use the cleaner's share.
-            true if !content.wide && (!content.moved.is_empty() || exhausted) => TABLE_SPACE,
-            true => TABLE_SPACE + (reserved_space(tail) - TABLE_SPACE).min(RELOCATION_SPACE),
+            _ if !content.wide && (!content.moved.is_empty() || exhausted) => TABLE_SPACE,
+            _ => TABLE_SPACE + (reserved_space(tail) - TABLE_SPACE).min(RELOCATION_SPACE),
         };
         let leaves = match content.uses_set_aside {
             // The headroom and the limit were checked when its space was set aside. Others may have used them since.

@@ -28,7 +28,15 @@ enum CompactStage {
 
 /// Frees some pages that the structure in the volume does not use any more. Returns whether it has. It is given the end
 /// of the log before the first step, so that later commits do not keep it going.
-pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn) -> bool + Send + Sync>;
+pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn, FreeingFor) -> bool + Send + Sync>;
+
+/// Why unused pages are freed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FreeingFor {
+    Space,
+    /// Work that frees little may be left to the next writer.
+    Close,
+}
 
 impl Cleaner {
     /// Sets the step that [`Cleaner::free_unused`] takes. Without one it frees nothing.
@@ -36,17 +44,23 @@ impl Cleaner {
         *self.free_step.lock() = step;
     }
 
-    /// Has the structure in the volume free its unused pages, for `most` and one step. Until then they count as live.
-    /// Returns false if the time was too short.
+    /// Has the structure in the volume free its unused pages before a close, for `most` and one step. Until then they
+    /// count as live. Returns false if the time was too short.
     pub fn free_unused(&self, most: Duration) -> bool {
-        self.free_unused_while(self.appender.appended(), most, || true)
+        self.free_unused_while(self.appender.appended(), FreeingFor::Close, most, || true)
     }
 
     /// The same for work that has begun at an address, as long as `is_needed` holds.
-    pub fn free_unused_while(&self, begun: Lsn, most: Duration, is_needed: impl Fn() -> bool) -> bool {
+    pub fn free_unused_while(
+        &self,
+        begun: Lsn,
+        purpose: FreeingFor,
+        most: Duration,
+        is_needed: impl Fn() -> bool,
+    ) -> bool {
         let Some(step) = self.free_step.lock().clone() else { return true };
         let deadline = self.core.clock.now().saturating_add(most);
-        while !self.core.tickets.is_over() && is_needed() && step(begun) {
+        while !self.core.tickets.is_over() && is_needed() && step(begun, purpose) {
             if self.core.clock.now() >= deadline {
                 return false;
             }
@@ -61,7 +75,7 @@ impl Cleaner {
         let (begun, mut stage) =
             resumed.map_or((self.appender.appended(), CompactStage::Freeing), |work| (work.begun, work.stage));
         let leave = |stage| *self.unfinished.lock() = Some(Unfinished { begun, stage, left_at: self.core.clock.now() });
-        if !self.free_unused_while(begun, most, || true) {
+        if !self.free_unused_while(begun, FreeingFor::Space, most, || true) {
             leave(stage);
             return false;
         }

@@ -443,7 +443,11 @@ impl Relocator {
         let of = |(page, i)| (page, (prepared.lsn(i), prepared.fields(i)));
         let new: HashMap<PageId, (Lsn, RecordFields)> = last.into_iter().map(of).collect();
         self.appender.finish(prepared);
+        let structure = self.core.reads.structure.lock().clone();
         for (page, head) in &content.expected {
+            if let Some((structure, (lsn, _))) = structure.as_ref().zip(new.get(page)) {
+                structure.relocated(*page, *head, *lsn);
+            }
             let original_lsn = content.moved.get(page).map_or(Lsn::NONE, |m| m.original_lsn);
             if let (Some(old), Some((lsn, now))) = (self.core.reads.pages.cached(*head), new.get(page)) {
                 let (base, changed) =

@@ -33,6 +33,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+pub(crate) use compact::FreeingFor;
+
 mod catch_up;
 mod chains;
 mod compact;
@@ -41,6 +43,7 @@ mod extent;
 mod puncher;
 mod requests;
 mod reseal;
+pub(crate) mod rewrite;
 mod sampling;
 pub(crate) mod state;
 mod table_search;

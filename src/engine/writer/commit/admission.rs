@@ -3,7 +3,7 @@
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
 use crate::engine::writer::append::Appender;
-use crate::engine::writer::append::content::MtrContent;
+use crate::engine::writer::append::content::{MtrContent, ReserveUse};
 use crate::engine::writer::append::prepare::AppendError;
 use crate::engine::writer::cleaner::throttle::{CREDIT_WAIT, WriteThrottle};
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
@@ -60,7 +60,7 @@ pub(super) trait SpaceSupply {
     /// Fails if the volume takes no writes.
     fn check_writable(&self) -> Result<(), WriteError>;
     /// Asks the slots to allocate up to `end`. False if they have no space.
-    fn want_space(&self, end: Lsn, uses_set_aside: bool) -> bool;
+    fn want_space(&self, end: Lsn, is_urgent: bool, reserve: ReserveUse) -> bool;
     /// Tells the slots that a commit waits for them.
     fn commit_waits(&self);
     /// Whether a slot's disk is full.
@@ -182,7 +182,7 @@ impl<'a> AppendAdmission<'a> {
     }
 
     fn not_allocated(&mut self, end: Lsn, supply: &impl SpaceSupply) -> AppendVerdict {
-        if !supply.want_space(end, self.frees_space || self.content.uses_set_aside) {
+        if !supply.want_space(end, self.frees_space || self.content.uses_set_aside, self.content.reserve) {
             self.request_space_once(supply);
             if !supply.may_reclaim() && supply.mark_exhausted() {
                 return AppendVerdict::Refuse(WriteError::OutOfSpace { needed: self.missing(end) });

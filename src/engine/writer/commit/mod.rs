@@ -3,7 +3,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::engine::writer::append::Appender;
-use crate::engine::writer::append::content::MtrContent;
+use crate::engine::writer::append::content::{MtrContent, ReserveUse};
 use crate::engine::writer::cleaner::Cleaner;
 use crate::engine::writer::commit::admission::{AppendAdmission, AppendVerdict, AppendWait, SpaceSupply};
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
@@ -145,8 +145,15 @@ impl SpaceSupply for Committer {
         self.core.check_open()
     }
 
-    fn want_space(&self, end: Lsn, uses_set_aside: bool) -> bool {
-        self.replication.lock().want_space(end, uses_set_aside, self.core.clock.now())
+    fn want_space(&self, end: Lsn, is_urgent: bool, reserve: ReserveUse) -> bool {
+        if reserve == ReserveUse::Removal {
+            self.appender.note_lent(end);
+        }
+        let now = self.core.clock.now();
+        match reserve {
+            ReserveUse::Rewrite { .. } => self.replication.lock().want_space_to_reclaim(end, true, now),
+            _ => self.replication.lock().want_space(end, is_urgent, now),
+        }
     }
 
     fn commit_waits(&self) {

@@ -1,0 +1,179 @@
+//! Lets the structure in a full volume gain space that only it can see: it rewrites the pages of one unit of the log with
+//! fewer bytes, and then the cleaner frees that unit.
+
+use super::LOW_SPACE_FOR;
+use crate::base::lsn::{Lsn, PageId, format};
+use crate::engine::checkpoint::freed::{self, LogRange};
+use crate::engine::cleaner::choice::LEAST_DEAD;
+use crate::engine::cleaner::liveness;
+use crate::engine::cleaner::relocation::{self, Relocation};
+use crate::engine::writer::cleaner::Cleaner;
+use crate::engine::writer::cleaner::chains::chain;
+use crate::engine::writer::cleaner::extent::ranges_to_read;
+use crate::engine::writer::cleaner::sampling::is_of_page;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// About the bytes that a record takes beside its payload.
+pub(crate) const BESIDE_PAYLOAD: u64 = 100;
+/// A view that has been open for this time is not expected to end soon.
+const VIEW_IS_OLD: Duration = Duration::from_secs(1);
+/// The time in which a watch moves its view on.
+const VIEW_MOVES: Duration = Duration::from_millis(100);
+
+/// The live records in a unit of the log.
+pub(crate) struct UnitContents {
+    pub run: LogRange,
+    /// The space that it gives back, in bytes of new log.
+    pub frees: u64,
+    /// The pages that need a new image before it can be freed.
+    pub images: Vec<PageId>,
+    /// The log that the deltas of other pages need.
+    pub delta_bytes: u64,
+}
+
+/// What keeps dead log from being freed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LogHolder {
+    Fork,
+    Snapshot,
+    Rewind,
+    Window,
+    View,
+}
+
+impl Cleaner {
+    /// The units that may be freed, oldest first. A limit of the log counts larger ones than full disks do.
+    pub fn units(&self, is_at_limit: bool) -> Vec<LogRange> {
+        let unit = if is_at_limit { self.unit(&self.state.lock()) } else { self.low_space_unit() };
+        let kept = self.replication.lock().kept().to_vec();
+        let all = liveness::extents(&kept, self.checkpointer.redo(), unit);
+        let retention = self.timeline.retention();
+        if retention.window.time_us > 0 || !self.core.options.reclaim {
+            return Vec::new();
+        }
+        let pinned_below = retention.pins.iter().map(|pin| pin.lsn.max(pin.base + 1)).max().unwrap_or(Lsn::NONE);
+        let runs = all.into_iter().map(|extent| extent.run);
+        runs.filter(|run| run.from >= pinned_below && !retention.overlaps_retained(*run)).collect()
+    }
+
+    /// The address of a page's image, if the page was just read. None if a fork's parent has it.
+    pub fn image_of(&self, page: PageId) -> Option<Lsn> {
+        let pages = &self.core.reads.pages;
+        let head = pages.with_cached_depth(pages.newest(page, || Lsn::MAX).ok()??);
+        Some(if head.depth == 0 || head.base.is_none() { head.lsn } else { head.base })
+    }
+
+    /// Reads a unit. None if it is gone or damaged: the failed read reports that.
+    pub fn contents_of(&self, run: LogRange) -> Option<UnitContents> {
+        let kept = self.replication.lock().kept().to_vec();
+        let reader = &self.core.reads.pages.reader;
+        let stays_in_copies = !self.replication.lock().codes_new_log();
+        let fragment = stays_in_copies.then(|| reader.source.lookup().fragment_len(run.from)).flatten();
+        let bytes = Some(freed::bytes_in(&kept, run.from, run.to)).filter(|bytes| *bytes > 0)?;
+        let mut contents = UnitContents { run, frees: fragment.unwrap_or(bytes), images: Vec::new(), delta_bytes: 0 };
+        let mut seen = BTreeSet::new();
+        for (from, to) in ranges_to_read(&kept, run, self.core.geometry.block()) {
+            let part = reader.part(from, to).ok()?;
+            let pages = part.records.iter().filter(|record| is_of_page(record)).map(|record| record.fields.page);
+            for page in pages.filter(|page| seen.insert(*page)).map(PageId) {
+                let Some(live) = chain(&self.core, page, run, Some(&part)).ok()? else { continue };
+                match relocation::plan(live.chain, run, self.core.geometry.page_size as usize) {
+                    Relocation::Nothing => (),
+                    Relocation::Image => contents.images.push(page),
+                    Relocation::Deltas { deltas, .. } => {
+                        let lens = deltas.iter().map(|delta| delta.patch.payload.len() as u64 + BESIDE_PAYLOAD);
+                        contents.delta_bytes += lens.sum::<u64>();
+                    }
+                }
+            }
+        }
+        Some(contents)
+    }
+
+    /// Frees a unit of which only `live` bytes are left. Returns whether the disks have got any space back.
+    pub fn free_unit(&self, unit: &UnitContents, live: u64) -> bool {
+        let is_small = unit.run.to - unit.run.from <= self.low_space_unit();
+        let mut state = self.state.lock();
+        state.liveness.record(unit.run.from, unit.frees, live, self.appender.progress());
+        if is_small {
+            state.low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
+        }
+        drop(state);
+        self.reclaim_and_wait();
+        self.replication.freed().holds(unit.run.from) && self.state.lock().queue.held() == 0
+    }
+
+    /// Reclaims the log since the last checkpoint, if it has a whole unit. Small commits leave mostly padding there. Returns
+    /// whether any log was freed.
+    pub fn reclaim_newest(&self) -> bool {
+        let wanted = self.appender.appended().floor(self.low_space_unit());
+        if wanted <= self.checkpointer.redo() || wanted.0 < 2 * format::FRAME || !self.core.options.reclaim {
+            return false;
+        }
+        let before = self.state.lock().freed_bytes;
+        self.checkpointer.begin();
+        self.wait_until(self.step_max(), || self.checkpointer.redo() >= wanted);
+        self.reclaim_and_wait();
+        self.state.lock().freed_bytes > before
+    }
+
+    /// Waits until the cleaner needs no space for itself. Returns false if it still does, or if views would keep a unit.
+    pub fn is_ready_for_rewrite(&self) -> bool {
+        self.wait_until(self.step_max(), || !self.may_reclaim()) && self.wait_until(VIEW_MOVES, || !self.has_old_view())
+    }
+
+    pub fn holder(&self) -> Option<LogHolder> {
+        let has_old_view = self.has_old_view();
+        let retention = self.timeline.retention();
+        match retention.pins.iter().max_by_key(|pin| pin.lsn) {
+            Some(pin) if pin.is_fork() => Some(LogHolder::Fork),
+            Some(pin) if pin.is_snapshot() => Some(LogHolder::Snapshot),
+            Some(_) => Some(LogHolder::Rewind),
+            None if retention.window.time_us > 0 => Some(LogHolder::Window),
+            None => has_old_view.then_some(LogHolder::View),
+        }
+    }
+
+    fn has_old_view(&self) -> bool {
+        let holds_log = self.views_hold_log();
+        let now = self.core.clock.now();
+        let durable = self.core.tickets.vdl();
+        let views = self.core.reads.views.lock().oldest();
+        holds_log || views.iter().any(|view| view.lsn() < durable && view.since() + VIEW_IS_OLD < now)
+    }
+
+    /// Has all freed log punched that no view needs, and returns whether any is left.
+    fn views_hold_log(&self) -> bool {
+        self.views.drop_shared();
+        let mut state = self.state.lock();
+        self.puncher.punch(&mut state, self.core.clock.now());
+        state.queue.held() > 0
+    }
+
+    fn reclaim_and_wait(&self) {
+        self.state.lock().request(LEAST_DEAD);
+        self.wait_until(self.step_max(), || !self.may_reclaim());
+        self.wait_until(VIEW_IS_OLD, || !self.views_hold_log() && !self.may_reclaim());
+    }
+
+    /// The longest wait for the cleaner or for a checkpoint.
+    fn step_max(&self) -> Duration {
+        self.core.options.stall_max / 2
+    }
+
+    fn wait_until(&self, most: Duration, holds: impl Fn() -> bool) -> bool {
+        let deadline = self.core.clock.now().saturating_add(most);
+        loop {
+            let turn = self.core.progress.turn();
+            if holds() {
+                return true;
+            }
+            if self.core.clock.now() >= deadline || self.core.check_open().is_err() {
+                return false;
+            }
+            self.core.background.wake_now();
+            self.core.wait_for_progress(turn, Duration::from_millis(5));
+        }
+    }
+}

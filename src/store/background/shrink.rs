@@ -1,0 +1,349 @@
+//! Turns removed keys into free space on a full volume.
+//!
+//! A removed key leaves a hole in its leaf, which the log keeps. A merge in the order of keys cannot help: it writes much before
+//! any unit of the log is dead. So this goes in the order of the log. It rewrites the leaves of one unit without their holes and
+//! without the keys that journals remove, and has that unit freed before it takes the next. The entries stay in their journals.
+
+use crate::base::lsn::{Lsn, PageId};
+use crate::engine::checkpoint::freed::LogRange;
+use crate::engine::writer::append::content::ReserveUse;
+use crate::engine::writer::cleaner::rewrite::UnitContents;
+use crate::store::background::free::Freeing;
+use crate::store::buffer::journal::JournalKind;
+use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::{Catalogue, TreeEntry, is_users};
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::merge::{KeyChange, TreeEffects};
+use crate::store::tree::node::{self, Node};
+use crate::store::tree::pages::ReadPages;
+use crate::volume::Volume;
+use crate::volume::mtr::Mtr;
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// A pass ends after it has read this much log in a row without a gain. The next one goes on from there.
+const READ_IN_VAIN_MAX: u64 = 128 << 20;
+/// A pass begins with the units that have the leaves of so many removed keys.
+const SAMPLED_KEYS: usize = 32;
+/// After a pass without a gain, another is worth its reads once the log has grown by this much.
+const WORTH_A_PASS: u64 = 2 << 20;
+/// The most log that one MTR takes, and the most leaves that it has.
+const MTR_BYTES: u64 = 1 << 20;
+const MTR_LEAVES: usize = 1024;
+
+/// The bytes of log that freeing a unit takes.
+#[derive(Clone, Copy, Default, Debug)]
+struct UnitCost {
+    /// For its leaves after the rewrite.
+    leaves: u64,
+    /// The bytes by which the leaves with buffered removals get shorter.
+    removed: u64,
+    /// For all that the cleaner must relocate afterwards.
+    others: u64,
+}
+
+impl UnitCost {
+    /// The gain must pay for a checkpoint, and the cleaner must find the unit dead enough. A small gain counts only for
+    /// removals: a volume that only grows would be rewritten again and again before it is full.
+    fn is_worth(self, frees: u64) -> bool {
+        let most = if self.removed >= frees / 64 { frees / 16 * 15 } else { frees / 4 * 3 };
+        self.leaves + self.others <= most && self.others <= frees / 4 * 3
+    }
+}
+
+/// A leaf of a user's table, without its holes and its removed keys.
+struct ShrunkLeaf {
+    table: u32,
+    entry: TreeEntry,
+    /// None if no key is left.
+    image: Option<Vec<u8>>,
+    removed: Vec<Vec<u8>>,
+    effects: TreeEffects,
+}
+
+impl ShrunkLeaf {
+    /// None for any other page.
+    fn of(
+        pages: &impl ReadPages,
+        catalogue: Catalogue,
+        layers: &BufferLayers,
+        page: PageId,
+    ) -> Result<Option<ShrunkLeaf>, StoreError> {
+        let bytes = pages.read(page)?;
+        let Some(node) = Node::open(&bytes).ok().filter(Node::is_leaf) else { return Ok(None) };
+        let table = node.place().table;
+        let Some((first, entry)) = node.entry(0).ok().zip(catalogue.tree_entry(pages, table)?) else { return Ok(None) };
+        // A block of a file may look like a leaf, and so does a leaf that is staged or detached.
+        if entry.tree.path_to(pages, &first.key())?.leaf != page {
+            return Ok(None);
+        }
+        let mut leaf = ShrunkLeaf { table, entry, image: None, removed: Vec::new(), effects: TreeEffects::default() };
+        let mut kept = Vec::new();
+        for cell in node.entries(0..node.len()).map_err(|damage| damage.at(page))? {
+            let key = cell.key();
+            if layers.find(table, &key).is_some_and(|newest| newest.kind == JournalKind::Remove) {
+                leaf.effects.lose(cell.value);
+                leaf.removed.push(key);
+            } else {
+                kept.push(cell);
+            }
+        }
+        if !kept.is_empty() {
+            let image = leaf.image.insert(vec![0; bytes.len()]);
+            // With a longer prefix an insert might have to rewrite the page.
+            node::write(image, node.place(), &kept, node.prefix().len()).map_err(|damage| damage.at(page))?;
+        }
+        Ok(Some(leaf))
+    }
+
+    fn write(self, edit: &mut Edit, catalogue: Catalogue, page: PageId) -> Result<(), StoreError> {
+        if let Some(image) = self.image {
+            edit.replace(page, image);
+        } else {
+            let changes: Vec<KeyChange<'_>> = self.removed.iter().map(|key| (&key[..], None)).collect();
+            self.entry.tree.change_leaf(edit, &changes, &mut TreeEffects::default())?;
+        }
+        self.effects.overflow.iter().try_for_each(|(len, root)| catalogue.detach_overflow(edit, *len, *root))?;
+        catalogue.set_tree_entry(edit, self.table, self.entry.grown(self.effects.growth))
+    }
+}
+
+/// One walk over the units of the log.
+#[derive(Default)]
+struct ShrinkPass {
+    left: VecDeque<LogRange>,
+    /// Where the next one begins.
+    resumes_at: Lsn,
+    /// The end of the log and the number of removed keys at its start, unless it has gained space or was held up.
+    in_vain_at: Option<(Lsn, u64)>,
+}
+
+/// Rewrites leaves, for whichever thread finds the volume full.
+pub(crate) struct Shrinker {
+    volume: Volume,
+    locks: Arc<Locks>,
+    freeing: Arc<Freeing>,
+    /// It is held for a step, and taken before the lock of the trees.
+    pass: Mutex<ShrinkPass>,
+    /// The keys that were removed with the reserve since the last gain.
+    removed: AtomicU64,
+    /// The leaves that it has made shorter.
+    rewritten: AtomicU64,
+}
+
+impl Shrinker {
+    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>) -> Shrinker {
+        Shrinker {
+            volume,
+            locks,
+            freeing,
+            pass: Mutex::default(),
+            removed: AtomicU64::default(),
+            rewritten: AtomicU64::default(),
+        }
+    }
+
+    /// A number that falls when the volume has fewer pages, or shorter leaves.
+    pub fn fill(&self) -> i64 {
+        self.volume.pages_gained() - self.rewritten.load(Ordering::Relaxed) as i64
+    }
+
+    pub fn note_removed(&self, keys: u32) {
+        self.removed.fetch_add(keys.into(), Ordering::Relaxed);
+    }
+
+    /// Frees one unit of a volume that was found full. Returns whether it has. The caller has no lock.
+    pub fn gain_space(&self) -> Result<bool, StoreError> {
+        let mut pass = self.pass.lock();
+        if self.next_unit(&mut pass)? {
+            return Ok(true);
+        }
+        if !self.has_users_tables()? {
+            return Ok(false);
+        }
+        if self.volume.cleaner().reclaim_newest() {
+            self.count_step();
+            return Ok(true);
+        }
+        let now = self.volume.appended();
+        let removed = self.removed.load(Ordering::Relaxed);
+        if pass.in_vain_at.is_some_and(|(at, then)| now < at + WORTH_A_PASS && removed <= then + then / 16) {
+            return Ok(false);
+        }
+        pass.left = self.units(std::mem::take(&mut pass.resumes_at))?;
+        pass.in_vain_at = self.volume.cleaner().holder().is_none().then_some((now, removed));
+        self.next_unit(&mut pass)
+    }
+
+    /// The same, but only if a pass is under way and the volume has less than `wanted` bytes of space.
+    pub fn go_on_below(&self, wanted: u64) -> Result<bool, StoreError> {
+        let mut pass = self.pass.lock();
+        Ok(!pass.left.is_empty() && !self.volume.has_space_for(wanted) && self.next_unit(&mut pass)?)
+    }
+
+    /// Space was freed, so commits that have found the volume full meanwhile try again.
+    fn count_step(&self) {
+        self.freeing.steps.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn has_users_tables(&self) -> Result<bool, StoreError> {
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let Some(catalogue) = pages.catalogue()? else { return Ok(false) };
+        Ok(catalogue.tables(&pages)?.iter().any(|(name, _)| is_users(name)))
+    }
+
+    /// The units of a new pass. Older ones come first, because their leaves have deltas in newer ones.
+    fn units(&self, from: Lsn) -> Result<VecDeque<LogRange>, StoreError> {
+        let mut all = self.volume.cleaner().units(self.volume.is_at_limit());
+        let images = if all.is_empty() { BTreeSet::new() } else { self.images_of_removed()? };
+        all.sort_by_key(|run| (images.range(run.from..run.to).next().is_none(), run.from < from));
+        Ok(all.into())
+    }
+
+    /// The addresses of some leaves that have removed keys.
+    fn images_of_removed(&self) -> Result<BTreeSet<Lsn>, StoreError> {
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let mut images = BTreeSet::new();
+        let Some((catalogue, layers)) = pages.catalogue()?.zip(pages.layers()?) else { return Ok(images) };
+        let none = BufferLayers::default();
+        let removed = || layers.entries_beyond(&none, true).filter(|entry| entry.kind == JournalKind::Remove);
+        for entry in removed().step_by(removed().count() / SAMPLED_KEYS + 1) {
+            let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { continue };
+            if unless_damaged(table.tree.get(&pages, entry.key))?.is_some() {
+                images.extend(self.volume.cleaner().image_of(table.tree.path_to(&pages, entry.key)?.leaf));
+            }
+        }
+        Ok(images)
+    }
+
+    /// Frees the next unit that is worth it. Otherwise the pass ends.
+    fn next_unit(&self, pass: &mut ShrinkPass) -> Result<bool, StoreError> {
+        let cleaner = self.volume.cleaner();
+        let mut left = std::mem::take(&mut pass.left);
+        let mut read = 0;
+        while let Some(run) = left.pop_front() {
+            if read >= READ_IN_VAIN_MAX {
+                pass.resumes_at = run.from;
+                break;
+            }
+            if !cleaner.is_ready_for_rewrite() {
+                pass.in_vain_at = None;
+                break;
+            }
+            let Some(unit) = cleaner.contents_of(run) else { continue };
+            read += unit.frees;
+            let Some(others) = unless_damaged(self.rewrite(&unit))? else { continue };
+            // A second unit that is not freed would take the space that is left.
+            if !cleaner.free_unit(&unit, others) {
+                pass.in_vain_at.take_if(|_| cleaner.holder().is_some());
+                break;
+            }
+            *pass = ShrinkPass { left, ..ShrinkPass::default() };
+            self.removed.store(0, Ordering::Relaxed);
+            self.count_step();
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Rewrites the leaves of a unit, and returns the bytes that are still live there. None if that gains nothing, or does not fit.
+    fn rewrite(&self, unit: &UnitContents) -> Result<Option<u64>, StoreError> {
+        let mtr = self.volume.begin();
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let Some(catalogue) = pages.catalogue()? else { return Ok(None) };
+        let layers = pages.layers()?.unwrap_or_default();
+        let mut cost = UnitCost { others: unit.delta_bytes, ..UnitCost::default() };
+        let mut leaves = Vec::new();
+        let mut shorter = 0;
+        for &page in unit.images.iter().filter(|page| pages.view.state().head(**page).is_some()) {
+            let before = self.volume.shortest_image(&pages.read(page)?);
+            let Some(leaf) = ShrunkLeaf::of(&pages, catalogue, &layers, page)? else {
+                cost.others += before;
+                continue;
+            };
+            let after = self.volume.shortest_image(leaf.image.as_deref().unwrap_or_default());
+            cost.leaves += after;
+            cost.removed += if leaf.removed.is_empty() { 0 } else { before.saturating_sub(after) };
+            shorter += u64::from(after < before);
+            leaves.push((page, after));
+        }
+        // The view would keep the unit from being freed.
+        drop(pages);
+        if !cost.is_worth(unit.frees) {
+            return Ok(None);
+        }
+        let mut rest = &leaves[..];
+        while !rest.is_empty() {
+            let sums = rest.iter().take(MTR_LEAVES).scan(0, |sum, (_, bytes)| {
+                *sum += bytes;
+                Some(*sum)
+            });
+            let count = sums.take_while(|sum| *sum <= MTR_BYTES).count();
+            let batch = rest.split_off(..count).unwrap_or_default().iter().map(|(page, _)| *page);
+            match self.write_leaves((catalogue, &mtr), batch, cost.others.min(MTR_BYTES) as u32) {
+                Err(e) if e.is_full() => return Ok(None),
+                written => written?,
+            }
+        }
+        self.rewritten.fetch_add(shorter, Ordering::Relaxed);
+        Ok(Some(cost.others))
+    }
+
+    fn write_leaves(
+        &self,
+        (catalogue, mtr): (Catalogue, &Mtr),
+        leaves: impl Iterator<Item = PageId>,
+        for_cleaner: u32,
+    ) -> Result<(), StoreError> {
+        // Keys are hidden only under this lock.
+        let trees = self.locks.lock_trees()?;
+        let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
+        let mut edit = Edit::of_merge(&self.volume, mtr.again());
+        edit.mtr().uses_reserve(ReserveUse::Rewrite { for_cleaner });
+        for page in leaves {
+            // It may have been freed meanwhile.
+            if let Some(leaf) = unless_damaged(ShrunkLeaf::of(&edit, catalogue, &layers, page))? {
+                leaf.write(&mut edit, catalogue, page)?;
+            }
+        }
+        let must_free = edit.must_free;
+        let commit = edit.finish().append().map_err(of_commit)?;
+        drop(trees);
+        if must_free {
+            self.freeing.free_soon();
+        }
+        Ok(commit.wait()?)
+    }
+}
+
+/// A page that cannot be read stays as it is. Its readers and the merge report it.
+fn unless_damaged<T>(result: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
+    result.or_else(|e| if e.is_damage() { Ok(None) } else { Err(e) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unit_is_rewritten_only_for_a_gain() {
+        let rows = [
+            (900, 15, 0, true),
+            (901, 60, 0, false),
+            (721, 14, 0, false),
+            (720, 0, 0, true),
+            (10, 200, 721, false),
+            (400, 900, 501, false),
+            (0, 0, 100, true),
+        ];
+        for (leaves, removed, others, is_worth) in rows {
+            let cost = UnitCost { leaves, removed, others };
+            assert_eq!(cost.is_worth(960), is_worth, "{cost:?}");
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Commits that remove keys from a full volume. They go to a journal, where a key takes the fewest bytes, and get the reserve for
+//! that. The [`Shrinker`](crate::store::background::shrink::Shrinker) gives the space back.
+
+use crate::engine::writer::append::content::ReserveUse;
+use crate::engine::writer::cleaner::rewrite::LogHolder;
+use crate::store::buffer::journal::{JournalBatch, JournalEntry};
+use crate::store::buffer::pace::COMMIT_MAX;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::buffer::stored::StoredTable;
+use crate::store::catalogue::TreeEntry;
+use crate::store::collections::written_keys::WrittenKeys;
+use crate::store::commit::direct::check_versions;
+use crate::store::commit::write_set::WriteSet;
+use crate::store::commit::{CommitStep, Committer};
+use crate::store::error::StoreError;
+use crate::store::locks::state::CommitState;
+use crate::store::locks::turns::HeldTurn;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::volume::Volume;
+use crate::volume::mtr::Mtr;
+use std::collections::BTreeMap;
+
+impl Committer {
+    /// Commits a [removal](WriteSet::is_removal) that was refused with the error `full`. That stays its error if no journal can
+    /// hold it.
+    pub(super) fn try_reserve(
+        &self,
+        set: &mut WriteSet,
+        turn: Option<&HeldTurn>,
+        full: StoreError,
+    ) -> Result<CommitStep, StoreError> {
+        let _trees = self.locks.lock_trees()?;
+        let mut state = self.locks.lock_commits(&set.mtr)?;
+        if !self.locks.turns.lets(turn, || set.written_tables()) {
+            return Ok(CommitStep::NeedsTurn);
+        }
+        self.check(&mut state, set)?;
+        // Files change only under the lock of the trees.
+        check_versions(&set.mtr, &set.seen)?;
+        let Some(batch) = key_by_key(&self.volume, set)? else { return Err(full) };
+        let mut mtr = set.mtr.again();
+        mtr.uses_reserve(ReserveUse::Removal);
+        name_trees(&self.volume, &mut state, set, &mtr)?;
+        let journals = state.journals(&self.volume)?;
+        let commit = journals.append_removal(&self.volume, (set.catalogue, &mtr), &batch)?.ok_or(full)?;
+        self.merger.merge_soon(&mut state);
+        self.conflicts.record(commit.lsn(), Some(&set.open), || {
+            let mut written = WrittenKeys::default();
+            set.add_written(&mut written, &BTreeMap::new());
+            written
+        });
+        self.merger.note_removed_keys(batch.size().entries);
+        Ok(CommitStep::Done(commit))
+    }
+}
+
+/// The commit as entries, with one for each key that the newest state has in a removed range. None if they are too many.
+fn key_by_key(volume: &Volume, set: &WriteSet) -> Result<Option<JournalBatch>, StoreError> {
+    let pages = TxnSnapshot::new(volume.newest());
+    let mut batch = JournalBatch::default();
+    let fits = |batch: &JournalBatch| batch.size().bytes <= COMMIT_MAX;
+    for (name, table, changes) in set.changed_tables() {
+        for (from, to) in changes.removed().iter() {
+            StoredTable::of(name, table).cursor(&pages, &(from.clone(), to.clone()))?.visit(&pages, |key, _| {
+                batch.push(JournalEntry::change(table.number, key, None));
+                Ok(fits(&batch))
+            })?;
+        }
+    }
+    Ok(set.with_written(batch, volume.page_size(), fits).filter(fits))
+}
+
+/// Lets a merge find the trees of tables of format 2.
+fn name_trees(volume: &Volume, state: &mut CommitState, set: &WriteSet, mtr: &Mtr) -> Result<(), StoreError> {
+    for (name, table, _) in set.changed_tables() {
+        let mut edit = Edit::new(volume, mtr.again());
+        if !state.can_be_buffered(name) && set.catalogue.tree_entry(&edit, table.number)?.is_none() {
+            set.catalogue.set_tree_entry(&mut edit, table.number, TreeEntry::uncounted(table.tree()))?;
+            // The removal comes later in the log.
+            drop(edit.finish().append().map_err(of_commit)?);
+            state.forget_table(name);
+        }
+    }
+    Ok(())
+}
+
+/// The error of a removal for which no space can be gained.
+pub(super) fn refuse_removal(volume: &Volume) -> StoreError {
+    let why = match volume.cleaner().holder() {
+        Some(LogHolder::Fork) => "a fork keeps the removed data: remove the fork with `quorate fork --remove`",
+        Some(LogHolder::Snapshot) => "a snapshot keeps the removed data: delete it with `quorate forget`",
+        Some(LogHolder::Rewind) => "the state before a rewind keeps the removed data: wait until it is a day old",
+        Some(LogHolder::Window) => "the window keeps the removed data: turn it off with `quorate window`",
+        Some(LogHolder::View) => "an open transaction or view keeps the removed data: drop it",
+        None if volume.has_parent() => {
+            "a fork gains no space from keys that its parent has: remove the fork's own data in smaller transactions, or \
+             remove the fork"
+        }
+        None => {
+            "its reserve cannot hold these keys: remove fewer in a transaction, or remove a long range, a table or a file"
+        }
+    };
+    StoreError::NoSpaceToRemove { why }
+}
