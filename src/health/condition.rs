@@ -62,11 +62,11 @@ table! {
     NoWriteQuorum, "no_write_quorum", Critical, "fewer than four slots can be used",
         "bring a missing disk back, then run `quorate repair`";
     NoGoodCopy, "no_good_copy", Critical, "a part of the log has no good copy in reach",
-        "bring the missing disks back and run `quorate scrub`, or restore the backup; or remove the files, tables and snapshots that cannot be read, and run `quorate compact`";
+        "bring the missing disks back and run `quorate scrub`, or restore the backup; or remove the files, tables and snapshots that cannot be read, and run `quorate compact` and `quorate verify`";
     CopiesDiffer, "copies_differ", Critical, "two copies verify and differ",
         "run `quorate verify`, replace the slot that differs from the others, then run `quorate scrub`";
     TablesDamaged, "tables_damaged", Critical, "`quorate verify` has found damaged tables or files",
-        "go back to an earlier state or restore the backup, then run `quorate verify`";
+        "remove what is damaged, go back to an earlier state, or restore the backup; then run `quorate verify`";
     CopiesDamaged, "copies_damaged", Warning, "`quorate verify` has found damaged copies",
         "run `quorate scrub`, and replace a disk on which this comes back";
     SlotUnavailable, "slot_unavailable", Warning, "a slot cannot be used",

@@ -59,9 +59,15 @@ pub(crate) fn name_fork(condition: &mut Condition, own: &[String]) {
             Some("compact" | "fork" | "info" | "settings" | "top" | "window") => &names[..],
             _ => &[],
         };
-        if names.is_empty() { part.into() } else { format!("{part} --fork {}", names.join("/")) }
+        if names.is_empty() || part.contains("--fork") {
+            part.into()
+        } else {
+            format!("{part} --fork {}", names.join("/"))
+        }
     };
-    condition.action = Vec::from_iter(condition.action.split('`').map(with_flag)).join("`");
+    for text in [&mut condition.cause, &mut condition.action] {
+        *text = one_line(&Vec::from_iter(text.split('`').map(with_flag)).join("`"));
+    }
 }
 
 /// Adds the conditions of relatives. The worst stay first, and a volume's own before others of their kind.

@@ -52,7 +52,11 @@ impl RetentionChange {
                 }
                 past.pins.retain(|p| p.name != name);
             }
-            RetentionChange::Window(window) => past.window = window,
+            RetentionChange::Window(window) => {
+                // With more bytes it grows like a window that was just set.
+                past.cut_short &= window.bytes <= past.window.bytes;
+                past.window = window;
+            }
             RetentionChange::Alone(window) => past.drop_all_but_newest(window),
             RetentionChange::HoldFork { fork, state, ended, .. } => {
                 let mut new = pin(fork.encode());

@@ -128,12 +128,13 @@ fn wait(ctx: &Context, turn: impl Fn() -> Result<(bool, Health), CliError>) -> R
     while let (false, health) = turn()? {
         // After a clock that was ahead, a reader's lag stands still at the objective.
         let unshipped = health.backup.as_ref().is_some_and(|backup| backup.lag >= backup.rpo);
+        let lags = health.backup.as_ref().is_some_and(|backup| !backup.lag.is_zero());
         let now = sealing(health)?;
         let left = now.old_bytes - now.held_bytes;
         progress.show(&facts(&now), &format!("{} left", render::bytes(left)))?;
         if left < last.1 {
             last = (Instant::now(), left);
-        } else if unshipped && last.0.elapsed() > UNSHIPPED_MAX {
+        } else if unshipped && last.0.elapsed() > UNSHIPPED_MAX || lags && last.0.elapsed() > STUCK_MAX {
             return Err(CliError::new(
                 "the old log is kept for a backup that is late: run `quorate backup run` with the new key, and then this again",
             ));

@@ -62,6 +62,9 @@ pub fn choose(ctx: &Context, arguments: &ChooseArguments) -> Result<(), CliError
         for path in paths {
             ctx.print_text(format_args!("{path} has what went on apart: delete it once you do not need it"))?;
         }
+        if !aside.is_empty() {
+            ctx.print_text("`quorate repair` or the next writer fills the slots that were set aside")?;
+        }
     }
     Ok(())
 }
