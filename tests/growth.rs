@@ -145,6 +145,10 @@ fn a_full_volume_keeps_working_and_its_limit_can_be_raised() {
 
     // With a higher limit it takes more. With a lower one it takes nothing, and the error names the size of the log.
     let volume = Volume::open(dir.path(), &limit(5)).unwrap();
+    assert_eq!(
+        [ConditionKind::OutOfSpace, ConditionKind::LogNearLimit].map(|it| volume.health().condition(it).is_some()),
+        [false; 2]
+    );
     let before = pages.len();
     let e = fill(&volume, &mut pages);
     assert!(pages.len() - before > 800 && matches!(e, WriteError::VolumeFull { .. }), "{before} {} {e:?}", pages.len());

@@ -1,5 +1,6 @@
 //! Properties of the sources that a change must keep. Each module checks one topic, and this file reads the sources.
 
+mod advice;
 mod layers;
 mod messages;
 mod os;

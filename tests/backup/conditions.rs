@@ -132,6 +132,18 @@ fn a_panic_of_a_restore_ends_the_wait_for_it_and_reaches_other_processes() {
     {
         let check = crate::command::run(&["info", crate::command::text(&site.dir("b")), "--check"]);
         assert!(check.code == 2 && check.out.contains("quorate-fetch") && check.out.contains("a seeded panic"));
+        // The next process finishes the restore, from a copy of the bucket that has a URL.
+        drop(volume);
+        let [b, copy] = ["b", "copy"].map(|name| site.dir(name).display().to_string());
+        let url = format!("file://{copy}");
+        for (name, bytes) in site.store.with_objects(|all| all.clone()) {
+            let file = site.dir("copy").join(name);
+            std::fs::create_dir_all(file.parent().unwrap()).and_then(|()| std::fs::write(&file, bytes)).unwrap();
+        }
+        assert!(crate::command::run(&["verify", &b]).err.contains("has no URL"));
+        for args in [&["repair", &b, "--upstream", &url][..], &["verify", &b], &["info", &b, "--check"]] {
+            crate::command::ok(args);
+        }
     }
 }
 

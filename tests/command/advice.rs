@@ -2,7 +2,7 @@
 
 use super::{ok, run, text};
 use crate::common;
-use quorate::{ConditionKind, Options, Volume};
+use quorate::{ConditionKind, Options, PageId, Volume};
 use std::fs;
 use std::os::unix::fs::FileExt;
 
@@ -73,4 +73,21 @@ fn the_advice_for_a_standby_works() {
     let promoted = run(&["promote", standby]);
     assert!(promoted.err.ends_with(&format!("quorate backup run {standby} {url}\n")), "{}", promoted.err);
     ok(&["backup", "run", standby, &url, "--once"]);
+}
+
+#[test]
+fn a_writer_that_has_ended_is_closed_and_opened_again() {
+    let dir = common::dir();
+    let options = Options::default();
+    let ended = Volume::create(dir.path(), &options).unwrap();
+    common::patch(&ended, PageId::ROOT, 0, b"kept");
+    let successor = Volume::take_over(dir.path(), &options).unwrap();
+    ended.sync().wait().unwrap_err();
+    assert!(ended.health().condition(ConditionKind::WriterEnded).is_some());
+    successor.close().unwrap();
+    drop(ended);
+    let volume = Volume::open(dir.path(), &options).unwrap();
+    common::patch(&volume, PageId::ROOT, 4, b"!");
+    common::until(|| volume.health().conditions.is_empty());
+    assert_eq!(&volume.read(PageId::ROOT).unwrap()[..5], b"kept!");
 }

@@ -71,6 +71,7 @@ fn commands_show_the_last_commit_and_say_that_it_is_not_final() {
     for args in [&["log", v][..], &["diff", v, "before", &end], &["info", v], &["history", v], &["snapshots", v]] {
         assert!(run(args).err.contains("not final"), "{args:?}");
     }
+    assert!(run(&["export", v, "newest", "-", "--settled"]).err.contains("add --visible to export it"));
     assert!(ok(&["log", v, "--settled"]).len() < ok(&["log", v]).len());
     fails(&["put", v, "t", "k", "v", "--visible"], 2, &["--visible", "read"]);
 }

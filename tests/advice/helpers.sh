@@ -1,0 +1,54 @@
+# shellcheck shell=bash
+# The functions of the rows. In a process that a row starts, $EXEC lets the command replace the shell.
+
+q() { $EXEC quorate ${FORK:+--fork "$FORK"} "$@"; }
+own() { FORK=$OWN q "$@"; }
+check() { q info "$VOLUME" --check; }
+ship() { quorate backup run "$VOLUME" "$URL" --once --rpo 1h "$@"; }
+writer() { own run "$VOLUME" --heir --silent-after 1h -- sleep 900; }
+has_writer() { own members "$VOLUME"; }
+serve() { q serve "$VOLUME" --port "$PORT" "$@"; }
+
+sql() {
+    if [ "$KIND" = mariadb ]; then
+        $EXEC mariadb --no-defaults -h127.0.0.1 "-P$PORT" -uroot -BNe "$1"
+    else
+        $EXEC psql -h127.0.0.1 "-p$PORT" -Upostgres -AXqtwc "$1"
+    fi
+}
+
+# The first group of a regular expression in the advice.
+printed() { sed -nE "s/.*$1.*/\\1/p" advice | head -1; }
+
+empty() { find "$@" -mindepth 1 -delete; }
+
+# Overwrites a part of `file` in these slots.
+damage() {
+    for slot; do
+        printf damaged | dd of="$slot/seg-00000000" bs=1 seek=150000 conv=notrunc status=none
+    done
+}
+
+# Changes a part of `file` in this slot by the polynomial of the checksum, so that the copy still verifies.
+alter() {
+    perl -e 'open F, "+<", shift; seek F, 150000, 0; read F, $_, 5; seek F, -5, 1; print F $_ ^ "\x41\x06\x71\xdb\x01"' "$1/seg-00000000"
+}
+
+# Mounts a disk of that size at a new directory.
+disk() {
+    truncate -s "$2" "$1.img" && mkfs.ext4 -q -m0 "$1.img" && mkdir "$1" && mount -o loop "$1.img" "$1"
+}
+
+fill() {
+    fallocate -l 1G "$1/filler" || true
+    ! cat /dev/zero >>"$1/filler"
+}
+
+# Leaves two histories: an older copy of two AZs goes on, and the third AZ comes back.
+diverge() {
+    cp -a "$A0" old-0 && cp -a "$A1" old-1
+    own put db t branch first
+    mv "$A0" first-0 && mv "$A1" first-1 && mv old-0 "$A0" && mv old-1 "$A1" && mv db/az-2 away
+    own put db t branch second
+    mv away db/az-2
+}
