@@ -16,7 +16,7 @@ use clap::{Arg, Command};
 use quorate::{Condition, Fork, ForkError, Reader};
 use serde_json::{Value, json};
 
-/// Make a writable fork of a state, without a copy; or reset or remove one
+/// Make a writable fork without a copy; or reset or remove one
 ///
 /// A fork reads the volume's state for all that it has not written, and keeps six copies of its own writes. Other commands
 /// work on it with `--fork NAME`. The volume holds that state until the fork is removed.
