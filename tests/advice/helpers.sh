@@ -52,3 +52,19 @@ diverge() {
     own put db t branch second
     mv away db/az-2
 }
+
+# inject CALLS:FAULT [OPTIONS] COMMAND: runs a command with a fault in some system calls.
+inject() { $EXEC strace -f -o trace -e "trace=${1%%:*}" -e "inject=$1" "${@:2}"; }
+
+# Runs quorate with clocks that are this many times as fast.
+fast() { $EXEC faketime -f "+0 x$1" quorate "${@:2}"; }
+
+# Prints the addresses of the records whose lines in `quorate log` match.
+records() { q log "$VOLUME" | awk "/$1/"' { print $1 }'; }
+
+# flip LSN SLOTS: inverts a byte of that record.
+flip() {
+    for slot in "${@:2}"; do
+        perl -e 'open F, "+<", shift or die; seek F, 40 + shift, 0; read F, $_, 1; seek F, -1, 1; print F ~$_' "$slot/seg-00000000" "$1"
+    done
+}

@@ -52,3 +52,13 @@ class Memory(Case):
         server = self.serve("mariadb", self.volume(), "--", "--key_buffer_size=2M")
         sizes = "SELECT @@innodb_buffer_pool_size >> 20, @@aria_pagecache_buffer_size >> 20, @@key_buffer_size >> 20"
         self.assertEqual(mariadb(server, sizes).split(), ["96", "24", "2"])
+
+    @pytest.mark.long
+    def test_the_advised_option_chooses_another_size(self):
+        volume = self.volume()
+        server = self.serve("mariadb", volume)
+        self.assertIn("`-- --innodb-buffer-pool-size=SIZE` chooses another size", server.log())
+        self.stop(server)
+        server = self.serve("mariadb", volume, "--", "--innodb-buffer-pool-size=64M")
+        self.assertEqual(mariadb(server, "SELECT @@innodb_buffer_pool_size >> 20"), "64")
+        self.assertNotIn("innodb-buffer-pool-size gets", server.log())

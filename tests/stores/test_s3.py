@@ -42,6 +42,18 @@ class S3(StoreCase):
         self.assertTrue(self.read_all(self.url, **writer))
 
     @pytest.mark.long
+    def test_a_full_bucket_takes_the_backup_once_it_has_more_quota(self):
+        self.minio.mc("mb", "--region", Minio.REGION, "own/small")
+        self.minio.mc("quota", "set", "own/small", "--size", "1KiB")
+        volume = self.volume()
+        self.quorate("put", volume, "t", "k", "kept")
+        ship = "backup", "run", volume, "s3://small/db", "--once", "--plain"
+        self.fails(["give it more space or quota"], *ship)
+        self.minio.mc("quota", "set", "own/small", "--size", "1GiB")
+        self.quorate(*ship)
+        self.assertEqual(self.quorate("get", "s3://small/db", "t", "k"), "kept")
+
+    @pytest.mark.long
     def test_a_bucket_with_object_lock_takes_uploads_and_each_has_a_checksum(self):
         self.minio.mc("mb", "--with-lock", "--region", Minio.REGION, "own/locked")
         self.minio.mc("retention", "set", "--default", "compliance", "1d", "own/locked")

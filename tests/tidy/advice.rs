@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs::read_to_string;
 
 /// The advice that no test follows. This number must not rise.
-const UNTESTED_MAX: usize = 43;
+const UNTESTED_MAX: usize = 10;
 /// These test the product, or print its help. The conditions count by their names.
 const WITHOUT_ADVICE: [&str; 7] = [
     "sim/",
