@@ -56,6 +56,20 @@ class Reset(ClusterCase):
         self.assertEqual(json.loads(run(QUORATE, "--json", "info", volume, "--check"))["conditions"], [])
         self.stop(fork)
 
+    @pytest.mark.long
+    def test_the_backup_goes_on_with_the_new_fork(self):
+        volume, parent, fork = self.family("postgres")
+        url = f"file://{self.dir}/bucket"
+        run(QUORATE, "settings", volume, f"backup={url}", "backup-rpo=1s")
+        until(lambda: str(parent.pid) in run(QUORATE, "members", fork.volume))
+        run(QUORATE, "fork", volume, "trial", "--reset")
+        fork.sql("INSERT INTO s.t VALUES (4)")
+        self.stop(fork)
+        self.stop(parent)
+        run(QUORATE, "backup", "run", volume, url, "--once")
+        run(QUORATE, "restore", url, self.dir / "restored")
+        self.assertEqual(self.rows(self.serve_fork(self.dir / "restored", "postgres")), ["1", "3", "4"])
+
     def check_replicas_and_sleep(self, engine):
         volume, parent, fork = self.family(engine, "--reader-port", free_port())
         token = self.token(fork)

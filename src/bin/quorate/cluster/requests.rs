@@ -106,7 +106,8 @@ impl ClusterAccess {
             |name: &&str| self.volume.is_fork() && self.logins.directories().iter().all(|az| az.ends_with(name));
         let name = request["fork"].as_str().filter(is_own);
         let name = name.ok_or_else(|| ClusterError::new("the request does not name the fork that is served"))?;
-        if let Some(member) = self.volume.own_health().members.first() {
+        // A candidate would take the fork over. The backup is a member, too, and goes on with the new fork.
+        if let Some(member) = self.volume.own_health().members.iter().find(|member| member.tier.is_some()) {
             return Err(ClusterError::new(format!(
                 "the fork {name:?} is also in use by process {}: stop that process for the reset",
                 member.pid
