@@ -229,6 +229,10 @@ impl Archive {
         }
         drop((mirror, first_locks));
 
+        // A past state must not bring a removed key back in place of a present one that was given.
+        let is_past = base.is_none() && state.keyring() != self.states.newest.keyring();
+        let present = is_past.then(|| self.states.key_store.fitting_keys().ok()).flatten().flatten();
+        let keys = present.or(keys);
         let fits = |list: KeyList| list.unwrap(keys.as_ref()).is_ok();
         if let Some(keys) = keys.as_ref().filter(|_| base.is_none() && !w.key_store().list().is_some_and(fits)) {
             w.keys.rekey(keys)?;

@@ -130,7 +130,11 @@ impl From<OpenError> for CliError {
 
 impl From<BackupError> for CliError {
     fn from(e: BackupError) -> CliError {
-        if matches!(e, BackupError::NotKept(_)) { CliError::with_local_times(e) } else { CliError::of_library(e) }
+        match e {
+            BackupError::NotKept(_) => CliError::with_local_times(e),
+            BackupError::Key(KeyError::Wrong { .. }) => CliError { is_of_key: true, ..CliError::of_library(e) },
+            _ => CliError::of_library(e),
+        }
     }
 }
 

@@ -213,10 +213,18 @@ pub struct RestoreArguments {
 pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliError> {
     let RestoreArguments { ref url, ref target, ref at, wait, cold } = *arguments;
     let archive = open(ctx, url, &ctx.options_with_cold(cold).whole_max(COPIES_MAX))?;
-    let point = point(&archive, at.as_deref())?;
-    let Moment { lsn, time, .. } = archive.find(point.clone())?;
+    let explain = |mut e: CliError| {
+        if e.is_of_key && at.is_some() {
+            e.message +=
+                "; a state from before a change of keys may need a present key and one of its time, so repeat --key";
+        }
+        e
+    };
+    let point = point(&archive, at.as_deref()).map_err(explain)?;
+    let Moment { lsn, time, .. } = archive.find(point.clone()).map_err(|e| explain(e.into()))?;
     let Restored { volume, forks, forks_left_out, .. } =
-        quorate::Volume::in_new_directory(&target.0, || archive.restore_report(point, target.0.clone()))?;
+        quorate::Volume::in_new_directory(&target.0, || archive.restore_report(point, target.0.clone()))
+            .map_err(|e| explain(e.into()))?;
     for (name, state) in &forks {
         note(format!("the fork {name} has its state of {}", render::local(state.time)));
     }
