@@ -136,7 +136,7 @@ fn wait(ctx: &Context, turn: impl Fn() -> Result<(bool, Health), CliError>) -> R
             last = (Instant::now(), left);
         } else if unshipped && last.0.elapsed() > UNSHIPPED_MAX || lags && last.0.elapsed() > STUCK_MAX {
             return Err(CliError::new(
-                "the old log is kept for a backup that is late: run `quorate backup run` with the new key, and then this again",
+                "the old log is kept for a backup that is late: keep `quorate backup run` running with the new key, and run this again",
             ));
         } else if last.0.elapsed() > STUCK_MAX {
             return Err(CliError::new(
