@@ -78,6 +78,8 @@ class Family:
     # The disk that may lack something, and whether it is unplugged.
     weak_disk: int | None = None
     is_disk_away: bool = False
+    # The forks that a backup has left out. Their names stay taken.
+    forks_elsewhere: set = field(default_factory=set)
     # A restore has not ended.
     is_partial: bool = False
     # It was restored with --at. The next check takes its keys as they are, and its forks if their states were once acknowledged.
@@ -107,6 +109,7 @@ class Family:
             volume.cold = None
             volume.protection = None if name else before[name].protection
         self.volumes |= local
+        self.forks_elsewhere = origin.forks_elsewhere | set(filter(origin.is_left_out, origin.volumes))
         self.keys = list(origin.keys)
         self.lineage = origin.lineage
 

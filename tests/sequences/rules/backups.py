@@ -54,19 +54,19 @@ def backup_run(call, name):
         call.flags.pop("--late", None)
         call.run(call.path, url(name))
     else:
-        earlier_claims = claims(name)
-        call.start("backup", call.path, url(name), bucket=name, is_ready=lambda _: is_shipping(call, name, earlier_claims))
+        earlier_times = note_times(call)
+        call.start("backup", call.path, url(name), bucket=name, is_ready=lambda _: is_shipping(call, name, earlier_times))
     take_over(call, name).copy_from(call.family)
 
 
-def claims(name):
-    return set(Path(name).glob("claim/*"))
+def note_times(call):
+    return {path.stat().st_mtime_ns for disk in call.family.disks for path in Path(disk).glob("backup")}
 
 
-def is_shipping(call, name, earlier_claims):
-    """Each run claims the bucket, and then tells the volume."""
+def is_shipping(call, name, earlier_times):
+    """Each run leaves a note in the volume."""
     backup = json.loads(call.world.shell.must(f"quorate info {call.path} --json", is_check=True))["backup"]
-    return claims(name) - earlier_claims and backup and backup["bucket"].endswith(f"/{name}") and not backup["bytes_left"]
+    return note_times(call) - earlier_times and backup and backup["bucket"].endswith(f"/{name}") and not backup["bytes_left"]
 
 
 @rule("backup status", on="either", suits=has_backup)

@@ -94,7 +94,7 @@ def fork(call, last_name):
         skip_if(len(volumes) > FORKS_MAX)
         call.writes()
         call.must_fail_if(name in volumes, "the name is taken")
-        call.may_fail_if(call.family.weak_disk is not None)
+        call.may_fail_if(call.family.weak_disk is not None or name in call.family.forks_elsewhere)
         call.run(call.path, last_name)
         volumes[name] = Volume(state, no_backup="--no-backup" in modes)
         return
