@@ -20,6 +20,7 @@ use uuid::Uuid;
 
 const NOT_HELD: &str = "its parent does not hold its state: it was removed, never finished, or made in another history; \
     remove it, or try `--rescue`";
+const HELD_NOWHERE: &str = "its parent does not hold its state in any branch, so it cannot be read: remove it";
 
 /// The base of the volume in these AZs. None if it is no fork, and without a key.
 pub(crate) fn base_of(
@@ -54,7 +55,7 @@ pub(crate) fn base_of(
             return Err(KeyError::NotSealed.into());
         }
     }
-    let gone = || refuse(NOT_HELD.into());
+    let gone = || refuse(if options.rescue { HELD_NOWHERE } else { NOT_HELD }.into());
     let base = volume.held_base(geometry.log, locks).ok_or_else(gone)?;
     Ok(Some(Arc::new(base.map_err(|e| refuse(format!("its parent's state cannot be read: {e}")))?)))
 }

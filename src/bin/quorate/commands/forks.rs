@@ -56,6 +56,7 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     let reader = ctx.open_reader(path)?;
     if *remove {
         check_protection(ctx, path, &own, "remove")?;
+        check_not_elsewhere(ctx, &reader, name)?;
         let away = own.slots().into_iter().filter(|slot| !slot.exists()).filter_map(|slot| slot.read_link().ok());
         let away: Vec<_> = away.collect();
         reader.remove_fork(name, &ctx.options)?;
@@ -79,6 +80,18 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     }
     let name = ctx.fork.as_ref().map_or_else(|| name.clone(), |parent| format!("{parent}/{name}"));
     ctx.print(facts(&fork), format_args!("forked the state at LSN {}; use it with --fork {name}", fork.lsn))
+}
+
+/// Refuses to release the state of a fork whose files no backup has brought here. A standby that has them would follow that.
+fn check_not_elsewhere(ctx: &Context, reader: &Reader, name: &str) -> Result<(), CliError> {
+    let is_elsewhere =
+        |fork: &Fork| fork.name.as_deref() == Some(name) && fork.no_backup && fork.device_bytes == Some(0);
+    if ctx.destroys || !reader.forks().iter().any(is_elsewhere) {
+        return Ok(());
+    }
+    Err(CliError::new(format!(
+        "the fork {name} has no files here, and this would end it on a former primary that has them; add --destroy if you mean it"
+    )))
 }
 
 /// `verb` is what would be done to the fork at `own`.

@@ -132,8 +132,8 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     close(volume);
     let forks = forks_without_files(&options, path);
     let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
-    let what = "here, because the backup lacks them: if the old volume no longer needs one, `quorate fork VOLUME NAME --remove` \
-                releases its state";
+    let what = "here, because the backup lacks them: if the old volume no longer needs one, `quorate fork VOLUME NAME --remove \
+                --destroy` releases its state";
     crate::commands::forks::note_names(&forks, what);
     if family::fork_names(&options, path).is_ok_and(|names| !names.is_empty()) {
         note("the forks are promoted too; `quorate repair` compares the copies of those that no process opens");

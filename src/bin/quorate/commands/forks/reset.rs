@@ -1,6 +1,6 @@
 //! `quorate fork --reset`.
 
-use super::{check_protection, facts};
+use super::{check_not_elsewhere, check_protection, facts};
 use crate::cli_error::CliError;
 use crate::commands::{cluster, ties};
 use crate::context::Context;
@@ -12,6 +12,7 @@ pub fn run(ctx: &Context, parent: &VolumePath, name: &str, at: Option<&str>) -> 
     let own = VolumePath(parent.0.fork(name).map_err(CliError::usage)?);
     let reader = ctx.open_reader(parent)?;
     check_protection(ctx, parent, &own, "reset")?;
+    check_not_elsewhere(ctx, &reader, name)?;
     let found = at.map(|text| past_state::find(&reader, text)).transpose()?;
     ties::check_outside(ctx, parent, at, "a fork")?;
     let peers = cluster::peers(ctx, &own);
