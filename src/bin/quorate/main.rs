@@ -3,6 +3,8 @@
 //! The exit status is 0 on success, 2 if the command line is wrong, and 1 if anything else fails; `info --check` has its
 //! own. An error is one line on stderr that says what to do next.
 
+#[cfg(target_env = "gnu")]
+mod allocator;
 mod any_writer;
 mod args;
 mod cli_error;
@@ -45,6 +47,8 @@ fn main() -> ExitCode {
     if let Some(helper) = std::env::args_os().nth(1).and_then(|word| cluster::helper(&word)) {
         return helper().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
+    #[cfg(target_env = "gnu")]
+    allocator::configure();
     // Also for an error in the command line itself.
     let is_json = std::env::args_os().any(|arg| arg == "--json");
     if is_json {
