@@ -576,6 +576,7 @@ impl ReadOnlyVolume {
             }),
             upstream: r.survey.upstream().cloned(),
         };
+        health.sealing.iter_mut().for_each(|it| report::ignore_log_without_pages(it, &self.reads.pages.reader));
         let azs = real.map(|(_, azs)| azs.only(r.survey.ours()));
         let is_fork_of_standby = geometry.is_fork && health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let facts = Facts {

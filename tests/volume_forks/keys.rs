@@ -161,8 +161,11 @@ fn forks_with_newer_keys_than_their_parent_join_it_again() {
 
 #[test]
 fn a_fork_is_not_blamed_for_the_first_manifest_of_an_encrypted_volume() {
-    let (_dir, _, volume) = new_volume(&with(1));
+    // Idle fillers make the plain beginning longer.
+    let (_dir, at, volume) = new_volume(&with(1).idle_after(std::time::Duration::ZERO));
     volume.create_fork("trial", None).unwrap();
     assert!(volume.reseal(PATIENCE).unwrap());
     assert_eq!(volume.own_health().sealing.unwrap().held_by_forks, []);
+    volume.close().unwrap();
+    assert_eq!(Volume::open_read_only(at, &with(1)).unwrap().own_health().sealing.unwrap().held_by_forks, []);
 }

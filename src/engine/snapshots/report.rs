@@ -5,14 +5,13 @@ use crate::base::states::{PastCheckpoint, Snapshot};
 use crate::base::time::time_of;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::checkpoint::retention::{Pin, Retention};
+use crate::engine::format::record::RecordKind;
+use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::PLAIN;
 use crate::health::{HistoryHealth, Sealing};
 use std::time::Duration;
-
-/// The first address of a log, and two blocks. An encrypted volume begins with a plain manifest and a filler.
-const NO_DATA_BELOW: Lsn = Lsn(3 * format::BLOCK_MIN);
 
 /// All snapshots, in the order in which they were taken.
 pub(crate) fn snapshots(past: &Retention) -> Vec<Snapshot> {
@@ -57,7 +56,7 @@ pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail
     let list = key_store.list()?;
     let (from, below) = (list.newest_from().min(tail), |end: Lsn| bytes_in(kept, Lsn::NONE, end.min(tail)));
     let held = past.retained.iter().map(|r| bytes_in(kept, r.range.from.min(from), r.range.to.min(from)));
-    let old = || past.retained.iter().filter(|r| from > NO_DATA_BELOW && r.range.from < from);
+    let old = || past.retained.iter().filter(|r| r.range.from < from);
     let holds = |pin: &Pin| old().any(|r| pin.needs(r));
     Some(Sealing {
         held_by_forks: past.forks().filter(|(_, pin)| holds(pin)).map(|(fork, _)| fork.name).collect(),
@@ -70,4 +69,21 @@ pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail
         held_bytes: held.sum(),
         keys: list.wrapped,
     })
+}
+
+/// Names no holders if the old log has no page. A volume that was created with a key begins with a few plain manifests and
+/// fillers. This may read the log's first frame.
+pub fn ignore_log_without_pages(sealing: &mut Sealing, reader: &LogReader) {
+    let is_held = sealing.held_by_history || !sealing.held_by_forks.is_empty();
+    let Some(end) = reader.key_store.list().map(|list| list.newest_from()) else { return };
+    let has_no_page = || {
+        let first = reader.part(Lsn(reader.geometry().block()), end);
+        first.is_ok_and(|first| {
+            first.records.iter().all(|r| matches!(r.fields.kind, RecordKind::Manifest | RecordKind::Filler))
+        })
+    };
+    if is_held && end.0 <= format::FRAME && has_no_page() {
+        sealing.held_by_forks.clear();
+        sealing.held_by_history = false;
+    }
 }

@@ -91,6 +91,7 @@ impl OpenVolume {
         let kept = engine.kept().to_vec();
         // A disk may hang, so no lock is held here.
         drop(engine);
+        health.sealing.iter_mut().for_each(|it| report::ignore_log_without_pages(it, &writer.reads.pages.reader));
         health.backup = writer.backup.health(&kept);
         health.upstream.iter_mut().for_each(|upstream| upstream.trouble = writer.replication.fetch_trouble());
         health.conditions = self.conditions();
