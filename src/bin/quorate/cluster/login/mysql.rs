@@ -158,7 +158,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
 /// A MariaDB that starts deletes the temporary files of all others in /tmp, and the procedure of a start would then fail.
 /// So the server gets a directory of its own there. TMPDIR and the user's option outrank it.
 pub fn use_own_tmpdir(launch: &mut Launch, site: &Site) -> Result<(), ClusterError> {
-    if std::env::var_os("TMPDIR").is_none() {
+    if !launch.account.has_tmpdir {
         launch.defaults.push(format!("--tmpdir={}", site.temporary_directory(&launch.account)?.display()));
     }
     Ok(())

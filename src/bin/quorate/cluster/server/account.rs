@@ -24,6 +24,8 @@ pub struct Account {
     groups: Option<Vec<u32>>,
     /// The variables that a child gets besides the usual ones.
     pub variables: Vec<String>,
+    /// TMPDIR is set, and the account can use it. That of root is often private.
+    pub has_tmpdir: bool,
     confinement: Option<Confinement>,
 }
 
@@ -36,6 +38,7 @@ impl Account {
             gid: getegid().as_raw(),
             groups: None,
             variables: Vec::new(),
+            has_tmpdir: std::env::var_os("TMPDIR").is_some(),
             confinement: None,
         };
         if named.is_none() && !me.is_root() {
@@ -49,7 +52,9 @@ impl Account {
             (Some([0]), ..) => {
                 Err(ClusterError::usage("the server does not run as root: name another account with --user"))
             }
-            (Some(&[uid]), Some(&[gid]), groups @ Some(_)) if me.is_root() => Ok(Account { uid, gid, groups, ..own }),
+            (Some(&[uid]), Some(&[gid]), groups @ Some(_)) if me.is_root() => {
+                Ok(Account { uid, gid, groups, ..own }.with_checked_tmpdir())
+            }
             (Some(&[uid]), ..) if uid == own.uid => Ok(own),
             (Some(_), ..) => {
                 Err(ClusterError::usage(format!("only root can run the server as {name}: leave --user out")))
@@ -58,6 +63,11 @@ impl Account {
                 Err(ClusterError::new(format!("there is no account {name:?}: name one for the server with --user")))
             }
         }
+    }
+
+    fn with_checked_tmpdir(self) -> Account {
+        let can_write = |dir| output(self.command(Path::new("test")).arg("-w").arg(dir)).is_ok();
+        Account { has_tmpdir: std::env::var_os("TMPDIR").is_some_and(can_write), ..self }
     }
 
     /// Passes these variables on, and hides the others: a server of the same user could read them in /proc.
@@ -92,6 +102,9 @@ impl Account {
     pub fn command_ended_by(&self, program: &Path, signal: Signal) -> Command {
         let mut command = Command::new(program);
         command.env_clear().envs(environment::passed(&self.variables, self.groups.is_none()));
+        if !self.has_tmpdir {
+            command.env_remove("TMPDIR");
+        }
         self.confinement.iter().for_each(|confinement| confinement.apply(&mut command));
         // First, because a change of the user clears the signal.
         self.take_in(&mut command);
