@@ -2,6 +2,7 @@
 
 pub(super) mod keys;
 mod parent;
+pub(super) mod repair;
 mod reset;
 
 use crate::base::states::Fork;

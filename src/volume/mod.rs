@@ -507,6 +507,7 @@ impl From<OpenVolume> for Volume {
         let handle = Arc::new(handle);
         side_files::fill_live_slots(&handle);
         shipping::begin(&handle);
+        forks::repair::begin(&handle);
         requests::open_control_socket(&handle);
         Volume { handle }
     }

@@ -5,6 +5,7 @@ mod keys;
 mod lives;
 mod named;
 mod pages;
+mod repair;
 #[cfg(all(feature = "backup", feature = "encrypt"))]
 mod standbys;
 mod stores;

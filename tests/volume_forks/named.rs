@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// A closed store with one note, and its fork `trial` with a second one.
-fn with_trial() -> (tempfile::TempDir, Placement, Placement) {
+pub fn with_trial() -> (tempfile::TempDir, Placement, Placement) {
     let (dir, at, parent) = new_volume(&options());
     let parent = Store::over(parent).unwrap();
     parent.insert(NOTES, 1, "parent").unwrap().wait().unwrap();

@@ -196,6 +196,7 @@ impl Context {
         path: &VolumePath,
         work: impl FnOnce(&AnyWriter) -> Result<R, CliError>,
     ) -> Result<R, CliError> {
+        Volume::end_lingering(&path.0, &self.options);
         match self.running_writer(path)? {
             Some(writer) => work(&AnyWriter::Elsewhere { writer, ctx: self, path }),
             None => self.with_writer(path, |volume| work(&AnyWriter::Here(volume))),

@@ -125,7 +125,10 @@ impl ForksOf {
             let (name, done) = match relation {
                 Relation::Parent(_) => continue,
                 Relation::Itself => ("*".into(), Ok(())),
-                Relation::Fork(name) => (name, work(&placement)),
+                Relation::Fork(name) => {
+                    Volume::end_lingering(&placement, options);
+                    (name, work(&placement))
+                }
             };
             failures.extend(done.err().or(forks_unknown.map(ForkError::from)).map(|e| (name, e)));
         }

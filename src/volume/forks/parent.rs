@@ -80,6 +80,7 @@ impl<'a> Parent<'a> {
         let place = Placement::from(azs.paths.clone()).fork(name)?;
         let _alone = DirectoryLocks::of_change(azs)?;
         let pinned = self.find(name)?.map(|(id, _)| id);
+        Volume::end_lingering(&place, self.options());
         if fork_places::has_writer(azs, &place)? {
             return Err(ForkError::InUse(name.into()));
         }
@@ -135,6 +136,13 @@ impl<'a> Parent<'a> {
         })
     }
 
+    fn options(self) -> &'a Options {
+        match self {
+            Parent::Here(volume) => &volume.handle.writer.options,
+            Parent::Elsewhere(_, options) => options,
+        }
+    }
+
     pub fn key_store(self) -> &'a KeyStore {
         match self {
             Parent::Here(volume) => volume.handle.writer.key_store(),
@@ -143,9 +151,9 @@ impl<'a> Parent<'a> {
     }
 
     pub fn options_of_fork(self, azs: &Azs) -> Result<Options, HistoryError> {
-        let (geometry, options) = match self {
-            Parent::Here(volume) => (volume.handle.writer.geometry, &volume.handle.writer.options),
-            Parent::Elsewhere(reader, options) => (reader.inner.geometry(), options),
+        let geometry = match self {
+            Parent::Here(volume) => volume.handle.writer.geometry,
+            Parent::Elsewhere(reader, _) => reader.inner.geometry(),
         };
         let cold = match self {
             Parent::Here(volume) => volume.handle.writer.replicator().cold().wanted,
@@ -160,7 +168,7 @@ impl<'a> Parent<'a> {
             window: None,
             on_event: None,
             door: false,
-            ..options.of_fork()
+            ..self.options().of_fork()
         })
     }
 
@@ -206,6 +214,9 @@ impl<'a> Parent<'a> {
         });
         let begun = Instant::now();
         let mut refused_by = None;
+        if reader.is_fork() {
+            Volume::end_lingering(&at, &options);
+        }
         loop {
             let (failure, may_pass) = match reader.running_writer() {
                 Some(writer) => match there(&writer) {

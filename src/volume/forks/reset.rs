@@ -89,8 +89,8 @@ impl Parent<'_> {
         let place = Placement::from(azs.paths.clone()).fork(name)?;
         let data_key = self.key_store().newest_number();
         let options = self.options_of_fork(azs)?;
-        Volume::end_lingering(&place, &options);
         let _alone = DirectoryLocks::of_change(azs)?;
+        Volume::end_lingering(&place, &options);
         let swap = ForkSwap { parent: azs, name };
         self.settle(swap)?;
         let pinned = || self.find(name)?.ok_or_else(|| ForkError::Missing(name.into()));

@@ -1,4 +1,5 @@
-//! The SQLite extension keeps a volume open between transactions, and closes it when another process wants to write.
+//! Two kinds of writers close a volume when somebody else wants to write: the SQLite extension, which keeps it open between
+//! transactions, and the repair of a closed fork.
 
 use super::TURN;
 use crate::config::options::Options;
@@ -11,15 +12,18 @@ use crate::engine::slot::lock_holder::LockText;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::error::OpenError;
+use crate::error::{CloseError, OpenError};
 use crate::health::Holder;
 use crate::os::process::is_stopped;
 use crate::volume::Volume;
+use crate::volume::forks::repair;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// The address of a writer that closes the volume on request, unless a transaction uses it.
 pub(crate) const LETS_GO: &str = "the SQLite extension";
+/// The address of a fork's writer that only repairs it.
+pub(crate) const FORK_REPAIR: &str = "the repair by its parent";
 /// How long such a writer may take to close the volume.
 const LET_GO_MAX: Duration = Duration::from_secs(5);
 
@@ -33,6 +37,10 @@ pub(crate) enum LetGo {
     OtherProgram,
 }
 
+fn lets_go(lock: &LockText) -> bool {
+    [LETS_GO, FORK_REPAIR].contains(&&*lock.address)
+}
+
 /// The epoch and the text of the highest lock that is held, and an AZ that has it.
 fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
     let read = |az: &std::path::Path| locks::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
@@ -40,7 +48,7 @@ fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
     found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some()))
 }
 
-/// Asks the SQLite extension in another process to close the volume. If `is_patient`, it waits for a transaction, too.
+/// Asks such a writer to close the volume. If `is_patient`, it waits for a transaction, too.
 pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool) -> LetGo {
     let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
         return LetGo::Free;
@@ -49,7 +57,7 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
     loop {
         let Some((epoch, text, az)) = highest_lock(&azs) else { return LetGo::Free };
         match text {
-            Some(text) if text.address != LETS_GO => return LetGo::OtherProgram,
+            Some(text) if !lets_go(&text) => return LetGo::OtherProgram,
             None if begun.elapsed() >= TURN => return LetGo::OtherProgram,
             None => (),
             Some(_) => {
@@ -74,8 +82,12 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
     }
 }
 
-/// Closes the volume at the request of another process, if it was opened with a handler for that.
+/// Closes the volume at the request of another process, if this is such a writer.
 pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
+    if volume.handle.writer.options.address == FORK_REPAIR {
+        // It has no commits to lose, and a failed close gives up the locks, too.
+        return !matches!(volume.handle.close(repair::CLOSE_MAX), Err(CloseError::Closed));
+    }
     let epoch = volume.handle.writer.epoch;
     let handler = volume.handle.writer.options.on_let_go;
     // This handle would keep the volume open.
@@ -83,7 +95,7 @@ pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
     handler.is_some_and(|let_go| let_go(epoch, only_if_idle))
 }
 
-/// Opens the volume for writing. A process that has it open only for SQLite's connections is asked to close it.
+/// Opens the volume for writing. A writer that closes it on request is asked to.
 pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
     Volume::settle_reset(at, options)?;
     let begun = Instant::now();
@@ -97,7 +109,7 @@ pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<Ope
 }
 
 impl Volume {
-    /// Has the SQLite extension close the volume if it keeps it open without a connection, and waits for that.
+    /// Has the volume closed if only its parent's repair or an idle SQLite extension keeps it open, and waits for that.
     #[doc(hidden)]
     pub fn end_lingering(at: &Placement, options: &Options) {
         let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
@@ -107,16 +119,16 @@ impl Volume {
         let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
         let with_socket = || azs.present().into_iter().flatten().find(|az| control_socket::is_in(az, epoch));
         let begun = Instant::now();
-        // Without a control socket the process is opening the volume or closing it, or will never have one.
-        let mut most = TURN;
-        while text.address == LETS_GO
+        // Without a control socket the process is opening the volume or closing it. An extension may never have one.
+        let is_repair = text.address == FORK_REPAIR;
+        let mut most = if is_repair { LET_GO_MAX } else { TURN };
+        while lets_go(&text)
             && begun.elapsed() < most
             && with_short_timeout(|| locks::holder(&azs)).0.is_some_and(works)
         {
             if let Some(az) = with_socket() {
-                if control::ask::<bool>(az, epoch, &Request::LetGo { only_if_idle: true }, TURN).is_ok()
-                    || control_socket::is_in(az, epoch)
-                {
+                let answer = control::ask::<bool>(az, epoch, &Request::LetGo { only_if_idle: true }, TURN);
+                if !is_repair && (answer.is_ok() || control_socket::is_in(az, epoch)) {
                     return;
                 }
                 most = LET_GO_MAX;
@@ -155,7 +167,7 @@ impl Volume {
     }
 
     /// Closes the volume, and leaves unused pages to the next writer.
-    pub(crate) fn close_for_successor(&self) -> Result<(), crate::error::CloseError> {
+    pub(crate) fn close_for_successor(&self) -> Result<(), CloseError> {
         self.handle.writer.cleaner.set_free_step(None);
         self.handle.close(TURN)
     }

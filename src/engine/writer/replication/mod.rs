@@ -22,6 +22,7 @@ use crate::engine::writer::replicator::stagger::LATE;
 use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::{Awaited, EndReason, Parked, Waiter};
 use crate::error::WriteError;
+use crate::health::event::Event;
 use crate::health::panics;
 use parking_lot::{Mutex, RwLock};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -51,6 +52,7 @@ pub(crate) struct Replication {
     events_pending: AtomicBool,
     /// Held by the one thread that delivers events.
     delivering: Mutex<()>,
+    on_slot_return: Mutex<Option<Box<dyn FnMut() + Send>>>,
     /// The epoch history without freed ranges.
     kept: RwLock<Vec<EpochEntry>>,
     /// Runs the replicator for tasks.
@@ -115,6 +117,7 @@ impl Replication {
             hidden: AtomicBool::new(false),
             events_pending: AtomicBool::new(false),
             delivering: Mutex::default(),
+            on_slot_return: Mutex::default(),
             kept: RwLock::new(kept),
             poller: Pool::new("quorate-pump", 1),
             fetch_trouble: Mutex::default(),
@@ -216,8 +219,17 @@ impl Replication {
             if events.is_empty() {
                 return true;
             }
+            if events.iter().any(|event| matches!(event, Event::SlotReturned { .. } | Event::SlotWhole { .. })) {
+                self.on_slot_return.lock().iter_mut().for_each(|call| call());
+            }
             events.into_iter().for_each(|event| self.core.options.deliver(event));
         }
+    }
+
+    /// Sets the call for a slot that takes writes again, or has become whole. The former one is dropped outside of the lock.
+    pub fn on_slot_return(&self, call: Option<Box<dyn FnMut() + Send>>) {
+        let former = std::mem::replace(&mut *self.on_slot_return.lock(), call);
+        drop(former);
     }
 
     /// Waits until nothing is left to repair, for at most `most`. Returns whether every reachable slot has everything.
@@ -329,7 +341,7 @@ impl Replication {
     }
 
     /// Has the background thread deliver an event.
-    pub fn report(&self, event: crate::health::event::Event) {
+    pub fn report(&self, event: Event) {
         self.lock().report(event);
         self.core.background.wake_now();
     }

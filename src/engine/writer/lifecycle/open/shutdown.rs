@@ -92,6 +92,8 @@ impl OpenVolume {
             real.listener.lock().take();
         }
         self.member_server.stop();
+        // This ends the repair of its forks.
+        self.writer.replication.on_slot_return(None);
     }
 
     /// See [`Volume::hand_over`](crate::Volume::hand_over).
