@@ -34,7 +34,8 @@ def take(world, step):
     is_undecided = outcome == "killed" and RULES[step.rule].after_kill == "atomic"
     if is_undecided and call.family.role == "primary":
         # The next writer decides on what was not acknowledged.
-        line = f"quorate compact {call.path}" + (f" --fork {step.fork}" if step.fork else "") + (f" --key {call.key}" if call.key else "")
+        keys = "".join(f" --key {key}" for key in [*call.family.keys, *before[step.family].keys])
+        line = f"quorate compact {call.path}{keys}" + (f" --fork {step.fork}" if step.fork else "")
         world.shell.must(line)
         if step.rule == "settings":
             world.shell.must(line.replace("compact", "settings") + " cache=65MiB")

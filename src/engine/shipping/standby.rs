@@ -228,6 +228,11 @@ impl<F: VolumeAccess> Following<F> {
                 return Err(RemoteError::Ahead { bucket, common }.into());
             }
             let Mirror { azs, options, .. } = &self.mirror;
+            if !is_given_up && !is_replaced && condition_files::is_backup_running(azs) {
+                let why = "the volume is still the primary, and its backup is running; name the standby's directories, or \
+                           end that process first";
+                return Err(OpenError::Placement(why.into()).into());
+            }
             former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
             self.log.newest_whole()?;
             former_writer::give_up(azs, &self.log.calls.0, is_given_up || is_replaced, options)?;

@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_end_of_a_backup_outranks_the_note_of_a_disk_that_was_away() {
-        // A number is the time of a note, or negative that of an end. With 0 there is no file.
+        // A positive number is the time of a note, and a negative one the time of a stop. With 0 there is no file.
         let table =
             [([-5, -5, 4], false), ([-5, 0, 5], false), ([-5, 0, 6], true), ([-5, 3, 3], true), ([0, 0, 4], true)];
         for (times, runs) in table {

@@ -112,6 +112,14 @@ pub(crate) fn read(azs: &Azs) -> Vec<Condition> {
     read_of(azs, KEPT)
 }
 
+/// Whether another process ships the log.
+#[cfg(feature = "backup")]
+pub(crate) fn is_backup_running(azs: &Azs) -> bool {
+    let file = ConditionFile { kind: ConditionKind::BackupStopped, mode: azs.file_mode };
+    let copies = with_short_timeout(|| copies_of(&azs.side_dirs(), &[file]));
+    copies.iter().flatten().filter_map(SideCopy::good).any(|copy| copy.is_locked || copy.is_of_process)
+}
+
 /// The copies of each file. Each AZ is asked once for all.
 fn copies_of(dirs: &SideDirs, files: &[ConditionFile]) -> Vec<Vec<SideCopy<Recorded>>> {
     let asked = files.to_vec();
