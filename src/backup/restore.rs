@@ -231,6 +231,7 @@ impl Archive {
 
         // A past state must not bring a removed key back in place of a present one that was given.
         let is_past = base.is_none() && state.keyring() != self.states.newest.keyring();
+        // An error means that none was given.
         let present = is_past.then(|| self.states.key_store.fitting_keys().ok()).flatten().flatten();
         let keys = present.or(keys);
         let fits = |list: KeyList| list.unwrap(keys.as_ref()).is_ok();

@@ -124,9 +124,11 @@ impl FailedRequest {
                 "the object is archived",
                 "bring it back, and keep the backup in a class that is read at once",
             ),
-            (_, "BlobImmutableDueToPolicy" | "BlobImmutableDueToLegalHold" | "RetentionPolicyNotMet") => {
-                (PermissionDenied, "access is denied: the store retains the object", "set `--keep` above its retention")
-            }
+            (_, "BlobImmutableDueToPolicy" | "BlobImmutableDueToLegalHold" | "RetentionPolicyNotMet") => (
+                PermissionDenied,
+                "access is denied: the store retains the object",
+                "end its retention, or accept that it stays",
+            ),
             (403, _) | (_, "AccessDenied") => {
                 (PermissionDenied, "access is denied", "check the credentials ({C}), and give them this right")
             }

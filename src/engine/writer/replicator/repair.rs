@@ -73,6 +73,8 @@ struct SlotPauses {
     unreadable_until: Duration,
     /// The slot has no space for what it lacks, and gets nothing before this time.
     no_space_until: Duration,
+    /// No write has succeeded since one found no space.
+    is_full: bool,
 }
 
 /// A job that is being read or written.
@@ -294,6 +296,7 @@ impl Repair {
     pub fn written(&mut self, slot: Slot, bytes: Option<u64>, replicas: &mut ReplicaSet) {
         let Some(running) = self.writing.as_mut().filter(|running| running.waiting.contains(slot)) else { return };
         running.waiting = running.waiting.without(slot);
+        self.slots[slot.index()].is_full &= bytes.is_none();
         match bytes {
             Some(0) => (),
             Some(bytes) => replicas.events.push(Event::Mended { slot, lsn: running.job.part.from, bytes }),
@@ -304,6 +307,7 @@ impl Repair {
     /// The slot has no space for what it lacks.
     pub fn no_space(&mut self, slot: Slot, now: Duration) {
         self.slots[slot.index()].no_space_until = now + NO_SPACE_PAUSE;
+        self.slots[slot.index()].is_full = true;
     }
 
     /// The job whose data was written has ended.

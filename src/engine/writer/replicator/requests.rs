@@ -135,7 +135,11 @@ impl Replicator {
 
     /// The full slots, for the health and the conditions.
     pub fn seen_full(&self) -> SlotSet {
-        self.space.seen_full(&self.replicas)
+        let for_new_log = self.space.seen_full(&self.replicas);
+        Slot::ALL
+            .into_iter()
+            .filter(|slot| for_new_log.contains(*slot) || self.repair.is_full(*slot, &self.replicas))
+            .collect()
     }
 }
 

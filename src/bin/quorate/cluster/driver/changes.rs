@@ -62,7 +62,7 @@ impl PendingChange {
         matches!(self.stage, ChangeStage::Asked(ClusterChange::Reset(_)))
     }
 
-    /// Answers the command. `trouble` tells why the server does not run. A rewind or reset that has happened is no failure.
+    /// Answers the command. `trouble` tells why the server does not run. A rewind or reset that has happened still succeeds.
     pub fn finish(self, trouble: Option<&str>) {
         let answer = match (self.stage, trouble) {
             (ChangeStage::Rewound(undo), _) => Ok(json!({ "undo": undo.0, "trouble": trouble })),

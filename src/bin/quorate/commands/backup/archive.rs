@@ -92,13 +92,11 @@ impl Named {
         Ok(forks.into_iter().flatten().collect())
     }
 
-    /// The forks that a check covers. It reports the others.
-    fn checked_forks(&self, ctx: &Context, archive: &Archive) -> Result<Vec<String>, CliError> {
-        let stored = archive.forks()?;
-        for name in self.forks_left_out(ctx, archive, &stored) {
-            note(format!("the backup lacks the fork {name}: {LEFT_OUT}"));
-        }
-        Ok(stored)
+    /// The forks that a check does not cover, and the end of its result line, which names them.
+    fn unchecked_forks(&self, ctx: &Context, archive: &Archive) -> Result<(Vec<String>, String), CliError> {
+        let names = self.forks_left_out(ctx, archive, &archive.forks()?);
+        let text = names.iter().map(|name| format!("; the backup lacks the fork {name}: {LEFT_OUT}")).collect();
+        Ok((names, text))
     }
 
     /// The health of the volume, if one is named and the backup is its own.
@@ -237,7 +235,8 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     let health = volume.own_health();
     close(volume);
     if waited?.is_some_and(|(_, is_whole)| !is_whole || health.whole() < 6) {
-        let why = health.upstream.and_then(|upstream| upstream.trouble).unwrap_or("`quorate info` tells why".into());
+        let causes = || Vec::from_iter(health.conditions.iter().map(|it| it.cause.as_str())).join("; ");
+        let why = health.upstream.and_then(|upstream| upstream.trouble).unwrap_or_else(causes);
         return Err(CliError::new(format!("the volume is there, but not whole: {why}; `quorate repair` goes on")));
     }
     let is_whole = ctx.open_reader(target)?.own_health().upstream.is_none();
@@ -327,15 +326,21 @@ fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError
     check_volume(ctx, &archive, reader.as_ref())?;
     drop(reader);
     let checked = archive.verify(all)?;
-    named.checked_forks(ctx, &archive)?;
+    let (left_out, lacks) = named.unchecked_forks(ctx, &archive)?;
     archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, &named.target, state))?;
     let seen = ctx.audit.as_ref().map(|_| archive.status()).transpose()?.and_then(|status| status.audit);
     let lines = ctx.audit.as_ref().map(|audit| audit.verify(seen)).transpose().map_err(CliError::new)?;
     let trail =
         lines.map(|lines| format!("; the audit trail has {}", render::count(lines, "line"))).unwrap_or_default();
-    let text =
-        format!("OK: {}, and {} verified{trail}", render::count(checked.pieces, "piece"), render::bytes(checked.bytes));
-    ctx.print(json!({ "ok": true, "pieces": checked.pieces, "bytes": checked.bytes, "audit_lines": lines }), text)
+    let text = format!(
+        "OK: {}, and {} verified{trail}{lacks}",
+        render::count(checked.pieces, "piece"),
+        render::bytes(checked.bytes)
+    );
+    let facts = json!({
+        "ok": true, "pieces": checked.pieces, "bytes": checked.bytes, "audit_lines": lines, "forks_left_out": left_out,
+    });
+    ctx.print(facts, text)
 }
 
 pub fn drill(ctx: &Context, named: &Named) -> Result<(), CliError> {
@@ -345,6 +350,7 @@ pub fn drill(ctx: &Context, named: &Named) -> Result<(), CliError> {
         check_volume(ctx, &archive, reader.as_ref())?;
         compare_pages(ctx, &named.target, opened.insert(archive), reader, must_compare)
     })?;
+    let (left_out, lacks) = opened.as_ref().map(|it| named.unchecked_forks(ctx, it)).transpose()?.unwrap_or_default();
     let forks = opened.map_or(Ok(Vec::new()), |archive| drill_forks(ctx, named, &archive))?;
     for (name, fork) in forks.iter().filter(|_| !ctx.json) {
         ctx.print_text(format_args!("fork {name}: {fork}"))?;
@@ -353,9 +359,9 @@ pub fn drill(ctx: &Context, named: &Named) -> Result<(), CliError> {
         forks.iter().map(|(name, fork)| json!({ "fork": name, "pages": fork.pages, "compared": fork.is_compared }));
     let facts = json!({
         "ok": true, "lsn": own.lsn.0, "pages": own.pages, "compared": own.is_compared, "proof": own.has_proof,
-        "forks": Vec::from_iter(forks),
+        "forks": Vec::from_iter(forks), "forks_left_out": left_out,
     });
-    ctx.print(facts, format_args!("OK: {own}"))
+    ctx.print(facts, format_args!("OK: {own}{lacks}"))
 }
 
 fn drill_forks(ctx: &Context, named: &Named, archive: &Archive) -> Result<Vec<(String, PassedDrill)>, CliError> {
@@ -374,7 +380,7 @@ fn drill_forks(ctx: &Context, named: &Named, archive: &Archive) -> Result<Vec<(S
         };
         passed.map_err(|e| CliError { message: format!("fork {name}: {}", e.message), ..e })
     };
-    named.checked_forks(ctx, archive)?.into_iter().map(|name| drill(&name).map(|passed| (name, passed))).collect()
+    archive.forks()?.into_iter().map(|name| drill(&name).map(|passed| (name, passed))).collect()
 }
 
 /// Runs the drill of one volume, and records its result there. `drill` learns whether it must compare.

@@ -74,6 +74,11 @@ impl Repair {
         self.slots.iter().any(|slot| now < slot.no_space_until)
     }
 
+    /// The slot lacks log, and has no space for it.
+    pub fn is_full(&self, slot: Slot, replicas: &ReplicaSet) -> bool {
+        self.slots[slot.index()].is_full && !replicas.quorum.past_gaps(slot).is_empty()
+    }
+
     /// Coding has freed space.
     pub fn has_space_again(&mut self) {
         self.slots.iter_mut().for_each(|slot| slot.no_space_until = Duration::ZERO);
