@@ -8,13 +8,21 @@ ship() { quorate backup run "$VOLUME" "$URL" --once --rpo 1h "$@"; }
 writer() { own run "$VOLUME" --heir --silent-after 1h -- sleep 900; }
 has_writer() { own members "$VOLUME"; }
 serve() { q serve "$VOLUME" --port "$PORT" "$@"; }
+mysql_client() { $EXEC "$BINDIR/mysql" --no-defaults -h127.0.0.1 "-P$PORT" -uroot "$@"; }
 
 sql() {
     if [ "$KIND" = mariadb ]; then
         $EXEC mariadb --no-defaults -h127.0.0.1 "-P$PORT" -uroot -BNe "$1"
+    elif [ "$KIND" = mysql ]; then
+        mysql_client -BNe "$1"
     else
         $EXEC psql -h127.0.0.1 "-p$PORT" -Upostgres -AXqtwc "$1"
     fi
+}
+
+# Fails if no replica runs.
+kill_replica() {
+    q cluster status "$VOLUME" --json | grep -oP '"replicas":\[[^]]*?"pid":\K[1-9]\d*' | xargs kill -KILL
 }
 
 # The first group of a regular expression in the advice.
@@ -66,5 +74,15 @@ records() { q log "$VOLUME" | awk "/$1/"' { print $1 }'; }
 flip() {
     for slot in "${@:2}"; do
         perl -e 'open F, "+<", shift or die; seek F, 40 + shift, 0; read F, $_, 1; seek F, -1, 1; print F ~$_' "$slot/seg-00000000" "$1"
+    done
+}
+
+# The name of the fork at this level: f, f/f, and so on.
+level() { yes f | head -"$1" | paste -sd/; }
+
+# nest FIRST LAST: makes a fork of each of these levels. A deep one takes seconds, and each line of a row has a time limit.
+nest() {
+    for depth in $(seq "$1" "$2"); do
+        q fork "$VOLUME" f --fork "$(level "$depth")"
     done
 }

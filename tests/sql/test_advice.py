@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from cluster import PASSWORD, ClusterCase
-from common import PATIENCE, QUORATE, free_port, run, until
+from common import MYSQL, PATIENCE, QUORATE, free_port, run, until
 
 TABLES = Path(__file__).resolve().parent.parent / "advice"
 GROUPS = "backup", "cluster", "key", "--rescue"
@@ -27,6 +27,7 @@ KINDS = {
     "standby": f"{CREATE}; {FILL}; ship; mv db primary; q follow db --from $URL --once",
     "postgres": f"mv volume db; {FILL}",
     "mariadb": f"mv volume db; {FILL}",
+    "mysql": f"mv volume db; {FILL}",
 }
 
 
@@ -40,7 +41,9 @@ class Advice(ClusterCase):
         self.variables |= {"FORK": "trial" if kind == "fork" else "", "OWN": "trial" if below else ""}
         if kind == "encrypted":
             self.variables["QUORATE_KEY_FILE"] = str(self.dir / "db.key")
-        if kind in ("postgres", "mariadb"):
+        if kind == "mysql":
+            self.variables["BINDIR"] = str(MYSQL)
+        if kind in ("postgres", "mariadb", "mysql"):
             self.served_volume(kind)
         (self.dir / "file").write_bytes(self.random.randbytes(200_000))
         self.processes, self.advice, self.repeats = {}, "", False

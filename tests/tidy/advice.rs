@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs::read_to_string;
 
 /// The advice that no test follows. This number must not rise.
-const UNTESTED_MAX: usize = 10;
+const UNTESTED_MAX: usize = 3;
 /// These test the product, or print its help. The conditions count by their names.
 const WITHOUT_ADVICE: [&str; 7] = [
     "sim/",
@@ -93,7 +93,7 @@ fn each_advice_has_a_test_that_follows_it() {
         match head.split_once(": ").unwrap() {
             ("no advice", _) => (),
             ("untested", _) => untested += texts.lines().count(),
-            (file, test) if read(file).contains(&format!(" {test}(")) => (),
+            (file, test) if read(file).replace('\n', " ").contains(&format!(" {test}(")) => (),
             _ => faults.push(format!("there is no test {head}")),
         }
         parts.extend(texts.lines().map(str::trim_start));
