@@ -46,6 +46,8 @@ def take(world, step):
             raise
         world.families = before
         changed = checks.all_reads_back(world)
+    if outcome == "killed" and step.rule == "fork":
+        remove_unfinished_fork(call)
     checks.processes_work(world)
     for family in (world.families[name] for name in changed if name in world.volume_names()):
         forks = list(family.volumes)
@@ -53,6 +55,14 @@ def take(world, step):
         for fork in reversed(forks) if not RULES[step.rule].is_command else [step.fork if step.fork in forks else ""]:
             checks.conditions(world, family, fork)
     return outcome
+
+
+def remove_unfinished_fork(call):
+    """`move` advises this. So does a check without the key, which cannot tell it from a fork that has lost its files."""
+    flags = "".join(f"--key {key}" for key in call.family.keys[:1]) + (f" --fork {call.fork}" if call.fork else "")
+    name = call.step.words[0]
+    if f"the fork {name} cannot be opened" in call.world.shell.run(f"quorate forks {call.path} {flags}").stderr:
+        call.world.shell.must(f"quorate fork {call.path} {name} --remove --destroy {flags}")
 
 
 def end_well(world):

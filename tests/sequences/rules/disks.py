@@ -130,12 +130,15 @@ def compact(call):
 def cold(call, form):
     upkeep(call)
     limit_wait(call)
+    # A fork gets onto a new disk only after its parent.
+    lacks_disk = call.family.is_disk_away or call.fork and call.family.weak_disk is not None
+    call.may_fail_if(lacks_disk)
     volumes = call.family.below(call.fork).values()
     try:
         call.run(call.path, form)
     except Refused:
         # Without a disk it is not refused, but unfinished.
-        for volume in volumes if call.family.is_disk_away else []:
+        for volume in volumes if lacks_disk else []:
             volume.cold = None
         raise
     for volume in volumes:

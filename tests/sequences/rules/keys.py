@@ -22,7 +22,8 @@ def key_set(call, names):
     is_alone = len(processes) == 1 and processes[0].job == "writer" and not processes[0].server
     world.end(process for process in processes if process.key not in keys and process.job != "follow" and not is_alone)
     call.writes()
-    call.destroys(removed)
+    for volume in call.family.volumes.values():
+        call.destroys(removed, volume)
     call.run(call.path, *keys)
     call.family.keys = keys
     for fork in call.family.volumes:
@@ -47,5 +48,6 @@ def reseal(call):
     call.needs_key()
     call.needs_writer()
     # A backup that does not run keeps old log.
-    call.may_fail_if(not call.family.keys or call.family.peer and not call.world.running("backup", family=call.step.family))
+    has_backup = call.family.peer or any(other.peer == call.step.family for other in call.world.families.values())
+    call.may_fail_if(not call.family.keys or has_backup and not call.world.running("backup", family=call.step.family))
     call.run(call.path)

@@ -74,7 +74,9 @@ def insert_row(call, value):
 @rule("token", flags={"--user": "app", "--valid-for": "1m"}, weight=3, suits=is_served)
 def request(call):
     if call.step.rule == "token":
-        call.flags["--user"] = "app"
+        user = call.flags["--user"] = f"app{call.world.number()}"
+        for writer in (writer for writer in call.writers if writer.server):
+            sql(call.world, writer, f"CREATE USER {user}" + ("" if writer.server[0] == "postgres" else " IDENTIFIED BY 'secret'"))
     fill_in(call, "postgres")
     call.needs_no_key()
     call.may_fail_if(call.step.rule == "cluster upgrade" or not any(" serve " in writer.popen.args[-1] for writer in call.writers))
