@@ -37,9 +37,10 @@ damage() {
     done
 }
 
-# Changes a part of `file` in this slot by the polynomial of the checksum, so that the copy still verifies.
+# alter SLOT [LSN]: changes a part of `file`, or the log there, by the polynomial of the checksum, so that the copy still verifies.
 alter() {
-    perl -e 'open F, "+<", shift; seek F, 150000, 0; read F, $_, 5; seek F, -5, 1; print F $_ ^ "\x41\x06\x71\xdb\x01"' "$1/seg-00000000"
+    perl -e 'open F, "+<", shift; seek F, shift, 0; read F, $_, 5; seek F, -5, 1; print F $_ ^ "\x41\x06\x71\xdb\x01"' \
+        "$1/seg-00000000" "${2:-150000}"
 }
 
 # Mounts a disk of that size at a new directory.

@@ -5,8 +5,6 @@ use quorate::ConditionKind;
 use std::collections::BTreeSet;
 use std::fs::read_to_string;
 
-/// The advice that no test follows. This number must not rise.
-const UNTESTED_MAX: usize = 3;
 /// These test the product, or print its help. The conditions count by their names.
 const WITHOUT_ADVICE: [&str; 7] = [
     "sim/",
@@ -86,13 +84,11 @@ fn each_advice_has_a_test_that_follows_it() {
     let rows: String = tables.map(|file| read_to_string(file).unwrap()).collect();
     let mut parts = Vec::from_iter(rows.lines().filter_map(|line| line.strip_prefix("! ")));
     let mut faults = Vec::new();
-    let mut untested = 0;
     let elsewhere = read("tests/advice/elsewhere.txt");
     for block in elsewhere.split("\n\n").skip(1) {
         let (head, texts) = block.split_once('\n').unwrap();
         match head.split_once(": ").unwrap() {
             ("no advice", _) => (),
-            ("untested", _) => untested += texts.lines().count(),
             (file, test) if read(file).replace('\n', " ").contains(&format!(" {test}(")) => (),
             _ => faults.push(format!("there is no test {head}")),
         }
@@ -102,5 +98,4 @@ fn each_advice_has_a_test_that_follows_it() {
         parts.iter().filter_map(|part| meant(&all, part).map_err(|e| faults.push(e)).ok()).collect();
     faults.extend(all.iter().filter(|text| !known.contains(text)).map(|text| format!("no test follows: {text}")));
     assert!(faults.is_empty(), "see tests/advice/README.md:\n{}", faults.join("\n"));
-    assert_eq!(untested, UNTESTED_MAX);
 }

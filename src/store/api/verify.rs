@@ -18,11 +18,14 @@ impl ReadTxn {
     pub fn verify(&self) -> Result<(), StoreError> {
         let pages = self.snapshot();
         let mut reached = Reached::default();
+        // The pages in use that are not yet known to exist. The walk does not read the data of files and long values.
+        let mut missing = Reached::default();
         reached.mark(PageId::ROOT)?;
         if let Some(catalogue) = Catalogue::find(pages)? {
             reached.mark_used(pages, catalogue, |table, entries| {
                 check_count(pages, catalogue, table.number, table.tree(), entries)
             })?;
+            missing = reached.clone();
             catalogue.unused(pages)?.into_iter().try_for_each(|part| reached.mark_part(pages, part))?;
             file_numbers::check(self)?;
         } else {
@@ -33,8 +36,12 @@ impl ReadTxn {
         let mut lost = None;
         pages.view.state().each_page(|page| {
             lost = lost.or_else(|| (!reached.has(page)).then_some(page));
+            missing.unmark(page);
             Ok(())
         })?;
+        if let Some(page) = missing.lowest() {
+            return Err(StoreError::Damaged { page, what: "it is in use, but does not exist" });
+        }
         match lost {
             Some(page) => Err(StoreError::Unreached(page)),
             None => Ok(()),

@@ -12,7 +12,7 @@ use crate::store::tree::pages::ReadPages;
 use std::collections::HashMap;
 
 /// The pages that were reached, one bit each. It is a map, because a damaged list may name any page.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Reached(HashMap<u64, u64, foldhash::fast::RandomState>);
 
 impl Reached {
@@ -29,6 +29,15 @@ impl Reached {
 
     pub fn has(&self, page: PageId) -> bool {
         self.0.get(&(page.0 / 64)).is_some_and(|word| word & 1 << (page.0 % 64) != 0)
+    }
+
+    pub fn unmark(&mut self, page: PageId) {
+        self.0.entry(page.0 / 64).and_modify(|word| *word &= !(1 << (page.0 % 64)));
+    }
+
+    pub fn lowest(&self) -> Option<PageId> {
+        let words = self.0.iter().filter(|(_, word)| **word != 0);
+        words.map(|(index, word)| PageId(index * 64 + u64::from(word.trailing_zeros()))).min()
     }
 
     /// Marks all pages of a part.
@@ -95,5 +104,10 @@ mod tests {
             assert!(!reached.has(page) && reached.mark(page).is_ok());
             assert!(reached.has(page) && reached.mark(page).is_err());
         }
+        for page in [1, 65, u64::MAX].map(PageId) {
+            assert_eq!(reached.lowest(), Some(page));
+            reached.unmark(page);
+        }
+        assert_eq!(reached.lowest(), None);
     }
 }
