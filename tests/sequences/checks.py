@@ -172,6 +172,9 @@ def state_behind(world, process):
 def processes_work(world):
     for process in world.processes:
         require(not process.has_ended(), f"a running {process.job} has ended", process.output("err")[-800:])
+        # A writer stops serving once it learns that a standby has replaced its volume.
+        if process.job == "writer" and world.families[process.family].role == "replaced":
+            continue
         if process.mount:
             files = {path.name: content_of(path) for path in Path(process.mount).iterdir() if path.is_file() and is_users_file(path.name)}
             require_equal(files, state_behind(world, process).files, "other files in a mount")

@@ -33,7 +33,7 @@ def start(call, engine):
     skip_if(engine not in state.servers if is_scratch else call.writers)
     call.make_once("password", "echo secret-word >password && chmod 600 password")
     call.flags |= {"--port": "PORT", "--password-file": "password"}
-    call.must_fail_if("--locale" in call.flags and engine != "postgres" and not state.servers, "--locale is for PostgreSQL")
+    call.must_fail_if("--locale" in call.flags and engine != "postgres", "--locale is for PostgreSQL")
     fill_in(call, engine)
     call.start("scratch" if is_scratch else "writer", call.path, server=(engine, call.flags["--port"]),
                state=state if is_scratch else None, is_ready=lambda process: "ready" in process.output("out"))
@@ -75,8 +75,11 @@ def insert_row(call, value):
 def request(call):
     if call.step.rule == "token":
         user = call.flags["--user"] = f"app{call.world.number()}"
-        for writer in (writer for writer in call.writers if writer.server):
-            sql(call.world, writer, f"CREATE USER {user}" + ("" if writer.server[0] == "postgres" else " IDENTIFIED BY 'secret'"))
+        for writer in (writer for writer in call.writers if " serve " in writer.popen.args[-1]):
+            password = "PASSWORD" if writer.server[0] == "postgres" else "IDENTIFIED BY"
+            sql(call.world, writer, f"CREATE USER {user} {password} 'Secret-word-1'; GRANT quorate_token TO {user}")
+            # A plugin that checks passwords keeps MariaDB from taking tokens.
+            call.may_fail_if(writer.server[0] == "mariadb")
     fill_in(call, "postgres")
     call.needs_no_key()
     call.may_fail_if(call.step.rule == "cluster upgrade" or not any(" serve " in writer.popen.args[-1] for writer in call.writers))
