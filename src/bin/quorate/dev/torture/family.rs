@@ -233,15 +233,17 @@ impl TortureRound<'_> {
     }
 
     /// Goes on with the forks of the promoted standby, which were `left_behind` as these lists. Those that did not count as
-    /// shipped are removed there.
+    /// shipped are removed on both sites, because `follow` refuses to discard a whole fork.
     pub fn promote_family(&mut self, left_behind: &[Lists]) -> Result<(), Halt> {
-        let standby = self.processes.launch.volumes[1].clone();
-        let promoted = self.enter_copies_of_forks("promotion", &standby)?;
+        let sites = self.processes.launch.volumes.clone();
+        let promoted = self.enter_copies_of_forks("promotion", &sites[1])?;
         for index in (promoted.len()..self.family.forks.len()).rev() {
-            let parent = below(&standby, index)?;
-            if parent.0.paths()[0].exists() {
-                let remove = ["fork".into(), parent.to_argument(), FORKS[index].into(), "--remove".into()];
-                self.insist_unless_done(&remove, "there is no fork")?;
+            for site in &sites {
+                let parent = below(site, index)?;
+                if parent.0.paths()[0].exists() {
+                    let remove = ["fork".into(), parent.to_argument(), FORKS[index].into(), "--remove".into()];
+                    self.insist_unless_done(&remove, "there is no fork")?;
+                }
             }
         }
         self.family.forks.truncate(promoted.len());
