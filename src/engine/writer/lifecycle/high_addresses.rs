@@ -101,8 +101,8 @@ fn alone() {
         assert!(fds < SLOTS * 64 + 40, "{what}: {fds} descriptors");
         assert_eq!(volume.read(PageId::ROOT).unwrap()[16_383], 7);
     };
-    // A commit on a full volume waits this long for space to be reclaimed.
-    let options = Options::default().stall_max(Duration::from_secs(20));
+    // No page lies in the missing log, so the cleaner would free it.
+    let options = Options { reclaim: false, ..Options::default() }.stall_max(Duration::from_secs(20));
     // A writer finds that the log is missing, and repairs it at once. A reader reads the same to open the volume, and no
     // more: superblocks, the end of the log, the frame with the newest checkpoint, and two blocks of each segment that
     // might be another volume's.
