@@ -29,18 +29,21 @@ pub struct StripePlace {
     pub fragment_bytes: u64,
 }
 
+/// Damage counts as a gap once it is known, so both get the same advice.
+const REPAIR: &str = "`quorate repair` mends it, or tells why it cannot";
+
 /// Why a stripe cannot change its form now.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CodingTrouble {
     #[error("slot {0} is unavailable, and all six are needed; `quorate info --check` tells what to do")]
     Away(Slot),
-    #[error("slot {0} lacks a part of the log; `quorate repair` fills it, or tells why it cannot")]
+    #[error("slot {0} lacks a part of the log; {REPAIR}")]
     Incomplete(Slot),
     #[error("the disk of slot {0} is full; free 20 MiB there")]
     Full(Slot),
     #[error("slot {0} has failed: {1}")]
     Failed(Slot, String),
-    #[error("the log at LSN {0} is damaged; run `quorate verify` and `quorate repair`")]
+    #[error("the log at LSN {0} is damaged; {REPAIR}")]
     Damaged(Lsn),
     #[error("an open view reads freed log at LSN {0}; close it")]
     Held(Lsn),
