@@ -361,3 +361,11 @@ fn a_reset_that_was_cut_short_is_shipped_and_reaches_the_former_writer() {
     drop(site.level_standby("db"));
     assert_eq!(site.get("db/trial"), Some(1));
 }
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_promoted_writer_compares_the_copies_of_its_closed_forks() {
+    let site = Site::with_trial();
+    let far = site.level_standby("far").promote(None).unwrap();
+    until(|| far.health().condition(ConditionKind::CopiesIncomplete).is_none());
+}

@@ -4,6 +4,7 @@
 //! somebody else wants it.
 
 use crate::base::backoff::Backoff;
+use crate::base::lsn::SlotSet;
 use crate::base::states::Relation;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -14,7 +15,7 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::replication::Replication;
 use crate::error::OpenError;
-use crate::health::{SlotHealth, panics};
+use crate::health::{Health, panics};
 use crate::volume::Volume;
 use crate::volume::requests::let_go::FORK_REPAIR;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, after, bounded, never, select};
@@ -133,15 +134,17 @@ impl ForkRepair {
         is_done
     }
 
-    /// Whether the slot lacks something, on a disk that the parent can write.
-    fn needs_repair(&self, slot: &SlotHealth) -> bool {
-        let is_live = self.parent.upgrade().is_some_and(|parent| parent.lock().quorum().live().contains(slot.slot));
-        is_live && (slot.scl.is_none() || !slot.gaps.is_empty())
+    /// Whether the fork has work for the disks that the parent can write. A comparison of copies needs all of them.
+    fn needs_repair(&self, fork: &Health) -> bool {
+        let live = self.parent.upgrade().map_or(SlotSet::NONE, |parent| parent.lock().quorum().live());
+        let mut slots = fork.slots.iter().filter(|slot| live.contains(slot.slot));
+        slots.any(|slot| slot.scl.is_none() || !slot.gaps.is_empty())
+            || live == SlotSet::ALL && !fork.repair.unchecked.is_empty()
     }
 
     fn repair(&self, fork: &Placement) -> Result<bool, OpenError> {
         let health = open_without_parent(fork, &self.options)?.health();
-        if !health.slots.iter().any(|slot| self.needs_repair(slot)) {
+        if !self.needs_repair(&health) {
             return Ok(true);
         }
         // Its writer repairs it, but may close it too early.
@@ -150,7 +153,7 @@ impl ForkRepair {
         }
         let Some(volume) = self.open(fork)? else { return Ok(false) };
         self.wait(&volume);
-        let is_whole = !volume.own_health().slots.iter().any(|slot| self.needs_repair(slot));
+        let is_whole = !self.needs_repair(&volume.own_health());
         Ok(volume.handle.close(CLOSE_MAX).is_ok() && is_whole)
     }
 

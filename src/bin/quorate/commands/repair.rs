@@ -123,6 +123,7 @@ fn with_settings_and_family(
         if matches!(relation, Relation::Parent(_)) && takes_no_writer(&ctx.open_reader(path)?.own_health()) {
             return watch_writer(ctx, path, false, Duration::ZERO, None);
         }
+        Volume::end_lingering(&path.0, &ctx.options);
         let result = work(ctx, path);
         settings::mend(ctx, path);
         result

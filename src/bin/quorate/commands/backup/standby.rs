@@ -136,7 +136,7 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
                 --destroy` releases its state";
     crate::commands::forks::note_names(&forks, what);
     if family::fork_names(&options, path).is_ok_and(|names| !names.is_empty()) {
-        note("the forks are promoted too; `quorate repair` compares the copies of those that no process opens");
+        note("the forks are promoted too; a running writer or `quorate repair` compares their copies");
     }
     note(match alone {
         true => "nothing fences the old writer: see to it that it takes no more commits; then give this volume a new \
