@@ -1,8 +1,6 @@
 //! Requests to repair from readers and users, and reports of its progress.
 
-#[cfg(feature = "sim")]
-use crate::base::lsn::Slot;
-use crate::base::lsn::{Lsn, SlotSet};
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::checkpoint::freed;
 use crate::engine::format::superblock::ScrubMark;
 use crate::engine::quorum::vote::Join;
