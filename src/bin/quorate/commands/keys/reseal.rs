@@ -57,7 +57,14 @@ fn report_old_log(ctx: &Context, path: &VolumePath) -> Result<Vec<String>, CliEr
         let left = ctx.open_reader(&VolumePath(relative.placement))?.own_health().sealing;
         let mut own = line[..depth.min(line.len())].to_vec();
         if let Relation::Fork(name) = &relative.relation {
-            own.push(name.clone());
+            own.extend(name.split('/').map(String::from));
+        }
+        // It inherits old log through its parent, even if that has written none.
+        if let Some((name, parents)) = own.split_last()
+            && forks.contains(&parents.join("/"))
+            && !forks.contains(&own.join("/"))
+        {
+            forks.push(warn_of_fork(parents, Some(name.clone())));
         }
         let holders = match (line.get(depth), left) {
             (None, left) => {
