@@ -25,6 +25,7 @@ pub struct Options {
     pub(crate) pg_size: u64,
     pub(crate) max_bytes: u64,
     pub(crate) reclaim: bool,
+    pub(crate) eager_reclaim: bool,
     /// The unit of cleaning: an extent; smaller in simulated volumes, because simulated runs are short.
     pub(crate) reclaim_unit: u64,
     /// See [`EPOCHS_LISTED`]; fewer in simulated volumes.
@@ -109,6 +110,7 @@ impl Default for Options {
             pg_size: format::PG_DEFAULT,
             max_bytes: format::EXTENTS_MAX * format::EXTENT,
             reclaim: true,
+            eager_reclaim: false,
             reclaim_unit: format::EXTENT,
             epochs_told: EPOCHS_LISTED,
             reclaim_readers: 8,
@@ -196,6 +198,14 @@ impl Options {
     /// ```
     pub fn max_bytes(mut self, bytes: u64) -> Options {
         self.max_bytes = bytes;
+        self
+    }
+
+    /// Holds the log to about 1.2 times the live data, also beside commits. That takes several times as much reading and
+    /// writing. Off by default: then the log of a busy volume grows to twice the live data, as long as that takes no more
+    /// of a disk than stays free there. A volume with [`max_bytes`](Options::max_bytes) always reclaims eagerly.
+    pub fn eager_reclaim(mut self, on: bool) -> Options {
+        self.eager_reclaim = on;
         self
     }
 

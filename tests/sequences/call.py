@@ -16,6 +16,7 @@ BUCKET = "x|y"
 FORM = "2+4|3+3|off"
 # The values of a flag have bars between them. A flag without a value has none.
 ANY_COMMAND = {"--json": "", "--audit": "audit.jsonl", "--pack": "", "--no-pack": "", "--stagger": "", "--no-stagger": "",
+               "--eager-reclaim": "",
                "--threads": "", "--allow-volatile": "", "--destroy": ""}
 ANY_READ = {"--rescue": "", "--branch": "BRANCH", "--visible": "", "--settled": ""}
 

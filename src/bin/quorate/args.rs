@@ -51,6 +51,9 @@ pub struct Global {
     /// Write each commit to all six copies at once
     #[arg(long, global = true, conflicts_with = "stagger")]
     pub no_stagger: bool,
+    /// Keep the log near 1.2 times the live data, at the cost of more I/O [default: up to 2 times, if there is space]
+    #[arg(long, global = true)]
+    pub eager_reclaim: bool,
     /// Use threads for I/O, even if io_uring is available
     #[arg(long, global = true)]
     pub threads: bool,

@@ -143,7 +143,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     // The length of a packed page would tell something of encrypted contents.
     ctx.packs = cli.global.pack || is_sql && ctx.key_files.is_empty() && !cli.global.no_pack;
     ctx.staggers = cli.global.stagger || is_sql && !cli.global.no_stagger;
-    ctx.options = ctx.options.stagger(ctx.staggers);
+    ctx.options = ctx.options.stagger(ctx.staggers).eager_reclaim(cli.global.eager_reclaim);
     if ctx.packs || cli.global.no_pack {
         ctx.options = ctx.options.pack(ctx.packs);
     }

@@ -19,6 +19,8 @@ pub struct SpacePressure {
     /// The unit of cleaning.
     pub unit: u64,
     pub largest_unit: u64,
+    /// See [`room`](super::room::room).
+    pub room: u64,
     /// A caller waits for the extents of which at least one part in this many is dead.
     pub requested: Option<u64>,
     /// Space is so short that single frames are cleaned.
@@ -30,7 +32,12 @@ pub struct SpacePressure {
 impl SpacePressure {
     /// Cleaning is due, but by so little that it may wait for a pause between commits.
     pub fn may_put_off(&self) -> bool {
-        self.is_due() && !self.is_over(self.largest_unit) && !self.is_urgent && !self.low_space
+        self.is_due() && !self.is_over(self.largest_unit + self.room) && !self.is_urgent && !self.low_space
+    }
+
+    /// Only the room lets cleaning wait.
+    pub fn needs_room(&self) -> bool {
+        self.is_over(self.largest_unit)
     }
 
     fn is_due(&self) -> bool {
@@ -179,6 +186,7 @@ mod tests {
                     sum: liveness.sum(&extents),
                     unit: FRAME,
                     largest_unit: EXTENT,
+                    room: 0,
                     requested: None,
                     low_space: false,
                     is_urgent: false,

@@ -7,3 +7,4 @@ pub(crate) mod liveness;
 pub(crate) mod queue;
 pub(crate) mod relocation;
 pub(crate) mod reseal_space;
+pub(crate) mod room;

@@ -53,7 +53,7 @@ impl Cleaner {
         let settled = quiet || self.tail_merge.settles_in(begun).is_none();
         // This may be one of many short lives.
         let is_short = begun < self.core.opened_at + self.core.options.merge_after;
-        let is_strict = is_short || self.state.lock().put_off;
+        let is_strict = is_short || self.state.lock().has_waited();
         let keeps = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);
         if !self.core.options.reclaim
             || !(if settled { keeps() } else { self.keeps_too_much(2) })
@@ -106,7 +106,7 @@ impl Cleaner {
         let held = self.timeline.retention().retained_bytes();
         let (reserve, unshipped) = {
             let r = self.state.lock();
-            (self.reserve(&r), r.unshipped)
+            (self.reserve(&r) - r.room, r.unshipped)
         };
         let should = 2 * self.pages_bound() + reserve + unshipped + held.window + held.pins;
         let pieces = self.core.options.epochs_told as u64;

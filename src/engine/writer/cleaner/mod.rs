@@ -11,6 +11,7 @@ use crate::engine::checkpoint::freed::{self};
 use crate::engine::checkpoint::retention;
 use crate::engine::cleaner::choice::{self, CleanerFacts, CleanerJob, LEAST_DEAD, SpacePressure};
 use crate::engine::cleaner::liveness::{self, ExtentUsage, Liveness, LivenessSum};
+use crate::engine::cleaner::room;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::append::Appender;
@@ -57,6 +58,8 @@ const REST: u32 = 3;
 const BESIDE: u64 = 128 << 10;
 /// Cleaning that was put off begins this long after the last commit.
 const PATIENCE: Duration = Duration::from_millis(500);
+/// The same for a log that has grown into its room. That is much work, which a short pause must not begin.
+const PATIENCE_WITH_ROOM: Duration = Duration::from_secs(30);
 /// The longest time for which log is left alone because its pages are about to be freed.
 const SPARED_MAX: Duration = Duration::from_secs(120);
 /// The pause after a step that failed, or that waits for something that may take long.
@@ -184,6 +187,7 @@ impl Cleaner {
             (reclaim.put_off, reclaim.idle_at) = (false, None);
         }
         let busy = std::mem::replace(&mut reclaim.appended, self.appender.appended()) < self.appender.appended();
+        reclaim.room = self.room(reclaim.estimate.live);
         let left = self.left_until_behind(&reclaim);
         self.throttle.set(left);
         let behind = left == 0;
@@ -293,14 +297,17 @@ impl Cleaner {
                 return Ok(CleanerStep::More);
             }
         }
+        r.room = self.room(r.estimate.live);
         let pressure = SpacePressure {
             sum,
             unit,
             largest_unit: self.core.options.reclaim_unit,
+            room: r.room,
             requested: r.requested.then_some(r.least_dead),
             low_space,
             is_urgent: r.sampling_lags || self.has_many_pieces(&kept),
         };
+        r.uses_room = pressure.needs_room();
         r.put_off = pressure.may_put_off() && self.can_wait(r);
         let freed = self.replication.freed();
         let stays_in_copies = !self.replication.lock().codes_new_log();
@@ -377,7 +384,17 @@ impl Cleaner {
     /// The time for which cleaning may still be put off; none unless commits are being made.
     fn patience(&self, r: &CleanerState) -> Option<Duration> {
         let last = Some(self.appender.last_commit_us()).filter(|us| *us > 0 && !r.is_last_chance)?;
-        (Duration::from_micros(last) + PATIENCE).checked_sub(self.core.clock.now())
+        let patience = if r.uses_room { PATIENCE_WITH_ROOM } else { PATIENCE };
+        (Duration::from_micros(last) + patience).checked_sub(self.core.clock.now())
+    }
+
+    /// See [`room::room`]. A volume with a limit gets none.
+    fn room(&self, live: u64) -> u64 {
+        let options = &self.core.options;
+        if options.eager_reclaim || options.extents_max() < format::EXTENTS_MAX {
+            return 0;
+        }
+        room::room(live, self.replication.lock().spare_bytes())
     }
 
     /// Counts images that commits replaced or freed since the last step.
@@ -422,7 +439,7 @@ impl Cleaner {
         let (sum, estimate) = count(&r.liveness);
         // The log is larger than twice what can be live, and the samples do not tell where: it grows faster than it is
         // sampled.
-        r.sampling_lags = more && estimate.kept > 2 * pages + unit;
+        r.sampling_lags = more && estimate.kept > 2 * pages + unit + r.room;
         // With all samples the best extent is known. But if sampling lags they never all are, so each sample counts
         // then.
         if more && r.samples < if r.sampling_lags { 1 } else { SAMPLES_MIN } {
@@ -474,7 +491,7 @@ impl Cleaner {
     /// See [`Space::reserve`].
     fn reserve(&self, r: &CleanerState) -> u64 {
         let unit = self.unit(r);
-        (Self::cleaned_max(unit, r.estimate.live) + 2) * unit + self.core.options.checkpoint_bytes
+        (Self::cleaned_max(unit, r.estimate.live) + 2) * unit + self.core.options.checkpoint_bytes + r.room
     }
 
     /// The most bytes that can be live below the redo point.

@@ -57,6 +57,10 @@ pub struct CleanerState {
     pub(super) idle_at: Option<u64>,
     /// An extent would be cleaned if no commits were made. They make more of it dead, so that less is relocated later.
     pub(super) put_off: bool,
+    /// See [`room`](crate::engine::cleaner::room::room).
+    pub(super) room: u64,
+    /// The log has grown into that room.
+    pub(super) uses_room: bool,
     /// Log above this address is left alone: see [`spare_from`](super::Cleaner::spare_from).
     pub(super) spared: Option<Lsn>,
     /// The volume is about to close, so nothing is put off.
@@ -100,6 +104,11 @@ impl CleanerState {
     /// A caller waits for space.
     pub fn is_requested(&self) -> bool {
         self.requested
+    }
+
+    /// More dead log has gathered than a volume without commits would keep.
+    pub(super) fn has_waited(&self) -> bool {
+        self.put_off || self.uses_room && self.room > 0
     }
 
     /// Bytes of freed log that only open views keep.

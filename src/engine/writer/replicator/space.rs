@@ -2,6 +2,7 @@
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::bytes_in;
+use crate::engine::cleaner::room;
 use crate::engine::disk::SPACE_LEAST;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
@@ -162,6 +163,12 @@ impl SpaceAhead {
 }
 
 impl Replicator {
+    /// See [`room::spare_bytes`].
+    pub fn spare_bytes(&self) -> u64 {
+        let ReplicaSet { quorum, disk, mounts, .. } = &self.replicas;
+        room::spare_bytes(quorum.live().iter().map(|slot| (slot.index(), disk.free_bytes(slot))), mounts)
+    }
+
     /// Keeps the steps small, so that no slot takes the space that the other one on its disk is about to need.
     pub fn allocate_sparingly(&mut self, is_sparing: bool) {
         self.space.step_max = if is_sparing { format::FRAME } else { ALLOCATION_MAX };

@@ -1,0 +1,51 @@
+//! Decides how much more dead log may gather while the disks have space. The later an extent is cleaned, the less of it
+//! is live and must be relocated.
+
+use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
+
+/// The most room for each live byte. With [`KEPT_PER_LIVE`](super::choice::KEPT_PER_LIVE) that makes twice the live data.
+const ROOM_PER_LIVE: (u64, u64) = (4, 5);
+/// The free bytes of a disk that give no room.
+const FREE_LEAST: u64 = 512 << 20;
+
+/// The bytes of dead log that the disks can spare: no more than stay free on the fullest one. `free` has the index of
+/// each live slot, and the free bytes of its disk if they are known.
+pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &SlotMounts) -> u64 {
+    let id = |mount: &Option<SlotMount>| mount.map(|mount| mount.file_system).filter(|id| *id != 0);
+    let share = |(slot, free): (usize, Option<u64>)| {
+        let may_share = |other: &&Option<SlotMount>| id(&mounts[slot]).zip(id(other)).is_none_or(|(a, b)| a == b);
+        Some(free?.saturating_sub(FREE_LEAST) / mounts.iter().filter(may_share).count() as u64)
+    };
+    free.filter_map(share).min().unwrap_or(0)
+}
+
+/// The bytes by which the log may exceed its usual bound beside commits.
+pub fn room(live: u64, spare_bytes: u64) -> u64 {
+    spare_bytes.min(live / ROOM_PER_LIVE.1 * ROOM_PER_LIVE.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_room_shrinks_with_the_fullest_disk() {
+        const THREE: [u64; 6] = [1, 1, 2, 2, 3, 3];
+        // The slots' file systems, the free MiB of the last slot's disk, and the room for 1000 MiB of live data.
+        let rows = [
+            (THREE, 100_000, 800),
+            (THREE, 512 + 1600, 800),
+            (THREE, 512 + 600, 300),
+            ([1; 6], 512 + 600, 100),
+            ([0; 6], 512 + 600, 100),
+            (THREE, 512, 0),
+            (THREE, 0, 0),
+        ];
+        for (ids, last, want) in rows {
+            let mounts = ids.map(|file_system| Some(SlotMount { own: true, depth: 1, file_system }));
+            let free = [(0, Some(u64::MAX)), (2, None), (5, Some(last << 20))];
+            assert_eq!(room(1000 << 20, spare_bytes(free.into_iter(), &mounts)) >> 20, want, "{ids:?} {last}");
+        }
+        assert_eq!(spare_bytes([(0, None)].into_iter(), &[None; 6]), 0);
+    }
+}
