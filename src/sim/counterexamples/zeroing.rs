@@ -201,49 +201,35 @@ pub fn the_clean_mark_waits_for_a_slot_that_has_rejoined() -> Passed {
 }
 
 #[test]
-fn a_pause_zeroes_as_far_ahead_as_small_commits_have_come_and_then_nothing() {
+fn short_and_long_groups_go_into_zeroed_space_and_a_pause_zeroes_nothing() {
     let testbed = Testbed::zeroing();
     let w = testbed.create().unwrap();
-    let ahead = || {
-        let engine = w.shared.replicator();
-        crate::base::lsn::Slot::ALL
-            .map(|slot| engine.quorum().zeroed_to(slot).0.saturating_sub(engine.quorum().vcl().0))
-    };
-    let burst = || {
-        let begin = w.shared.log_buffer.tail();
-        for n in 0..100 {
-            w.append(&[(1, n)]).unwrap();
-            w.land_on("ABCDEF").unwrap();
-            w.tick(1).unwrap();
-        }
-        w.shared.log_buffer.tail() - begin
-    };
-    let bytes = burst();
-    assert!(ahead().iter().all(|ahead| *ahead <= 48 << 10), "{:?}", ahead());
-    w.tick(20).unwrap();
-    let after_pause = ahead();
-    assert!(after_pause.iter().all(|ahead| (bytes..bytes + (80 << 10)).contains(ahead)), "{bytes}: {after_pause:?}");
-    w.tick(1000).unwrap();
-    assert_eq!(ahead(), after_pause);
-    // The next burst needs no zeroing beside it, but for its last chunk.
-    let bytes = burst();
-    assert!(ahead().iter().zip(after_pause).all(|(now, before)| now + bytes <= before + (16 << 10)), "{:?}", ahead());
+    w.allocate_ahead(4 << 20).unwrap();
+    let slots = crate::base::lsn::Slot::ALL;
+    for n in 0..60 {
+        let pages: Vec<_> = (1..if n < 30 { 2 } else { 17 }).map(|page| (page, n)).collect();
+        let begin = w.append(&pages).unwrap().begin;
+        w.land_on("ABCDEF").unwrap();
+        w.tick(1).unwrap();
+        let end = w.shared.log_buffer.tail();
+        assert!(n < 3 || slots.iter().all(|slot| w.shared.replicator().quorum().is_zeroed(*slot, begin, end)), "{n}");
+    }
+    let zeroed = || slots.map(|slot| w.shared.replicator().quorum().zeroed_to(slot));
+    let before = zeroed();
+    w.tick(100).unwrap();
+    assert_eq!(zeroed(), before);
 }
 
 #[test]
-fn a_pause_takes_no_space_from_a_disk_that_is_nearly_full() {
+fn space_that_is_only_of_use_is_not_taken_from_a_disk_that_is_nearly_full() {
     for (free, takes) in [(63 << 20, false), (64 << 20, true)] {
-        let testbed = Testbed::zeroing();
+        let testbed = Testbed::new();
         let w = testbed.create().unwrap();
         w.report_free(free);
-        for n in 0..300 {
-            w.append(&[(1, n as u8), (2, n as u8)]).unwrap();
-            w.land_on("ABCDEF").unwrap();
-            w.tick(15).unwrap();
-        }
         let space = || w.shared.replicator().quorum().space();
         let before = space();
-        (0..3).for_each(|_| w.tick(20).unwrap());
-        assert_eq!(space() > before, takes, "{before}, then {} at {}", space(), w.shared.log_buffer.tail());
+        w.shared.replicator().offer_space(before + format::FRAME, Duration::ZERO);
+        w.tick(20).unwrap();
+        assert_eq!(space() > before, takes);
     }
 }

@@ -87,7 +87,7 @@ impl Replicator {
         let mut any = false;
         while let Some(group) = self.replicas.log.next_closed() {
             self.replicas.quorum.close_group(group);
-            self.zeroing.count_group();
+            self.zeroing.count_group(group.end - group.begin, self.replicas.now);
             any = true;
         }
         any

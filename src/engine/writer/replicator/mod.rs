@@ -105,7 +105,7 @@ impl Replicator {
             gathering: gather::Gathering::default(),
             stagger: options.stagger.then(stagger::Stagger::default),
             space: SpaceAhead::new(begin),
-            zeroing: Zeroing::new(options.zero_chunk, begin),
+            zeroing: Zeroing::new(options.zero_chunk),
             superblocks: Superblocks::default(),
             repair: Repair::new(options.repair_share, scrub),
             coding: coding::Coding::new(superblocks[0].redo),
@@ -164,9 +164,7 @@ impl Replicator {
             }
         }
         self.space.extend(&mut self.replicas, now);
-        if let Some(end) = self.zeroing.begin(&mut self.replicas) {
-            self.space.offer(end, &mut self.replicas, now);
-        }
+        self.zeroing.begin(&mut self.replicas);
         self.replicas.disk.submit();
         self.expect_writes()
     }
@@ -223,8 +221,7 @@ impl Replicator {
         let gathered = Some(self.gathering.until()).filter(|until| *until > replicas.now);
         let put_off = self.stagger.as_ref().and_then(|stagger| stagger.due(&replicas.quorum));
         let drill = self.drill.map(|(_, until)| until);
-        let pause = self.zeroing.due(replicas.now);
-        let others = [self.stall.due(), self.fence.due(replicas), gathered, put_off, drill, pause];
+        let others = [self.stall.due(), self.fence.due(replicas), gathered, put_off, drill];
         retries.chain(others.into_iter().flatten()).chain(repair.into_iter().flatten()).min()
     }
 

@@ -1,58 +1,49 @@
-//! Zeroes space ahead of the log where that pays.
+//! Zeroes space ahead of the log, so that commits overwrite blocks.
 //!
 //! A write into space that was allocated and never written changes the file system's metadata, too, and that change
-//! must be in its journal before the write counts as durable. On one disk (ext4) a commit takes 210 us into written
-//! space and 340 us into space that is only allocated; on RAM disks 33 and 146.
+//! must be in its journal before the write counts as durable. A small commit then takes up to five times as long.
 //!
 //! Zeroing is a second, different write to a block, so [`QuorumState`](crate::engine::quorum::cursors::QuorumState)
-//! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a log that is
-//! limited by bytes gets none: one that grows fast, or by long groups.
-//!
-//! Zeroing beside commits slows them, so it is done only when the zeroed space is about to run out. In pauses the slots
-//! zero further ahead: one byte for each byte of small commits, up to where the next epoch could begin. So the zeroed
-//! space grows until it lasts for the writer's bursts.
+//! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a bulk load,
+//! which is limited by bytes, gets none. A burst, such as a database's checkpoint, is no bulk load.
 //!
 //! Other ways do not pay:
 //!
-//! - Zeroing all six slots at once more than doubles the p99 of commits, so they take turns. With only four live slots
+//! - Zeroing all six slots at once more than doubles the p99 of commits, so AZs take turns. With only four live slots
 //!   neither the size of a job nor the order makes a measurable difference.
 //! - Zeroing only four slots saves a sixth of the bytes, and makes a lone commit a fifth slower. With `stagger` it
 //!   saves less, because the first four change too often.
 //! - Dead log cannot replace zeroed space: a record's address is its offset in a segment, and is never used twice.
 //!   ext4 cannot move written blocks to another offset without writing them again.
 
-use crate::base::lsn::{Lsn, SLOTS, Slot, format};
+use crate::base::lsn::{Lsn, SLOTS, Slot};
 use crate::engine::slot::job::Job;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::io;
 use std::time::Duration;
 
-/// Nothing is zeroed for a log that grows faster, in bytes a second.
+/// A log that goes on to grow faster, in bytes a second, is a bulk load.
 const GROWTH_MAX: u64 = 48 << 20;
-
-/// Nothing is zeroed for groups that are longer on average. On a slow disk zeroing would keep them below
-/// [`GROWTH_MAX`].
-const GROUP_MAX: u64 = 32 << 10;
-
-/// A slot that takes longer holds up the next one no more.
-const TURN: Duration = Duration::from_millis(10);
-
-/// A log that has stood still for this long, and is durable, has a pause.
-const PAUSE: Duration = Duration::from_millis(20);
+/// So is one with longer groups on average. Their zeros would take longer than the file system's journal.
+const GROUP_MAX: u64 = 192 << 10;
+/// The bytes by which a burst may exceed these two.
+const BURST: u64 = 8 << 20;
+/// A writer with fewer groups and less than a quarter of a chunk zeroes nothing: that would take longer than its commits.
+const GROUPS_LEAST: u64 = 8;
+/// The zeroed space is to last for this time.
+const LEAD_TIME: Duration = Duration::from_secs(1);
+/// The fewest and the most chunks that are kept zeroed.
+const LEAD_CHUNKS: (u64, u64) = (2, 32);
+/// The most chunks of one job.
+const JOB_CHUNKS: u64 = 4;
+/// An AZ that takes longer holds up the next one no more.
+const TURN: Duration = Duration::from_millis(30);
 
 pub struct Zeroing {
-    /// Bytes zeroed by one job; 0 disables zeroing. A job begins at least half a chunk ahead of the tail, so that log
-    /// writes do not wait for it. Beside commits it begins only when less than two chunks of zeroed space are left.
-    /// A writer that has appended less than a quarter of a chunk zeroes nothing, so short runs cost nothing.
+    /// The unit of zeroing, in bytes; 0 disables it.
     chunk: u64,
     slots: [SlotZeroing; SLOTS],
-    /// The tail, and the time, when the growth was measured last.
-    measured: (Lsn, Duration),
-    /// The groups that were closed since.
-    groups: u64,
-    grows_fast: bool,
-    /// The tail, and the time since which it has not moved.
-    still: (Lsn, Duration),
+    growth: Growth,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -61,78 +52,95 @@ struct SlotZeroing {
     refused: bool,
     /// When its last job began.
     begun: Duration,
-    /// The bytes that it is still to zero in pauses.
-    credit: u64,
 }
 
-impl Zeroing {
-    pub fn new(chunk: u64, begin: Lsn) -> Zeroing {
-        let (slots, measured) = ([SlotZeroing::default(); SLOTS], (begin, Duration::ZERO));
-        Zeroing { chunk, slots, measured, groups: 0, grows_fast: false, still: measured }
-    }
+/// How the log has grown lately.
+#[derive(Default)]
+struct Growth {
+    groups: u64,
+    last_at: Duration,
+    /// The bytes beyond [`GROWTH_MAX`], and those beyond [`GROUP_MAX`]. Log below these limits takes them off again.
+    excess: [u64; 2],
+    /// The bytes of the last period of [`LEAD_TIME`], and of the present one.
+    periods: [u64; 2],
+    period_begun: Duration,
+}
 
-    /// A group was closed.
-    pub fn count_group(&mut self) {
+impl Growth {
+    fn count(&mut self, bytes: u64, now: Duration) {
+        let time = now.saturating_sub(std::mem::replace(&mut self.last_at, now)).min(LEAD_TIME);
+        let allowed = [time.as_micros() as u64 * GROWTH_MAX / 1_000_000, GROUP_MAX];
+        for (excess, allowed) in self.excess.iter_mut().zip(allowed) {
+            *excess = (*excess + bytes).saturating_sub(allowed).min(BURST + BURST / 4);
+        }
+        if now >= self.period_begun + LEAD_TIME {
+            self.periods = [self.periods[1], 0];
+            self.period_begun = now;
+        }
+        self.periods = if self.is_bulk_load() { [0, 0] } else { [self.periods[0], self.periods[1] + bytes] };
         self.groups += 1;
     }
 
-    /// Begins the next job if space ahead of the tail is to be zeroed. In a pause it returns the end of the space that
-    /// it would like to zero.
-    pub fn begin(&mut self, replicas: &mut ReplicaSet) -> Option<Lsn> {
-        let (tail, now) = (replicas.log.tail(), replicas.now);
-        self.measure_growth(tail, now);
-        if self.still.0 != tail {
-            self.still = (tail, now);
-        }
-        let is_pause = now >= self.still.1 + PAUSE && replicas.quorum.vcl() >= tail;
-        let is_young = tail < replicas.quorum.begin() + self.chunk / 4;
-        let is_over = replicas.closing || replicas.tickets.is_over();
-        if self.chunk == 0 || self.grows_fast && !is_pause || is_over || is_young {
-            return None;
-        }
-        let mut order = Slot::ALL;
-        if is_pause {
-            order.sort_by_key(|slot| replicas.quorum.zeroed_to(*slot));
-        }
-        for slot in order {
-            // Slots take turns: a commit that needs four of them has five. A slot that hangs is not waited for.
-            let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + TURN;
-            if Slot::ALL.iter().any(has_turn) {
-                return None;
-            }
-            let zeroed_to = replicas.quorum.zeroed_to(slot);
-            let own = &mut self.slots[slot.index()];
-            let runs_out = zeroed_to < tail + 2 * self.chunk && !self.grows_fast;
-            if own.refused || !(runs_out || is_pause && own.credit >= self.chunk) {
-                continue;
-            }
-            let from = zeroed_to.max(tail + self.chunk / 2).ceil(self.chunk);
-            // An open knows an older copy of a segment by the hole at its end.
-            if !runs_out && (from + self.chunk).0.is_multiple_of(replicas.geometry.pg_size) {
-                continue;
-            }
-            if let Some((from, to)) = replicas.quorum.next_zeroing(slot, from, from + self.chunk) {
-                own.begun = now;
-                own.credit -= if runs_out { 0 } else { self.chunk };
-                replicas.quorum.zeroes(slot, from, to);
-                let (pg_size, epoch) = (replicas.geometry.pg_size, replicas.epoch);
-                replicas.give(slot, Job::Zero { from, to, pg_size, epoch });
-            }
-        }
-        if !is_pause {
-            return None;
-        }
-        let wanted = |slot: Slot| {
-            let own = Some(self.slots[slot.index()]).filter(|own| !own.refused && own.credit >= self.chunk)?;
-            Some(replicas.quorum.zeroed_to(slot).max(tail) + own.credit)
-        };
-        replicas.quorum.live().iter().filter_map(wanted).max()
+    fn is_bulk_load(&self) -> bool {
+        self.excess.iter().any(|excess| *excess > BURST)
     }
 
-    /// When a pause would begin in which there is something to zero.
-    pub fn due(&self, now: Duration) -> Option<Duration> {
-        let has_credit = self.chunk > 0 && self.slots.iter().any(|own| !own.refused && own.credit >= self.chunk);
-        Some(self.still.1 + PAUSE).filter(|at| has_credit && *at > now)
+    /// The bytes that are to be zeroed ahead of the log.
+    fn lead(&self, chunk: u64) -> u64 {
+        self.periods[0].max(self.periods[1]).clamp(LEAD_CHUNKS.0 * chunk, LEAD_CHUNKS.1 * chunk)
+    }
+}
+
+impl Zeroing {
+    pub fn new(chunk: u64) -> Zeroing {
+        Zeroing { chunk, slots: [SlotZeroing::default(); SLOTS], growth: Growth::default() }
+    }
+
+    /// A group of so many bytes was closed.
+    pub fn count_group(&mut self, bytes: u64, now: Duration) {
+        self.growth.count(bytes, now);
+    }
+
+    /// Begins jobs on the slots with the least zeroed space, if they have too little.
+    pub fn begin(&mut self, replicas: &mut ReplicaSet) {
+        let tail = replicas.log.tail();
+        let now = replicas.now;
+        let is_young = self.growth.groups < GROUPS_LEAST && tail < replicas.quorum.begin() + self.chunk / 4;
+        let is_over = replicas.closing || replicas.tickets.is_over();
+        if self.chunk == 0 || self.growth.is_bulk_load() || is_over || is_young {
+            return;
+        }
+        let wanted = tail + self.growth.lead(self.chunk);
+        let mut order = Slot::ALL;
+        order.sort_unstable_by_key(|slot| (replicas.quorum.zeroed_to(*slot), *slot));
+        for slot in order {
+            if replicas.quorum.zeroed_to(slot) >= wanted {
+                return;
+            }
+            // The other two AZs are enough for a commit. A slot that hangs is not waited for.
+            let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + TURN;
+            if self.slots[slot.index()].refused || Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
+                continue;
+            }
+            if let Some((from, to)) = self.next_range(slot, tail, wanted, replicas) {
+                self.slots[slot.index()].begun = now;
+                replicas.quorum.zeroes(slot, from, to);
+                replicas.give(slot, Job::Zero { from, to, pg_size: replicas.geometry.pg_size, epoch: replicas.epoch });
+            }
+        }
+    }
+
+    fn next_range(&self, slot: Slot, tail: Lsn, wanted: Lsn, replicas: &ReplicaSet) -> Option<(Lsn, Lsn)> {
+        let zeroed_to = replicas.quorum.zeroed_to(slot);
+        // After a gap it begins a little ahead, so that the next log writes do not wait for it.
+        let from = if zeroed_to > tail { zeroed_to } else { (tail + self.chunk / 16).ceil(replicas.geometry.block()) };
+        let allocated = replicas.quorum.allocated_to(slot).floor(self.chunk);
+        let mut to = (from + 1).ceil(JOB_CHUNKS * self.chunk).min(wanted.ceil(self.chunk)).min(allocated);
+        // An open knows an older copy of a segment by the hole at its end, so that goes last.
+        if to.0.is_multiple_of(replicas.geometry.pg_size) && to > tail + (LEAD_CHUNKS.0 + 1) * self.chunk {
+            to = Lsn(to.0 - self.chunk);
+        }
+        replicas.quorum.next_zeroing(slot, from, to)
     }
 
     /// A slot was not zeroed. True if its disk has failed.
@@ -146,18 +154,6 @@ impl Zeroing {
             _ => true,
         }
     }
-
-    fn measure_growth(&mut self, tail: Lsn, now: Duration) {
-        let (bytes, time) = (tail.0.saturating_sub(self.measured.0.0), now.saturating_sub(self.measured.1));
-        if bytes >= self.chunk {
-            let is_fast = u128::from(bytes) * 1_000_000 > u128::from(GROWTH_MAX) * time.as_micros();
-            self.grows_fast = is_fast || bytes > self.groups.max(1) * GROUP_MAX;
-            (self.measured, self.groups) = ((tail, now), 0);
-            if !self.grows_fast {
-                self.slots.iter_mut().for_each(|own| own.credit = (own.credit + bytes).min(format::EXTENT));
-            }
-        }
-    }
 }
 
 #[cfg(test)]
@@ -165,24 +161,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_zeroed_for_a_log_that_grows_fast_or_by_long_groups() {
-        let chunk = 256 << 10;
-        let mut zeroing = Zeroing::new(chunk, Lsn(0));
-        let mut tail = 0;
-        // (bytes, in groups, in ms, fast then)
-        for (bytes, groups, ms, fast) in [
-            (chunk, 64, 10, false),
-            (chunk, 64, 1, true),
-            (chunk / 2, 4, 1000, true),
-            (chunk / 2, 4, 1000, false),
-            (chunk, 2, 1000, true),
-        ] {
-            (0..groups).for_each(|_| zeroing.count_group());
-            tail += bytes;
-            let now = zeroing.measured.1 + Duration::from_millis(ms);
-            zeroing.measure_growth(Lsn(tail), now);
-            assert_eq!(zeroing.grows_fast, fast, "{bytes} in {ms} ms");
+    fn only_lasting_growth_is_a_bulk_load_and_the_lead_follows_the_rest() {
+        let mut growth = Growth::default();
+        // Groups, their KiB, the microseconds between them, and then the KiB of lead; none in a bulk load.
+        let rows = [
+            ("lone commits", 100, 4, 1000, Some(512)),
+            ("a checkpoint", 6, 1024, 1000, Some(6544)),
+            ("long groups", 1000, 128, 4000, Some(8192)),
+            ("a load on a slow disk", 20, 1024, 100_000, None),
+            ("commits behind it", 12, 4, 1000, Some(512)),
+            ("a load on a fast disk", 400, 64, 100, None),
+            ("a commit after a pause", 1, 4, 100_000, Some(512)),
+        ];
+        for (name, groups, kib, micros, lead) in rows {
+            (0..groups).for_each(|_| growth.count(kib << 10, growth.last_at + Duration::from_micros(micros)));
+            assert_eq!((!growth.is_bulk_load()).then(|| growth.lead(256 << 10) >> 10), lead, "{name}");
         }
-        assert_eq!(zeroing.slots[0].credit, 2 * chunk, "only slow log counts for pauses");
     }
 }
