@@ -35,6 +35,9 @@ pub struct Options {
     /// A checkpoint writes all changed leaves if that takes no more than 1/`leaves_share` of `checkpoint_bytes`.
     pub(crate) leaves_share: u64,
     pub(crate) cache_bytes: u64,
+    /// Pages that are overwritten unread are read after all, to check their records.
+    #[cfg(feature = "sim")]
+    pub(crate) checks_overwrites: bool,
     /// None: it follows from the cache.
     pub(crate) write_buffer_bytes: Option<u64>,
     pub(crate) stall_max: Duration,
@@ -116,6 +119,8 @@ impl Default for Options {
             reclaim_readers: 8,
             leaves_share: 64,
             cache_bytes: memory::share(64 << 20, 8),
+            #[cfg(feature = "sim")]
+            checks_overwrites: false,
             write_buffer_bytes: None,
             stall_max: Duration::from_secs(30),
             whole_max: Duration::from_secs(10),

@@ -38,7 +38,13 @@ impl FileSystem {
     }
 
     /// Reads up to `len` bytes.
+    #[cfg(test)]
     pub fn read(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, CallError> {
+        self.read_as(number, offset, len, false)
+    }
+
+    /// The same for a program that may overwrite the blocks that it reads whole.
+    pub fn read_as(&self, number: u64, offset: u64, len: usize, may_overwrite: bool) -> Result<Vec<u8>, CallError> {
         let (view, queued) = self.with_queued(Some(number))?;
         let file = self.contents(view, number)?;
         let left = len_after(&queued, number, file.map().len()).saturating_sub(offset);
@@ -49,7 +55,12 @@ impl FileSystem {
         if !volume.is_driven() {
             file.start_prefetch(ahead);
         }
-        file.read_at(offset, &mut bytes)?;
+        let size = volume.page_size() as u64;
+        if may_overwrite && (offset | bytes.len() as u64).is_multiple_of(size) && !self.redo_logs.has(number) {
+            file.read_for_overwrite(offset / size, &mut bytes)?;
+        } else {
+            file.read_at(offset, &mut bytes)?;
+        }
         queued.iter().for_each(|write| write.lay_over(offset, &mut bytes));
         Ok(bytes)
     }
@@ -68,16 +79,27 @@ impl FileSystem {
         }
     }
 
-    /// Brings the blocks that a write changes into the cache, and counts those that are new.
-    fn prepare(&self, number: u64, written: Range<u64>) -> Result<u64, StoreError> {
+    pub(super) fn writing<'b>(&self, number: u64, offset: u64, bytes: &'b [u8]) -> FileChange<'b> {
+        FileChange::Write { offset, bytes, is_redo: self.redo_logs.has(number) }
+    }
+
+    /// Brings the blocks that a write must read into the cache, and counts those that are new.
+    fn prepare(&self, number: u64, offset: u64, len: usize) -> Result<u64, CallError> {
+        let written = self.blocks_of(offset, len as u64)?;
         let volume = self.store.volume();
         let count = |map: BlockMap| map.len().div_ceil(volume.page_size() as u64);
         let all = written.end - written.start;
         if self.block_maps.get(number, volume.appended()).is_some_and(|map| count(map) <= written.start) {
-            return self.check_running().map(|()| all);
+            return Ok(self.check_running().map(|()| all)?);
         }
-        // The commit compares with the old blocks. Under the store's lock all writers would wait for the disk.
-        Ok(all - self.contents(self.newest()?, number)?.load(written)?)
+        let file = self.contents(self.newest()?, number)?;
+        let size = volume.page_size() as u64;
+        if !self.redo_logs.has(number) {
+            // Under the store's lock all writers would wait for the disk.
+            let mut within_blocks = [offset, offset + len as u64].into_iter().filter(|end| !end.is_multiple_of(size));
+            within_blocks.try_for_each(|end| file.load(end / size))?;
+        }
+        Ok(all - file.count_allocated(written)?)
     }
 
     /// Writes all bytes or none. `drops_privileges` takes the set-user-id and set-group-id bits from the file.
@@ -85,7 +107,7 @@ impl FileSystem {
     /// The write is queued only if space can be set aside for it. Otherwise it is appended, so that its caller gets the error.
     pub fn write(&self, number: u64, offset: u64, bytes: &[u8], drops_privileges: bool) -> Result<(), CallError> {
         let written = self.blocks_of(offset, bytes.len() as u64)?;
-        if self.queue.is_open() && !bytes.is_empty() && self.quota.take(self.prepare(number, written.clone())?) {
+        if self.queue.is_open() && !bytes.is_empty() && self.quota.take(self.prepare(number, offset, bytes.len())?) {
             self.note_write(number, drops_privileges)?;
             if self.queue.offer(self.store.volume(), Written { file: number, offset, bytes: bytes.into() }, written) {
                 return Ok(());
@@ -96,14 +118,13 @@ impl FileSystem {
 
     /// The same past the queue, for a write that is synced at once.
     pub fn write_now(&self, number: u64, offset: u64, bytes: &[u8], drops_privileges: bool) -> Result<(), CallError> {
-        let written = self.blocks_of(offset, bytes.len() as u64)?;
         self.commit_queue()?;
-        let new = self.prepare(number, written)?;
+        let new = self.prepare(number, offset, bytes.len())?;
         self.quota.admit(&self.raw, new)?;
         self.note_write(number, drops_privileges)?;
-        seeded_bug!(WriteInParts: self.change(number, FileChange::Write { offset, bytes: &bytes[..1] })?);
+        seeded_bug!(WriteInParts: self.change(number, self.writing(number, offset, &bytes[..1]))?);
         seeded_bug!(LengthAhead: self.set_len(number, self.stat(number)?.len.max(offset + bytes.len() as u64))?);
-        self.change(number, FileChange::Write { offset, bytes })
+        self.change(number, self.writing(number, offset, bytes))
     }
 
     fn note_write(&self, number: u64, drops_privileges: bool) -> Result<(), CallError> {

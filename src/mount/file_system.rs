@@ -7,6 +7,7 @@ use crate::mount::error::{CallError, MountError};
 use crate::mount::looked_up::LookedUp;
 use crate::mount::queue::{WriteQueue, Written, len_after};
 use crate::mount::quota::Quota;
+use crate::mount::redo_logs::RedoLogs;
 use crate::mount::sequences::Sequences;
 use crate::store::Store;
 use crate::store::api::write::WriteTxn;
@@ -29,6 +30,7 @@ pub(crate) struct FileSystem {
     pub(super) quota: Quota,
     pub(super) queue: WriteQueue,
     pub(super) sequences: Sequences,
+    pub(crate) redo_logs: RedoLogs,
     /// As they are stored: without queued writes, and without the times in `written`.
     inodes: LookedUp<Inode>,
     pub(super) block_maps: LookedUp<BlockMap>,
@@ -79,6 +81,7 @@ impl FileSystem {
             quota,
             queue: WriteQueue::default(),
             sequences: Sequences::default(),
+            redo_logs: RedoLogs::default(),
             inodes: LookedUp::new(),
             block_maps: LookedUp::new(),
             written: Mutex::default(),

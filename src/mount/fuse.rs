@@ -153,6 +153,7 @@ impl Fuse {
         if *left.get() == 0 {
             left.remove();
             self.cache.forget(number);
+            self.files.stored.redo_logs.forget(number);
             // After an error the next mount removes the file.
             self.files.forget(number).unwrap_or_else(|e| self.notices.tell(Notice::Failed(e)));
         }
@@ -167,6 +168,7 @@ impl Fuse {
         let name = named(directory, name)?;
         let inode = call(name)?;
         self.cache.named(name.0, name.1, inode.number);
+        self.files.stored.redo_logs.named(name.1, inode.number);
         *self.references.lock().entry(inode.number).or_default() += 1;
         Ok(attr(inode))
     }
@@ -314,7 +316,7 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn readlink(&self, _: &Request, inode: INodeNo, reply: ReplyData) {
-        answer!(self, reply, self.files.read(number(inode), 0, libc::PATH_MAX as usize), target => reply.data(&target));
+        answer!(self, reply, self.files.read(number(inode), 0, libc::PATH_MAX as usize, false), target => reply.data(&target));
     }
 
     fn mknod(&self, _: &Request, at: INodeNo, name: &OsStr, mode: u32, _: u32, dev: u32, by: Owner, reply: ReplyEntry) {
@@ -391,7 +393,7 @@ impl fuser::Filesystem for Fuse {
         handle: FileHandle,
         offset: u64,
         len: u32,
-        _: OpenFlags,
+        flags: OpenFlags,
         owner: Option<LockOwner>,
         reply: ReplyData,
     ) {
@@ -399,7 +401,11 @@ impl fuser::Filesystem for Fuse {
             // A read without an owner fills the kernel's cache, as for a mapping.
             let fills_cache = handle.0 != DIRECT || owner.is_none();
             let part = if fills_cache { self.cache.part(number(inode), handle.0) } else { None };
-            let mut bytes = self.files.read(number(inode), offset, len as usize)?;
+            // The kernel reads ahead, so its requests do not tell how much the program writes at once.
+            let has_smaller_pages =
+                handle.0 != DIRECT && self.cache.page_size() < Some(self.files.stored.raw.volume().page_size() as u64);
+            let may_overwrite = flags.0 & libc::O_ACCMODE == libc::O_RDWR && !has_smaller_pages;
+            let mut bytes = self.files.read(number(inode), offset, len as usize, may_overwrite)?;
             if let Some(part) = part {
                 bytes.resize(bytes.len().max(part.end().saturating_sub(offset).min(len.into()) as usize), 0);
                 part.lay_over(offset, &mut bytes);

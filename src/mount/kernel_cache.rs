@@ -124,6 +124,10 @@ impl KernelCache {
         self.0.lock().page_size.get_or_insert(page_size);
     }
 
+    pub fn page_size(&self) -> Option<u64> {
+        self.0.lock().page_size
+    }
+
     /// The kernel has learned the name of an inode.
     pub fn named(&self, directory: u64, name: &str, number: u64) {
         let names = &mut self.0.lock().names;

@@ -27,6 +27,7 @@ mod positions;
 mod queue;
 mod queue_cost;
 mod quota;
+mod redo_logs;
 mod sequences;
 mod temporary;
 #[cfg(test)]

@@ -118,9 +118,11 @@ impl FileOverlay {
         }
     }
 
-    pub fn read(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, CallError> {
-        self.tree_of(number)
-            .map_or_else(|| self.stored.read(number, offset, len), |tree| tree.read(number, offset, len))
+    pub fn read(&self, number: u64, offset: u64, len: usize, may_overwrite: bool) -> Result<Vec<u8>, CallError> {
+        self.tree_of(number).map_or_else(
+            || self.stored.read_as(number, offset, len, may_overwrite),
+            |tree| tree.read(number, offset, len),
+        )
     }
 
     /// `flags` are those with which the file is open.

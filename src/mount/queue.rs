@@ -11,7 +11,6 @@ use crate::mount::error::{MountNotices, Notice};
 use crate::mount::file_system::FileSystem;
 use crate::mount::queue_cost::{QueueCost, TouchedBlocks};
 use crate::store::error::StoreError;
-use crate::store::raw::FileChange;
 use crate::volume::Volume;
 use crate::volume::view::View;
 use parking_lot::{Condvar, Mutex};
@@ -178,10 +177,8 @@ impl FileSystem {
         if writes.is_empty() {
             return Ok(());
         }
-        let mut changes: Vec<_> = writes
-            .iter()
-            .map(|write| (write.file, FileChange::Write { offset: write.offset, bytes: &write.bytes }))
-            .collect();
+        let mut changes: Vec<_> =
+            writes.iter().map(|write| (write.file, self.writing(write.file, write.offset, &write.bytes))).collect();
         // The sort is stable, so the writes to one file keep their order.
         changes.sort_by_key(|(file, _)| *file);
         let appended = self.raw.append_queued(&changes).map(|commit| self.send_if_due(&commit));

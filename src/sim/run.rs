@@ -166,6 +166,7 @@ impl Sim {
         // Either all changed leaves are written or runs alone, because a leaf of so few pages saves nothing.
         options.view_time = Duration::MAX;
         options.zero_chunk = 16 << 10;
+        options.checks_overwrites = true;
         // The values of the scripts would pack to nothing, and fill no frame.
         options.pack = Some(false);
         options.leaves_share = if runs { 64 } else { 4 };

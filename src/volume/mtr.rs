@@ -277,6 +277,16 @@ impl Mtr {
         self.content.reserve
     }
 
+    /// Overwrites a page without reading it: all of it, or the next part of a redo log. The MTR must not change the page
+    /// otherwise.
+    pub(crate) fn overwrite(&mut self, page: PageId, offset: usize, bytes: Vec<u8>) {
+        self.content.unread.insert(page);
+        match bytes.len() == self.writer.geometry.page_size as usize {
+            true => self.put(page, bytes),
+            false => self.patch(page, offset as u32, &bytes),
+        };
+    }
+
     /// See [`MtrContent::never_folds`].
     pub(crate) fn never_folds(&mut self) {
         self.content.never_folds = true;

@@ -7,11 +7,12 @@ use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, RecordFields, RecordKind};
 use crate::engine::log::board::Board;
 use crate::engine::log::buffer::LogBuffer;
-use crate::engine::page::cached::CachedPage;
+use crate::engine::page::cached::{CachedPage, KnownChain};
 use crate::engine::page::entry_cache::EntryCache;
 use crate::engine::page::log_reader::{LogReader, NODE, OwnedRecord};
 use crate::engine::page::log_window::LogWindow;
 use crate::engine::page::overlay::{Layer, PageVersion};
+use crate::engine::page::summaries::{PageSummary, Summaries};
 use crate::engine::page::superseded::{SupersededVersion, SupersededVersions};
 use crate::error::ReadError;
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -32,6 +33,9 @@ pub struct Pages {
     /// looked up again. Otherwise simulated volumes would hardly read their disks.
     from_slots: AtomicU64,
     cache: PageCache,
+    pub summaries: Summaries,
+    /// The most memory of these two together.
+    cache_max: AtomicU64,
     /// The bytes that are read of an image at first: a little more than the longest recent one.
     image_len: AtomicU64,
     pub superseded: SupersededVersions,
@@ -102,6 +106,13 @@ pub(crate) const PREFETCH_MAX: usize = 16;
 /// A read fails at a chain of more deltas. Writers keep chains to 32.
 pub(crate) const CHAIN_MAX: usize = 64;
 
+/// The writes after a read from the disks that leave one delta above the image. A page that is written more often stays
+/// in its program's memory, and gets shorter deltas in a longer chain.
+const FOLDS_AFTER_READ: u8 = 3;
+
+/// Summaries take memory from pages in steps of one part in this many.
+const CACHE_STEPS: u64 = 64;
+
 /// The bytes of the smallest cache, for pages of this size.
 const fn least_cache(page: u64) -> u64 {
     64 * (page + 64)
@@ -131,6 +142,8 @@ impl Pages {
             board: ArcSwapOption::empty(),
             from_slots: AtomicU64::new(0),
             cache,
+            summaries: Summaries::default(),
+            cache_max: AtomicU64::new(cache_bytes),
             image_len: AtomicU64::new(page + BESIDE_PAYLOAD),
             superseded: SupersededVersions::default(),
             map: ArcSwap::from_pointee(map),
@@ -154,21 +167,67 @@ impl Pages {
 
     /// Bytes of memory that the cache takes.
     pub fn cached_bytes(&self) -> u64 {
-        self.cache.weight()
+        self.cache.weight() + self.summaries.memory()
     }
 
     /// The most bytes that the cache takes.
     pub fn cache_max(&self) -> u64 {
-        self.cache.capacity()
+        self.cache_max.load(Ordering::Relaxed)
     }
 
     /// Changes that bound, and evicts what exceeds it.
     pub fn resize_cache(&self, bytes: u64) {
-        self.cache.set_capacity(bytes.max(least_cache(self.reader.page_size().into())));
+        self.cache_max.store(bytes.max(least_cache(self.reader.page_size().into())), Ordering::Relaxed);
+        self.share_memory();
     }
 
     pub fn empty_cache(&self) {
         self.cache.clear();
+        self.summaries.shrink_to(0);
+        self.share_memory();
+    }
+
+    /// Gives summaries up to three quarters of the cache's memory, and pages the rest.
+    fn share_memory(&self) {
+        let all = self.cache_max();
+        let pages_least = (all / 4).max(least_cache(self.reader.page_size().into()) / 2);
+        self.summaries.shrink_to(all - pages_least);
+        let for_pages =
+            all.saturating_sub(self.summaries.memory().next_multiple_of(all / CACHE_STEPS)).max(pages_least);
+        if for_pages != self.cache.capacity() {
+            self.cache.set_capacity(for_pages);
+        }
+    }
+
+    /// Whether another page would push none out of the cache.
+    pub fn has_room(&self) -> bool {
+        self.cache.weight() < self.cache.capacity() / 8 * 7
+    }
+
+    pub fn keep_summary(&self, lsn: Lsn, summary: CachedPage<PageSummary>) {
+        self.summaries.insert(lsn, summary);
+        self.share_memory();
+    }
+
+    /// Keeps the digest of a version that a program is reading, and may overwrite later. `is_cold` tells that it had to
+    /// come from the disks.
+    pub fn keep_digest(&self, page: PageId, head: PageHead, is_cold: bool) -> Result<Bytes, ReadError> {
+        let cached = self.cached(head.lsn).map_or_else(|| self.put_together(page, head, &mut Vec::new()), Ok)?;
+        let bytes = cached.contents.clone().into_bytes();
+        let (digest, folds_left) = match self.summaries.get(head.lsn).map(|known| known.contents) {
+            Some(PageSummary::Digest { digest, folds_left }) => (Some(digest), folds_left),
+            _ => (self.summaries.digest(&bytes), 0),
+        };
+        let folds_left = if is_cold && !self.has_room() { FOLDS_AFTER_READ } else { folds_left };
+        if let Some(digest) = digest {
+            self.keep_summary(head.lsn, cached.with(PageSummary::Digest { digest, folds_left }));
+        }
+        Ok(bytes)
+    }
+
+    /// The chain of the version at `lsn`, if that is cached or has a summary.
+    pub fn known_chain(&self, lsn: Lsn) -> Option<KnownChain> {
+        self.cached(lsn).map(|page| page.with(())).or_else(|| Some(self.summaries.get(lsn)?.with(())))
     }
 
     /// Caches a version of a page under the address of its record.
@@ -196,7 +255,7 @@ impl Pages {
 
     /// Adds the base and the exact depth of the chain, if the table did not tell them and the page is cached.
     pub fn with_cached_depth(&self, head: PageHead) -> PageHead {
-        match (head.deeper || head.base.is_none()).then(|| self.cache.get(&head.lsn)).flatten() {
+        match (head.deeper || head.base.is_none()).then(|| self.known_chain(head.lsn)).flatten() {
             Some(CachedPage { base, depth, .. }) => PageHead { base, depth, deeper: false, ..head },
             None => head,
         }
@@ -318,7 +377,7 @@ impl Pages {
     }
 
     /// The bytes that a record with `depth` deltas above the image probably takes.
-    fn probable_len(&self, depth: usize) -> usize {
+    pub fn probable_len(&self, depth: usize) -> usize {
         match depth {
             0 => self.image_len.load(Ordering::Relaxed) as usize,
             1 => merged_max(self.reader.page_size() as usize) + DELTA,
@@ -395,7 +454,19 @@ impl Pages {
             let below = if record.fields.kind == RecordKind::Delta { record.fields.prev } else { Lsn::NONE };
             chain.push((std::mem::replace(&mut at, below), record));
         }
-        Ok(self.apply_chain(page, head, &mut chain)?.contents.into_bytes())
+        self.read_uncached(page, head, chain)
+    }
+
+    /// The page as it was after the record at `head`, which is not cached afterwards. The records `at_hand` are not read
+    /// again.
+    pub fn read_uncached(
+        &self,
+        page: PageId,
+        head: PageHead,
+        mut at_hand: Vec<(Lsn, OwnedRecord)>,
+    ) -> Result<Bytes, ReadError> {
+        let version = self.cached(head.lsn).map_or_else(|| self.apply_chain(page, head, &mut at_hand), Ok)?;
+        Ok(version.contents.into_bytes())
     }
 
     /// Makes a page from its chain, and caches it.
@@ -405,6 +476,10 @@ impl Pages {
         head: PageHead,
         ahead: &mut Vec<(Lsn, OwnedRecord)>,
     ) -> Result<CachedPage, ReadError> {
+        let is_on_disks = |lsn: Lsn| !lsn.is_none() && !self.is_cached(lsn) && !self.is_in_buffer(lsn);
+        if head.depth == 1 && ahead.is_empty() && is_on_disks(head.base) && is_on_disks(head.lsn) {
+            *ahead = self.reader.records(&[(head.lsn, self.probable_len(1)), (head.base, self.probable_len(0))]);
+        }
         self.apply_chain(page, head, ahead).inspect(|made| self.keep(head.lsn, made.clone()))
     }
 

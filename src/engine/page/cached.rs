@@ -3,6 +3,7 @@
 use crate::base::lsn::Lsn;
 use crate::engine::format::chain_steps::ChainSteps;
 use crate::engine::format::patch::Patch;
+use crate::engine::format::record::{RecordFields, RecordKind};
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -15,8 +16,8 @@ const PARTS: usize = 512;
 
 /// A version of a page, or a node of the page table. The cache finds it by the address of its record.
 #[derive(Clone)]
-pub struct CachedPage {
-    pub contents: PageContents,
+pub struct CachedPage<C = PageContents> {
+    pub contents: C,
     /// If the record was relocated: the address of the original, by which users know this version. Otherwise 0.
     pub original_lsn: Lsn,
     /// The image below it, if that is known.
@@ -34,6 +35,27 @@ impl CachedPage {
     pub fn image(lsn: Lsn, bytes: Bytes, original_lsn: Lsn) -> CachedPage {
         let (steps, changed) = Default::default();
         CachedPage { contents: bytes.into(), original_lsn, base: lsn, depth: 0, steps, changed }
+    }
+}
+
+/// The chain of a version, without its bytes.
+pub type KnownChain = CachedPage<()>;
+
+impl<C> CachedPage<C> {
+    /// The same chain with other contents.
+    pub fn with<D>(&self, contents: D) -> CachedPage<D> {
+        let CachedPage { original_lsn, base, depth, steps, changed, .. } = *self;
+        CachedPage { contents, original_lsn, base, depth, steps, changed }
+    }
+
+    /// The page once the record at `lsn` is its newest one. `changed` has that record's parts already.
+    pub fn ending_at(self, lsn: Lsn, record: &RecordFields) -> CachedPage<C> {
+        let RecordFields { original_lsn, depth, .. } = *record;
+        let after = CachedPage { original_lsn, depth, steps: record.steps_from(lsn), ..self };
+        match record.kind {
+            RecordKind::Image => CachedPage { base: lsn, changed: ChangedParts::default(), ..after },
+            _ => after,
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 
 pub(crate) mod cache;
 pub(crate) mod cached;
+pub(crate) mod digest;
 pub(crate) mod entry_cache;
 pub(crate) mod fork_base;
 pub(crate) mod log_reader;
@@ -14,5 +15,6 @@ pub(crate) mod newest_freed;
 pub(crate) mod overlay;
 mod read_ahead;
 mod stripes;
+pub(crate) mod summaries;
 pub(crate) mod superseded;
 pub(crate) mod views;

@@ -305,6 +305,24 @@ impl ReadPoint {
         self.prefetch_inherited(pages);
     }
 
+    /// Reads pages that a program may overwrite later, and keeps their digests. Those of a fork's parent need none.
+    #[cfg(feature = "mount")]
+    pub fn read_for_overwrite(&self, wanted: &[PageId]) -> Result<Vec<bytes::Bytes>, ReadError> {
+        let pages = &self.0.reads.pages;
+        let heads: Vec<_> = wanted.iter().map(|page| self.head(*page).map(|h| (h, !pages.is_cached(h.lsn)))).collect();
+        if wanted.len() > 1 {
+            self.prefetch(wanted);
+        }
+        let read = |(page, head): (&PageId, Option<_>)| match head {
+            Some((head, is_cold)) => {
+                pages.keep_digest(*page, head, is_cold).map_err(|e| with_read_point(e, self.0.lsn))
+            }
+            None => self.read(*page).map(Page::into_bytes),
+        };
+        let all = wanted.iter().zip(heads).map(read).collect();
+        self.check_not_revoked().and(all)
+    }
+
     /// See [`View::start_prefetch`](crate::View::start_prefetch).
     pub fn start_prefetch(&self, pages: &[PageId]) -> usize {
         let start = |some: &&[PageId]| {

@@ -16,7 +16,7 @@ use crate::store::catalogue::{Catalogue, files};
 use crate::store::error::StoreError;
 use crate::store::tree::blocks::{Blocks, Detached, LEN_MAX};
 use crate::store::tree::edit::Edit;
-use crate::store::tree::pages::ReadPages;
+use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
@@ -34,9 +34,11 @@ pub(crate) struct RawFiles {
 
 /// A change to the contents of a file.
 pub(crate) enum FileChange<'b> {
+    /// Only the blocks are read that are written in part, and none of a redo log.
     Write {
         offset: u64,
         bytes: &'b [u8],
+        is_redo: bool,
     },
     SetLen(u64),
     /// Makes the file at least `len` bytes long, and gives pages to the holes among these blocks.
@@ -50,7 +52,12 @@ impl FileChange<'_> {
     /// Returns the parts of the map that are no longer in use.
     fn apply(&self, edit: &mut Edit, map: &mut Blocks) -> Result<Vec<Detached>, StoreError> {
         match self {
-            FileChange::Write { offset, bytes } => map.write_at(edit, *offset, bytes)?,
+            FileChange::Write { offset, bytes, is_redo } => {
+                map.write_with(edit, *offset, bytes, |edit, page, at, part| {
+                    let is_unread = *is_redo || part.len() == edit.page_size();
+                    if is_unread { edit.overwrite(page, at, part) } else { edit.write(page, at, part) }
+                })?
+            }
             FileChange::SetLen(len) => return map.set_len(edit, *len),
             FileChange::Allocate { len, blocks } => {
                 map.grow(edit, *len)?;
@@ -185,14 +192,28 @@ impl RawFile {
         view.start_prefetch(&pages.filter(|page| !view.is_cached(*page)).collect::<Vec<_>>());
     }
 
-    /// Brings blocks into the cache. Returns the number of those that have a page.
-    pub fn load(&self, blocks: Range<u64>) -> Result<u64, StoreError> {
-        let existing = self.existing(&blocks);
-        self.blocks.prefetch(&self.state, existing.clone())?;
-        existing.map(|block| Ok(u64::from(self.blocks.block(&self.state, block)?.is_some()))).sum()
+    /// Reads whole blocks from `first` on, so that overwriting them later logs only what changes. Holes are left as they are.
+    #[cfg(feature = "mount")]
+    pub fn read_for_overwrite(&self, first: u64, out: &mut [u8]) -> Result<(), StoreError> {
+        let size = self.state.page_size();
+        let mut wanted = Vec::new();
+        for (block, part) in self.existing(&(first..u64::MAX)).zip(out.chunks_exact_mut(size)) {
+            wanted.extend(self.blocks.page(&self.state, block)?.map(|page| (page, part)));
+        }
+        for batch in wanted.chunks_mut(crate::store::tree::blocks::BATCH as usize) {
+            let pages: Vec<_> = batch.iter().map(|(page, _)| *page).collect();
+            let read = self.state.view.state().read_for_overwrite(&pages)?;
+            batch.iter_mut().zip(read).for_each(|((_, part), bytes)| part.copy_from_slice(&bytes));
+        }
+        Ok(())
     }
 
-    /// The same number, for which only the map is read.
+    /// Brings a block into the cache.
+    pub fn load(&self, block: u64) -> Result<(), StoreError> {
+        self.existing(&(block..block + 1)).try_for_each(|block| self.blocks.block(&self.state, block).map(drop))
+    }
+
+    /// The number of some blocks that have a page. Only the map is read.
     pub fn count_allocated(&self, blocks: Range<u64>) -> Result<u64, StoreError> {
         self.existing(&blocks).map(|block| Ok(u64::from(self.blocks.page(&self.state, block)?.is_some()))).sum()
     }

@@ -160,6 +160,17 @@ impl Blocks {
 
     /// Writes from `offset` on, and makes the contents longer if need be.
     pub fn write_at(&mut self, pages: &mut impl PagesMut, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        self.write_with(pages, offset, bytes, PagesMut::write)
+    }
+
+    /// The same by `write`, which gets each block's page, an offset in it, and the bytes.
+    pub fn write_with<P: PagesMut>(
+        &mut self,
+        pages: &mut P,
+        offset: u64,
+        bytes: &[u8],
+        write: impl Fn(&mut P, PageId, usize, &[u8]) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         let size = pages.page_size() as u64;
         self.grow(pages, offset.saturating_add(bytes.len() as u64))?;
         let mut done = 0;
@@ -168,7 +179,7 @@ impl Blocks {
             let within = (at % size) as usize;
             let part = &bytes[done..bytes.len().min(done + size as usize - within)];
             let block = self.block_to_write(pages, at / size)?;
-            pages.edit(block)?[within..within + part.len()].copy_from_slice(part);
+            write(pages, block, within, part)?;
             done += part.len();
         }
         Ok(())

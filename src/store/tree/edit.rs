@@ -1,13 +1,13 @@
 //! The pages that a commit changes. They are made in memory, and logged as one mini-transaction (MTR).
 
 use crate::base::bugs::seeded_bug;
+use crate::base::difference;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
 use crate::engine::writer::append::content::{KnownPage, ReserveUse};
 use crate::error::{ReadError, WriteError};
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::error::StoreError;
-use crate::store::tree::difference;
 use crate::store::tree::pages::{PagesMut, ReadPages, zeros};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
@@ -36,7 +36,15 @@ pub(crate) struct Edit {
 
 enum Changed {
     New(Arc<Vec<u8>>),
-    Old { before: Page, now: Arc<Vec<u8>> },
+    Old {
+        before: Page,
+        now: Arc<Vec<u8>>,
+    },
+    /// A range of the page is overwritten, and the page was not read.
+    Unread {
+        offset: usize,
+        bytes: Vec<u8>,
+    },
     Freed,
 }
 
@@ -91,7 +99,7 @@ impl Edit {
         for (page, changed) in &self.changed {
             match changed {
                 Changed::New(_) => drop(new.insert(*page)),
-                Changed::Old { .. } => old.push(*page),
+                Changed::Old { .. } | Changed::Unread { .. } => old.push(*page),
                 Changed::Freed => (),
             }
         }
@@ -102,6 +110,29 @@ impl Edit {
     pub fn replace(&mut self, page: PageId, image: Vec<u8>) {
         assert!(self.is_merge, "other edits log a new page as a patch of zeros");
         self.changed.insert(page, Changed::New(Arc::new(image)));
+    }
+
+    /// Changes a range of a page without reading it: see [`Mtr::overwrite`]. It is read if the edit has changed another range.
+    pub fn overwrite(&mut self, page: PageId, at: usize, new: &[u8]) -> Result<(), StoreError> {
+        self.check_memory()?;
+        match self.changed.entry(page).or_insert(Changed::Unread { offset: at, bytes: Vec::new() }) {
+            Changed::Unread { offset, bytes } if (*offset..=*offset + bytes.len()).contains(&at) => {
+                let (over, behind) = new.split_at(new.len().min(*offset + bytes.len() - at));
+                bytes[at - *offset..][..over.len()].copy_from_slice(over);
+                bytes.extend_from_slice(behind);
+            }
+            _ => self.write(page, at, new)?,
+        }
+        Ok(())
+    }
+
+    /// A page's bytes with the range that was overwritten unread, if there is one.
+    fn with_unread(&self, page: PageId, before: &[u8]) -> Vec<u8> {
+        let mut now = before.to_vec();
+        if let Some(Changed::Unread { offset, bytes }) = self.changed.get(&page) {
+            now[*offset..][..bytes.len()].copy_from_slice(bytes);
+        }
+        now
     }
 
     /// Bytes of the pages that are changed.
@@ -122,6 +153,7 @@ impl Edit {
                 Changed::New(now) if is_merge => drop(mtr.put(page, Bytes::from_owner(Shared(now)))),
                 Changed::New(now) => log(&mut mtr, page, zeros(now.len()), None, now),
                 Changed::Old { before, now } => log(&mut mtr, page, &before, Some(before.lsn()), now),
+                Changed::Unread { offset, bytes } => mtr.overwrite(page, offset, bytes),
                 Changed::Freed => drop(mtr.free(page)),
             }
         }
@@ -170,6 +202,7 @@ impl ReadPages for Edit {
         match self.changed.get(&page) {
             Some(Changed::New(now) | Changed::Old { now, .. }) => Ok(Bytes::from_owner(Shared(now.clone()))),
             Some(Changed::Freed) => Err(ReadError::NoSuchPage(page).into()),
+            Some(Changed::Unread { .. }) => Ok(self.with_unread(page, &self.volume.read(page)?).into()),
             None => Ok(self.volume.read(page)?.into_bytes()),
         }
     }
@@ -184,11 +217,11 @@ impl PagesMut for Edit {
     }
 
     fn edit(&mut self, page: PageId) -> Result<&mut [u8], StoreError> {
-        if !self.changed.contains_key(&page) {
+        if matches!(self.changed.get(&page), None | Some(Changed::Unread { .. })) {
             self.check_memory()?;
             let before = self.volume.read(page)?;
             seeded_bug!(StalePage: before = self.volume.view().read(page).unwrap_or(before));
-            let now = Arc::new(before.to_vec());
+            let now = Arc::new(self.with_unread(page, &before));
             self.changed.insert(page, Changed::Old { before, now });
         }
         match self.changed.get_mut(&page) {

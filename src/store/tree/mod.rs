@@ -11,7 +11,6 @@ pub(crate) mod build;
 pub(crate) mod check;
 mod detach;
 pub(crate) mod diff;
-pub(crate) mod difference;
 pub(crate) mod edit;
 pub(crate) mod merge;
 pub(crate) mod node;

@@ -55,6 +55,11 @@ pub(crate) trait PagesMut: ReadPages {
     /// arrays, but should leave in place what need not move.
     fn edit(&mut self, page: PageId) -> Result<&mut [u8], StoreError>;
 
+    /// Changes the bytes of a page from `at` on.
+    fn write(&mut self, page: PageId, at: usize, bytes: &[u8]) -> Result<(), StoreError> {
+        self.edit(page).map(|page| page[at..][..bytes.len()].copy_from_slice(bytes))
+    }
+
     /// Whether a block must get a new page when it is written. Then it can be written ahead of the commit.
     fn must_move(&self, _page: PageId) -> bool {
         false

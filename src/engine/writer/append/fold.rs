@@ -6,7 +6,9 @@ use crate::engine::format::patch::Patch;
 use crate::engine::format::{pack, record};
 use crate::engine::page::cache::{PageHead, merged_max};
 use crate::engine::page::cached::CachedPage;
-use crate::engine::writer::append::content::{ChangeKind, MtrContent};
+use crate::engine::page::summaries::PageSummary;
+use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
+use crate::engine::writer::append::overwrite::{self, Overwrite};
 use crate::engine::writer::append::packer::Packer;
 use crate::engine::writer::append::prepare::{AppendError, ByPage};
 use crate::engine::writer::shared::WriterCore;
@@ -21,7 +23,7 @@ const DEPTH_TARGET: u8 = 8;
 const DEPTH_SMALL: u8 = 16;
 
 /// The depth at which a cached page is folded, if its largest new delta has `delta` bytes.
-fn depth_target(page_size: u64, delta: usize) -> u8 {
+pub fn depth_target(page_size: u64, delta: usize) -> u8 {
     let all = u64::from(DEPTH_SMALL) * record::encoded_len(delta, true);
     if all <= page_size / 4 * 3 { DEPTH_SMALL } else { DEPTH_TARGET }
 }
@@ -38,21 +40,39 @@ const FOLDED_MAX: u64 = format::MTR_MAX / 4;
 pub struct Folded {
     /// The version that the changes were applied to; none if the MTR contains the whole page.
     over: Option<Lsn>,
-    pub page: Bytes,
-    /// The image that stays, and the delta above it. None if the page is logged as an image.
-    pub merged: Option<(Lsn, Patch)>,
+    /// The page, if all of it is known.
+    pub page: Option<Bytes>,
+    pub record: FoldedRecord,
     /// The record's payload, if it packs.
     pub packed: Option<Bytes>,
+    pub summary: Option<Box<CachedPage<PageSummary>>>,
+}
+
+/// The record that stands for all changes of a page.
+pub enum FoldedRecord {
+    Image(Bytes),
+    /// A delta above the image at `base`, which stays.
+    Merged {
+        base: Lsn,
+        patch: Patch,
+    },
+    /// A delta above the page's newest record.
+    Delta(Patch),
+    /// The page needs no record.
+    Unchanged,
 }
 
 impl Folded {
-    fn new(core: &WriterCore, packer: &Packer, over: Option<Lsn>, page: Bytes, merged: Option<(Lsn, Patch)>) -> Folded {
-        let packed = match &merged {
-            Some((_, patch)) => packer.packs(core).then(|| packer.pack(core, &patch.payload)).flatten(),
-            None if packer.packs(core) => packer.pack(core, &page),
-            None => pack::without_zeros(&page),
+    fn new(core: &WriterCore, packer: &Packer, over: Option<Lsn>, page: Option<Bytes>, record: FoldedRecord) -> Folded {
+        let packed = match &record {
+            FoldedRecord::Merged { patch, .. } | FoldedRecord::Delta(patch) => {
+                packer.packs(core).then(|| packer.pack(core, &patch.payload)).flatten()
+            }
+            FoldedRecord::Image(image) if packer.packs(core) => packer.pack(core, image),
+            FoldedRecord::Image(image) => pack::without_zeros(image),
+            FoldedRecord::Unchanged => None,
         };
-        Folded { over, packed, page, merged }
+        Folded { over, packed, page, record, summary: None }
     }
 
     /// Whether it was made from this version of the page.
@@ -72,6 +92,10 @@ pub fn fold(
     if !content.moved.is_empty() {
         return Ok(all);
     }
+    for change in content.changes.iter().filter(|change| content.unread.contains(&change.page)) {
+        let head = heads.get(&change.page).copied().flatten();
+        all.extend(shortened(core, packer, change, head).map(|folded| (change.page, folded)));
+    }
     let (mut spare, size) = (FOLDED_MAX, u64::from(core.geometry.page_size));
     for (page, depths) in content.depths() {
         let head = heads.get(&page).copied().flatten();
@@ -80,11 +104,12 @@ pub fn fold(
         let over_head = below.map_or(0, |h| usize::from(h.depth)) + depths.below;
         let must = unknown || over_head.max(depths.own) >= usize::from(DEPTH_MAX);
         let wanted = !content.never_folds && below.is_some_and(|h| h.depth >= depth_target(size, depths.largest));
-        if !must && (!wanted || spare < size) {
+        if !must && (!wanted || spare < size) || all.contains_key(&page) {
             continue;
         }
         let folded = if depths.stands_alone {
-            Folded::new(core, packer, None, content.folded(page, BytesMut::zeroed(size as usize).freeze()), None)
+            let after = content.folded(page, BytesMut::zeroed(size as usize).freeze());
+            Folded::new(core, packer, None, Some(after.clone()), FoldedRecord::Image(after))
         } else {
             let Some(head) = head else { continue };
             if must && head.lsn >= core.log_buffer.published() {
@@ -101,7 +126,7 @@ pub fn fold(
             // A page that is written in small parts gets an image, which stays short when it is relocated.
             let merged =
                 cached.filter(|_| !content.never_folds).and_then(|cached| merged_delta(&cached, content, page, &after));
-            Folded::new(core, packer, Some(head.lsn), after, merged)
+            Folded::new(core, packer, Some(head.lsn), Some(after.clone()), merged.unwrap_or(FoldedRecord::Image(after)))
         };
         spare = spare.saturating_sub(size);
         all.insert(page, folded);
@@ -109,13 +134,54 @@ pub fn fold(
     Ok(all)
 }
 
+/// The record in place of a change that was made without reading its page.
+fn shortened(core: &WriterCore, packer: &Packer, change: &MtrChange, head: Option<PageHead>) -> Option<Folded> {
+    let pages = &core.reads.pages;
+    let over = head.map(|head| head.lsn);
+    let known = over.and_then(|lsn| pages.summaries.get(lsn));
+    let (page, Overwrite { record, summary }) = match &change.what {
+        ChangeKind::Put(new) => {
+            let cached = over.and_then(|lsn| pages.cached(lsn));
+            (Some(new.clone()), overwrite::of_page(new, pages.summaries.digest(new), cached, known))
+        }
+        ChangeKind::Patch { patch, .. } => {
+            (None, overwrite::of_redo(patch, core.geometry.page_size as usize, head?, known)?)
+        }
+        _ => return None,
+    };
+    #[cfg(feature = "sim")]
+    head.filter(|_| core.options.checks_overwrites).inspect(|head| assert_same(core, change, *head, &record));
+    Some(Folded { summary: summary.map(Box::new), ..Folded::new(core, packer, over, page, record) })
+}
+
+/// Reads the true page, and panics unless the record does to it what the change does. Simulated faults may fail the read.
+#[cfg(feature = "sim")]
+fn assert_same(core: &WriterCore, change: &MtrChange, head: PageHead, record: &FoldedRecord) {
+    let patched = |below: PageHead, patch: &Patch| {
+        let mut page = core.reads.pages.read_uncached(change.page, below, Vec::new()).ok()?.to_vec();
+        patch.apply(&mut page);
+        Some(page)
+    };
+    let logged = match record {
+        FoldedRecord::Image(image) => Some(image.to_vec()),
+        FoldedRecord::Merged { base, patch } => patched(PageHead::image(*base), patch),
+        FoldedRecord::Delta(patch) => patched(head, patch),
+        FoldedRecord::Unchanged => patched(head, &Patch::default()),
+    };
+    let written = match &change.what {
+        ChangeKind::Patch { patch, .. } => patched(head, patch),
+        whole => Some(whole.payload().to_vec()),
+    };
+    assert!(logged.zip(written).is_none_or(|(a, b)| a == b), "the record of page {} loses a change", change.page);
+}
+
 /// The image below a cached version, and one delta from there to the page after the MTR. None if that is too long.
-fn merged_delta(before: &CachedPage, content: &MtrContent, page: PageId, after: &[u8]) -> Option<(Lsn, Patch)> {
+fn merged_delta(before: &CachedPage, content: &MtrContent, page: PageId, after: &[u8]) -> Option<FoldedRecord> {
     let mut changed = before.changed;
     for change in content.changes.iter().filter(|c| c.page == page) {
         let ChangeKind::Patch { patch, .. } = &change.what else { return None };
         changed.add(patch, after.len());
     }
     let is_short = !before.base.is_none() && changed.bytes(after.len()) <= merged_max(after.len());
-    is_short.then(|| Some((before.base, changed.patch(after)?))).flatten()
+    is_short.then(|| Some(FoldedRecord::Merged { base: before.base, patch: changed.patch(after)? })).flatten()
 }

@@ -15,11 +15,12 @@ use crate::engine::page::cache::{PageHead, PageIndex, head_of};
 use crate::engine::page::cached::CachedPage;
 use crate::engine::page::fork_base::INHERITED;
 use crate::engine::page::overlay::PageVersion;
+use crate::engine::page::summaries::PageSummary;
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::seal::sealer::Sealer;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::{ChangeKind, MtrContent, ReserveUse};
-use crate::engine::writer::append::fold::{DEPTH_MAX, Folded, fold};
+use crate::engine::writer::append::fold::{DEPTH_MAX, Folded, FoldedRecord, fold};
 use crate::engine::writer::shared::WriterCore;
 use crate::error::{ReadError, WriteError};
 use bytes::Bytes;
@@ -52,6 +53,7 @@ struct PlannedRecord {
     after: Option<Bytes>,
     /// The number of steps of the page's chain that a delta names.
     steps: usize,
+    summary: Option<Box<CachedPage<PageSummary>>>,
 }
 
 impl PlannedRecord {
@@ -59,18 +61,24 @@ impl PlannedRecord {
         let Patch { offset, ranges, payload } = patch;
         let fields =
             RecordFields { kind, offset, ranges, page: page.0, packed: packed.is_some(), ..RecordFields::filler() };
-        PlannedRecord { fields, payload, packed, after: None, steps: 0 }
+        PlannedRecord { fields, payload, packed, after: None, steps: 0, summary: None }
     }
 
-    fn folded(page: PageId, folded: &Folded) -> PlannedRecord {
-        let (kind, (prev, patch)) = match &folded.merged {
-            Some(merged) => (RecordKind::Delta, merged.clone()),
-            None => (RecordKind::Image, (Lsn::NONE, Patch { payload: folded.page.clone(), ..Patch::default() })),
+    /// `steps` are those below the page's newest record.
+    fn folded(page: PageId, folded: &Folded, steps: usize) -> Option<PlannedRecord> {
+        let of = |kind, patch| PlannedRecord::of_page(page, kind, patch, folded.packed.clone());
+        let record = match &folded.record {
+            FoldedRecord::Image(image) => of(RecordKind::Image, Patch { payload: image.clone(), ..Patch::default() }),
+            FoldedRecord::Merged { base, patch } => {
+                let mut record = of(RecordKind::Delta, patch.clone());
+                record.fields.prev = *base;
+                record
+            }
+            FoldedRecord::Delta(patch) => PlannedRecord { steps, ..of(RecordKind::Delta, patch.clone()) },
+            FoldedRecord::Unchanged => return None,
         };
-        let mut record = PlannedRecord::of_page(page, kind, patch, folded.packed.clone());
         // The engine made the page or its caller keeps it, so that the cache can hold the same bytes.
-        (record.fields.prev, record.after) = (prev, Some(folded.page.clone()));
-        record
+        Some(PlannedRecord { after: folded.page.clone(), summary: folded.summary.clone(), ..record })
     }
 
     fn logged(&self) -> &[u8] {
@@ -293,7 +301,8 @@ impl Appender {
         let placed = self.place(&mut append, planned, (&heads, &steps), &map_now, leaves)?;
         drop(append);
         if content.moved.is_empty() {
-            self.recently_dead.record(content, heads, |page| folds.get(&page).is_some_and(|f| f.merged.is_none()));
+            let is_image = |page| folds.get(&page).map(|folded| matches!(folded.record, FoldedRecord::Image(_)));
+            self.recently_dead.record(content, heads, is_image);
         }
         Ok(placed)
     }
@@ -392,7 +401,14 @@ impl Appender {
         }
         let planned = records
             .into_iter()
-            .map(|(fields, payload)| PlannedRecord { fields, payload, packed: None, after: None, steps: 0 })
+            .map(|(fields, payload)| PlannedRecord {
+                fields,
+                payload,
+                packed: None,
+                after: None,
+                steps: 0,
+                summary: None,
+            })
             .collect();
         let map = self.core.reads.pages.map();
         self.place(&mut append, planned, (&ByPage::default(), &ByPage::default()), &map, Headroom::NONE)
@@ -421,6 +437,15 @@ impl Appender {
             {
                 self.core.reads.pages.keep(*lsn, CachedPage::image(*lsn, new.clone(), Lsn::NONE));
             }
+            if let Some(summary) = &p.summary {
+                let pages = &self.core.reads.pages;
+                let summary = summary.clone().ending_at(*lsn, &p.fields);
+                // Bytes give shorter deltas than digests.
+                if let Some(new) = p.after.as_ref().filter(|_| pages.has_room()) {
+                    pages.keep(*lsn, summary.with(new.clone().into()));
+                }
+                pages.keep_summary(*lsn, summary);
+            }
         }
         self.core.log_buffer.publish(reservation);
         spans::mark(At::Encoded);
@@ -437,7 +462,11 @@ impl Appender {
             let Some(&(last, new)) = records.last() else { continue };
             let last = &planned[last].fields;
             // The cleaner caches the pages that it relocates.
-            let Some(old) = pages.cached(*before).filter(|_| last.original_lsn.is_none()) else { continue };
+            if !last.original_lsn.is_none() {
+                continue;
+            }
+            pages.summaries.remove(*before);
+            let Some(old) = pages.cached(*before) else { continue };
             replaced.push(SupersededVersion { old: *before, new });
             if last.kind != RecordKind::Free {
                 let size = self.core.geometry.page_size as usize;
@@ -478,12 +507,15 @@ fn known_steps(
     if content.never_folds {
         return known;
     }
-    for change in content.changes.iter().filter(|c| matches!(c.what, ChangeKind::Patch { .. })) {
-        let head = heads.get(&change.page).copied().flatten().filter(|h| h.depth > 0);
-        if let Some(head) = head
-            && !folds.contains_key(&change.page)
+    for change in &content.changes {
+        let adds_delta = match folds.get(&change.page) {
+            Some(folded) => matches!(folded.record, FoldedRecord::Delta(_)),
+            None => matches!(change.what, ChangeKind::Patch { .. }),
+        };
+        if adds_delta
+            && let Some(head) = heads.get(&change.page).copied().flatten().filter(|h| h.depth > 0)
             && !known.contains_key(&change.page)
-            && let Some(cached) = core.reads.pages.cached(head.lsn)
+            && let Some(cached) = core.reads.pages.known_chain(head.lsn)
         {
             known.insert(change.page, (head.lsn, cached.steps));
         }
@@ -515,7 +547,8 @@ fn plan_records(
         let Some((depth, known)) = below else { return Err(WriteError::NoSuchPage(change.page).into()) };
         if let Some(folded) = folds.get(&change.page).filter(|f| f.is_over(before)) {
             if made.insert(change.page, Some((0, 0))).is_none() {
-                planned.push(PlannedRecord::folded(change.page, folded));
+                let steps = if known == usize::from(depth) { known } else { 0 };
+                planned.extend(PlannedRecord::folded(change.page, folded, steps));
             }
             continue;
         }
@@ -548,6 +581,10 @@ fn plan_records(
         let mut record = PlannedRecord::of_page(change.page, kind, patch, packed.get(i).cloned().flatten());
         record.fields.packed |= matches!(change.what, ChangeKind::Packed(..));
         planned.push(PlannedRecord { after, steps, ..record });
+    }
+    if planned.is_empty() {
+        // No page has changed, but the MTR needs an end.
+        planned.push(PlannedRecord::of_page(PageId::ROOT, RecordKind::Filler, Patch::default(), None));
     }
     for (page, moved) in &content.moved {
         if let Some(last) = planned.iter_mut().rfind(|p| p.fields.page == page.0) {

@@ -15,9 +15,15 @@ const DIED_MAX: usize = 16 << 10;
 pub struct RecentlyDead(Mutex<Vec<Lsn>>);
 
 impl RecentlyDead {
-    /// An MTR replaced the versions in `before`. `image` tells for which patched pages it contains an image.
-    pub fn record(&self, content: &MtrContent, mut before: ByPage<Option<PageHead>>, image: impl Fn(PageId) -> bool) {
-        let whole = |c: &&MtrChange| !c.fresh && (!matches!(c.what, ChangeKind::Patch { .. }) || image(c.page));
+    /// An MTR replaced the versions in `before`. `is_image` tells of a folded page whether its record is an image.
+    pub fn record(
+        &self,
+        content: &MtrContent,
+        mut before: ByPage<Option<PageHead>>,
+        is_image: impl Fn(PageId) -> Option<bool>,
+    ) {
+        let whole =
+            |c: &&MtrChange| !c.fresh && is_image(c.page).unwrap_or(!matches!(c.what, ChangeKind::Patch { .. }));
         let whole = content.changes.iter().filter(whole);
         let heads = whole.filter_map(|c| Some((before.remove(&c.page).flatten()?, matches!(c.what, ChangeKind::Free))));
         let mut died = self.0.lock();

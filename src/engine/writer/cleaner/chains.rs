@@ -4,9 +4,9 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::cleaner::relocation::{Chain, ChainLink};
 use crate::engine::format::patch::Patch;
-use crate::engine::format::record::{self, RecordKind};
+use crate::engine::format::record::RecordKind;
 use crate::engine::page::cache::PageHead;
-use crate::engine::page::log_reader::ReadPart;
+use crate::engine::page::log_reader::{OwnedRecord, ReadPart};
 use crate::engine::writer::shared::WriterCore;
 use crate::error::ReadError;
 
@@ -16,6 +16,8 @@ pub(super) struct LiveChain {
     /// The version that relocated records stand for.
     pub(super) original_lsn: Lsn,
     pub(super) chain: Chain,
+    /// The deltas that were read.
+    pub(super) records: Vec<(Lsn, OwnedRecord)>,
 }
 
 /// The page is known to have nothing in the extent, without a read. In a mostly dead extent that is true for most
@@ -23,7 +25,7 @@ pub(super) struct LiveChain {
 pub(super) fn has_left(core: &WriterCore, page: PageId, extent: LogRange) -> bool {
     let pages = &core.reads.pages;
     let head = pages.newest(page, || Lsn::MAX);
-    head.is_ok_and(|head| head.is_none_or(|head| clears(pages.with_cached_depth(head), extent)))
+    head.is_ok_and(|head| head.is_none_or(|head| clears(core, pages.with_cached_depth(head), extent)))
 }
 
 /// The part of the page's chain that matters for the extent; none if the page was freed. Records in `part` are not
@@ -38,27 +40,28 @@ pub(super) fn chain(
     let Some(head) = pages.newest(page, || Lsn::MAX)?.map(|head| pages.with_cached_depth(head)) else {
         return Ok(None);
     };
-    let mut found = LiveChain { head, original_lsn: head.lsn, chain: Chain { deltas: Vec::new(), image: head.lsn } };
+    let chain = Chain { deltas: Vec::new(), image: head.lsn };
+    let mut found = LiveChain { head, original_lsn: head.lsn, chain, records: Vec::new() };
     if head.lsn >= core.log_buffer.published() {
         return Ok(Some(found));
     }
-    if clears(head, extent) {
+    if clears(core, head, extent) {
         found.chain.image = if head.depth == 0 { head.lsn } else { head.base };
         return Ok(Some(found));
     }
     let within = |lsn: Lsn| extent.from <= lsn && lsn < extent.to;
     // If the image lies in the extent a new image is written, so the deltas do not matter.
-    if let Some(cached) = pages.cached(head.lsn).filter(|cached| within(cached.base)) {
+    if let Some(cached) = pages.known_chain(head.lsn).filter(|cached| within(cached.base)) {
         found.chain.image = cached.base;
         found.original_lsn = if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn };
         return Ok(Some(found));
     }
     let (mut at, mut base, mut any) = (head.lsn, head.base, false);
+    let mut depth = head.depth;
     loop {
-        // Of an image only its address is needed, and the version that it stands for.
         let record = match part.and_then(|part| part.record(at)) {
             Some(record) => record,
-            None => pages.record(page, at, record::HEADER)?,
+            None => pages.record(page, at, pages.probable_len(depth.into()))?,
         };
         let fields = record.fields;
         if fields.page != page.0 || !matches!(fields.kind, RecordKind::Image | RecordKind::Delta) {
@@ -72,7 +75,8 @@ pub(super) fn chain(
             return Ok(Some(found));
         }
         any |= within(at);
-        found.chain.deltas.push(ChainLink { lsn: at, patch: Patch::of(&fields, record.payload) });
+        found.chain.deltas.push(ChainLink { lsn: at, patch: Patch::of(&fields, record.payload.clone()) });
+        found.records.push((at, record));
         if fields.depth == 1 {
             found.chain.image = fields.prev;
             return Ok(Some(found));
@@ -93,11 +97,22 @@ pub(super) fn chain(
             return Err(ReadError::Corrupt { page, lsn: at, what: "its chain has no image" });
         }
         at = fields.prev;
+        depth = fields.depth.saturating_sub(1);
     }
 }
 
-/// The page's newest record tells that nothing of the page lies in the extent.
-fn clears(head: PageHead, extent: LogRange) -> bool {
+/// It is known without a read that nothing of the page lies in the extent.
+fn clears(core: &WriterCore, head: PageHead, extent: LogRange) -> bool {
     let outside = |lsn: Lsn| lsn < extent.from || extent.to <= lsn;
-    head.depth == 0 && outside(head.lsn) || !head.base.is_none() && head.base >= extent.to
+    let all_steps =
+        || core.reads.pages.known_chain(head.lsn).filter(|chain| chain.steps.len() == usize::from(head.depth));
+    outside(head.lsn)
+        && match head.depth {
+            0 => true,
+            _ if head.base.is_none() => false,
+            1 => outside(head.base),
+            _ => {
+                head.base >= extent.to || all_steps().is_some_and(|chain| chain.steps.addresses(head.lsn).all(outside))
+            }
+        }
 }

@@ -8,10 +8,9 @@ use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::{self, LogRange};
 use crate::engine::cleaner::choice::LEAST_DEAD_LOW_SPACE;
 use crate::engine::cleaner::relocation::{self, Relocation};
-use crate::engine::format::record::{self, RecordFields, RecordKind};
+use crate::engine::format::record::{self, RecordFields};
 use crate::engine::page::cache::PageHead;
-use crate::engine::page::cached::CachedPage;
-use crate::engine::page::log_reader::{OwnedRecord, ReadPart};
+use crate::engine::page::log_reader::ReadPart;
 use crate::engine::page::superseded::SupersededVersion;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::append::Appender;
@@ -411,16 +410,10 @@ impl Relocator {
         match relocation::plan(found.chain, extent, page_size) {
             Relocation::Nothing => Ok(RelocationPlan::Nothing),
             Relocation::Image => {
-                // If the page is a single image in this part its bytes are at hand.
-                let image = part.and_then(|part| part.record(head.lsn)).filter(|r| is_image_of(r, page));
-                let what = match image {
-                    Some(image) if image.payload.is_empty() => ChangeKind::Zero,
-                    Some(image) if image.payload.len() == page_size => ChangeKind::Put(image.payload),
-                    _ => {
-                        let bytes = self.core.reads.pages.version(page, head)?;
-                        if bytes.iter().all(|b| *b == 0) { ChangeKind::Zero } else { ChangeKind::Put(bytes) }
-                    }
-                };
+                let mut at_hand = found.records;
+                at_hand.extend(part.and_then(|part| Some((image_at, part.record(image_at)?))));
+                let bytes = self.core.reads.pages.read_uncached(page, head, at_hand)?;
+                let what = if bytes.iter().all(|b| *b == 0) { ChangeKind::Zero } else { ChangeKind::Put(bytes) };
                 let planned = PlannedPage { head, original_lsn, base: None, changes: vec![what], bytes: page_size };
                 // Without a part only its own record tells whether the page is packed.
                 let record = || self.core.reads.pages.record(page, image_at, record::HEADER);
@@ -448,23 +441,15 @@ impl Relocator {
             if let Some((structure, (lsn, _))) = structure.as_ref().zip(new.get(page)) {
                 structure.relocated(*page, *head, *lsn);
             }
-            let original_lsn = content.moved.get(page).map_or(Lsn::NONE, |m| m.original_lsn);
-            if let (Some(old), Some((lsn, now))) = (self.core.reads.pages.cached(*head), new.get(page)) {
-                let (base, changed) =
-                    if now.kind == RecordKind::Image { (*lsn, Default::default()) } else { (now.base, old.changed) };
-                let steps = now.steps_from(*lsn);
-                self.core
-                    .reads
-                    .pages
-                    .keep(*lsn, CachedPage { original_lsn, base, depth: now.depth, steps, changed, ..old });
-                self.core.reads.pages.superseded.add([SupersededVersion { old: *head, new: *lsn }]);
+            let Some((lsn, now)) = new.get(page) else { continue };
+            let pages = &self.core.reads.pages;
+            pages.summaries.relocate(*head, *lsn, |summary| summary.ending_at(*lsn, now));
+            if let Some(old) = pages.cached(*head) {
+                pages.keep(*lsn, old.ending_at(*lsn, now));
+                pages.superseded.add([SupersededVersion { old: *head, new: *lsn }]);
             }
         }
     }
-}
-
-fn is_image_of(r: &OwnedRecord, page: PageId) -> bool {
-    r.fields.kind == RecordKind::Image && r.fields.page == page.0
 }
 
 /// The parts of an extent that are read one by one: each lies in one frame, and in one epoch or in several that follow

@@ -149,6 +149,7 @@ fn with_whole_pages(
         expected: content.expected.iter().filter(|(page, _)| !first.contains_key(page)).copied().collect(),
         // A full fork takes a removal, although the parent's pages give it no space.
         detaches: content.frees_space(page_size),
+        unread: content.unread.clone(),
         reserve: content.reserve,
         never_folds: content.never_folds,
         hands_over_images: content.hands_over_images,

@@ -5,7 +5,7 @@ const NEAR: usize = 8;
 /// Bytes that are compared at once.
 const STRIDE: usize = 256;
 /// Within a stride that differs, bytes are compared a word at a time. Differences within a word are near.
-const WORD: usize = size_of::<u64>();
+pub(crate) const WORD: usize = size_of::<u64>();
 
 /// The ranges in which the versions differ, in order: where each begins and ends. Both versions have the same length,
 /// which is a multiple of [`WORD`].

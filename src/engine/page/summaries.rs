@@ -1,0 +1,132 @@
+//! Remembers enough of pages that a program will overwrite to log only its changes, after the pages have left the cache.
+//!
+//! A summary is found by the address of its version's record. No address is used twice, so none is ever out of date.
+
+use crate::base::lsn::Lsn;
+use crate::engine::page::cached::CachedPage;
+use crate::engine::page::digest::{Digest, DigestKey};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The memory that the two maps and the allocator take for an entry.
+const ENTRY_OVERHEAD: usize = 96;
+
+/// What is known of a page's bytes.
+#[derive(Clone)]
+pub enum PageSummary {
+    Digest {
+        digest: Digest,
+        /// So many further writes leave one delta above the image, because the page is read from the disks.
+        folds_left: u8,
+    },
+    /// The first bytes of a page that is being overwritten from front to back.
+    Start(Bytes),
+}
+
+type Entry = CachedPage<PageSummary>;
+
+/// The summaries that were made last.
+#[derive(Default)]
+pub struct Summaries {
+    entries: Mutex<Entries>,
+    /// Changed only under the lock.
+    memory: AtomicU64,
+    key: OnceLock<Option<DigestKey>>,
+}
+
+#[derive(Default)]
+struct Entries {
+    /// Each has its number in `by_age`.
+    by_lsn: HashMap<Lsn, (u64, Box<Entry>), foldhash::fast::FixedState>,
+    by_age: BTreeMap<u64, Lsn>,
+}
+
+fn memory_of(entry: &Entry) -> u64 {
+    let contents = match &entry.contents {
+        PageSummary::Digest { digest, .. } => digest.memory(),
+        PageSummary::Start(bytes) => bytes.len(),
+    };
+    (contents + size_of::<Entry>() + ENTRY_OVERHEAD) as u64
+}
+
+impl Summaries {
+    /// None if the system gives no random key. Pages are logged whole then.
+    pub fn digest(&self, page: &[u8]) -> Option<Digest> {
+        self.key.get_or_init(|| DigestKey::random().ok()).as_ref().map(|key| key.digest(page))
+    }
+
+    pub fn memory(&self) -> u64 {
+        self.memory.load(Ordering::Relaxed)
+    }
+
+    pub fn get(&self, lsn: Lsn) -> Option<Entry> {
+        (self.memory() > 0).then(|| self.entries.lock().by_lsn.get(&lsn).map(|(_, entry)| Entry::clone(entry)))?
+    }
+
+    pub fn insert(&self, lsn: Lsn, entry: Entry) {
+        let mut entries = self.entries.lock();
+        self.take(&mut entries, lsn);
+        let age = entries.by_age.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.add(&mut entries, lsn, age, entry);
+    }
+
+    pub fn remove(&self, lsn: Lsn) {
+        if self.memory() > 0 {
+            self.take(&mut self.entries.lock(), lsn);
+        }
+    }
+
+    /// Follows a version that was relocated. That makes it no younger.
+    pub fn relocate(&self, from: Lsn, to: Lsn, change: impl FnOnce(Entry) -> Entry) {
+        let mut entries = self.entries.lock();
+        if let Some((age, entry)) = self.take(&mut entries, from) {
+            self.take(&mut entries, to);
+            self.add(&mut entries, to, age, change(entry));
+        }
+    }
+
+    /// Drops the oldest summaries beyond so many bytes.
+    pub fn shrink_to(&self, bytes: u64) {
+        let mut entries = self.entries.lock();
+        while self.memory() > bytes
+            && let Some((_, oldest)) = entries.by_age.pop_first()
+        {
+            self.take(&mut entries, oldest);
+        }
+    }
+
+    fn add(&self, entries: &mut Entries, lsn: Lsn, age: u64, entry: Entry) {
+        self.memory.fetch_add(memory_of(&entry), Ordering::Relaxed);
+        entries.by_age.insert(age, lsn);
+        entries.by_lsn.insert(lsn, (age, Box::new(entry)));
+    }
+
+    fn take(&self, entries: &mut Entries, lsn: Lsn) -> Option<(u64, Entry)> {
+        let (age, entry) = entries.by_lsn.remove(&lsn)?;
+        entries.by_age.remove(&age);
+        self.memory.fetch_sub(memory_of(&entry), Ordering::Relaxed);
+        Some((age, *entry))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_summaries_go_first_also_after_a_relocation() {
+        let summaries = Summaries::default();
+        let entry = CachedPage::image(Lsn(1), Bytes::new(), Lsn::NONE).with(PageSummary::Start(vec![0; 100].into()));
+        [1, 2, 3, 4, 1].into_iter().for_each(|lsn| summaries.insert(Lsn(lsn), entry.clone()));
+        summaries.relocate(Lsn(2), Lsn(5), |entry| entry);
+        summaries.remove(Lsn(4));
+        for kept in [&[1, 3, 5][..], &[1, 3], &[1], &[]] {
+            summaries.shrink_to(kept.len() as u64 * memory_of(&entry));
+            assert_eq!((1..6).filter(|lsn| summaries.get(Lsn(*lsn)).is_some()).collect::<Vec<_>>(), kept);
+        }
+        assert_eq!(summaries.memory(), 0);
+    }
+}
