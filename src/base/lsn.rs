@@ -207,6 +207,8 @@ pub(crate) mod format {
     /// The longest MTR in the log, group headers and fillers included: the ring holds it and a LAL.
     pub const MTR_MAX: u64 = 8 << 20;
     pub const BLOCK_MIN: u64 = if cfg!(quorate_loom) { 256 } else { 4 << 10 };
+    /// The block of a volume with small blocks. Only groups have it: all else stays aligned to [`BLOCK_MIN`].
+    pub const SMALL_BLOCK: u64 = if cfg!(quorate_loom) { 256 } else { 512 };
     pub const BLOCK_MAX: u64 = 64 << 10;
     pub const PAGE_MIN: u32 = 4 << 10;
     pub const PAGE_MAX: u32 = 64 << 10;

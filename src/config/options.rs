@@ -22,6 +22,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Options {
     pub(crate) page_size: u32,
+    pub(crate) small_blocks: bool,
     pub(crate) pg_size: u64,
     pub(crate) max_bytes: u64,
     pub(crate) reclaim: bool,
@@ -110,6 +111,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             page_size: 16 << 10,
+            small_blocks: false,
             pg_size: format::PG_DEFAULT,
             max_bytes: format::EXTENTS_MAX * format::EXTENT,
             reclaim: true,
@@ -171,6 +173,18 @@ impl Options {
     /// Bytes of a page: a power of two from 4 KiB to 64 KiB, 16 KiB by default. Fixed at creation.
     pub fn page_size(mut self, bytes: u32) -> Options {
         self.page_size = bytes;
+        self
+    }
+
+    /// Writes the log in blocks of 512 bytes in place of 4 KiB, so that a small commit writes as little as an eighth. Fixed at
+    /// creation, and only if all directories lie on ext4 or xfs over physical sectors of 512 bytes:
+    /// [`Health::block_size`](crate::Health::block_size) tells. While a copy lies on another disk, commits take 4 KiB again.
+    ///
+    /// Off by default, because virtual disks and many SSDs report 512 bytes whatever they write at once. Choose it if a power
+    /// cut cannot harm the sectors beside a write, as with a cloud's block storage or a protected cache. Release 0.3.0
+    /// refuses such a volume.
+    pub fn small_blocks(mut self, on: bool) -> Options {
+        self.small_blocks = on;
         self
     }
 

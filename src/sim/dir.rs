@@ -219,7 +219,7 @@ impl SlotDir for SimDir {
 
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut whole = Cow::Borrowed(bytes);
-        if !bytes.len().is_multiple_of(BLOCK) {
+        if !bytes.len().is_multiple_of(BLOCK) && !matches!(name, FileName::Segment(_)) {
             whole.to_mut().resize(bytes.len().next_multiple_of(BLOCK), 0);
         }
         self.write(name, offset, &whole, true, false)
@@ -354,6 +354,17 @@ impl WriterDisk for SimDisk {
         let mut w = self.world.lock();
         w.judge_job(self.process, slot, &job);
         w.processes[self.process].jobs.push((slot, job));
+    }
+
+    /// Every third disk that replaces another has large sectors.
+    fn has_small_sectors(&self, slot: Slot) -> bool {
+        let directory = self.world.lock().directories[slot.index()];
+        directory < 6 || !directory.is_multiple_of(3)
+    }
+
+    /// The disks of every second process give the cleaner room.
+    fn free_bytes(&self, _: Slot) -> Option<u64> {
+        (self.process % 2 == 1).then_some(1 << 40)
     }
 
     /// Reports replaced directories, after a random delay.

@@ -1,12 +1,16 @@
 //! A simulated file. It knows which blocks are readable, and which of them a power cut may revert or ruin.
 
-use crate::base::lsn::format;
+mod frame;
+
+pub use frame::{BlockHash, block_hash, hashed_len};
+
 use crate::engine::format::superblock::{PLACE, Superblock, SuperblockCopies};
 use crate::engine::format::tail_file::{Seeds, Stretches};
 use crate::error::SuperFault;
 use crate::sim::random::Random;
+use frame::{BLOCKS, FRAME, FileFrame, zero_fill};
 use std::borrow::Cow;
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -16,169 +20,8 @@ pub const SECTOR: usize = 512;
 
 type FileBlock = Box<[u8; BLOCK]>;
 
-/// The unit in which a file's bytes are kept, and in which recoveries read them.
-const FRAME: usize = format::FRAME as usize;
-const BLOCKS: usize = FRAME / BLOCK;
-
-/// A frame of a file. Recoveries read the same bytes again and again, and copying them took most of a run's time. So
-/// readers share the bytes, and a write copies them if somebody still reads.
-#[derive(Clone, Default)]
-struct FileFrame {
-    /// Zeros where nothing was written. It ends at the last byte that was written or read.
-    bytes: Arc<Vec<u8>>,
-    written: [u64; BLOCKS / 64],
-    /// The end of the highest write, whichever part of it landed. Above it is only allocated space.
-    highest_write: usize,
-    /// The hash of each block, or 0 if it is not computed.
-    hashes: OnceCell<Box<[Cell<BlockHash>; BLOCKS]>>,
-}
-
-/// A hash of a block's bytes. Blocks with equal hashes are taken for equal.
-pub type BlockHash = u64;
-
-pub fn block_hash(block: &[u8]) -> BlockHash {
-    // A CRC alone is not enough, because the log's blocks contain CRCs of the same kind.
-    let sum = block.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word)).fold(0, u64::wrapping_add);
-    (u64::from(crc32fast::hash(block)) << 32 | (sum ^ sum >> 32) & 0xFFFF_FFFF).max(1)
-}
-
-/// The hash of a block of zeros.
-static ZERO_BLOCK: LazyLock<BlockHash> = LazyLock::new(|| block_hash(&[0; BLOCK]));
-
-/// The capacities of reused buffers: enough for most files, or for a whole frame.
-const CAPACITIES: [usize; 2] = [64 << 10, FRAME];
-
-thread_local! {
-    /// Buffers for reuse by all files and runs. Memory that goes back to the system costs a page fault for each page
-    /// when it is needed again.
-    static BUFFERS: RefCell<[Vec<Vec<u8>>; 2]> = const { RefCell::new([Vec::new(), Vec::new()]) };
-}
-
-/// The most buffers of a capacity that are kept.
-const KEPT_MAX: usize = 256;
-
-/// A buffer with a capacity of at least `len`.
-fn new_buffer(len: usize) -> Vec<u8> {
-    let kind = usize::from(len > CAPACITIES[0]);
-    let kept = BUFFERS.try_with(|buffers| buffers.borrow_mut()[kind].pop());
-    kept.ok().flatten().unwrap_or_else(|| Vec::with_capacity(CAPACITIES[kind]))
-}
-
-/// Keeps the buffer for reuse, if nobody reads from it.
-fn recycle(bytes: &mut Arc<Vec<u8>>) {
-    if let Some(kind) = CAPACITIES.iter().position(|buffers| *buffers == bytes.capacity())
-        && let Some(bytes) = Arc::get_mut(bytes)
-    {
-        let mut bytes = std::mem::take(bytes);
-        bytes.clear();
-        // Fails while the thread ends. The buffer is then dropped.
-        let _ = BUFFERS.try_with(|buffers| {
-            let buffers = &mut buffers.borrow_mut()[kind];
-            if buffers.len() < KEPT_MAX {
-                buffers.push(bytes);
-            }
-        });
-    }
-}
-
-impl Drop for FileFrame {
-    fn drop(&mut self) {
-        recycle(&mut self.bytes);
-    }
-}
-
-impl FileFrame {
-    /// The bytes for writing, with a capacity of at least `len`. They are copied if somebody still reads them.
-    fn bytes_mut(&mut self, len: usize) -> &mut Vec<u8> {
-        let shared = Arc::get_mut(&mut self.bytes).is_none();
-        if shared || len > self.bytes.capacity() {
-            let len = len.max(self.bytes.len());
-            let mut bytes = new_buffer(len);
-            bytes.extend_from_slice(&self.bytes);
-            recycle(&mut std::mem::replace(&mut self.bytes, Arc::new(bytes)));
-        }
-        Arc::make_mut(&mut self.bytes)
-    }
-
-    fn has(&self, block: usize) -> bool {
-        self.written[block / 64] >> (block % 64) & 1 == 1
-    }
-
-    /// The blocks that were written.
-    fn blocks(&self) -> impl Iterator<Item = usize> + '_ {
-        (0..BLOCKS).filter(|b| self.has(*b))
-    }
-
-    /// Forgets the hashes of blocks whose bytes change.
-    fn forget_derived(&mut self, blocks: Range<usize>) {
-        if let Some(hashes) = self.hashes.get_mut() {
-            hashes[blocks].fill(Cell::new(0));
-        }
-    }
-
-    /// The block's hash.
-    fn hash(&self, block: usize) -> BlockHash {
-        let known = &self.hashes.get_or_init(|| Box::new([const { Cell::new(0) }; BLOCKS]))[block];
-        if known.get() == 0 {
-            let behind = self.bytes.get(block * BLOCK..).unwrap_or_default();
-            known.set(match behind.get(..BLOCK) {
-                Some(bytes) => block_hash(bytes),
-                None if behind.is_empty() => *ZERO_BLOCK,
-                None => block_hash(&[behind, &[0; BLOCK][behind.len()..]].concat()),
-            });
-        }
-        known.get()
-    }
-
-    /// A block's bytes, for writing.
-    fn block(&mut self, block: usize) -> &mut [u8] {
-        self.written[block / 64] |= 1 << (block % 64);
-        self.forget_derived(block..block + 1);
-        let (from, to) = (block * BLOCK, (block + 1) * BLOCK);
-        let bytes = self.bytes_mut(to);
-        if bytes.len() < to {
-            zero_fill(bytes, to);
-        }
-        &mut bytes[from..to]
-    }
-
-    /// Writes whole blocks from `block` on.
-    fn put(&mut self, block: usize, chunk: &[u8]) {
-        let (from, to) = (block * BLOCK, block * BLOCK + chunk.len());
-        (block..to / BLOCK).for_each(|b| self.written[b / 64] |= 1 << (b % 64));
-        // If hashes were needed before they will be again, and the bytes are in the CPU's cache now.
-        if let Some(hashes) = self.hashes.get() {
-            hashes[block..].iter().zip(chunk.chunks(BLOCK)).for_each(|(known, chunk)| known.set(block_hash(chunk)));
-        }
-        let bytes = self.bytes_mut(to);
-        if bytes.len() < from {
-            zero_fill(bytes, from);
-        }
-        let (over, behind) = chunk.split_at(chunk.len().min(bytes.len() - from));
-        // Most of a superblock is zeros, before and after. Memory that does not change is not written.
-        for (old, new) in bytes[from..].chunks_mut(BLOCK).zip(over.chunks(BLOCK)) {
-            if old[..new.len()] != *new {
-                old[..new.len()].copy_from_slice(new);
-            }
-        }
-        bytes.extend_from_slice(behind);
-    }
-
-    /// Makes the block one that was never written. It reads as zeros.
-    fn forget(&mut self, block: usize) {
-        if self.has(block) {
-            self.block(block).fill(0);
-            self.written[block / 64] &= !(1 << (block % 64));
-        }
-    }
-}
-
-/// Appends zeros up to a length, a block at a time, because an unoptimized build would go byte by byte.
-fn zero_fill(bytes: &mut Vec<u8>, to: usize) {
-    while bytes.len() < to {
-        bytes.extend_from_slice(&[0; BLOCK][..BLOCK.min(to - bytes.len())]);
-    }
-}
+/// The last durable bytes of a block, and a bit for each sector that was written since.
+type Unflushed = (Option<FileBlock>, u8);
 
 static ZEROS: LazyLock<Arc<Vec<u8>>> = LazyLock::new(|| Arc::new(vec![0; FRAME]));
 
@@ -186,8 +29,8 @@ static ZEROS: LazyLock<Arc<Vec<u8>>> = LazyLock::new(|| Arc::new(vec![0; FRAME])
 #[derive(Clone, Default)]
 pub struct SimFile {
     frames: BTreeMap<u64, FileFrame>,
-    /// Blocks that a power cut may revert or ruin, each with its last durable bytes.
-    cached: BTreeMap<u64, Option<FileBlock>>,
+    /// Blocks that a power cut may revert or ruin.
+    cached: BTreeMap<u64, Unflushed>,
     /// Whole frames that were punched. A power cut may bring them back.
     punched: BTreeMap<u64, FileFrame>,
     /// Blocks whose flush failed. Only another write makes them durable, not another flush.
@@ -298,6 +141,9 @@ impl SimFile {
 
     /// Whether the block was written, can be read and has this hash.
     pub fn has(&self, offset: u64, hash: BlockHash) -> bool {
+        if hashed_len(hash) == SECTOR {
+            return self.block(offset).is_some_and(|bytes| block_hash(&bytes[..SECTOR]) == hash);
+        }
         let (index, from) = locate(offset);
         let frame = self.frames.get(&index).filter(|frame| frame.has(from / BLOCK));
         frame.is_some_and(|f| f.hash(from / BLOCK) == hash) && !self.unreadable.contains(&(offset / BLOCK as u64))
@@ -402,10 +248,15 @@ impl SimFile {
         self.frames.iter().flat_map(|(i, f)| f.blocks().map(move |b| i * BLOCKS as u64 + b as u64)).collect()
     }
 
-    /// Lands those sectors of a block-aligned write for which `keep` is true. If it is not `durable` a power cut may
+    /// Lands those sectors of a write for which `keep` is true. If it is not `durable` a power cut may
     /// ruin them.
     pub fn land(&mut self, offset: u64, bytes: &[u8], durable: bool, mut keep: impl FnMut(usize) -> bool) {
-        assert!(offset.is_multiple_of(BLOCK as u64), "writes are whole blocks");
+        assert!(offset.is_multiple_of(SECTOR as u64), "writes are whole sectors");
+        // A write that begins within a block is one of that block whose first sectors stay.
+        let before = offset as usize % BLOCK / SECTOR;
+        let offset = offset - (before * SECTOR) as u64;
+        let bytes = if before == 0 { Cow::Borrowed(bytes) } else { [&ZEROS[..before * SECTOR], bytes].concat().into() };
+        let mut keep = |sector: usize| sector >= before && keep(sector - before);
         self.writes += 1;
         let end = offset + bytes.len() as u64;
         self.forget_derived(offset..end.max(self.len));
@@ -418,12 +269,8 @@ impl SimFile {
             if !kept.contains(&true) {
                 continue;
             }
-            if durable {
-                self.cached.remove(&index);
-                self.doomed.remove(&index);
-            } else if !self.cached.contains_key(&index) {
-                self.cached.insert(index, self.copy_of(index));
-            }
+            let sectors = (if i == 0 { before } else { 0 }..chunk.len().div_ceil(SECTOR)).map(|s| 1 << s).sum();
+            self.note_written(index, sectors, durable);
             self.unreadable.remove(&index);
             if kept == [true; BLOCK / SECTOR] && chunk.len() == BLOCK {
                 if run.end != i * BLOCK {
@@ -445,6 +292,17 @@ impl SimFile {
             frame.highest_write = frame.highest_write.max((end - index * FRAME as u64).min(FRAME as u64) as usize);
         }
         self.len = self.len.max(end);
+    }
+
+    fn note_written(&mut self, index: u64, sectors: u8, durable: bool) {
+        match self.cached.remove(&index) {
+            Some((old, unflushed)) if !durable => _ = self.cached.insert(index, (old, unflushed | sectors)),
+            Some((old, unflushed)) if unflushed & !sectors != 0 => {
+                _ = self.cached.insert(index, (old, unflushed & !sectors))
+            }
+            None if !durable => _ = self.cached.insert(index, (self.copy_of(index), sectors)),
+            _ => _ = self.doomed.remove(&index),
+        }
     }
 
     /// Writes whole blocks.
@@ -509,16 +367,16 @@ impl SimFile {
     }
 
     /// Makes each sector old, new or garbage. Returns the number of garbage ones.
-    fn ruin(&mut self, lost: BTreeMap<u64, Option<FileBlock>>, random: &mut Random) -> u64 {
+    fn ruin(&mut self, lost: BTreeMap<u64, Unflushed>, random: &mut Random) -> u64 {
         let mut ruined = 0;
-        for (index, old) in lost {
+        for (index, (old, sectors)) in lost {
             self.forget_derived(0..u64::MAX);
             let (frame, block) = self.frame(index);
             if !frame.has(block) {
                 continue;
             }
             let block = frame.block(block);
-            for s in 0..BLOCK / SECTOR {
+            for s in (0..BLOCK / SECTOR).filter(|s| sectors >> s & 1 == 1) {
                 let range = s * SECTOR..(s + 1) * SECTOR;
                 match (random.below(3), &old) {
                     (0, Some(old)) => block[range.clone()].copy_from_slice(&old[range]),
@@ -534,17 +392,19 @@ impl SimFile {
         ruined
     }
 
-    /// A block's bytes, if it was written and can be read.
+    /// A block's bytes from `offset` on, if it was written and can be read.
     pub fn block(&self, offset: u64) -> Option<&[u8]> {
         let index = offset / BLOCK as u64;
         let frame = self.frames.get(&(index / BLOCKS as u64)).filter(|_| !self.unreadable.contains(&index))?;
         let block = (index % BLOCKS as u64) as usize;
-        frame.has(block).then(|| frame.bytes.get(block * BLOCK..(block + 1) * BLOCK)).flatten()
+        frame.has(block).then(|| frame.bytes.get(locate(offset).1..(block + 1) * BLOCK)).flatten()
     }
 
     /// Whether a power cut leaves the block as it is.
     pub fn is_durable(&self, offset: u64) -> bool {
-        !self.cached.contains_key(&(offset / BLOCK as u64))
+        self.cached
+            .get(&(offset / BLOCK as u64))
+            .is_none_or(|(_, sectors)| sectors >> (offset as usize % BLOCK / SECTOR) & 1 == 0)
     }
 
     /// Whether a power cut changes nothing.

@@ -6,7 +6,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::{BUFFER, STRIPE, StripeHeader};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::quorum::READ_QUORUM;
-use crate::sim::file::{BLOCK, BlockHash, block_hash};
+use crate::sim::file::{BlockHash, block_hash, hashed_len};
 use crate::sim::world::Files;
 
 /// The blocks of log that one stripe must keep.
@@ -57,7 +57,7 @@ impl StripeBlocks {
                 lost.first()?;
                 let mut input = vec![0; BUFFER];
                 fragment.header.decode_all(&own.map(|fragment| Some(&fragment?.bytes[..])), &mut input);
-                lost.retain(|(at, hash)| block_hash(&input[(*at - self.at) as usize..][..BLOCK]) != *hash);
+                lost.retain(|(at, hash)| block_hash(&input[(*at - self.at) as usize..][..hashed_len(*hash)]) != *hash);
             }
             lost.first().map(|(at, _)| (set, *at))
         })

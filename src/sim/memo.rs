@@ -23,7 +23,8 @@ impl<T: Clone> GroupMemo<T> {
     /// The result for a group whose blocks equal those at `offset` of the file.
     pub fn get(&self, key: GroupKey, file: &SimFile, offset: u64) -> Option<T> {
         let is_equal = |(hashes, _): &&(Vec<BlockHash>, T)| {
-            file.hashes(offset, hashes.len() * BLOCK).is_some_and(|there| there.eq(hashes.iter().copied()))
+            file.hashes(offset, hashes.len() * BLOCK - offset as usize % BLOCK)
+                .is_some_and(|there| there.eq(hashes.iter().copied()))
         };
         self.groups.get(&key)?.iter().find(is_equal).map(|(_, result)| result.clone())
     }

@@ -179,7 +179,14 @@ impl Sim {
         let mut w = self.world.lock();
         let (high, low) = (w.random.next(), w.random.next());
         let id = uuid::Uuid::from_u128(u128::from(high) << 64 | u128::from(low));
-        Geometry { volume: id, log: id, page_size: PAGE as u32, block_size: 4096, pg_size: PG, is_fork: false }
+        Geometry {
+            volume: id,
+            log: id,
+            page_size: PAGE as u32,
+            block_size: self.profile.block_size(),
+            pg_size: PG,
+            is_fork: false,
+        }
     }
 
     /// Creates another volume, whose slots fault injection may put in place of this volume's.

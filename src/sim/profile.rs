@@ -34,6 +34,8 @@ pub struct Profile {
     pub packs: bool,
     /// Two slots get small groups later than the others.
     pub staggers: bool,
+    /// The volume has blocks of 512 bytes.
+    pub small_blocks: bool,
     /// Clients also make commits that change nothing.
     pub commits_nothing: bool,
     /// Writers encrypt the volume, change its keys, and reseal it.
@@ -137,12 +139,17 @@ impl Profile {
             rewinds: false,
             packs: false,
             staggers: false,
+            small_blocks: false,
             commits_nothing: false,
             seals: false,
             codes: false,
             follows: false,
             loses_decisions: (9..=28).contains(&rare),
         }
+    }
+
+    pub fn block_size(&self) -> u32 {
+        if self.small_blocks { 512 } else { 4096 }
     }
 
     pub fn next(&self, random: &mut Random) -> Step {

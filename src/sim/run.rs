@@ -110,6 +110,7 @@ impl Sim {
         profile.reclaims |= simulation.seed % 10 == 3;
         (profile.packs, profile.seals) = (simulation.seed % 11 == 4, simulation.seed % 7 == 2);
         profile.staggers = simulation.seed % 13 == 9;
+        profile.small_blocks = simulation.seed % 19 >= 15;
         profile.commits_nothing = simulation.seed % 17 < 4;
         profile.follows = simulation.seed % 23 == 20 && simulation.mode != Mode::Restores;
         profile.codes = simulation.cold;

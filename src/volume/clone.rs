@@ -61,12 +61,13 @@ impl View {
         self.copy_to(&to, &self.options_of_clone(options)?)
     }
 
-    /// A clone has the page size of its origin, and its keys unless it is given others.
+    /// A clone has the page size and the blocks of its origin, and its keys unless it is given others.
     fn options_of_clone(&self, options: &Options) -> Result<Options, KeyError> {
         let key_store = &self.state().reads().pages.reader.key_store;
         key_store.check_key()?;
         let keys = if options.keys.is_some() { options.keys.clone() } else { key_store.fitting_keys()? };
-        Ok(Options { page_size: self.page_size() as u32, keys, backup: None, ..options.clone() })
+        let small_blocks = options.small_blocks || self.state().reads().pages.reader.geometry().has_small_blocks();
+        Ok(Options { page_size: self.page_size() as u32, small_blocks, keys, backup: None, ..options.clone() })
     }
 
     /// As [`clone_to`](View::clone_to), if the clone can share its blocks with this volume. None if the pages would

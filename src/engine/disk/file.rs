@@ -4,6 +4,7 @@
 
 mod directory;
 mod open_files;
+mod sectors;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +40,7 @@ pub struct FileDir {
     buffered: bool,
     /// The files' data goes through the page cache, with O_DIRECT or without it.
     cached: AtomicBool,
+    sectors: sectors::Sectors,
     /// The directory, held open so that work that began in it ends in it, even if another one takes its place.
     held: Mutex<Option<Arc<OwnedFd>>>,
     /// Where the slot's directory is made if it is missing, held open since [`SlotDir::site`] reported what lies there.
@@ -95,6 +97,7 @@ impl FileDir {
             block,
             buffered,
             cached: AtomicBool::new(buffered),
+            sectors: sectors::Sectors::default(),
             held: Mutex::default(),
             above: Mutex::default(),
             pace: AtomicU64::new(0),
@@ -153,6 +156,15 @@ impl FileDir {
     /// Whether direct I/O can write the bytes without copying them to an aligned buffer.
     fn is_aligned(&self, bytes: &[u8]) -> bool {
         bytes.as_ptr().addr().is_multiple_of(self.block) && bytes.len().is_multiple_of(self.block)
+    }
+
+    /// Other files than segments are filled up to a whole block.
+    fn write(&self, (name, fd): (FileName, &OwnedFd), offset: u64, bytes: &[u8], mode: WriteMode) -> io::Result<()> {
+        if matches!(name, FileName::Segment(_)) && self.are_small_blocks(offset, bytes.len()) {
+            self.meter.count_writes(1, bytes.len() as u64);
+            return self.write_small_blocks(fd, offset, bytes, mode);
+        }
+        self.write_chunks(fd, offset, bytes, mode)
     }
 
     fn write_chunks(&self, fd: &OwnedFd, offset: u64, bytes: &[u8], mode: WriteMode) -> io::Result<()> {
@@ -220,12 +232,14 @@ impl SlotDir for FileDir {
 
     fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
         let fd = self.open(name, false)?;
+        let is_sector = most as u64 <= format::SMALL_BLOCK && os::file_system::direct_io(&fd) == sectors::SMALL;
+        let block = if is_sector { format::SMALL_BLOCK as usize } else { self.block };
         let mut bytes = Vec::new();
         while bytes.len() < most {
             let at = offset + bytes.len() as u64;
-            let head = (at % self.block as u64) as usize;
+            let head = (at % block as u64) as usize;
             let want = (most - bytes.len()).min(CHUNK);
-            let got = with_buffer((head + want).next_multiple_of(self.block), |aligned| {
+            let got = with_buffer((head + want).next_multiple_of(block), |aligned| {
                 let got = rustix::io::pread(&fd, &mut *aligned, at - head as u64)?.saturating_sub(head).min(want);
                 bytes.extend_from_slice(&aligned[head..head + got]);
                 Ok(got)
@@ -250,7 +264,17 @@ impl SlotDir for FileDir {
             }
             Err(e) => done = Err(e),
         });
-        done
+        match done {
+            Err(e) if e.raw_os_error().is_some() && self.has_small_sectors(name) => {
+                self.read_sectors(name, offset, len, f)
+            }
+            done => done,
+        }
+    }
+
+    fn has_small_sectors(&self, name: FileName) -> bool {
+        let fd = self.files.lock().get(name);
+        fd.is_some_and(|fd| self.lies_on_small_sectors(&fd))
     }
 
     fn read_parts(&self, parts: &[FilePart], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
@@ -352,7 +376,7 @@ impl SlotDir for FileDir {
     }
 
     fn write_unflushed(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.write_chunks(&*self.open(name, true)?, offset, bytes, WriteMode::Unflushed)
+        self.write((name, &*self.open(name, true)?), offset, bytes, WriteMode::Unflushed)
     }
 
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
@@ -360,7 +384,10 @@ impl SlotDir for FileDir {
         // Aligned ranges that follow each other go in one call, because the thread must be scheduled again
         // after each call.
         let follows = |a: &(u64, &[u8]), b: &(u64, &[u8])| {
-            a.0 + a.1.len() as u64 == b.0 && self.is_aligned(a.1) && self.is_aligned(b.1)
+            a.0 + a.1.len() as u64 == b.0
+                && b.0.is_multiple_of(self.block as u64)
+                && self.is_aligned(a.1)
+                && self.is_aligned(b.1)
         };
         for run in writes.chunk_by(follows) {
             let [(offset, bytes)] = run else {
@@ -370,7 +397,7 @@ impl SlotDir for FileDir {
                 write_slices(&fd, &mut slices, run[0].0, WriteMode::Unflushed)?;
                 continue;
             };
-            self.write_chunks(&fd, *offset, bytes, WriteMode::Unflushed)?;
+            self.write((name, &fd), *offset, bytes, WriteMode::Unflushed)?;
         }
         self.meter.count_writes(1, 0);
         Ok(os::file::sync_data(&fd)?)
@@ -378,13 +405,14 @@ impl SlotDir for FileDir {
 
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let fd = self.open(name, true)?;
-        self.write_chunks(&fd, offset, bytes, WriteMode::Durable)
+        self.write((name, &fd), offset, bytes, WriteMode::Durable)
     }
 
     fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
         // Only formatting makes a slot's directory.
         self.directory()?;
         let fd = self.open(name, true)?;
+        self.find_sectors(&fd);
         // A file system that has too little space allocates a part and keeps it in the file, and another slot on the
         // same disk would get none. So large steps are refused long before the disk is full, and no slot gets far ahead
         // of the other.
@@ -451,6 +479,7 @@ impl SlotDir for FileDir {
     fn reopen(&self) {
         *self.held.lock() = None;
         *self.above.lock() = None;
+        self.sectors.forget();
         self.read_anew();
     }
 
@@ -505,11 +534,6 @@ fn is_hole(fd: &OwnedFd, offset: u64, len: usize) -> bool {
 /// Makes a directory's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
-}
-
-/// Writes all of `bytes`, durably.
-pub fn write_durably(fd: impl AsFd, bytes: &[u8], offset: u64) -> io::Result<()> {
-    write_whole(fd, bytes, offset, WriteMode::Durable)
 }
 
 fn write_whole(fd: impl AsFd, bytes: &[u8], offset: u64, mode: WriteMode) -> io::Result<()> {

@@ -141,6 +141,11 @@ pub(crate) trait SlotDir: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Whether 512 bytes of the file can be read although their neighbours cannot.
+    fn has_small_sectors(&self, _name: FileName) -> bool {
+        false
+    }
+
     /// Whether the file system punches holes, and tells where they are.
     fn has_holes(&self) -> io::Result<bool> {
         Ok(true)

@@ -67,7 +67,7 @@ pub fn decode_header(bytes: &[u8], at: Lsn, seed: u32) -> Result<GroupHeader, Re
         return Err(RecordFault::Misplaced(Lsn(raw.lsn.get())));
     }
     let len = u64::from(raw.len.get());
-    if len == 0 || !len.is_multiple_of(format::BLOCK_MIN) || at.0 % format::FRAME + len > format::FRAME {
+    if len == 0 || !len.is_multiple_of(format::SMALL_BLOCK) || at.0 % format::FRAME + len > format::FRAME {
         return Err(RecordFault::Length);
     }
     Ok(GroupHeader { lsn: at, len, epoch: raw.epoch.get() })

@@ -88,6 +88,7 @@ impl Superblock {
                 if self.unfinished { UNFINISHED_CLONE } else { 0 }
                     | if self.is_standby() { STANDBY } else { 0 }
                     | if g.is_fork { FORK } else { 0 }
+                    | if g.has_small_blocks() { SMALL_BLOCKS } else { 0 }
                     | if self.cold.is_on() { FRAGMENTS } else { 0 },
             ),
             version: U64::new(self.version),
@@ -153,7 +154,7 @@ impl Superblock {
         if !(1..=format::VERSION).contains(&raw.format.get()) {
             return Err(SuperFault::Version(raw.format.get()));
         }
-        let unknown = raw.incompatible.get() & !(UNFINISHED_CLONE | STANDBY | FORK | FRAGMENTS);
+        let unknown = raw.incompatible.get() & !(UNFINISHED_CLONE | STANDBY | FORK | FRAGMENTS | SMALL_BLOCKS);
         if unknown != 0 {
             return Err(SuperFault::Features(unknown));
         }
@@ -269,8 +270,17 @@ impl Geometry {
         crc32fast::hash(self.log.as_bytes())
     }
 
+    /// The alignment of epochs, fragments and zeroed space, which suits all disks that the volume may get.
     pub fn block(&self) -> u64 {
+        self.group_alignment().max(format::BLOCK_MIN)
+    }
+
+    pub fn group_alignment(&self) -> u64 {
         u64::from(self.block_size)
+    }
+
+    pub fn has_small_blocks(&self) -> bool {
+        self.group_alignment() == format::SMALL_BLOCK
     }
 }
 
@@ -383,7 +393,7 @@ pub fn geometry_is_sane(g: &Geometry) -> bool {
     g.page_size.is_power_of_two()
         && (format::PAGE_MIN..=format::PAGE_MAX).contains(&g.page_size)
         && block.is_power_of_two()
-        && (format::BLOCK_MIN..=format::BLOCK_MAX).contains(&block)
+        && (g.has_small_blocks() || (format::BLOCK_MIN..=format::BLOCK_MAX).contains(&block))
         && g.pg_size > 0
         && g.pg_size.is_multiple_of(format::EXTENT)
         && g.pg_size <= format::PG_MAX
@@ -400,6 +410,8 @@ const STANDBY: u64 = 1 << 1;
 const FORK: u64 = 1 << 4;
 /// The incompatible feature of a volume whose slots may have fragments in place of copies.
 const FRAGMENTS: u64 = 1 << 5;
+/// The incompatible feature of a volume with blocks of 512 bytes.
+const SMALL_BLOCKS: u64 = 1 << 6;
 /// The upstream stands behind the longest lists of epochs and gaps.
 const UPSTREAM_AT: usize = 14_848;
 /// The most epoch entries of a superblock. A checkpoint is forced long before that.
@@ -598,6 +610,7 @@ mod tests {
             (&|s| s.geometry.block_size = 65_536, true),
             (&|s| s.geometry.block_size = 12_288, false),
             (&|s| s.geometry.block_size = 2048, false),
+            (&|s| s.geometry.block_size = 512, true),
             (&|s| s.geometry.block_size = 131_072, false),
             (&|s| s.geometry.pg_size = format::EXTENT, true),
             (&|s| s.geometry.pg_size = 0, false),

@@ -36,6 +36,8 @@ pub struct BufferState {
     /// The next byte to reserve.
     tail: Lsn,
     group: Option<OpenGroup>,
+    /// Groups are filled up to a multiple of this, which is a multiple of the block.
+    padded_to: u64,
     /// Reservations that are not published yet, oldest first.
     pending: VecDeque<PendingReservation>,
     next_ticket: u64,
@@ -140,6 +142,7 @@ impl LogBuffer {
             state: Mutex::new(BufferState {
                 tail: begin,
                 group: None,
+                padded_to: block.max(format::BLOCK_MIN),
                 pending: VecDeque::new(),
                 next_ticket: 0,
                 closed: VecDeque::new(),
@@ -273,6 +276,11 @@ impl LogBuffer {
         self.state.lock().next_ticket
     }
 
+    /// See [`AppendGuard::shut`].
+    pub fn is_shut(&self) -> bool {
+        self.state.lock().shut
+    }
+
     /// Whether there are records that no closed group holds.
     pub fn has_open_group(&self) -> bool {
         self.state.lock().group.is_some()
@@ -316,7 +324,7 @@ impl LogBuffer {
     /// Closes a group at `end`: writes its header, and a filler from `filler_at` on unless that is the end already.
     fn close_group_at(&self, state: &mut BufferState, group: OpenGroup, filler_at: Lsn, end: Lsn) {
         let OpenGroup { begin, cpl } = group;
-        assert!((begin.0 | end.0).is_multiple_of(format::BLOCK_MIN), "a group is whole blocks");
+        assert!((begin.0 | end.0).is_multiple_of(self.block), "a group is whole blocks");
         assert!(begin < end && end <= begin.floor(format::FRAME) + format::FRAME, "a group lies in one frame");
         assert!(cpl.is_none_or(|cpl| begin < cpl && cpl <= end), "a group's consistency point lies in it");
         let Some(frame) = self.ring.get(begin) else { unreachable!("the newest frame is in the ring") };
@@ -394,11 +402,22 @@ impl AppendGuard<'_> {
     pub fn close_group(&mut self) -> bool {
         let (log, state) = (self.log, &mut *self.state);
         let Some(group) = state.group else { return false };
-        let (filler_at, end) = (state.tail, state.tail.ceil(log.block));
+        let (filler_at, end) = (state.tail, state.tail.ceil(state.padded_to));
         log.close_group_at(state, group, filler_at, end);
         state.tail = end;
         log.published.store(state.filled_to().0, Ordering::Release);
         true
+    }
+
+    /// Has groups end at multiples of `sector`. If the last closed one does not, another one is closed at once.
+    pub fn pad_groups_to(&mut self, sector: u64) {
+        self.state.padded_to = sector;
+        let next = self.state.group.unwrap_or(OpenGroup { begin: self.state.tail, cpl: None });
+        if !next.begin.0.is_multiple_of(sector) && !self.state.shut {
+            self.state.tail = Layout::of(&self.state).next_begin();
+            self.state.group = Some(next);
+            self.close_group();
+        }
     }
 
     /// Refuses all later reservations. A clean mark is true only if nothing can follow it.
@@ -460,14 +479,15 @@ impl AppendGuard<'_> {
             last = layout.place(len, block).record.0.floor(format::FRAME);
         }
         let end = layout.tail;
-        if end.ceil(block) - state.tail > format::MTR_MAX {
+        let padded_end = end.ceil(block.max(format::BLOCK_MIN));
+        if padded_end - state.tail > format::MTR_MAX {
             return Err(ReserveError::TooLarge);
         }
         let set_aside = if headroom.uses_set_aside { 0 } else { self.kept_from(headroom.limited) };
         if headroom.limited && end + set_aside > state.limit {
             return Err(ReserveError::Full);
         }
-        let needed = end.ceil(block) + headroom.bytes + set_aside;
+        let needed = padded_end + headroom.bytes + set_aside;
         if needed > state.space {
             return Err(ReserveError::Space(needed));
         }
@@ -604,6 +624,30 @@ mod tests {
             let at = check(&log, at, &mut lens);
             prop_assert_eq!(at, log.tail());
             prop_assert!(lens.is_empty());
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn small_blocks_follow_the_sectors_at_any_time(steps in prop::collection::vec((0..4, 0usize..5000), 1..60)) {
+            let log = LogBuffer::new(3, 1, 512, Lsn(BLOCK));
+            log.set_space(Lsn::MAX);
+            let mut at = Lsn(BLOCK);
+            let mut lens = VecDeque::new();
+            let mut sector = BLOCK;
+            for (step, len) in steps {
+                match step {
+                    0 => sector = 512 + BLOCK - sector,
+                    1 => _ = log.close_group(),
+                    _ => {
+                        log.publish(append(&log, &[len]).unwrap());
+                        lens.push_back(len);
+                    }
+                }
+                log.lock().pad_groups_to(sector);
+                at = check(&log, at, &mut lens);
+                prop_assert!(at.0.is_multiple_of(sector));
+            }
         }
     }
 

@@ -173,7 +173,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         if self.has_witness {
             return self.check_no_successor(open.epoch, [end, reach(end), reach(end) + format::EXTENT]);
         }
-        let block = self.geometry.block();
+        let block = self.geometry.group_alignment();
         for slot in self.slots.iter() {
             let mut at = end;
             while at < end + format::LAL {
@@ -363,7 +363,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         let from = (lost.at.0 % format::FRAME) as usize;
         let copies: Vec<(Slot, &[u8])> =
             frames.iter().map(|(slot, frame)| (*slot, frame.get(from..).unwrap_or_default())).collect();
-        let record = lost_record::find(&copies, lost.at, epoch, self.seed, self.geometry.block());
+        let record = lost_record::find(&copies, lost.at, epoch, self.seed, self.geometry.group_alignment());
         faults.extend(record.faults);
         faults.sort_by_key(|(slot, _)| *slot);
         OpenError::Lost { lsn: record.lsn, page: record.page, known: lost.vdl_floor, slots: SlotFaults(faults) }

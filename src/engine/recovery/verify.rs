@@ -47,7 +47,7 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         walk: &mut walk,
         slots,
         seed: recovered.survey.geometry.seed(),
-        block: recovered.survey.geometry.block(),
+        block: recovered.survey.geometry.group_alignment(),
         pg_size: recovered.survey.geometry.pg_size,
         may_wait: true,
         is_in_hole: false,
@@ -298,7 +298,7 @@ pub fn each_record<F: Fleet>(
                     if !std::mem::replace(&mut is_reported, true) {
                         each(Err(ReadError::Lost { page: PageId::ROOT, lsn: at, slots: SlotFaults(faults) }))?;
                     }
-                    at = at + geometry.block();
+                    at = at + geometry.group_alignment();
                     continue;
                 }
             };

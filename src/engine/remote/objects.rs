@@ -25,7 +25,8 @@ pub const MARK: &[u8] = b"QUORMARK";
 /// The most bytes of a claim or a line.
 pub const OBJECT_MAX: u64 = 8 << 20;
 const VERSION: u32 = 1;
-/// The version of a line of a fork, or with forks. Release 0.3.0 refuses it, and so promotes no volume without its forks.
+/// The version of a line of a fork, with forks, or with small blocks. Release 0.3.0 refuses it, and so promotes no volume
+/// without its forks.
 const WITH_FORKS: u32 = 2;
 
 /// The name of a claim, a line, a drill or a step of the clock.
@@ -217,7 +218,7 @@ impl Line {
         put_numbers(&mut out, &[self.spans.len() as u64, self.branches.len() as u64]);
         self.spans.iter().for_each(|span| put_numbers(&mut out, &[span.term, span.from.0, span.to.0]));
         self.branches.iter().for_each(|(term, age)| put_numbers(&mut out, &[*term, *age]));
-        let version = if g.is_fork || !self.forks.is_empty() { WITH_FORKS } else { VERSION };
+        let version = if g.is_fork || g.has_small_blocks() || !self.forks.is_empty() { WITH_FORKS } else { VERSION };
         if version == WITH_FORKS {
             put_numbers(&mut out, &[g.is_fork.into()]);
             fork_list::encode(&self.forks, &mut out);

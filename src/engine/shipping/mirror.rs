@@ -74,7 +74,7 @@ impl<F: VolumeAccess> Mirror<F> {
         upstream: Upstream,
         options: &Options,
     ) -> Result<Mirror<F>, OpenError> {
-        if azs.block() > geometry.block_size {
+        if u64::from(azs.block()) > geometry.block() {
             let why = "its disk needs larger blocks than the volume has; name a disk with smaller logical blocks";
             let kind = azs.probes.iter().flatten().next().map_or("", |probe| probe.file_system);
             return Err(OpenError::FileSystem { path: azs.paths[0].clone(), kind, why });

@@ -64,7 +64,7 @@ pub fn apart(dir: &dyn SlotDir, newest: &Superblock, history: &EpochHistory) -> 
 /// The highest VDL in groups of `epoch` behind `end`. A record tells of a VDL that is less than a LAL and an MTR below
 /// it.
 fn known_beyond(dir: &dyn SlotDir, geometry: &Geometry, epoch: u64, end: Lsn) -> Lsn {
-    let (mut at, mut highest) = (end.ceil(geometry.block()), Lsn::NONE);
+    let (mut at, mut highest) = (end.ceil(geometry.group_alignment()), Lsn::NONE);
     let until = end.0.saturating_add(format::LAL + format::MTR_MAX);
     while at.0 < until {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);
@@ -77,7 +77,7 @@ fn known_beyond(dir: &dyn SlotDir, geometry: &Geometry, epoch: u64, end: Lsn) ->
                     (found, highest) = (true, highest.max(sum.vdl));
                     pos += sum.header.len as usize;
                 }
-                _ => pos += geometry.block() as usize,
+                _ => pos += geometry.group_alignment() as usize,
             }
         }
         if !found || highest > end {

@@ -112,7 +112,7 @@ fn find_in_frame(
                 }
                 None => {
                     complete = false;
-                    at = at + geometry.block();
+                    at = at + geometry.group_alignment();
                 }
             }
         }

@@ -206,6 +206,16 @@ impl Azs {
         self.probes.iter().flatten().filter_map(|p| p.direct).max().unwrap_or(4096).clamp(4096, 64 << 10)
     }
 
+    /// The block of a new volume.
+    pub fn new_block(&self, wants_small: bool) -> u32 {
+        let small = format::SMALL_BLOCK as u32;
+        let allows = |(path, probe): (&PathBuf, &Option<Probe>)| {
+            probe.as_ref().is_some_and(|probe| probe.direct == Some(small))
+                && fs::File::open(path).is_ok_and(os::file_system::has_small_sectors)
+        };
+        if wants_small && self.paths.iter().zip(&self.probes).all(allows) { small } else { self.block() }
+    }
+
     /// Whether an AZ refuses direct I/O, so that the volume uses the page cache.
     pub fn buffered(&self) -> bool {
         self.probes.iter().flatten().any(|p| p.direct.is_none())

@@ -20,6 +20,9 @@ const UNREADABLE: Block = {
     block
 };
 
+/// A file counts as unreadable if so many of the first blocks are.
+const DEAD_AFTER: usize = 256;
+
 const ZEROS: Block = [0; format::BLOCK_MIN as usize];
 
 /// Reads at most `most` bytes of the log from `offset` on. A group with an unreadable block will not verify.
@@ -55,7 +58,7 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
         Err(e) => e,
         read => return read,
     };
-    let block = format::BLOCK_MIN as usize;
+    let block = if dir.has_small_sectors(name) { format::SMALL_BLOCK } else { format::BLOCK_MIN } as usize;
     // `bad_end` is the end of the last block that could not be read.
     let (mut bytes, mut any_read, mut bad_end) = (Vec::new(), false, 0);
     let fill_up = |bytes: &mut Vec<u8>, to: usize| {
@@ -75,8 +78,8 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
                 fill_up(&mut bytes, at);
                 bytes.extend_from_slice(&read);
             }
-            // Nothing of a whole frame can be read: the device is dead, and this is no bad sector.
-            Err(_) if !any_read && at >= format::FRAME as usize => break,
+            // The device is dead, and this is no bad sector.
+            Err(_) if !any_read && at >= DEAD_AFTER * block => break,
             Err(_) => bad_end = at + block.min(most - at),
         }
     }

@@ -112,6 +112,10 @@ impl WriterDisk for RealDisk {
         Some(self.workers.dir(slot).meter.disk_free.load(Ordering::Relaxed)).filter(|free| *free > 0)
     }
 
+    fn has_small_sectors(&self, slot: Slot) -> bool {
+        self.workers.dir(slot).appends_small_blocks()
+    }
+
     fn limits(&self) -> Option<&ProcessLimits> {
         Some(self.workers.limits())
     }

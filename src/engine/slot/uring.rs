@@ -123,6 +123,9 @@ impl UringWriter {
     pub fn write(&mut self, write: LogWrite) {
         let (name, offset) = FileName::segment_of(write.from, self.shared.pg_size);
         let dir = self.shared.workers.dir(write.slot);
+        if dir.splits_sector(offset, (write.to - write.from) as usize) {
+            return self.shared.write_by_worker(write);
+        }
         // Without a pause, because the caller holds the engine's lock.
         match dir.open_within(name, false, Duration::ZERO) {
             Ok(fd) => {

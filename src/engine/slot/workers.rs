@@ -6,7 +6,7 @@
 
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
-use crate::engine::disk::file::{self, FileDir};
+use crate::engine::disk::file::FileDir;
 use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
 use crate::engine::disk::opener::Opener;
 use crate::engine::disk::short_timeout::AnswerDeadline;
@@ -253,7 +253,7 @@ pub fn write_blocking(dir: &FileDir, write: &LogWrite, pg_size: u64) -> io::Resu
     // again. `write` keeps the frame alive during the call.
     #[allow(unsafe_code)]
     unsafe {
-        write.frame.read(write.from, len, |bytes| file::write_durably(&fd, bytes, offset))
+        write.frame.read(write.from, len, |bytes| dir.write_log(&fd, offset, bytes))
     }
 }
 

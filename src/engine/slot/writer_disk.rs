@@ -43,6 +43,11 @@ pub(crate) trait WriterDisk: Send {
     fn free_bytes(&self, _slot: Slot) -> Option<u64> {
         None
     }
+
+    /// Whether a write of 512 bytes to the slot is known to touch no others.
+    fn has_small_sectors(&self, _slot: Slot) -> bool {
+        false
+    }
     /// The limits of the process that the disk has met.
     fn limits(&self) -> Option<&ProcessLimits> {
         None

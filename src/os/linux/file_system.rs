@@ -162,6 +162,16 @@ pub fn gains_from_zeroing(file: impl AsFd) -> rustix::io::Result<bool> {
     Ok(matches!(name(file)?, "ext4" | "xfs"))
 }
 
+/// Whether the file system overwrites in place, and all disks below it report physical sectors of 512 bytes.
+pub fn has_small_sectors(at: impl AsFd) -> bool {
+    let is_small = |disk: &PathBuf| says(disk, "queue/physical_block_size", "512");
+    matches!(name(&at), Ok("ext4" | "xfs")) && disks(&at).is_ok_and(|disks| disks.iter().all(is_small))
+}
+
+fn says(disk: &Path, setting: &str, text: &str) -> bool {
+    fs::read_to_string(disk.join(setting)).is_ok_and(|own| own.trim() == text)
+}
+
 /// The device number of the file system, if direct writes over zeroed blocks of the file can share a flush there.
 pub fn flush_device(file: impl AsFd) -> rustix::io::Result<Option<NonZeroU64>> {
     Ok(NonZeroU64::new(rustix::fs::fstat(&file)?.st_dev).filter(|_| can_share_flushes(&file)))
@@ -173,7 +183,6 @@ pub fn flush_device(file: impl AsFd) -> rustix::io::Result<Option<NonZeroU64>> {
 /// that only the file's own flush makes durable. It pays only on disks that need a flush for each durable write: they have a
 /// volatile cache, and cannot write past it (FUA).
 fn can_share_flushes(file: impl AsFd) -> bool {
-    let says = |disk: &Path, setting, text| fs::read_to_string(disk.join(setting)).is_ok_and(|own| own.trim() == text);
     let needs_flush = |disk: &PathBuf| says(disk, "queue/write_cache", "write back") && says(disk, "queue/fua", "0");
     name(&file) == Ok("ext4")
         && matches!(direct_io(&file), DirectIo::Aligned(_))

@@ -45,6 +45,10 @@ pub fn gains_from_zeroing(_: impl AsFd) -> rustix::io::Result<bool> {
     Ok(false)
 }
 
+pub fn has_small_sectors(_: impl AsFd) -> bool {
+    false
+}
+
 pub fn flush_device(_: impl AsFd) -> rustix::io::Result<Option<NonZeroU64>> {
     Ok(None)
 }

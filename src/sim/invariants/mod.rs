@@ -24,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The unit in which the log is written.
-const BLOCK: usize = 4096;
 
 /// Everything that processes did, against which the invariants are checked.
 #[derive(Clone)]
@@ -271,6 +270,11 @@ struct Tail<'a> {
 }
 
 impl Disks {
+    /// The volume's block.
+    fn block(&self) -> usize {
+        self.invariants.geometry.map_or(crate::sim::file::BLOCK, |g| g.block_size as usize)
+    }
+
     /// The first block of an epoch between two addresses that fewer than four slots have, and their number. The slots
     /// in `with` count as having all blocks.
     fn short_of_copies(&self, epoch: u64, from: Lsn, to: Lsn, with: SlotSet) -> Option<(Lsn, usize)> {
@@ -291,7 +295,8 @@ impl Disks {
             .collect();
         short.into_iter().find_map(|(at, hash, slots)| {
             let has = |(_, begin, group): &&(Slot, Lsn, &[u8])| {
-                let block = (at.0.checked_sub(begin.0)).and_then(|from| group.get(from as usize..)?.get(..BLOCK));
+                let block =
+                    (at.0.checked_sub(begin.0)).and_then(|from| group.get(from as usize..)?.get(..self.block()));
                 block.is_some_and(|block| block_hash(block) == hash)
             };
             let slots = slots.union(groups.iter().filter(has).map(|(slot, ..)| *slot).collect());

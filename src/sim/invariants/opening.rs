@@ -202,7 +202,7 @@ impl Disks {
     /// The part of the log that a decision closes must be durable on four slots.
     fn judge_completion(&mut self, p: usize, epoch: u64, begin: Lsn, end: Lsn) {
         let Some(q) = self.invariants.writer_of(epoch).filter(|_| end > begin) else { return };
-        let last = Lsn(end.0 - 1).floor(super::BLOCK as u64);
+        let last = Lsn(end.0 - 1).floor(self.block() as u64);
         let from = self.invariants.records[q].fenced.min(last).max(begin);
         if let Some((at, count)) = self.short_of_copies(epoch, from, end, self.atlas.damaged()) {
             self.invariants.violated(p, "I22", || {

@@ -1,7 +1,6 @@
 //! Invariants of a writer: one log write a slot, from its cursor on; no progress without a fence check; one content for
 //! each block. Also those of its workers' jobs: zeroing, rejoining, repairing, merging tail files, removing files.
 
-use super::BLOCK;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::record::{Record, RecordKind};
@@ -98,7 +97,7 @@ impl Disks {
             let block = file.and_then(|f| f.block(offset + at)).unwrap_or_default();
             group::decode_header(block, from + *at, g.seed()).is_ok()
         };
-        let mut blocks = (0..len as u64).step_by(BLOCK);
+        let mut blocks = (0..len as u64).step_by(g.block_size as usize);
         if let Some(at) = blocks.find(begins_group).map(|at| from + at) {
             self.invariants.violated(p, "I6", || format!("zeroes slot {slot} at {at}, where a group begins"));
         }
@@ -112,13 +111,13 @@ impl Disks {
             return;
         }
         let mut fresh = None;
-        for (i, block) in bytes.chunks(BLOCK).enumerate() {
-            let at = from + (i * BLOCK) as u64;
+        for (i, block) in bytes.chunks(self.block()).enumerate() {
+            let at = from + (i * self.block()) as u64;
             let hash = block_hash(block);
             match self.invariants.sent_blocks.entry((epoch, at)) {
                 Entry::Vacant(v) => {
                     v.insert(hash);
-                    fresh = fresh.or(Some(i * BLOCK));
+                    fresh = fresh.or(Some(i * self.block()));
                 }
                 Entry::Occupied(o) if *o.get() == hash => (),
                 Entry::Occupied(_) => {
@@ -173,17 +172,20 @@ impl Disks {
     fn verifies_at(&self, slot: Slot, at: Lsn, pg_size: u64, seed: u32, bytes: &[u8]) -> bool {
         let (name, offset) = FileName::segment_of(at, pg_size);
         let Some(file) = self.files[slot.index()].get(&name) else { return false };
-        let is_same =
-            |from: usize| file.block(offset + from as u64).is_some_and(|b| bytes.get(from..from + BLOCK) == Some(b));
+        let is_same = |from: usize| {
+            file.block(offset + from as u64)
+                .is_some_and(|b| bytes.get(from..from + self.block()) == b.get(..self.block()))
+        };
         is_same(0)
-            && group::decode_header(bytes, at, seed).is_ok_and(|h| (0..h.len as usize).step_by(BLOCK).all(is_same))
+            && group::decode_header(bytes, at, seed)
+                .is_ok_and(|h| (0..h.len as usize).step_by(self.block()).all(is_same))
     }
 
     /// A write must land with the bytes that were sent: its memory must not be reused before.
     pub(in crate::sim) fn judge_landing(&mut self, p: usize, from: Lsn, bytes: &[u8]) {
         let epoch = self.invariants.records[p].epoch;
         let sent = self.invariants.sent_blocks.get(&(epoch, from)).copied();
-        if sent.is_some_and(|sent| Some(sent) != bytes.get(..BLOCK).map(block_hash)) {
+        if sent.is_some_and(|sent| Some(sent) != bytes.get(..self.block()).map(block_hash)) {
             self.invariants
                 .violated(p, "I3", || format!("reused the memory of its write at {from}, which was in flight"));
         }
@@ -413,8 +415,8 @@ impl Disks {
             };
             let (epoch, end) = (header.epoch, groups.len().min(pos + header.len as usize));
             self.judge_within(p, epoch, at);
-            for (i, block) in groups[pos..end].chunks(BLOCK).enumerate() {
-                let at = at + (i * BLOCK) as u64;
+            for (i, block) in groups[pos..end].chunks(self.block()).enumerate() {
+                let at = at + (i * self.block()) as u64;
                 if self.invariants.sent_blocks.get(&(epoch, at)) != Some(&block_hash(block)) {
                     return self.invariants.violated(p, "I3", || {
                         format!("copies a block of epoch {epoch} to {at} that differs from the one that was sent")

@@ -41,6 +41,7 @@ impl Scene {
         let mut options = stage.options.clone();
         options.checkpoint_bytes = options.checkpoint_bytes.min(256 << 10);
         options.merge_after = Duration::from_millis(300);
+        options.checks_overwrites = true;
         *sim.racing_opener.borrow_mut() = RacingOpener::Nobody;
         let (opened, readers) = (Vec::new(), Vec::new());
         Scene { sim, options, steps: 0, processes: 0, overtakers: 0, opened, readers, broken: None }
@@ -51,7 +52,7 @@ impl Scene {
         let (high, low) = (w.random.next(), w.random.next());
         let id = uuid::Uuid::from_u128(u128::from(high) << 64 | u128::from(low));
         let Options { page_size, pg_size, .. } = self.options;
-        Geometry { volume: id, log: id, page_size, block_size: 4096, pg_size, is_fork: false }
+        Geometry { volume: id, log: id, page_size, block_size: self.sim.profile.block_size(), pg_size, is_fork: false }
     }
 
     /// One event: a write becomes durable, a worker does a job, time passes, or a fault strikes.

@@ -162,6 +162,7 @@ impl<'a> Parent<'a> {
         Ok(Options {
             cold: Some(cold),
             page_size: geometry.page_size,
+            small_blocks: geometry.has_small_blocks(),
             pg_size: geometry.pg_size,
             keys: self.key_store().fitting_keys()?,
             file_mode: if azs.file_mode & 0o004 == 0 { azs.file_mode } else { 0o644 },

@@ -13,7 +13,8 @@ NUMBERS = zlib.crc32("".join(f"{n}\n" for n in range(1, 2001)).encode())
 
 
 @rule("create", f"{TARGET} plain|plain|1.key|1.key,2.key", on="nothing", weight=0.3,
-      flags={"--template": "production|dev", "--page-size": "4KiB|64KiB", "--pg-size": "64MiB", "--window": "1h|2d",
+      flags={"--template": "production|dev", "--small-blocks": "",
+             "--page-size": "4KiB|64KiB", "--pg-size": "64MiB", "--window": "1h|2d",
              "--window-bytes": "1GiB", "--cold": FORM})
 def create(call, target, keys):
     name, family = call.target(target)

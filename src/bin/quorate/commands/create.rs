@@ -54,6 +54,9 @@ pub struct CreateArguments {
     /// The size of a page: a power of two from 4KiB to 64KiB
     #[arg(long, value_name = "SIZE", default_value = "16KiB", value_parser = parse::page_size)]
     page_size: u32,
+    /// Write blocks of 512 bytes, for disks on which a power cut cannot harm the sectors beside a write
+    #[arg(long)]
+    small_blocks: bool,
     /// The size of a protection group, the part of the log that one file holds: a multiple of 64MiB, up to 1024GiB
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::pg_size)]
     pg_size: u64,
@@ -95,7 +98,8 @@ fn choose_cold(volume: &Volume, named: Option<Cold>, is_production: bool) -> Res
 
 /// `quorate create`: makes the volume, and warns if AZs share a disk.
 pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
-    let CreateArguments { volume: ref path, template, page_size, pg_size, window, window_bytes, cold } = *arguments;
+    let CreateArguments { volume: ref path, template, page_size, small_blocks, pg_size, window, window_bytes, cold } =
+        *arguments;
     let window = window.or(template.map(VolumeTemplate::window)).unwrap_or_default();
     let is_production = template == Some(VolumeTemplate::Production);
     if is_production && path.0.is_single() {
@@ -107,7 +111,7 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     if is_production && (window.is_zero() || window_bytes == 0) {
         return Err(CliError::usage("a production volume has a history window: give it a time and some bytes"));
     }
-    let mut options = ctx.options.clone().page_size(page_size).pg_size(pg_size);
+    let mut options = ctx.options.clone().page_size(page_size).small_blocks(small_blocks).pg_size(pg_size);
     if !window.is_zero() {
         options = options.window(window, window_bytes);
     }
@@ -134,10 +138,16 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     } else if let Some(shared) = render::shared_device(&health.shared_devices) {
         warn(format!("{shared}: put them on different disks"));
     }
+    if small_blocks && health.block_size > 512 {
+        let block = render::bytes(health.block_size.into());
+        warn(format!(
+            "the volume has blocks of {block}: smaller ones need ext4 or xfs on disks with physical sectors of 512 bytes"
+        ));
+    }
     warn_of_risk(&health);
     let capacity = capacity::measure(&health);
     let facts = json!({ "created": health.volume.to_string(), "page_size": page_size, "pg_size": pg_size,
-        "cold": health.cold.wanted.to_string(), "capacity_bytes": capacity });
+        "block_size": health.block_size, "cold": health.cold.wanted.to_string(), "capacity_bytes": capacity });
     let mut text = format!("created volume {} with pages of {}", health.volume, render::bytes(u64::from(page_size)));
     if health.cold.wanted != Cold::Off {
         text += &format!(", cold log in {} fragments", health.cold.wanted);

@@ -80,7 +80,7 @@ impl StripeSpec {
             while from < end {
                 let verified = group::verify(&bytes[(from - base) as usize..], from, seed, |_| ()).ok();
                 let len = verified.filter(|sum| sum.header.epoch == entry.epoch).map(|sum| sum.header.len);
-                let to = from + len.unwrap_or(self.geometry.block());
+                let to = from + len.unwrap_or(self.geometry.group_alignment());
                 match found.nowhere.last_mut().filter(|last| last.to == from) {
                     _ if len.is_some() => found.groups.push(Gap { from, to }),
                     Some(last) => last.to = to.min(end),

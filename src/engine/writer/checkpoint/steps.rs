@@ -566,7 +566,7 @@ fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option
 /// Panics if an open could not go on from a manifest that the writer of `epoch` is about to append.
 fn assert_can_be_opened(manifest: &Manifest, epoch: u64) {
     let Manifest { redo, history, root, freed, .. } = manifest;
-    let starts_group = redo.0.is_multiple_of(format::BLOCK_MIN);
+    let starts_group = redo.0.is_multiple_of(format::SMALL_BLOCK);
     seeded_bug!(RedoNotAtGroup: starts_group = true);
     assert!(starts_group, "a scan can begin at the redo point");
     assert!(history.last().is_some_and(|own| own.epoch == epoch && own.begin <= *redo), "its own epoch is listed last");

@@ -347,7 +347,7 @@ impl Cleaner {
     ) -> CleanerStep {
         match job {
             CleanerJob::Reseal(run) => {
-                r.extent = Some(ExtentCleaner::new(run, 0, kept, self.core.geometry.block(), low_space));
+                r.extent = Some(ExtentCleaner::new(run, 0, kept, self.core.geometry.group_alignment(), low_space));
                 CleanerStep::More
             }
             CleanerJob::Clean { run, dead } => {
@@ -355,7 +355,7 @@ impl Cleaner {
                     r.queue.add_cleaned(run, self.core.log_buffer.tail());
                     return CleanerStep::More;
                 });
-                r.extent = Some(ExtentCleaner::new(run, dead, kept, self.core.geometry.block(), low_space));
+                r.extent = Some(ExtentCleaner::new(run, dead, kept, self.core.geometry.group_alignment(), low_space));
                 CleanerStep::More
             }
             CleanerJob::Sample => CleanerStep::More,

@@ -73,7 +73,7 @@ impl Cleaner {
         let bytes = Some(freed::bytes_in(&kept, run.from, run.to)).filter(|bytes| *bytes > 0)?;
         let mut contents = UnitContents { run, frees: fragment.unwrap_or(bytes), images: Vec::new(), delta_bytes: 0 };
         let mut seen = BTreeSet::new();
-        for (from, to) in ranges_to_read(&kept, run, self.core.geometry.block()) {
+        for (from, to) in ranges_to_read(&kept, run, self.core.geometry.group_alignment()) {
             let part = reader.part(from, to).ok()?;
             let pages = part.records.iter().filter(|record| is_of_page(record)).map(|record| record.fields.page);
             for page in pages.filter(|page| seen.insert(*page)).map(PageId) {

@@ -52,7 +52,7 @@ pub(super) fn is_of_page(r: &RecordBrief) -> bool {
 /// Samples a frame of the extent. Returns its bytes, how many of them are live, and the mean length of its images
 /// with their deltas.
 pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], stock: ExtentUsage, draw: u64) -> Option<[u64; 3]> {
-    let parts = ranges_to_read(kept, stock.run, core.geometry.block());
+    let parts = ranges_to_read(kept, stock.run, core.geometry.group_alignment());
     let (from, to) = *parts.get((draw % parts.len().max(1) as u64) as usize)?;
     let part = core.reads.pages.reader.part(from, to).ok()?;
     let records = &part.records;

@@ -16,6 +16,7 @@ impl Replicator {
         if self.replicas.tickets.is_over() {
             return false;
         }
+        let with_large_sectors = self.follow_sectors();
         let mut closed = self.take_closed();
         if self.replicas.quorum.wants_group() && !self.gathers() && self.replicas.log.close_group() {
             self.gathering.sent(self.replicas.now, self.replicas.log.mtrs());
@@ -28,6 +29,13 @@ impl Replicator {
                 self.leave_behind(slot);
                 continue;
             };
+            // The next write could tear this one's last sector (I84). The group that fills it is on its way.
+            if with_large_sectors.contains(slot)
+                && !to.0.is_multiple_of(format::BLOCK_MIN)
+                && !self.replicas.log.is_shut()
+            {
+                continue;
+            }
             match self.replicas.log.ring.get(from) {
                 Some(frame) => {
                     assert!(to <= self.replicas.log.published(), "only encoded records are written");
@@ -46,6 +54,17 @@ impl Replicator {
             }
         }
         closed
+    }
+
+    /// Uses a volume's small blocks only while all live slots have small sectors. Returns those that have larger ones.
+    fn follow_sectors(&self) -> SlotSet {
+        let ReplicaSet { geometry, quorum, disk, log, .. } = &self.replicas;
+        if !geometry.has_small_blocks() {
+            return SlotSet::NONE;
+        }
+        let large: SlotSet = quorum.live().iter().filter(|slot| !disk.has_small_sectors(*slot)).collect();
+        log.lock().pad_groups_to(if large == SlotSet::NONE { format::SMALL_BLOCK } else { format::BLOCK_MIN });
+        large
     }
 
     /// The slots whose next write waits for more groups.

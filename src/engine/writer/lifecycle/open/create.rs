@@ -75,7 +75,7 @@ impl OpenVolume {
             volume,
             log: volume,
             page_size: options.page_size,
-            block_size: azs.block(),
+            block_size: azs.new_block(options.small_blocks),
             pg_size: options.pg_size,
             is_fork,
         };

@@ -124,7 +124,14 @@ mod tests {
         let (azs, locks) = new_directories(at, &options, 1, false).unwrap();
         let volume = new_id().unwrap();
         let Options { page_size, pg_size, .. } = options;
-        let geometry = Geometry { volume, log: volume, page_size, block_size: azs.block(), pg_size, is_fork: false };
+        let geometry = Geometry {
+            volume,
+            log: volume,
+            page_size,
+            block_size: azs.new_block(options.small_blocks),
+            pg_size,
+            is_fork: false,
+        };
         create(&*start(&azs, &options).unwrap(), geometry, Durability::Dsync).unwrap();
         locks.die();
         for (i, slot) in azs.slots().iter().enumerate().skip(written) {
