@@ -1,5 +1,6 @@
 //! The file system without the kernel.
 
+mod overwrite_tests;
 mod queue_tests;
 
 use super::error::CallError;

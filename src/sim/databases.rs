@@ -122,3 +122,68 @@ fn a_crash_leaves_a_prefix_of_the_calls_on_a_mount() {
     }
     assert!(losses > 0, "no crash has lost a call");
 }
+
+/// The simulator's options have each record checked against the true page. After a crash the files have all writes up to
+/// the last fsync, and some of those behind it in their order.
+#[cfg(feature = "mount")]
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn pages_and_a_redo_log_that_are_overwritten_unread_lose_no_change() {
+    use crate::mount::MountError;
+    use crate::mount::file_system::FileSystem;
+    use crate::sim::run::PAGE;
+    use crate::store::raw::inodes::TOP;
+    const FILES: [(&str, usize); 2] = [("table", 96 * PAGE), ("ib_logfile0", 3 * PAGE)];
+
+    for seed in seeds().map(|seed| seed + 12) {
+        let mut random = crate::random::Random::new(seed);
+        let mut synced = FILES.map(|(_, len)| vec![0; len]);
+        let mut unsynced: Vec<(usize, usize, Vec<u8>)> = Vec::new();
+        let mut redo_end = 0;
+        let played = Stage::new(seed).play(|volume| {
+            let store = Store::over(volume)?;
+            let cause = |e| -> Box<dyn Error> { if let MountError::Store(e) = e { e.into() } else { e.into() } };
+            let files = FileSystem::open(&store, "/mnt".as_ref()).map_err(cause)?;
+            let mut numbers = [0; 2];
+            let mut model = synced.clone();
+            for (i, (name, len)) in FILES.into_iter().enumerate() {
+                drop(store.update(|txn| txn.file(name).map(drop))?);
+                numbers[i] = files.look_up((TOP, name))?.number;
+                files.redo_logs.named(name, numbers[i]);
+                files.allocate(numbers[i], 0, len as u64)?;
+                model[i] = files.read_as(numbers[i], 0, len, true)?;
+            }
+            for (file, at, bytes) in unsynced.drain(..) {
+                if synced != model {
+                    synced[file][at..][..bytes.len()].copy_from_slice(&bytes);
+                }
+            }
+            assert!(synced == model, "seed {seed}");
+            if seed % 3 != 0 {
+                files.open_queue();
+            }
+            for _ in 0..400 {
+                let file = random.index(2);
+                let from = [random.index(FILES[0].1), redo_end][file];
+                let to = (from + 1 + random.index([600, 40 << (seed % 6)][file])).min(FILES[file].1);
+                let unit = [PAGE, 512][file];
+                let written = from / unit * unit..to.next_multiple_of(unit);
+                if random.below(3) == 0 {
+                    let read = files.read_as(numbers[file], written.start as u64, written.len(), true)?;
+                    assert!(read == model[file][written.clone()], "seed {seed}");
+                }
+                redo_end = [redo_end, to % FILES[1].1][file];
+                model[file][from..to].fill(random.next() as u8);
+                unsynced.push((file, written.start, model[file][written.clone()].to_vec()));
+                files.write(numbers[file], written.start as u64, &model[file][written], false)?;
+                if random.below(12) == 0 {
+                    files.sync()?;
+                    synced.clone_from(&model);
+                    unsynced.clear();
+                }
+            }
+            Ok(())
+        });
+        played.unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}

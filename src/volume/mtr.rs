@@ -278,9 +278,9 @@ impl Mtr {
     }
 
     /// Overwrites a page without reading it: all of it, or the next part of a redo log. The MTR must not change the page
-    /// otherwise.
-    pub(crate) fn overwrite(&mut self, page: PageId, offset: usize, bytes: Vec<u8>) {
-        self.content.unread.insert(page);
+    /// otherwise. `is_last` tells that the redo log has gone on to its next page.
+    pub(crate) fn overwrite(&mut self, page: PageId, offset: usize, bytes: Vec<u8>, is_last: bool) {
+        self.content.unread.insert(page, is_last);
         match bytes.len() == self.writer.geometry.page_size as usize {
             true => self.put(page, bytes),
             false => self.patch(page, offset as u32, &bytes),

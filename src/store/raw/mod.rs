@@ -52,11 +52,21 @@ impl FileChange<'_> {
     /// Returns the parts of the map that are no longer in use.
     fn apply(&self, edit: &mut Edit, map: &mut Blocks) -> Result<Vec<Detached>, StoreError> {
         match self {
-            FileChange::Write { offset, bytes, is_redo } => {
+            FileChange::Write { offset, bytes, is_redo: false } => {
                 map.write_with(edit, *offset, bytes, |edit, page, at, part| {
-                    let is_unread = *is_redo || part.len() == edit.page_size();
-                    if is_unread { edit.overwrite(page, at, part) } else { edit.write(page, at, part) }
+                    if part.len() == edit.page_size() {
+                        edit.overwrite(page, at, part)
+                    } else {
+                        edit.write(page, at, part)
+                    }
                 })?
+            }
+            FileChange::Write { offset, bytes, is_redo: true } => {
+                map.write_with(edit, *offset, bytes, Edit::overwrite)?;
+                let size = edit.page_size() as u64;
+                for entered in offset.div_ceil(size).max(1)..(offset + bytes.len() as u64).div_ceil(size) {
+                    map.page(edit, entered - 1)?.inspect(|page| edit.leave_redo_page(*page));
+                }
             }
             FileChange::SetLen(len) => return map.set_len(edit, *len),
             FileChange::Allocate { len, blocks } => {

@@ -44,6 +44,7 @@ enum Changed {
     Unread {
         offset: usize,
         bytes: Vec<u8>,
+        is_last: bool,
     },
     Freed,
 }
@@ -115,8 +116,8 @@ impl Edit {
     /// Changes a range of a page without reading it: see [`Mtr::overwrite`]. It is read if the edit has changed another range.
     pub fn overwrite(&mut self, page: PageId, at: usize, new: &[u8]) -> Result<(), StoreError> {
         self.check_memory()?;
-        match self.changed.entry(page).or_insert(Changed::Unread { offset: at, bytes: Vec::new() }) {
-            Changed::Unread { offset, bytes } if (*offset..=*offset + bytes.len()).contains(&at) => {
+        match self.changed.entry(page).or_insert(Changed::Unread { offset: at, bytes: Vec::new(), is_last: false }) {
+            Changed::Unread { offset, bytes, .. } if (*offset..=*offset + bytes.len()).contains(&at) => {
                 let (over, behind) = new.split_at(new.len().min(*offset + bytes.len() - at));
                 bytes[at - *offset..][..over.len()].copy_from_slice(over);
                 bytes.extend_from_slice(behind);
@@ -126,10 +127,18 @@ impl Edit {
         Ok(())
     }
 
+    /// A redo log has gone on from this page to the next one.
+    pub fn leave_redo_page(&mut self, page: PageId) {
+        let untouched = Changed::Unread { offset: 0, bytes: Vec::new(), is_last: false };
+        if let Changed::Unread { is_last, .. } = self.changed.entry(page).or_insert(untouched) {
+            *is_last = true;
+        }
+    }
+
     /// A page's bytes with the range that was overwritten unread, if there is one.
     fn with_unread(&self, page: PageId, before: &[u8]) -> Vec<u8> {
         let mut now = before.to_vec();
-        if let Some(Changed::Unread { offset, bytes }) = self.changed.get(&page) {
+        if let Some(Changed::Unread { offset, bytes, .. }) = self.changed.get(&page) {
             now[*offset..][..bytes.len()].copy_from_slice(bytes);
         }
         now
@@ -153,7 +162,7 @@ impl Edit {
                 Changed::New(now) if is_merge => drop(mtr.put(page, Bytes::from_owner(Shared(now)))),
                 Changed::New(now) => log(&mut mtr, page, zeros(now.len()), None, now),
                 Changed::Old { before, now } => log(&mut mtr, page, &before, Some(before.lsn()), now),
-                Changed::Unread { offset, bytes } => mtr.overwrite(page, offset, bytes),
+                Changed::Unread { offset, bytes, is_last } => mtr.overwrite(page, offset, bytes, is_last),
                 Changed::Freed => drop(mtr.free(page)),
             }
         }

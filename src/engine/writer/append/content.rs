@@ -7,7 +7,6 @@ use crate::engine::format::record::RecordKind;
 use bytes::Bytes;
 use bytes::BytesMut;
 use std::collections::BTreeMap;
-use std::collections::BTreeSet;
 use std::collections::HashMap;
 use std::collections::HashSet;
 use std::sync::OnceLock;
@@ -93,7 +92,8 @@ pub(crate) struct MtrContent {
     pub changes: Vec<MtrChange>,
     pub expected: Vec<(PageId, Lsn)>,
     /// Pages with a single change that was made without reading them: see [`overwrite`](super::overwrite).
-    pub unread: BTreeSet<PageId>,
+    /// True for one that a redo log has left.
+    pub unread: BTreeMap<PageId, bool>,
     /// Pages that the cleaner relocates without a change. Empty for users' MTRs.
     pub moved: HashMap<PageId, RelocatedPage>,
     /// The cleaner empties more than a frame: such an MTR leaves the space that is needed to empty one frame.
@@ -196,7 +196,7 @@ impl MtrContent {
 
     /// The same for an MTR that is known to be short enough once it is packed.
     pub fn all_packed(&self, pack: impl Fn(&[u8]) -> Option<Bytes>) -> &[Option<Bytes>] {
-        let packed = |c: &MtrChange| if self.unread.contains(&c.page) { None } else { pack(c.what.payload()) };
+        let packed = |c: &MtrChange| if self.unread.contains_key(&c.page) { None } else { pack(c.what.payload()) };
         self.packed.get_or_init(|| self.changes.iter().map(packed).collect())
     }
 

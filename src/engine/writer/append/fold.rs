@@ -92,9 +92,10 @@ pub fn fold(
     if !content.moved.is_empty() {
         return Ok(all);
     }
-    for change in content.changes.iter().filter(|change| content.unread.contains(&change.page)) {
+    for change in &content.changes {
+        let Some(is_last) = content.unread.get(&change.page) else { continue };
         let head = heads.get(&change.page).copied().flatten();
-        all.extend(shortened(core, packer, change, head).map(|folded| (change.page, folded)));
+        all.extend(shortened(core, packer, change, *is_last, head).map(|folded| (change.page, folded)));
     }
     let (mut spare, size) = (FOLDED_MAX, u64::from(core.geometry.page_size));
     for (page, depths) in content.depths() {
@@ -135,7 +136,13 @@ pub fn fold(
 }
 
 /// The record in place of a change that was made without reading its page.
-fn shortened(core: &WriterCore, packer: &Packer, change: &MtrChange, head: Option<PageHead>) -> Option<Folded> {
+fn shortened(
+    core: &WriterCore,
+    packer: &Packer,
+    change: &MtrChange,
+    is_last: bool,
+    head: Option<PageHead>,
+) -> Option<Folded> {
     let pages = &core.reads.pages;
     let over = head.map(|head| head.lsn);
     let known = over.and_then(|lsn| pages.summaries.get(lsn));
@@ -145,7 +152,7 @@ fn shortened(core: &WriterCore, packer: &Packer, change: &MtrChange, head: Optio
             (Some(new.clone()), overwrite::of_page(new, pages.summaries.digest(new), cached, known))
         }
         ChangeKind::Patch { patch, .. } => {
-            (None, overwrite::of_redo(patch, core.geometry.page_size as usize, head?, known)?)
+            (None, overwrite::of_redo(patch, is_last, core.geometry.page_size as usize, head?, known)?)
         }
         _ => return None,
     };

@@ -60,10 +60,11 @@ fn delta(chain: &mut KnownChain, new: &[u8], ranges: &[(usize, usize)], must_fol
     is_short.then(|| Some(FoldedRecord::Merged { base: chain.base, patch: chain.changed.patch(new)? }))?
 }
 
-/// For a write of one range to a page of a redo log. Its last part makes the page an image, so that the chain of the log's
-/// last round is never needed. None if the page is not written from front to back, or its chain must be read after all.
+/// For a write of one range to a page of a redo log. When the log has left the page, that becomes an image, so that the
+/// next round begins with a short chain. None if the page is not written from front to back, or must be read after all.
 pub fn of_redo(
     write: &Patch,
+    is_last: bool,
     page_size: usize,
     head: PageHead,
     summary: Option<CachedPage<PageSummary>>,
@@ -72,13 +73,16 @@ pub fn of_redo(
         Some(known @ CachedPage { contents: PageSummary::Start(old), .. }) => (known.with(()), &old[..]),
         _ => (over_image(if head.depth == 0 { head.lsn } else { Lsn::NONE }), &[][..]),
     };
+    if write.payload.is_empty() && old.len() < page_size {
+        return Some(Overwrite { record: FoldedRecord::Unchanged, summary: None });
+    }
     if write.ranges > 0 || write.offset as usize > old.len() || head.deeper {
         return None;
     }
     let mut new = old.to_vec();
     new.resize(old.len().max(write.end()), 0);
     write.apply(&mut new);
-    if new.len() == page_size {
+    if new.len() == page_size && is_last {
         return Some(Overwrite { record: FoldedRecord::Image(new.into()), summary: None });
     }
     let compared = old.len() / difference::WORD * difference::WORD;
