@@ -5,14 +5,14 @@ use crate::output::render;
 use quorate::memory;
 
 /// The cache of a mount where there is room.
-const CACHE: u64 = 512 << 20;
+pub const CACHE: u64 = 512 << 20;
 
 /// The volume's cache: as the user has asked, or else the usual size, but at most one of `parts` parts of the limit.
-pub fn cache(asked: Option<u64>, parts: u64) -> u64 {
-    let bytes = asked.unwrap_or_else(|| memory::share(CACHE, parts));
+pub fn cache(asked: Option<u64>, usual: u64, parts: u64) -> u64 {
+    let bytes = asked.unwrap_or_else(|| memory::share(usual, parts));
     match asked {
         Some(_) => warn_if_large("--cache", bytes),
-        None if bytes < CACHE => note_smaller("the cache", bytes, "--cache"),
+        None if bytes < usual => note_smaller("the cache", bytes, "--cache"),
         None => (),
     }
     bytes

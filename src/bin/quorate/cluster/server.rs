@@ -1,7 +1,7 @@
 //! One database server: its programs, account, files, options and process.
 
 pub mod account;
-mod buffers;
+pub mod buffers;
 pub mod child;
 pub mod copies;
 pub mod environment;

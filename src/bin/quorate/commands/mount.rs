@@ -79,7 +79,7 @@ pub fn run(ctx: Context, arguments: &MountArguments) -> Result<(), CliError> {
         signals.forever().next();
         Ok(mount.unmount()?)
     };
-    let cache = memory::cache(cache, 4);
+    let cache = memory::cache(cache, memory::CACHE, 4);
     if scratch || at.is_some() {
         // Dropping the fork closes it, and leaves out the freeing of pages that nobody will read.
         serve(&ctx, &Store::over(ctx.scratch_fork(path, at.as_deref(), cache)?)?)

@@ -12,6 +12,7 @@ pub const PARENT: &str =
 /// Help for `--window-bytes` and `window --bytes`.
 pub const WINDOW_BYTES: &str = "The most log that past states may hold, counted in one copy. If they reach it, the window is shorter than its time";
 /// Help for `--cache`.
-pub const CACHE: &str = "Memory for the volume's cached pages [default: 512MiB, or less within a memory limit]";
+pub const CACHE: &str =
+    "Memory for the volume's cached pages [default: 512MiB; less beside InnoDB, and within a memory limit]";
 /// A day: the default of `--timeout`.
 pub const DAY: &str = "86400";

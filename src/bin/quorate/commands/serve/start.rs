@@ -26,7 +26,6 @@ use crate::commands::settings::history_notes::NotesInSettings;
 use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{Context, note, warn};
 use crate::input::misnamed;
-use crate::memory;
 use crate::signals::stop_signals;
 use crossbeam_channel::{Receiver, Sender};
 use owner::{KnownSettings, ServeOwner};
@@ -48,7 +47,7 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     plan::enter_flags(arguments, &mut chosen)?;
     let has_new_settings = chosen != stored;
     plan::enter_server_flags(arguments, &mut chosen)?;
-    ctx.options = ctx.options.cache_bytes(memory::cache(plan::size(&chosen, Setting::Cache), 8));
+    ctx.options = ctx.options.cache_bytes(plan::cache(&chosen));
     let mut process = configure(&ctx, arguments, (&stored, &chosen), &passed, &messages)?;
     let member = process.join(arguments.silent_after)?;
     if has_new_settings && let Err(e) = settings::change(&ctx, path, |settings| plan::enter_flags(arguments, settings))
@@ -85,7 +84,7 @@ struct ServeProcess {
 impl ServeProcess {
     fn join(&self, silent_after: Duration) -> Result<Member, CliError> {
         let ServeOwner { ctx, path, settings, .. } = &self.owner;
-        let cache = memory::cache(plan::size(&settings.lock().chosen, Setting::Cache), 8);
+        let cache = plan::cache(&settings.lock().chosen);
         let options = ctx.options.clone().cache_bytes(cache).heir(0).silent_after(silent_after);
         let options = options.address(self.owner.url() + MARK).on_event(|event| note(event));
         Volume::join(path.0.clone(), &options).map_err(|e| misnamed::explain(path, e))

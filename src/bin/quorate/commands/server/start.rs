@@ -12,11 +12,10 @@ use crate::cluster::server::account::Account;
 use crate::cluster::server::kinds::{MARIADB, POSTGRES, ServerKind};
 use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::programs::Programs;
-use crate::cluster::server::{options, site};
+use crate::cluster::server::{buffers, options, site};
 use crate::commands::settings::history_notes::NotesInSettings;
 use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{self, Context, note, warn};
-use crate::memory;
 use crate::signals::stop_signals;
 use crossbeam_channel::Sender;
 use quorate::Volume;
@@ -44,7 +43,7 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
     let stops = forward_signals(messages.clone(), arguments.replica)?;
     loop {
         let driver = ClusterDriver::new(config.clone(), ClusterPolicy::default(), messages.clone())?;
-        let volume = open(ctx.clone(), arguments, config.role)?;
+        let volume = open(ctx.clone(), arguments, &config)?;
         let role = RoleNews::Writer(volume.clone(), volume.sync().id().epoch);
         let ended = driver.run(DriverMessage::Role(role), &inbox);
         // A scratch fork ends when it is dropped.
@@ -101,9 +100,9 @@ fn settings_of_serve(ctx: &Context, kind: &ServerKind, arguments: &ServerArgumen
     stored.filter(|stored| stored.engine().is_none_or(|engine| engine == kind.engine)).unwrap_or_default()
 }
 
-fn open(mut ctx: Context, arguments: &ServerArguments, role: ServerRole) -> Result<Volume, CliError> {
-    let cache = memory::cache(arguments.cache, 8);
-    if role != ServerRole::Own {
+fn open(mut ctx: Context, arguments: &ServerArguments, config: &ClusterConfig) -> Result<Volume, CliError> {
+    let cache = buffers::cache(arguments.cache, Some(config.kind.engine), &config.owner.plan_start().wanted.options);
+    if config.role != ServerRole::Own {
         return ctx.scratch_fork(&arguments.volume, arguments.at.as_deref(), cache);
     }
     ctx.options = ctx.options.cache_bytes(cache).on_event(|event| note(event));

@@ -10,7 +10,6 @@ use crate::cluster::server::kinds::ServerKind;
 use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
-use crate::memory;
 use crossbeam_channel::Sender;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -57,7 +56,7 @@ impl ServeOwner {
         }
         // The driver is gone only while the process ends.
         if has_changed(Setting::Cache) {
-            let bytes = memory::cache(plan::size(&known.chosen, Setting::Cache), 8);
+            let bytes = plan::cache(&known.chosen);
             let _ = self.driver.send(DriverMessage::CacheBytes(bytes));
         }
         let _ = self.driver.send(DriverMessage::Policy(plan::policy(&known.chosen, self.reader.is_some())));

@@ -5,7 +5,7 @@ use crate::cluster::config::ServerChoice;
 use crate::cluster::decisions::ClusterPolicy;
 use crate::cluster::endpoint::EndpointOptions;
 use crate::cluster::report::ReaderRange;
-use crate::cluster::server::options;
+use crate::cluster::server::{buffers, options};
 use crate::commands::serve::ServeArguments;
 use crate::commands::serve::endpoint_arguments::EndpointArguments;
 use crate::commands::settings::{Setting, Settings};
@@ -137,6 +137,10 @@ pub fn endpoint_options(settings: &Settings, given: &EndpointArguments) -> Resul
 
 pub fn size(settings: &Settings, setting: Setting) -> Option<u64> {
     parse::size(settings.get(setting)?).ok()
+}
+
+pub fn cache(settings: &Settings) -> u64 {
+    buffers::cache(size(settings, Setting::Cache), settings.engine(), &settings.server_choice().options)
 }
 
 /// Without a reader endpoint there are no replicas.
