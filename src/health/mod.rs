@@ -451,6 +451,6 @@ pub struct Space {
     pub given_back: u64,
     /// In the long run `allocated` stays below 1.35 times `live`, plus `pinned`, plus this. It is made of the newest
     /// extent, the one that is being cleaned, those that wait for a checkpoint, and what is appended until the next
-    /// checkpoint.
+    /// checkpoint. Unless reclaiming is [eager](crate::Options::eager_reclaim), it also has up to 0.8 times `live`.
     pub reserve: u64,
 }

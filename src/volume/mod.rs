@@ -14,6 +14,8 @@ pub(crate) mod mtr;
 mod opening;
 pub(crate) mod reader;
 pub(crate) mod requests;
+#[cfg(test)]
+mod room_tests;
 mod shipping;
 pub mod side_files;
 mod status;

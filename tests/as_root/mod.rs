@@ -17,6 +17,7 @@ mod power_rig;
 mod removed_keys;
 #[cfg(feature = "encrypt")]
 mod reseal;
+mod small_blocks;
 #[cfg(feature = "mount")]
 mod unmounting;
 mod zero_ahead;

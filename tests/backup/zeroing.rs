@@ -1,11 +1,11 @@
-//! A backup and all other work of a volume, while pauses zero space ahead of its log.
+//! A backup and all other work of a volume, while space is zeroed ahead of its log.
 
 use super::*;
 use crate::common::let_time_pass;
 use rustix::fs::{SeekFrom, seek};
 
-/// Beside commits less than this is zeroed ahead.
-const BESIDE_COMMITS: u64 = 768 << 10;
+/// More than this is zeroed ahead.
+const AHEAD: u64 = 256 << 10;
 
 /// The end of what was written to the slot's first segment.
 fn written_to(slot: &quorate::SlotHealth) -> u64 {
@@ -17,8 +17,8 @@ fn written_to(slot: &quorate::SlotHealth) -> u64 {
     end
 }
 
-/// Counts up in small commits, and returns the last number. If the file system is one that is zeroed, it returns when a pause
-/// has begun to do so.
+/// Counts up in small commits, and returns the last number. If the file system is one that is zeroed, it returns when that
+/// has begun.
 fn burst(volume: &Volume) -> u64 {
     let is_zeroed = volume.health().azs.iter().all(|az| az.direct_io && matches!(az.file_system, "ext4" | "xfs"));
     let mut last = number(&volume.view());
@@ -28,7 +28,7 @@ fn burst(volume: &Volume) -> u64 {
         let is_far_ahead = || {
             let_time_pass(Duration::from_millis(2));
             let health = volume.health();
-            health.slots.iter().any(|slot| written_to(slot) > health.tail.0 + BESIDE_COMMITS)
+            health.slots.iter().any(|slot| written_to(slot) > health.tail.0 + AHEAD)
         };
         // A log that has grown too fast gets no zeros, and another burst follows.
         !is_zeroed || (0..100).any(|_| is_far_ahead())

@@ -44,3 +44,16 @@ fn stored_buckets_with_forks_are_read_restored_and_followed_without_a_key() {
         }
     }
 }
+
+/// `write_small_blocks.sh` has stored them.
+#[test]
+fn a_stored_volume_and_bucket_with_small_blocks_work_on_any_disk() {
+    let stored = Stored::extract(&vectors().join("format_4/small-blocks.tar.gz"));
+    stored.ok(&["restore", &format!("file://{}/bucket", text(stored.0.path())), "new"]);
+    for name in ["db", "new"] {
+        assert!(stored.ok(&["info", name, "--json"]).contains(r#""block_size":512"#));
+        stored.ok(&["put", name, "notes", "b", "new"]);
+        assert_eq!(stored.ok(&["scan", name, "notes"]), "a\tsmall\nb\tnew\nc\tsmall\n");
+        stored.ok(&["verify", name]);
+    }
+}

@@ -1,8 +1,8 @@
 //! Tells from the requests to the disks how each lone commit was written. Pure.
 
-use super::image::Piece;
+use super::image::{Piece, SECTOR};
 use super::survival::Event;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 
 /// A commit is lone if this many acknowledgements in a row are of one client, and each of one commit.
@@ -16,7 +16,6 @@ pub struct CommitFacts {
     pub moments: Range<usize>,
     /// A disk had one flush for several copies of it.
     pub shares_a_flush: bool,
-    pub is_in_space_of_a_pause: bool,
 }
 
 /// A write of log into space that was zeroed.
@@ -24,7 +23,6 @@ struct WriteOverZeros<'a> {
     /// Its place among the events.
     begin: usize,
     pieces: &'a [Piece],
-    was_zeroed_in_a_pause: bool,
 }
 
 impl WriteOverZeros<'_> {
@@ -33,23 +31,24 @@ impl WriteOverZeros<'_> {
     }
 }
 
+fn sectors(disk: usize, pieces: &[Piece]) -> impl Iterator<Item = (usize, u64)> {
+    pieces.iter().flat_map(|(at, bytes)| (*at..at + bytes.len() as u64).step_by(SECTOR)).map(move |at| (disk, at))
+}
+
 /// By disk.
 fn writes_over_zeros(events: &[Event]) -> BTreeMap<usize, Vec<WriteOverZeros<'_>>> {
     let mut writes = BTreeMap::<_, Vec<_>>::new();
-    let mut zeroed = HashMap::new();
-    let mut is_pause = false;
+    let mut zeroed = HashSet::new();
     let are_zeros = |pieces: &[Piece]| pieces.iter().all(|(_, bytes)| **bytes == [0; 4096]);
     for (begin, event) in events.iter().enumerate() {
         match event {
-            Event::Pause => is_pause = true,
-            Event::Acknowledged { .. } => is_pause = false,
             Event::Write { disk, pieces } if pieces.len() >= ZEROS_MIN && are_zeros(pieces) => {
-                zeroed.extend(pieces.iter().map(|(at, _)| ((*disk, *at), is_pause)));
+                zeroed.extend(sectors(*disk, pieces));
             }
             Event::Write { disk, pieces } => {
-                let blocks: Vec<_> = pieces.iter().map(|(at, _)| zeroed.remove(&(*disk, *at))).collect();
-                if let Some(&Some(was_zeroed_in_a_pause)) = blocks.first() {
-                    writes.entry(*disk).or_default().push(WriteOverZeros { begin, pieces, was_zeroed_in_a_pause });
+                let blocks: Vec<_> = sectors(*disk, pieces).map(|sector| zeroed.remove(&sector)).collect();
+                if blocks.first() == Some(&true) {
+                    writes.entry(*disk).or_default().push(WriteOverZeros { begin, pieces });
                 }
             }
             _ => (),
@@ -77,10 +76,9 @@ fn with_shared_flush(events: &[Event], disk: usize, writes: &[WriteOverZeros]) -
 }
 
 pub fn lone_commits(events: &[Event]) -> Vec<CommitFacts> {
-    let (mut shares, mut follows_pause) = (vec![false; events.len()], vec![false; events.len()]);
+    let mut shares = vec![false; events.len()];
     for (disk, writes) in writes_over_zeros(events) {
         with_shared_flush(events, disk, &writes).into_iter().for_each(|begin| shares[begin] = true);
-        writes.iter().for_each(|write| follows_pause[write.begin] = write.was_zeroed_in_a_pause);
     }
     let acknowledgement = |(at, event): (usize, &Event)| match *event {
         Event::Acknowledged { client, commits } => Some((at, client, commits)),
@@ -90,33 +88,25 @@ pub fn lone_commits(events: &[Event]) -> Vec<CommitFacts> {
     let facts = |row: &[(usize, usize, u64)]| {
         let [.., (before, ..), (own, ..), (next, ..)] = *row else { return None };
         let is_lone = row.windows(2).all(|pair| (pair[0].1, pair[0].2 + 1) == (pair[1].1, pair[1].2));
-        is_lone.then(|| CommitFacts {
-            moments: own + 1..next + 1,
-            shares_a_flush: shares[before..own].contains(&true),
-            is_in_space_of_a_pause: follows_pause[before..own].contains(&true),
-        })
+        is_lone.then(|| CommitFacts { moments: own + 1..next + 1, shares_a_flush: shares[before..own].contains(&true) })
     };
     all.windows(LONE_AFTER).filter_map(facts).collect()
 }
 
 #[test]
-fn the_requests_tell_a_shared_flush_and_the_zeros_of_a_pause() {
+fn the_requests_tell_a_shared_flush() {
     let write = |blocks: Range<u64>, byte: u8| Event::Write {
         disk: 0,
         pieces: blocks.map(|block| (block << 12, [byte; 4096].into())).collect(),
     };
-    for (has_pause, flushes) in [(false, 1), (true, 1), (true, 2)] {
-        let mut events = Vec::from_iter(has_pause.then_some(Event::Pause));
-        events.push(write(0..32, 0));
+    for flushes in [1, 2] {
+        let mut events = vec![write(0..32, 0)];
         for n in 1..=4 {
             events.extend([write(n..n + 1, n as u8), write(16 + n..17 + n, n as u8)]);
             events.extend(vec![Event::Flush { disk: 0 }; flushes]);
             events.push(Event::Acknowledged { client: 0, commits: n });
         }
         let moments = events.len() - 3 - flushes..events.len();
-        assert_eq!(
-            lone_commits(&events),
-            [CommitFacts { moments, shares_a_flush: flushes == 1, is_in_space_of_a_pause: has_pause }]
-        );
+        assert_eq!(lone_commits(&events), [CommitFacts { moments, shares_a_flush: flushes == 1 }]);
     }
 }

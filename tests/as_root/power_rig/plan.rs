@@ -1,4 +1,4 @@
-//! The workload and the options that a seed stands for. Pure.
+//! The workload and the options that a seed stands for.
 
 use crate::common::Random;
 use quorate::{Cold, Options};
@@ -27,13 +27,12 @@ pub enum Step {
 }
 use Step::{Compact, FillSegment, FillStripe, Lone, Mixed, Pause, Recode, Reopen, Small};
 
-/// Each run begins so. The second burst outlasts the space that was zeroed beside the first, and goes on in that of the pause.
-pub const FIRST: &[Step] = &[Lone(200), Pause(400), Lone(270)];
+/// Each run begins so.
+pub const FIRST: &[Step] = &[Lone(200), Pause(250), Lone(100)];
 /// After a cut, and in the short form of the tests.
 pub const BRIEF: &[Step] = &[Small(30), Pause(250), Mixed(16), Reopen, Small(20)];
 /// After the last commit the first stripe is coded, goes back, and is coded again.
 pub const SWAPS: &[Step] = &[FillStripe, Reopen, Recode(Cold::ThreePlusThree), Recode(Cold::TwoPlusFour)];
-/// The long burst outlasts the space that the pause before it has zeroed. The one after it fits.
 const LONE: &[Step] =
     &[Small(50), Pause(1200), Small(1500), Pause(1000), Small(800), Reopen, Small(50), Pause(50), Small(50)];
 const BUSY: &[Step] = &[Small(100), Pause(400), Mixed(100), Reopen, Small(100), Pause(250), Mixed(50)];
@@ -55,6 +54,7 @@ pub struct Plan {
     pub disks: usize,
     /// Commits that a client makes before it waits.
     pub in_flight: u64,
+    pub small_blocks: bool,
     stagger: bool,
     pack: bool,
     key: bool,
@@ -79,6 +79,7 @@ impl Plan {
             tables,
             disks: if seed % 3 == 2 { 1 } else { 3 },
             in_flight: if clients > 1 && Random::new(seed).below(2) == 0 { 4 } else { 1 },
+            small_blocks: seed % 2 == 1 || std::env::var_os("QUORATE_SMALL_BLOCKS").is_some(),
             stagger: seed % 4 == 1,
             pack: seed % 7 >= 4,
             key: cfg!(feature = "encrypt") && seed % 8 >= 6,
@@ -96,6 +97,7 @@ impl Plan {
         let options = Options::default().pg_size(SEGMENT).checkpoint_bytes(2 << 20).write_buffer_bytes(64 << 10);
         #[cfg(feature = "encrypt")]
         let options = options.keys(self.key.then(|| quorate::Keys::secret(quorate::Secret::new(&[7; 32]))));
+        let options = options.small_blocks(self.small_blocks);
         options.stagger(self.stagger).pack(self.pack).io_uring(self.io_uring).zero_ahead(self.zero_ahead)
     }
 }
@@ -105,6 +107,7 @@ impl std::fmt::Display for Plan {
         let traits = [
             (self.disks == 1, "one disk"),
             (self.in_flight > 1, "several in flight"),
+            (self.small_blocks, "small blocks"),
             (self.stagger, "staggered"),
             (self.pack, "packed"),
             (self.key, "a key"),

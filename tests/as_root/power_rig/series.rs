@@ -44,10 +44,9 @@ struct Series {
     commits: u64,
     missing: u64,
     torn: u64,
-    /// Cuts that follow a lone commit with a shared flush, one into space that a pause has zeroed, and one with both.
+    /// Cuts that follow a lone commit with a shared flush.
     after_shared: u64,
-    after_pause: u64,
-    after_both: u64,
+    with_small_blocks: u64,
 }
 
 impl Series {
@@ -69,21 +68,18 @@ impl Series {
         (recording, commits)
     }
 
-    /// On ext4 three cuts of four follow a lone commit that has shared a flush in space that a pause has zeroed.
+    /// On ext4 three cuts of four follow a lone commit that has shared a flush.
     fn moment(&mut self, recording: &Recording, seed: u64) -> usize {
         let commits = coverage::lone_commits(&recording.events);
-        let has_both = |commit: &&CommitFacts| commit.shares_a_flush && commit.is_in_space_of_a_pause;
-        let with_both: Vec<_> = commits.iter().filter(has_both).collect();
+        let sharing: Vec<&CommitFacts> = commits.iter().filter(|commit| commit.shares_a_flush).collect();
         let turn = self.cuts + self.seed % 4;
         let moment = match turn % 4 {
-            _ if self.kind != "ext4" || with_both.is_empty() => recording.moment(turn, seed),
+            _ if self.kind != "ext4" || sharing.is_empty() => recording.moment(turn, seed),
             3 => recording.moment(turn / 4, seed),
-            _ => recording.moment_after(&with_both, turn, seed),
+            _ => recording.moment_after(&sharing, turn, seed),
         };
         if let Some(last) = commits.iter().find(|commit| commit.moments.contains(&moment)) {
             self.after_shared += u64::from(last.shares_a_flush);
-            self.after_pause += u64::from(last.is_in_space_of_a_pause);
-            self.after_both += u64::from(has_both(&last));
         }
         moment
     }
@@ -102,6 +98,7 @@ impl Series {
             }
         }
         self.cuts += 1;
+        self.with_small_blocks += u64::from(Plan::of(self.seed).small_blocks);
         self.missing += cut.missing;
         self.torn += cut.torn;
         cut
@@ -125,7 +122,7 @@ impl Series {
         let lone = coverage::lone_commits(&recording.events);
         println!(
             "{}, {job} of seed {} ({plan}): {cuts} cuts in {} s; {commits} commits, each with {:.1} flushes and {} KB; \
-             {} lone, {} of them with a shared flush, {} in space of a pause",
+             {} lone, {} of them with a shared flush",
             self.kind,
             self.seed,
             began.elapsed().as_secs(),
@@ -133,7 +130,6 @@ impl Series {
             bytes / commits / 1000,
             lone.len(),
             lone.iter().filter(|commit| commit.shares_a_flush).count(),
-            lone.iter().filter(|commit| commit.is_in_space_of_a_pause).count(),
         );
     }
 }
@@ -155,13 +151,12 @@ pub fn run(kind: &'static str) {
         series.run(job, &blank, (cuts / 10).clamp(CUTS_A_RUN_MIN, CUTS_A_RUN_MAX).min(cuts - series.cuts));
         series.seed = others.next().unwrap();
     }
-    let Series { second_cuts, commits, missing, torn, after_shared, after_pause, after_both, .. } = series;
+    let Series { second_cuts, commits, missing, torn, after_shared, with_small_blocks, .. } = series;
     println!(
         "{kind}: {cuts} cuts ({second_cuts} of them second ones), {commits} commits acknowledged, {missing} writes dropped, \
-         {torn} torn, no loss; {after_shared} cuts after a lone commit with a shared flush, {after_pause} after one into \
-         space that a pause had zeroed, {after_both} after one with both"
+         {torn} torn, no loss; {after_shared} cuts after a lone commit with a shared flush, {with_small_blocks} with small blocks"
     );
     if kind == "ext4" && cuts > 1 && Plan::of(seed).shares_flushes() && has_io_uring() {
-        assert!(after_both > 0, "QUORATE_SEED={seed}: no cut has met a shared flush in space that a pause had zeroed");
+        assert!(after_shared > 0, "QUORATE_SEED={seed}: no cut has met a shared flush");
     }
 }

@@ -25,7 +25,6 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 const FILES: [&str; 4] = ["0", "1", "2", "acknowledged"];
 const FIRST_INODE: u64 = 2;
 const TTL: Duration = Duration::from_secs(3600);
-const PAUSE: Duration = Duration::from_millis(20);
 
 /// The workload's end of the file `acknowledged`.
 pub struct Witness(File);
@@ -47,8 +46,6 @@ pub struct Served {
     pool: Pool,
     /// Draws the time that each request takes. None: they end at once.
     pub delays: Option<Random>,
-    /// The time of the last acknowledgement, until a pause has followed it.
-    acknowledged: Option<Instant>,
 }
 
 impl Served {
@@ -103,7 +100,7 @@ pub struct Server {
 
 impl Server {
     pub fn new(images: Vec<Image>) -> Server {
-        let served = Served { images, events: Vec::new(), pool: Pool::default(), delays: None, acknowledged: None };
+        let served = Served { images, events: Vec::new(), pool: Pool::default(), delays: None };
         let served = Arc::new(Mutex::new(served));
         let (pending, requests) = channel();
         let shared = served.clone();
@@ -113,9 +110,6 @@ impl Server {
 
     fn begin(&self, event: Event, answer: impl FnOnce() + Send + 'static) {
         let mut served = self.served.lock();
-        if served.acknowledged.take_if(|at| at.elapsed() >= PAUSE).is_some() {
-            served.events.push(Event::Pause);
-        }
         let begin = served.events.len();
         served.events.push(event);
         match served.delay() {
@@ -208,7 +202,6 @@ impl Filesystem for Server {
             let commits = u64::from_le_bytes(bytes.try_into().unwrap());
             let mut served = self.served.lock();
             served.events.push(Event::Acknowledged { client: at as usize, commits });
-            served.acknowledged = Some(Instant::now());
             return reply.written(len);
         }
         let pieces = self.served.lock().pool.pieces(at, bytes);

@@ -20,8 +20,6 @@ pub enum Event {
         client: usize,
         commits: u64,
     },
-    /// Nothing has been acknowledged for as long as the writer takes for a pause.
-    Pause,
 }
 
 /// The chances in eight that a write which is not durable is missing, and that it is torn. Otherwise it is there.

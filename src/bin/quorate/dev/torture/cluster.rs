@@ -147,7 +147,7 @@ impl TortureRound<'_> {
         let mut settings =
             vec![format!("port={}", cluster.writer_port), format!("reader-port={}", cluster.reader_port)];
         // Within a range of readers, replicas come and go with the clients' sessions.
-        settings.extend(["reader-connections=1", "cool-down=1s", "cache=64MiB"].map(String::from));
+        settings.extend(["reader-connections=1", "cool-down=1s", "cache=8MiB"].map(String::from));
         settings.extend(features.sleeps.then(|| "sleep-after=1s".into()));
         if features.shipping != BackupPlace::Off {
             settings.push(format!("backup={}", self.processes.launch.url));

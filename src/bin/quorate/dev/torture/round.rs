@@ -102,7 +102,8 @@ impl<'t> TortureRound<'t> {
             cluster: features.cluster.map(|engine| TortureCluster::new(engine, directories)).transpose()?,
         };
         let mut options = ctx.options.clone().allow_volatile(ctx.allow_volatile || features.small_disks);
-        options = options.page_size([4096, 16384][random.index(2)]).pg_size(64 << 20);
+        let (page_size, small_blocks) = [(4096, false), (16384, false), (8192, true), (4096, true)][random.index(4)];
+        options = options.page_size(page_size).small_blocks(small_blocks).pg_size(64 << 20);
         if features.window {
             options = options.window(Duration::from_secs(7 * 86400), 10 << 30);
         }
