@@ -20,6 +20,7 @@ RUST_TEST = re.compile(r"^\s*#\[(?:\w+::)?test\b.*\n(?:\s*(?:#\[|//).*\n)*\s*(?:
 PYTHON_TEST = re.compile(r"^\s*(?:async )?def (test_\w+)", re.MULTILINE)
 # Directories with a runner of their own: the script that starts it, and the words by which it does.
 OWN_RUNNERS = {
+    "benches/modeldisk/": (".ci/run", "step modeldisk"),
     "benches/peers/": (".ci/long", "cargo test --locked --manifest-path benches/peers/Cargo.toml"),
     "tests/measure/": (".ci/scripts", "discover --start-directory tests/measure"),
 }
