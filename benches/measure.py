@@ -2,7 +2,7 @@
 """Measures the tables of src/manual/performance.md, and writes them, their charts and the README's figures.
 
 The results of each table are stored in benches/results as soon as it is done. A table that fails keeps its old results, and the
-others go on. All tables take about 75 minutes after the builds, on a machine that does nothing else. The table `mirrors` takes 30
+others go on. All tables take about 80 minutes after the builds, on a machine that does nothing else. The table `mirrors` takes 35
 of them. Each of its rows has a name, and is measured and stored like a table.
 """
 
@@ -17,6 +17,7 @@ import time
 from pathlib import Path
 
 from measuring import build, cluster, cold, databases, disks, engines, failures, machine, mirrors, pages, results, volume
+from measuring.comparison.side import BUILDS
 from measuring.process import Failed, Runner
 from measuring.subject import Job, Sizes, Subject
 
@@ -33,7 +34,7 @@ LOGS = build.TARGET / "measure"
 # A table may take this many times its usual time.
 SLACK = 3
 # The disk must have this much room for the default sizes.
-FREE_GIB = 12
+FREE_GIB = 16
 
 
 def say(text: str) -> None:
@@ -64,6 +65,13 @@ def setting(text: str) -> tuple[str, str, float]:
     return name, size, int(value) if is_whole else float(value)
 
 
+def finished_build(text: str) -> tuple[str, Path]:
+    name, _, directory = text.partition("=")
+    if name not in BUILDS or not directory:
+        raise argparse.ArgumentTypeError(f"{text!r} is not quorate=DIR or release=DIR")
+    return name, build.finished(Path(directory))
+
+
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     mode = parser.add_mutually_exclusive_group()
@@ -76,7 +84,12 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--only", type=names, action="extend", metavar="TABLES", help="these tables, separated by commas")
     parser.add_argument("--set", type=setting, action="append", default=[], metavar="TABLE.SIZE=N", help="such as engines.rounds=9")
     parser.add_argument("--limit", type=float, metavar="SECONDS", help="the time limit of each table (default: by its sizes)")
-    return parser.parse_args()
+    use = "for mirrors: take the side quorate or release from DIR, and do not build it"
+    parser.add_argument("--use", type=finished_build, action="append", default=[], metavar="SIDE=DIR", help=use)
+    args = parser.parse_args()
+    if "quorate" in dict(args.use) and any(SUBJECTS[name].group != mirrors.GROUP for name in args.only or SUBJECTS):
+        parser.error("--use quorate=DIR needs --only with rows of mirrors")
+    return args
 
 
 def show_list(subjects: list[Subject]) -> None:
@@ -84,11 +97,11 @@ def show_list(subjects: list[Subject]) -> None:
         sizes = " ".join(f"{name}={default}" for name, (default, _) in subject.sizes.items())
         needs = f"; needs {', '.join(subject.needs)}" if subject.needs else ""
         group = f"; a row of {subject.group}" if subject.group else ""
-        print(f"{subject.name:<11}{subject.seconds:>4} s  {sizes}{group}{needs}")
-    print(f"{'all':<11}{sum(subject.seconds for subject in subjects):>4} s")
+        print(f"{subject.name:<17}{subject.seconds:>4} s  {sizes}{group}{needs}")
+    print(f"{'all':<17}{sum(subject.seconds for subject in subjects):>4} s")
 
 
-def prepare(subjects: list[Subject], is_run: bool) -> tuple[list[Subject], dict[str, Path]]:
+def prepare(subjects: list[Subject], finished: dict[str, Path], is_run: bool) -> tuple[list[Subject], dict[str, Path]]:
     """Builds the benchmarks. Returns the subjects that can be measured, and the programs."""
     ready = []
     for subject in subjects:
@@ -97,13 +110,13 @@ def prepare(subjects: list[Subject], is_run: bool) -> tuple[list[Subject], dict[
             say(f"{subject.name}: needs {'; '.join(missing)}")
         else:
             ready.append(subject)
-    programs: dict[str, Path] = {}
-    for package in dict.fromkeys(subject.package for subject in ready):
+    programs = dict(finished)
+    for package in dict.fromkeys(package for subject in ready for package in subject.packages if package not in finished):
         try:
             programs |= build.build(package)
         except Failed as error:
             say(str(error))
-            ready = [subject for subject in ready if subject.package != package]
+            ready = [subject for subject in ready if package not in subject.packages]
     return ready, programs
 
 
@@ -197,7 +210,7 @@ def measure_all(subjects: list[Subject], args: argparse.Namespace) -> list[str]:
     root = trial_root(args.trial) if args.trial else build.ROOT
     # A fault in the page shows before the time is spent.
     pages.render(root, SUBJECTS)
-    ready, programs = prepare(subjects, is_run=True)
+    ready, programs = prepare(subjects, dict(args.use), is_run=True)
     LOGS.mkdir(parents=True, exist_ok=True)
     left = [subject.name for subject in subjects]
     try:
@@ -224,13 +237,17 @@ def interrupt(*_: object) -> None:
     raise KeyboardInterrupt
 
 
-def main() -> None:
-    args = arguments()
-    subjects = [subject for name, subject in SUBJECTS.items() if not args.only or name in args.only]
+def handle_signals() -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         # `nohup` stays in force.
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, interrupt)
+
+
+def main() -> None:
+    args = arguments()
+    subjects = [subject for name, subject in SUBJECTS.items() if not args.only or name in args.only]
+    handle_signals()
     if args.list:
         show_list(subjects)
     elif args.render:
@@ -238,7 +255,7 @@ def main() -> None:
     elif args.check:
         check_stored(build.ROOT)
     elif args.build:
-        if prepare(subjects, is_run=False)[0] != subjects:
+        if prepare(subjects, dict(args.use), is_run=False)[0] != subjects:
             raise Failed("not all tables can be measured")
     elif left := measure_all(subjects, args):
         raise Failed(f"some tables keep their old figures. To measure them: benches/measure.py --only {','.join(left)}")

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from .disks import BLKIO
+from .disks import BLKIO, CGROUP2
 from .process import Failed
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -16,6 +16,8 @@ POSTGRES_18 = TARGET / "postgresql18/bin"
 # Debian's Python can load extensions of SQLite.
 PYTHON = "/usr/bin/python3"
 MARIADBD = "/usr/sbin/mariadbd"
+LAST_RELEASE = "6ef6709"
+RELEASE_SOURCES = TARGET / "releases" / LAST_RELEASE
 # The longest time of one build, in seconds.
 LIMIT = 3600
 
@@ -26,6 +28,11 @@ PACKAGES = {
         *["--bins", "--example=quorate_sqlite", "--bench=members", "--bench=backup", "--bench=sealed", "--bench=cold"],
     ],
     "peers": ["--target-dir", str(TARGET / "peers"), "--manifest-path", "benches/peers/Cargo.toml"],
+    "modeldisk": ["--target-dir", str(TARGET / "modeldisk"), "--manifest-path", "benches/modeldisk/Cargo.toml", "--locked"],
+    "release": [
+        *["--target-dir", str(RELEASE_SOURCES / "target"), "--manifest-path", str(RELEASE_SOURCES / "Cargo.toml"), "--locked"],
+        *["--features", "cli,sqlite,mount", "--bins", "--example=quorate_sqlite"],
+    ],
 }
 
 MINIO = f"run `micromamba create -p {TARGET}/servers -c conda-forge minio-server minio-client`"
@@ -33,9 +40,11 @@ MINIO = f"run `micromamba create -p {TARGET}/servers -c conda-forge minio-server
 PROGRAMS = {
     PYTHON: "install python3",
     MARIADBD: "install mariadb-server",
+    "addpart": "install util-linux",
     "fsfreeze": "install util-linux",
     "losetup": "install mount",
     "mc": MINIO,
+    "mdadm": "install mdadm",
     "minio": MINIO,
     "mkfs.btrfs": "install btrfs-progs",
     "mkfs.ext4": "install e2fsprogs",
@@ -43,6 +52,7 @@ PROGRAMS = {
     "setpriv": "install util-linux",
     "sysbench": "install sysbench",
     "unshare": "install util-linux",
+    "wipefs": "install util-linux",
 }
 POSTGRES_SERVERS = list(Path("/usr/lib/postgresql").glob("*/bin/postgres"))
 # Whether each other need is met, and what to say if it is not.
@@ -51,6 +61,8 @@ CONDITIONS = {
     "fuse": (Path("/dev/fuse").exists(), "/dev/fuse"),
     "loop": (Path("/dev/loop-control").exists(), "loop devices"),
     "blkio": ((BLKIO / "cgroup.procs").exists(), f"control groups of version 1 in {BLKIO}"),
+    "cgroup2": ((CGROUP2 / "cgroup.controllers").exists(), f"control groups of version 2 in {CGROUP2}"),
+    "md": (Path("/proc/mdstat").exists(), "md in the kernel (run `modprobe raid1`, or leave `mirror` out of --sides)"),
     "btrfs in the kernel": (Path("/sys/fs/btrfs").exists(), "btrfs in the kernel (run `modprobe btrfs`)"),
     "postgres": (bool(POSTGRES_SERVERS), "a server in /usr/lib/postgresql (install postgresql)"),
     "postgres 18": (
@@ -86,11 +98,35 @@ def build(package: str) -> dict[str, Path]:
     command = ["cargo", "build", "--release", "--message-format=json-render-diagnostics", *PACKAGES[package]]
     variables = os.environ | {"ROCKSDB_LIB_DIR": str(ROCKSDB)}
     try:
+        if package == "release":
+            unpack_release()
         output = subprocess.check_output(command, cwd=ROOT, env=variables, text=True, timeout=LIMIT)
     except (OSError, subprocess.SubprocessError) as error:
         raise Failed(f"the build of {package} failed: {error}") from error
     messages = [json.loads(line) for line in output.splitlines()]
-    return {message["target"]["name"]: Path(message["executable"]) for message in messages if message.get("executable")}
+    programs = {message["target"]["name"]: Path(message["executable"]) for message in messages if message.get("executable")}
+    return {"release": programs["quorate"]} if package == "release" else programs
+
+
+def unpack_release() -> None:
+    """The files get the time of their commit, so Cargo builds them only once."""
+    archive = subprocess.check_output(["git", "archive", LAST_RELEASE], cwd=ROOT, timeout=LIMIT)
+    RELEASE_SOURCES.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", RELEASE_SOURCES], input=archive, timeout=LIMIT, check=True)
+
+
+def finished(directory: Path) -> Path:
+    """The command of a build that the user has made."""
+    command = directory.resolve() / "quorate"
+    if not command.is_file():
+        raise Failed(f"{directory} has no program `quorate`")
+    return command
+
+
+def extension(quorate: Path) -> Path:
+    """The SQLite extension beside the command, or where Cargo puts it."""
+    beside = quorate.with_name("libquorate_sqlite.so")
+    return beside if beside.exists() else quorate.parent / "examples" / beside.name
 
 
 def commit() -> str:

@@ -11,6 +11,8 @@ from pathlib import Path
 from .process import Failed, Runner, until
 
 BLKIO = Path("/sys/fs/cgroup/blkio")
+# Where version 1 is mounted too, version 2 has a directory of its own.
+CGROUP2 = Path("/sys/fs/cgroup/unified" if Path("/sys/fs/cgroup/unified").exists() else "/sys/fs/cgroup")
 # Seconds for each step of cleaning up. They come on top of a table's time limit.
 PATIENCE = 30
 

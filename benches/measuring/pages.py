@@ -4,8 +4,9 @@ import re
 import textwrap
 from pathlib import Path
 
-from . import headline, machine, mirror_tables, results
+from . import headline, machine, mirrors, results
 from .charts import chart
+from .comparison import tables
 from .engines import metric
 from .process import Failed
 from .subject import Subject, Table
@@ -45,12 +46,17 @@ def block(subject: Subject, result: results.Result) -> str:
 
 
 def mirror_blocks(stored: list[results.Result]) -> tuple[str, str]:
-    """The block of the page, and that of the README."""
-    rates, costs = mirror_tables.tables(stored)
-    commands = mirror_tables.commands(stored)
+    """The block of the page, and that of the README. They have the rows whose results are stored."""
+    command = f"benches/measure.py --only {mirrors.GROUP}"
+    if not stored:
+        note = f"No results are stored. `{command}` measures them."
+        return note, note
+    rows = [tables.Row(**result["results"], sizes=result["sizes"]) for result in stored]
+    summary = [markdown(table) for table in tables.summary(rows)]
+    commands = "\n".join(["```sh", command, *(result["command"] for result in stored if "--set" in result["command"]), "```"])
     machines = machine.lines(result["machine"] for result in stored)
-    page = ["\n".join(["```sh", *commands, "```"]), markdown(rates), markdown(costs), paragraph(f"Measured on {machines}")]
-    return "\n\n".join(page), f"{markdown(rates)}\n\n{paragraph(f'Measured by `{commands[0]}` on {machines}')}"
+    page = [commands, *summary, *map(markdown, tables.details(rows)), paragraph(f"Measured on {machines}")]
+    return "\n\n".join(page), "\n\n".join([*summary, paragraph(f"Measured by `{command}` on {machines}")])
 
 
 def filled(path: Path, names: list[str], blocks: dict[str, str]) -> str:
@@ -80,8 +86,8 @@ def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
     if all(name in stored for name in headline.SOURCES):
         table, below = headline.headline(stored)
         readme["headline"] = f"{markdown(table)}\n\n{paragraph(below)}"
-    if rows := [stored[name] for name, subject in subjects.items() if subject.group == mirror_tables.GROUP and name in stored]:
-        blocks[mirror_tables.GROUP], readme[mirror_tables.GROUP] = mirror_blocks(rows)
+    rows = [stored[name] for name, subject in subjects.items() if subject.group == mirrors.GROUP and name in stored]
+    blocks[mirrors.GROUP], readme[mirrors.GROUP] = mirror_blocks(rows)
     groups = list({subject.group for subject in subjects.values() if subject.group})
     alone = [name for name, subject in subjects.items() if not subject.group]
     files = {PAGE: filled(root / PAGE, groups + alone, blocks), README: filled(root / README, [*groups, "headline"], readme)}

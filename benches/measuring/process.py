@@ -69,7 +69,7 @@ class Runner:
 
     def note(self, text: str) -> None:
         with self.log.open("a") as log:
-            log.write(f"# {text}\n")
+            log.write(f"# {self.seconds - self.left():.1f} s: {text}\n")
 
     def failure(self, text: str) -> Failed:
         lines = self.log.read_text(errors="replace").splitlines()[-6:]
@@ -121,11 +121,17 @@ class Runner:
     @contextmanager
     def dialogue(self, *command: object) -> Iterator[Callable[..., Any]]:
         """Runs a program during the block. Yields a function that sends it a list as a line of JSON, and returns its answer."""
+        with self.console(*command) as ask:
+            yield lambda *words: json.loads(ask(json.dumps(words)))
 
-        def call(*words: object) -> Any:
+    @contextmanager
+    def console(self, *command: object) -> Iterator[Callable[[str], str]]:
+        """The same with lines of text."""
+
+        def ask(line: str) -> str:
             ours.settimeout(max(self.left(), 0.001))
             try:
-                ours.sendall(f"{json.dumps(words)}\n".encode())
+                ours.sendall(f"{line}\n".encode())
                 answer = answers.readline()
             except TimeoutError as error:
                 raise self.too_late() from error
@@ -133,12 +139,12 @@ class Runner:
                 answer = b""
             if not answer:
                 raise self.failure("a program ended without an answer")
-            return json.loads(answer)
+            return answer.decode().strip()
 
         ours, theirs = socket.socketpair()
         with ours, theirs, ours.makefile("rb") as answers, self.started(command, theirs.fileno(), {}, theirs.fileno()):
             theirs.close()
-            yield call
+            yield ask
 
     @contextmanager
     def server(self, command: tuple[object, ...], ping: tuple[object, ...], **variables: str) -> Iterator[None]:

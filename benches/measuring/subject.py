@@ -44,10 +44,16 @@ class Subject:
     # Keys of `PROGRAMS` and `CONDITIONS` in build.py.
     needs: tuple[str, ...] = ()
     package: str = "quorate"
+    # Further keys of `PACKAGES` in build.py.
+    more_packages: tuple[str, ...] = ()
     # The table that it shares with other subjects, if it is only a row.
     group: str = ""
     # Results with smaller sizes than these are for `--trial` only.
     least: Sizes = field(default_factory=dict)
+
+    @property
+    def packages(self) -> tuple[str, ...]:
+        return (self.package, *self.more_packages)
 
     def is_named(self, name: str) -> bool:
         return name in (self.name, self.group or self.name)

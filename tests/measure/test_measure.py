@@ -47,7 +47,7 @@ class Measure(unittest.TestCase):
     def measure(self, *subjects, limit=None):
         self.subjects = {name: good(name) for name in "ab"} | {one.name: one for one in subjects}
         with mock.patch.object(measure, "SUBJECTS", self.subjects):
-            left = measure.measure_all(list(subjects), argparse.Namespace(at=self.at, trial=None, set=[], limit=limit))
+            left = measure.measure_all(list(subjects), argparse.Namespace(at=self.at, trial=None, set=[], use=[], limit=limit))
         self.assertEqual(list(self.at.iterdir()), [])
         return left
 

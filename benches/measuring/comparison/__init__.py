@@ -1,0 +1,1 @@
+"""Databases on a volume beside other storage, in interleaved slices of time."""

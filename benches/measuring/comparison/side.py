@@ -1,0 +1,81 @@
+"""The sides of a comparison, and the place where the database of each one runs."""
+
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from .. import build, sides
+from ..subject import Job, Sizes
+from . import file_systems, groups, storage
+from .storage import Storage
+
+BUILDS = ("quorate", "release")
+PEERS = ("mirror", "raid1c3", "standbys", "ext4")
+# The two forms of the side `mirror`, as the tables name them.
+MD = "md RAID 1"
+PERFECT = "modelled mirror"
+MD_NEEDS = ("md", "mdadm")
+
+
+@dataclass(frozen=True)
+class Side:
+    name: str
+    # The command of a build. A peer has none.
+    quorate: Path | None = None
+    # These replace the sizes of the work.
+    sizes: Sizes = field(default_factory=dict)
+
+
+def of_build(name: str, quorate: Path, sizes: Sizes) -> Side:
+    """The last release keeps its default pages for PostgreSQL, too."""
+    return Side(name, quorate, {"page": 16} | sizes if name == "release" else sizes)
+
+
+def mirror_on(kind: Storage) -> Side:
+    """Without md, only modelled disks have a mirror. Elsewhere one plain copy is the nearest to it."""
+    if not build.missing(MD_NEEDS):
+        return Side(MD)
+    return Side(PERFECT if kind is storage.MODELLED else "ext4")
+
+
+class Place:
+    """A side's own disks, file systems and control groups. They last as long as `stack`."""
+
+    def __init__(self, job: Job, stack: ExitStack, side: Side, kind: Storage) -> None:
+        programs = job.programs | ({"quorate": side.quorate} if side.quorate else {})
+        self.job = replace(job, at=job.at / side.name.replace(" ", "-"), programs=programs, sizes=job.sizes | side.sizes)
+        self.job.at.mkdir()
+        self.job.at.chmod(0o755)
+        # A directory that all sides share.
+        self.shared = job.at
+        self.stack = stack
+        self.side = side
+        self.volume = ""
+        if side.name == PERFECT:
+            self.disks = stack.enter_context(storage.modelled(self.job, 1, mirrors=3))
+        else:
+            self.disks = stack.enter_context(kind.disks(self.job, 1 if side.name == "ext4" else 3))
+        self.mounts = self.mount(self.disks.devices)
+        self.servers = stack.enter_context(groups.group())
+        self.clients = stack.enter_context(groups.group())
+
+    def mount(self, devices: list[str]) -> list[Path]:
+        runner = self.job.runner
+        if self.side.name == "raid1c3":
+            return [self.stack.enter_context(file_systems.raid1c3(runner, self.job.at, devices))]
+        if self.side.name == MD:
+            devices = [self.stack.enter_context(file_systems.raid1(runner, devices))]
+        return [self.stack.enter_context(file_systems.ext4(runner, self.job.at, device)) for device in devices]
+
+    def create_volume(self, *options: str) -> str:
+        self.volume = sides.new_volume(self.job, self.mounts, *options)
+        return self.volume
+
+    def sync(self) -> None:
+        self.job.runner.run("sync", "--file-system", *self.mounts)
+
+    def release(self) -> None:
+        """Ends the clients, and lets the servers run at full speed."""
+        self.clients.kill()
+        self.servers.thaw()
+        self.disks.limit(False)
