@@ -36,7 +36,7 @@ LONG: SizePairs = SHORT | {
     "mib": (4096, 1024),
     "share": (4, 1),
     "rewrites": (3.0, 3.0),
-    "patience": (480, 1),
+    "patience": (600, 1),
     "clients": (16, 16),
 }
 ONE_CLIENT: SizePairs = SHORT | {"clients": (1, 1)}
@@ -65,11 +65,13 @@ def on_model(work: Work) -> Work:
 
 
 WORKS = {
+    # With half this redo log the mirror writes nearly twice as much, which would favour quorate.
     "mariacheckpoints": headline(
-        "MariaDB with checkpoints", UNIFORM, {"rows": (500_000, 10_000), "buffers": (256, 32), "redo": (4, 4)}, MARIADB
+        "MariaDB with checkpoints", UNIFORM, {"rows": (500_000, 10_000), "buffers": (256, 32), "redo": (8, 8)}, MARIADB
     ),
+    # PostgreSQL allows no smaller WAL. It writes little log, so the volumes need more of the time.
     "pgcheckpoints": headline(
-        "pgbench with checkpoints", Postgres, PGBENCH | {"scale": (15, 1), "buffers": (32, 4), "wal": (32, 32)}, POSTGRES
+        "pgbench with checkpoints", Postgres, PGBENCH | {"buffers": (21, 4), "wal": (32, 32), "share": (6, 1)}, POSTGRES
     ),
     "mariacold": headline(
         "MariaDB with cold data", UNIFORM, {"rows": (500_000, 60_000), "buffers": (64, 9), "cache": (8, 1), "redo": (48, 8)}, MARIADB
