@@ -54,6 +54,8 @@ pub(super) mod throttle;
 const LEAST_DEAD_ASKED: u64 = 32;
 /// While commits are made the cleaner rests this many times as long as its step took.
 const REST: u32 = 3;
+/// A longer step earns no more rest: a disk has hung, or the process was stopped.
+const TOOK_MAX: Duration = Duration::from_millis(200);
 /// While commits are made the cleaner appends no more if this much log is not durable yet.
 const BESIDE: u64 = 128 << 10;
 /// Cleaning that was put off begins this long after the last commit.
@@ -213,7 +215,7 @@ impl Cleaner {
             reclaim.stuck_at = self.appender.progress();
             self.throttle.set(UNLIMITED);
         }
-        let took = self.core.clock.now().saturating_sub(now);
+        let took = self.core.clock.now().saturating_sub(now).min(TOOK_MAX);
         let rest = match step {
             Ok(CleanerStep::More) if busy => took * REST,
             Ok(CleanerStep::More) => Duration::ZERO,
