@@ -27,7 +27,7 @@ from measuring.subject import Job, Sizes, Table
 USUAL_WORKS = "mariacheckpoints,pgcheckpoints,mariacold,pgbench1,pgbench16,sysbench1,sqlite1,pgload"
 STORAGES = {"images": storage.IMAGES, "modelled": storage.MODELLED}
 # The sizes in which builds may differ.
-OWN_SIZES = ("page", "cache", "buffers")
+OWN_SIZES = ("page", "block", "cache", "buffers")
 # The MiB that a side gets of each real disk. Fast disks write much more in a slice.
 PARTITION_MIB = 8192
 

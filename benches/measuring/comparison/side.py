@@ -27,8 +27,8 @@ class Side:
 
 
 def of_build(name: str, quorate: Path, sizes: Sizes) -> Side:
-    """The last release keeps its default pages for PostgreSQL, too."""
-    return Side(name, quorate, {"page": 16} | sizes if name == "release" else sizes)
+    """The last release has no small blocks, and keeps its default pages for PostgreSQL, too."""
+    return Side(name, quorate, {"page": 16, "block": 4096} | sizes if name == "release" else sizes)
 
 
 def mirror_on(kind: Storage) -> Side:
@@ -68,7 +68,8 @@ class Place:
         return [self.stack.enter_context(file_systems.ext4(runner, self.job.at, device)) for device in devices]
 
     def create_volume(self, *options: str) -> str:
-        self.volume = sides.new_volume(self.job, self.mounts, *options)
+        blocks = ["--small-blocks"] if self.job.sizes["block"] == 512 else []
+        self.volume = sides.new_volume(self.job, self.mounts, *blocks, *options)
         return self.volume
 
     def sync(self) -> None:

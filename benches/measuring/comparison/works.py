@@ -28,7 +28,8 @@ class Work:
     has_standbys: bool = True
 
 
-SHORT: SizePairs = {"rounds": (2, 2), "seconds": (6.0, 0.4), "slice": (0.4, 0.2), "warm": (1.0, 0.1), "mib": (768, 512)}
+BLOCKS: SizePairs = {"block": (512, 512)}
+SHORT: SizePairs = BLOCKS | {"rounds": (2, 2), "seconds": (6.0, 0.4), "slice": (0.4, 0.2), "warm": (1.0, 0.1), "mib": (768, 512)}
 LONG: SizePairs = SHORT | {
     "seconds": (16.0, 0.4),
     "slice": (2.0, 0.2),
@@ -43,7 +44,7 @@ ONE_CLIENT: SizePairs = SHORT | {"clients": (1, 1)}
 MANY_CLIENTS: SizePairs = SHORT | {"clients": (16, 16)}
 PGBENCH: SizePairs = {"scale": (10, 1), "buffers": (512, 64), "wal": (100_000, 100_000), "page": (8, 8)}
 SYSBENCH: SizePairs = {"rows": (200_000, 10_000), "buffers": (128, 32), "redo": (96, 16), "mib": (1024, 512)}
-LOAD: SizePairs = PGBENCH | {"rounds": (4, 2), "mib": (1024, 512)}
+LOAD: SizePairs = BLOCKS | PGBENCH | {"rounds": (4, 2), "mib": (1024, 512)}
 
 DEVICES = ("root", "loop", "cgroup2", "losetup", "mkfs.ext4")
 BTRFS = ("mkfs.btrfs", "btrfs in the kernel")
