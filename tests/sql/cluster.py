@@ -81,6 +81,7 @@ class ClusterCase(Case):
     def setUp(self):
         super().setUp()
         self.ports = {}
+        self.sockets = self.dir / "sockets"
         self.password_file = self.dir / "password.txt"
         self.password_file.write_text(PASSWORD + "\n")
         self.password_file.chmod(0o600)

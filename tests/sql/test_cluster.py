@@ -316,7 +316,7 @@ class Life(ClusterCase):
         as_user = ["nsenter", "--mount", "--target", holder.pid, "setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", program]
         volume = home / "volume"
         run(*as_user, "create", volume)
-        command = [*as_user, *self.command(volume, "postgres", "--reader-port", free_port(), *SMALL)[1:]]
+        command = [*as_user, *self.command(volume, "postgres", "--reader-port", free_port(), "--socket-dir", home, *SMALL)[1:]]
         first = self.spawn(volume, "postgres", command)
         self.assertEqual(first.next_role(), "writer")
         second = self.spawn(volume, "postgres", command)
@@ -327,6 +327,8 @@ class Life(ClusterCase):
         self.assertEqual(second.next_role(), "writer")
         second.replicas(1)
         self.assertEqual(second.sql("SELECT n, pg_is_in_recovery() FROM t", reader=True), "1|t")
+        # The endpoint has the server's account, so it must stay away from the server's socket.
+        self.assertEqual(run(*second.client(), f"-h{home}", "-cSELECT inet_client_addr()", env=second.environment), "127.0.0.1")
         run(*as_user, "cluster", "restart", volume)
 
         run(*as_user, "fork", volume, "trial")
@@ -336,6 +338,7 @@ class Life(ClusterCase):
         reach_origin = f"COPY t TO PROGRAM 'cat && pg_isready -h 127.0.0.1 -p {second.port()}'"
         second.sql(reach_origin)
         self.assertIn("exit code 2", fork.sql(reach_origin, status=3))
+        self.assertIn("exit code 2", fork.sql(reach_origin.replace("127.0.0.1", str(home)), status=3))
         self.stop(second)
         self.assertNotIn(str(Path(second.facts["data"]).parents[1]), Path(f"/proc/{holder.pid}/mounts").read_text())
         self.assertFalse(Path(second.facts["data"]).parents[1].exists())

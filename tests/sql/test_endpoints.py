@@ -76,16 +76,18 @@ class Postgres(Endpoints):
 
     def test_tls_hosts_balance_and_cancel(self):
         self.isolate()
-        self.begin("postgres", "--listen", "0.0.0.0", "--tls-name", REMOTE, readers=2)
+        self.begin("postgres", "--listen", "0.0.0.0", "--tls-name", REMOTE, "--socket-dir", self.sockets, readers=2)
         strict = f"sslmode=verify-full sslrootcert={self.authority()} channel_binding=require"
         facts = "SELECT ssl, inet_client_addr() = '127.0.0.1', pg_is_in_recovery() FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
         for port, is_replica in (self.writer, "f"), (self.reader, "t"):
-            self.assertEqual(psql(conninfo(port, "sslmode=disable"), facts), f"f|t|{is_replica}")
+            self.assertEqual(psql(conninfo(port, "sslmode=disable"), facts), f"f||{is_replica}")
+            self.assertEqual(psql(conninfo(port, host=self.sockets), facts), f"f||{is_replica}")
             self.assertEqual(psql(conninfo(port, strict), facts), f"t|t|{is_replica}")
             self.assertEqual(psql(conninfo(port, strict, REMOTE), facts), f"t|f|{is_replica}")
             self.assertIn("must use TLS", psql(conninfo(port, "sslmode=disable", REMOTE), status=2))
             self.assertIn("does not match host name", psql(conninfo(port, strict, OTHER_REMOTE), status=2))
             self.check_cancel(conninfo(port, "sslmode=disable"))
+            self.check_cancel(conninfo(port, host=self.sockets))
             self.check_cancel(conninfo(port, strict, REMOTE))
 
         self.until_idle()
@@ -99,7 +101,11 @@ class Postgres(Endpoints):
         before = self.certificate(self.writer)
         self.assertEqual(self.certificate(self.reader), before)
         self.serve(self.path)
+        for key, port in ("socket", self.writer), ("reader_socket", self.reader):
+            self.assertEqual(self.server.facts[key], f"{self.sockets}/.s.PGSQL.{port}")
+            self.assertIn(f":{port} and {self.server.facts[key]}, ", run(QUORATE, "cluster", "status", self.path))
         self.kill(self.server)
+        self.assertEqual(psql(conninfo(self.writer, host=self.sockets), facts), "f||f")
         self.assertEqual(psql(conninfo(self.writer, strict, REMOTE)), "1")
         self.assertEqual(self.certificate(self.writer), before)
 
@@ -170,9 +176,9 @@ class Postgres(Endpoints):
 
 
 class Mysql(Endpoints):
-    def check(self, engine, program, no_tls, verify):
+    def check(self, engine, program, no_tls, verify, *more):
         self.isolate()
-        self.begin(engine, "--listen", "0.0.0.0", "--tls-name", REMOTE, "--max-connections", 6, readers=2)
+        self.begin(engine, "--listen", "0.0.0.0", "--tls-name", REMOTE, "--max-connections", 6, *more, readers=2)
         self.assertIn("use --listen", run(QUORATE, "serve", self.path, "--", "--bind-address=0.0.0.0", status=2))
         tls = [f"--ssl-ca={self.authority()}"]
 
@@ -195,6 +201,13 @@ class Mysql(Endpoints):
             said = self.interrupt(command, lambda remote=remote: run(*remote, "-e", sleepers) == "1")
             self.assertIn("Query execution was interrupted", said)
 
+        if path := self.server.facts["socket"]:
+            # Both the client and the endpoint run as root.
+            self.server.sql("ALTER USER root@localhost IDENTIFIED VIA unix_socket")
+            on_socket = [program, "--no-defaults", "-BN", f"--socket={path}", "-e", "SELECT current_user()"]
+            self.assertIn("Access denied", run(*on_socket, "-uroot", status=1))
+            self.assertEqual(run(*on_socket, "-uapp"), "app@%")
+
         # More logins are aborted than the server allows by default.
         for _ in range(120):
             with socket.create_connection((REMOTE, self.writer), PATIENCE) as aborted:
@@ -209,7 +222,7 @@ class Mysql(Endpoints):
         self.assertIn("raise --max-connections", run(*client(self.writer, LOCAL, *tls), "-e", "DO 1", status=1))
 
     def test_mariadb(self):
-        self.check("mariadb", "mariadb", "--skip-ssl", "--ssl-verify-server-cert")
+        self.check("mariadb", "mariadb", "--skip-ssl", "--ssl-verify-server-cert", "--socket-dir", self.sockets)
 
     @pytest.mark.long
     def test_mysql(self):

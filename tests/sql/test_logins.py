@@ -327,21 +327,26 @@ class Logins(ClusterCase):
 
     def test_host_rules_of_postgres(self):
         volume = self.served_volume()
-        server = self.serve(volume, "postgres", "--listen", "0.0.0.0")
+        server = self.serve(volume, "postgres", "--listen", "0.0.0.0", "--socket-dir", self.sockets)
         server.sql("CREATE USER app IN ROLE quorate_token")
         self.lets_in(server, PASSWORD, host=REMOTE)
         self.lets_in(server, self.token(server)[0], host=REMOTE, user="app")
+        self.lets_in(server, self.token(server)[0], host=self.sockets, user="app")
+        as_account = ["setpriv", "--reuid=postgres", "psql", "-w", "-h", self.sockets, "-p", server.port(), "-dpostgres"]
+        self.assertIn("no password supplied", run(*as_account, "-Upostgres", status=2))
+        self.assertIn("pg_hba.conf rejects", run(*as_account, "-Uquorate_admin", status=2))
         socket = ["psql", "-w", "-h", server.sql("SHOW unix_socket_directories"), "-p", server.sql("SHOW port")]
         self.assertIn("Peer authentication failed", run(*socket, "-Uquorate_admin", "postgres", status=2))
 
         rules = Path(server.facts["data"]) / "pg_hba.conf"
-        rules.write_text(f"host all all {REMOTE}/32 reject\nhostssl all all 192.0.2.0/24 trust\n")
+        rules.write_text(f"host all all {REMOTE}/32 reject\nhostssl all all 192.0.2.0/24 trust\nlocal all all trust\n")
         server.send_signal(signal.SIGHUP)
         server.logged("pg_hba.conf, line 2")
         until(lambda: ask("postgres", server.port(), PASSWORD) != "1")
         for _ in range(2):
             self.assertIn("pg_hba.conf rejects", ask("postgres", server.port(), PASSWORD, host=REMOTE))
             self.assertIn("no pg_hba.conf entry", ask("postgres", server.port(), PASSWORD))
+            self.assertIn("no pg_hba.conf entry", ask("postgres", server.port(), PASSWORD, host=self.sockets))
             self.lets_in(server, PASSWORD, host=OTHER_REMOTE)
             self.refuses(server, "", host=OTHER_REMOTE)
             rules.write_text("host all all samenet reject\nhost all all all scram-sha-256\n")

@@ -9,7 +9,7 @@ SERVER = {"--port": "PORT", "--user": "USER", "--bindir": "DIR", "--password-fil
 ALONE = SERVER | {"--at": POINT, "--replica": ""}
 SERVE = SERVER | {"--engine": "ENGINE", "--listen": "127.0.0.1", "--reader-port": "PORT", "--readers": "0|1", "--sleep-after": "1h",
                   "--silent-after": "1m", "--max-connections": "50", "--login-timeout": "2m", "--hold-timeout": "2m",
-                  "--tls-cert": "cert.pem", "--tls-key": "key.pem", "--tls-name": "localhost"}
+                  "--tls-cert": "cert.pem", "--tls-key": "key.pem", "--tls-name": "localhost", "--socket-dir": "s"}
 
 
 def with_files_of(*engines):

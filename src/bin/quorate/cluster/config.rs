@@ -5,7 +5,7 @@ use super::history::NoteStore;
 use super::isolation::Isolation;
 use super::login::password::Password;
 use super::login::served::Logins;
-use super::report::{ClusterStatus, StatusSource};
+use super::report::{ClusterStatus, SocketPaths, StatusSource};
 use super::server::account::Account;
 use super::server::kinds::ServerKind;
 use super::server::launch::ServerRole;
@@ -41,6 +41,7 @@ pub enum ClientAccess {
 pub struct EndpointAccess {
     pub writer: SocketAddr,
     pub reader: Option<SocketAddr>,
+    pub sockets: SocketPaths,
     /// How long new connections wait for a server.
     pub hold_timeout: std::time::Duration,
     pub starter: Box<dyn EndpointStarter>,

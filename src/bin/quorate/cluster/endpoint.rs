@@ -16,10 +16,12 @@ mod postgres;
 mod postgres_packets;
 mod refusal;
 mod routes;
+pub mod socket_files;
 mod sockets;
 mod start;
 #[cfg(test)]
 mod tests;
+mod transport;
 mod visit;
 
 pub use config::{EndpointConfig, EndpointOptions};
@@ -32,19 +34,22 @@ use arc_swap::ArcSwap;
 use certificate::ServerCertificate;
 use parking_lot::Mutex;
 use routes::{EndpointKind, Routes};
-use std::net::{IpAddr, Ipv4Addr, TcpListener};
+use socket_files::ServerSockets;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
+use transport::TransportListener;
 
 /// The shortest time between two warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The sockets of the two endpoints. Other processes may share them.
+/// The listening sockets of the two endpoints. Other processes may share them.
 pub struct EndpointListeners {
-    pub writer: Vec<TcpListener>,
-    pub reader: Vec<TcpListener>,
+    pub writer: Vec<OwnedFd>,
+    pub reader: Vec<OwnedFd>,
 }
 
 /// The running endpoints. Servers are named by their ports on 127.0.0.1.
@@ -61,6 +66,7 @@ struct Proxy {
     config: EndpointConfig,
     certificate: ArcSwap<ServerCertificate>,
     source: Box<dyn Fn(IpAddr) -> Ipv4Addr + Send + Sync>,
+    server_sockets: Box<dyn Fn() -> Option<ServerSockets> + Send + Sync>,
     guard: AccountGuard,
     on_event: Box<dyn Fn(EndpointEvent) + Send + Sync>,
     may_accept: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
@@ -81,12 +87,13 @@ struct ProxyState {
 
 impl Endpoints {
     /// Accepts connections at once, and holds them until there is a writer. `source` chooses the address from which a
-    /// client reaches the servers. `on_event` must not block.
+    /// client reaches the servers, and `server_sockets` are for the clients of 127.0.0.1. `on_event` must not block.
     pub fn start(
         config: &EndpointConfig,
         certificate: &ServerCertificate,
         listeners: EndpointListeners,
         source: impl Fn(IpAddr) -> Ipv4Addr + Send + Sync + 'static,
+        server_sockets: impl Fn() -> Option<ServerSockets> + Send + Sync + 'static,
         guard: AccountGuard,
         on_event: impl Fn(EndpointEvent) + Send + Sync + 'static,
     ) -> Result<Endpoints, ClusterError> {
@@ -95,6 +102,7 @@ impl Endpoints {
             config: config.clone(),
             certificate: ArcSwap::from_pointee(certificate.clone()),
             source: Box::new(source),
+            server_sockets: Box::new(server_sockets),
             guard,
             on_event: Box::new(on_event),
             may_accept: OnceLock::new(),
@@ -107,7 +115,7 @@ impl Endpoints {
         let readers = listeners.reader.into_iter().map(|listener| (EndpointKind::Reader, listener));
         let listeners = {
             let _inside = runtime.enter();
-            let adopt = |(kind, listener)| Ok((kind, sockets::adopt(listener)?));
+            let adopt = |(kind, listener)| Ok((kind, TransportListener::adopt(listener)?));
             writers.chain(readers).map(adopt).collect::<Result<Vec<_>, _>>().map_err(failed)?
         };
         let (stop, stopped) = oneshot::channel();

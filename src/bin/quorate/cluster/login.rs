@@ -4,7 +4,7 @@ pub mod accounts;
 pub mod files;
 pub mod guard;
 mod hba;
-mod host_rules;
+pub mod host_rules;
 mod issuing;
 mod ldap;
 pub mod mysql;

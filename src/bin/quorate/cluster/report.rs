@@ -31,6 +31,7 @@ pub struct ClusterStatus {
     pub wakes: u64,
     pub writer: EndpointStatus,
     pub reader: Option<EndpointStatus>,
+    pub sockets: SocketPaths,
     pub readers: ReaderRange,
     pub replicas: Vec<ReplicaStatus>,
 }
@@ -40,6 +41,13 @@ pub struct EndpointStatus {
     pub address: SocketAddr,
     /// Those that wait for a server count, too.
     pub connections: usize,
+}
+
+/// The Unix sockets of the endpoints.
+#[derive(Clone, Debug, Default)]
+pub struct SocketPaths {
+    pub writer: Option<String>,
+    pub reader: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -116,7 +124,10 @@ impl ReplicaState {
 
 impl ClusterStatus {
     pub fn facts(&self) -> Value {
-        let endpoint = |e: EndpointStatus| json!({ "address": e.address.to_string(), "connections": e.connections });
+        let endpoint = |e: EndpointStatus, socket: &Option<String>| {
+            json!({ "address": e.address.to_string(), "socket": socket,
+                "connections": e.connections })
+        };
         let replica = |r: &ReplicaStatus| {
             json!({ "number": r.number, "state": r.state.name(), "pid": r.pid,
                 "lag_seconds": r.lag.map(|lag| lag.as_secs_f64()), "connections": r.connections, "own_bytes": r.own_bytes })
@@ -133,8 +144,8 @@ impl ClusterStatus {
             "fail_over_trouble": self.fail_over_trouble,
             "crashes": self.crashes,
             "wakes": self.wakes,
-            "writer": endpoint(self.writer),
-            "reader": self.reader.map(endpoint),
+            "writer": endpoint(self.writer, &self.sockets.writer),
+            "reader": self.reader.map(|reader| endpoint(reader, &self.sockets.reader)),
             "readers": self.readers.to_string(),
             "replicas": self.replicas.iter().map(replica).collect::<Vec<_>>(),
         })

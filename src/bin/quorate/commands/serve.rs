@@ -40,6 +40,9 @@ pub struct ServeArguments {
     /// The port of the reader endpoint [default: there is none]
     #[arg(long, value_name = "PORT")]
     reader_port: Option<String>,
+    /// Also give each endpoint a Unix socket in this directory. Not for MySQL [default: only TCP]
+    #[arg(long, value_name = "DIR")]
+    socket_dir: Option<String>,
     /// The number of replicas, up to 15. With a range such as 1..5 it follows the connections [default: 1 with a reader
     /// endpoint]
     #[arg(long, value_name = "COUNT")]

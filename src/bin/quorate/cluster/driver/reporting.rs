@@ -49,6 +49,7 @@ pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterSt
         wakes: 0,
         writer: unused(writer),
         reader: reader.map(unused),
+        sockets: config.endpoints().map(|access| access.sockets.clone()).unwrap_or_default(),
         readers: policy.readers,
         replicas: Vec::new(),
     }

@@ -2,6 +2,7 @@
 
 use super::config::SPARE_CONNECTIONS;
 use super::routes::EndpointKind;
+use super::transport::{Transport, TransportListener};
 use super::visit::ClientVisit;
 use super::{Proxy, mysql, postgres};
 use crate::cluster::server::kinds::Engine;
@@ -9,7 +10,6 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -19,7 +19,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 /// Serves the listeners until the sender of `stopped` is dropped.
-pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TcpListener)>, stopped: oneshot::Receiver<()>) {
+pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TransportListener)>, stopped: oneshot::Receiver<()>) {
     let permits = Arc::new(Semaphore::new((proxy.config.max_connections + SPARE_CONNECTIONS) as usize));
     // Each connection has a receiver until it has a session or is over.
     let logins = watch::Sender::new(());
@@ -42,7 +42,7 @@ pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TcpListener)>,
 async fn listen(
     proxy: Arc<Proxy>,
     endpoint: EndpointKind,
-    listener: TcpListener,
+    listener: TransportListener,
     permits: Arc<Semaphore>,
     logins: watch::Sender<()>,
 ) {
@@ -69,8 +69,8 @@ async fn listen(
 async fn accept(
     proxy: &Arc<Proxy>,
     endpoint: EndpointKind,
-    listener: &TcpListener,
-) -> io::Result<(TcpStream, ClientVisit)> {
+    listener: &TransportListener,
+) -> io::Result<(Transport, ClientVisit)> {
     let mut changes = proxy.changes.subscribe();
     loop {
         let next = std::future::poll_fn(|context| {
@@ -97,8 +97,10 @@ async fn accept(
     }
 }
 
-async fn serve(visit: ClientVisit, client: TcpStream, login: watch::Receiver<()>) {
-    if let Err(e) = client.set_nodelay(true) {
+async fn serve(visit: ClientVisit, client: Transport, login: watch::Receiver<()>) {
+    if let Transport::Tcp(client) = &client
+        && let Err(e) = client.set_nodelay(true)
+    {
         return visit.proxy.warn(format!("the connection of {} cannot be set up: {e}", visit.peer));
     }
     // The boxes keep the state of a login out of the memory of a session.

@@ -1,11 +1,11 @@
 //! The certificate of the endpoints and of the servers behind them, and TLS with it.
 
+use super::transport::Transport;
 use crate::cluster::error::{ClusterError, at_path};
 use std::io::{self, Read};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
-use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -78,12 +78,12 @@ impl ServerCertificate {
     }
 
     /// Begins TLS with a client of PostgreSQL.
-    pub(super) async fn accept(&self, client: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub(super) async fn accept(&self, client: Transport) -> io::Result<TlsStream<Transport>> {
         Ok(self.acceptor.accept(client).await?.into())
     }
 
     /// Begins TLS with a server, which must have this certificate.
-    pub(super) async fn connect(&self, server: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub(super) async fn connect(&self, server: Transport) -> io::Result<TlsStream<Transport>> {
         Ok(self.connector.connect(ServerName::from(Ipv4Addr::LOCALHOST), server).await?.into())
     }
 }

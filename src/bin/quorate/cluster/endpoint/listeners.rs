@@ -1,53 +1,82 @@
 //! The sockets on which the endpoints listen. All `serve` processes of a volume have the same ones, and only the writer
 //! accepts. So while one of them lives, the kernel holds new clients in its backlog, and refuses none.
 //!
-//! Each address has a Unix socket beside it. The process that binds that one binds the address, too. Later ones connect,
-//! and get both sockets. So any process can pass them on, also after the first has died.
+//! Each address has an abstract socket beside it. The process that binds that one binds the address, too. Later ones
+//! connect, and get both sockets. So any process can pass them on, also after the first has died.
 
+use super::socket_files;
+use super::transport::BACKLOG;
 use crate::cluster::error::ClusterError;
 use crate::cluster::local_socket::{self, ACCEPT_PAUSE};
 use crate::context::warn;
 use rustix::event::{PollFd, PollFlags};
+use std::fmt;
+use std::fs::DirBuilder;
 use std::io::{self, ErrorKind, PipeReader, PipeWriter};
 use std::net::{SocketAddr, TcpListener};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::os::unix::net::UnixListener;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// The clients that the kernel holds, unless `net.core.somaxconn` is lower.
-const BACKLOG: i32 = 4096;
 /// The longest wait for the answer of another process.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Other processes may start or end at the same moment, so a failure is tried again for this time.
 const TRYING_MAX: Duration = Duration::from_millis(500);
 const TRY_AGAIN: Duration = Duration::from_millis(20);
 
+#[derive(Clone)]
+pub enum ListenAddress {
+    /// `flag` is the option that chooses the port.
+    Tcp { address: SocketAddr, flag: &'static str },
+    /// The socket of the endpoint with this port.
+    Unix { path: PathBuf, port: u16 },
+}
+
+impl ListenAddress {
+    /// Creates a socket's directory if it is missing. Returns a name that is short enough for the abstract socket.
+    fn prepare(&self) -> io::Result<String> {
+        let ListenAddress::Unix { path, port } = self else { return Ok(self.to_string()) };
+        let directory = path.parent().unwrap_or(Path::new("/"));
+        DirBuilder::new().recursive(true).mode(0o755).create(directory)?;
+        let found = directory.metadata()?;
+        Ok(format!("{:x}.{:x}:{port}", found.dev(), found.ino()))
+    }
+}
+
+impl fmt::Display for ListenAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ListenAddress::Tcp { address, .. } => address.fmt(f),
+            ListenAddress::Unix { path, .. } => path.display().fmt(f),
+        }
+    }
+}
+
 /// A listening socket, which is passed on to the other processes of a volume until this is dropped.
 pub struct SharedListener {
-    pub socket: TcpListener,
-    address: SocketAddr,
-    flag: &'static str,
+    pub socket: OwnedFd,
+    address: ListenAddress,
     _stop: PipeWriter,
 }
 
 impl SharedListener {
     /// The same socket for a fork that has got a new identity.
     pub fn for_volume(&self, volume: &str) -> Result<SharedListener, ClusterError> {
-        listen(volume, self.address, Some(&self.socket), self.flag)
+        listen(volume, &self.address, Some(self.socket.as_fd()))
     }
 }
 
-/// Returns the socket of an address. `passed` is the one that systemd has bound. `flag` is the option that chooses the port.
+/// Returns the socket of an address. `passed` is the one that systemd has bound.
 pub fn listen(
     volume: &str,
-    address: SocketAddr,
-    passed: Option<&TcpListener>,
-    flag: &'static str,
+    address: &ListenAddress,
+    passed: Option<BorrowedFd<'_>>,
 ) -> Result<SharedListener, ClusterError> {
-    let name = format!("quorate-{volume}-{address}");
     let begun = Instant::now();
     let found = loop {
-        match bind_or_fetch(&name, address, passed) {
+        match bind_or_fetch(volume, address, passed) {
             Err(_) if begun.elapsed() < TRYING_MAX => std::thread::sleep(TRY_AGAIN),
             found => break found,
         }
@@ -56,7 +85,7 @@ pub fn listen(
         let own = listener.try_clone()?;
         let (stopped, stop) = io::pipe()?;
         std::thread::Builder::new().name("listeners".into()).spawn(move || pass_on(&source, &own, &stopped))?;
-        Ok(SharedListener { socket: listener, address, flag, _stop: stop })
+        Ok(SharedListener { socket: listener, address: address.clone(), _stop: stop })
     });
     shared.map_err(|e| {
         ClusterError::new(match e.kind() {
@@ -64,16 +93,20 @@ pub fn listen(
                 "{address}: another `quorate serve` has this address, and does not answer; continue or end that process"
             ),
             ErrorKind::AddrNotAvailable => format!("{address}: {e}; name an address of this machine with --listen"),
-            _ => format!("{address}: {e}; choose another port with {flag}"),
+            _ => match address {
+                ListenAddress::Tcp { flag, .. } => format!("{address}: {e}; choose another port with {flag}"),
+                ListenAddress::Unix { .. } => format!("{address}: {e}; choose another directory with --socket-dir"),
+            },
         })
     })
 }
 
 fn bind_or_fetch(
-    name: &str,
-    address: SocketAddr,
-    passed: Option<&TcpListener>,
-) -> io::Result<(UnixListener, TcpListener)> {
+    volume: &str,
+    address: &ListenAddress,
+    passed: Option<BorrowedFd<'_>>,
+) -> io::Result<(UnixListener, OwnedFd)> {
+    let name = &format!("quorate-{volume}-{}", address.prepare()?);
     let source = match local_socket::bind(name) {
         Err(e) if e.kind() == ErrorKind::AddrInUse => return fetch(name),
         source => source?,
@@ -81,14 +114,17 @@ fn bind_or_fetch(
     // All processes wait for it, and only one gets each connection.
     source.set_nonblocking(true)?;
     if let Some(passed) = passed {
-        return Ok((source, passed.try_clone()?));
+        return Ok((source, passed.try_clone_to_owned()?));
     }
-    let listener = TcpListener::bind(address)?;
+    let listener = match address {
+        ListenAddress::Tcp { address, .. } => OwnedFd::from(TcpListener::bind(address)?),
+        ListenAddress::Unix { path, .. } => socket_files::bind(path)?.into(),
+    };
     rustix::net::listen(&listener, BACKLOG)?;
     Ok((source, listener))
 }
 
-fn fetch(name: &str) -> io::Result<(UnixListener, TcpListener)> {
+fn fetch(name: &str) -> io::Result<(UnixListener, OwnedFd)> {
     let other_user = || io::Error::other("a process of another user has this address");
     let stream = local_socket::connect(name, ANSWER_MAX)?;
     if !local_socket::is_trusted(&stream) {
@@ -96,10 +132,10 @@ fn fetch(name: &str) -> io::Result<(UnixListener, TcpListener)> {
     }
     let [source, listener] =
         <[OwnedFd; 2]>::try_from(local_socket::receive_sockets(&stream)?).map_err(|_| other_user())?;
-    Ok((source.into(), listener.into()))
+    Ok((source.into(), listener))
 }
 
-fn pass_on(source: &UnixListener, listener: &TcpListener, stopped: &PipeReader) {
+fn pass_on(source: &UnixListener, listener: &OwnedFd, stopped: &PipeReader) {
     loop {
         let mut both = [PollFd::new(stopped, PollFlags::IN), PollFd::new(source, PollFlags::IN)];
         let waited = rustix::event::poll(&mut both, None).map_err(io::Error::from);

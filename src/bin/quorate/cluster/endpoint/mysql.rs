@@ -1,20 +1,22 @@
 //! The beginning of a connection to MariaDB or MySQL. The server speaks first, and TLS passes through.
+//!
+//! The server is always reached by TCP. On its Unix socket `unix_socket` and `auth_socket` would log a client in as the account
+//! of this process, and accounts for 127.0.0.1 would not match.
 
 use super::mysql_packets::{self as packets, Greeting, HEADER_LEN};
 use super::refusal::LoginRefusal;
 use super::routes::Destination;
 use super::sockets::send;
+use super::transport::Transport;
 use super::visit::{ClientVisit, JoinedSession, ReachedServer, ServerAnswer};
 use crate::cluster::server::kinds::Engine;
 use std::io;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 
 /// Leads a client to a server. Returns none if the connection is over.
-pub async fn open(visit: &ClientVisit, mut client: TcpStream) -> Option<JoinedSession> {
+pub async fn open(visit: &ClientVisit, mut client: Transport) -> Option<JoinedSession> {
     let tells_address = visit.proxy.config.engine == Engine::Mariadb && !visit.is_local();
-    let header =
-        if tells_address { packets::proxy_header(visit.peer, client.local_addr().ok()?) } else { String::new() };
+    let header = if tells_address { packets::proxy_header(visit.peer, client.local_address()?) } else { String::new() };
     let (refusal, number) = match visit.reach(&client, None, |destination| greet(visit, destination, &header)).await {
         Ok(mut server) => match visit.in_time(begin_login(visit, &mut client, &mut server)).await {
             Ok(()) => return Some(JoinedSession { client: Box::new(client), server }),
@@ -53,7 +55,7 @@ async fn greet(visit: &ClientVisit, destination: Destination, header: &str) -> i
 /// Passes the greeting to the client, and its answer to the server if it may log in so.
 async fn begin_login(
     visit: &ClientVisit,
-    client: &mut TcpStream,
+    client: &mut Transport,
     server: &mut ReachedServer,
 ) -> Result<(), LoginRefusal> {
     send(client, &std::mem::take(&mut server.answer)).await?;
@@ -65,7 +67,7 @@ async fn begin_login(
 }
 
 /// Reads a packet with its header. Returns none if it is not the one with this number.
-async fn read_packet(from: &mut TcpStream, number: u8) -> io::Result<Option<Vec<u8>>> {
+async fn read_packet(from: &mut Transport, number: u8) -> io::Result<Option<Vec<u8>>> {
     let mut header = [0; HEADER_LEN];
     from.read_exact(&mut header).await?;
     let Some(len) = packets::payload_len(header, number) else { return Ok(None) };

@@ -8,12 +8,14 @@ use super::postgres_packets::{self as packets, FirstAnswer, FirstPacket, SSL_REQ
 use super::refusal::LoginRefusal;
 use super::routes::{Destination, EndpointKind, REPLICA_PAUSE};
 use super::sockets::{Wire, send};
+use super::transport::Transport;
 use super::visit::{ClientVisit, JoinedSession, ReachedServer, ServerAnswer};
+use crate::cluster::login::host_rules::ADMIN;
 use quorate::backoff::Backoff;
 use std::io;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The most bytes of the first message of TLS.
@@ -29,7 +31,7 @@ enum ClientOpening {
 }
 
 /// Leads a client to a server. Returns none if the connection is over.
-pub async fn open(visit: &ClientVisit, mut client: TcpStream) -> Option<JoinedSession> {
+pub async fn open(visit: &ClientVisit, mut client: Transport) -> Option<JoinedSession> {
     let answer = match visit.in_time(read_opening(&mut client)).await {
         Ok(ClientOpening::Tls { answer }) => answer,
         Ok(ClientOpening::Packet(FirstPacket::Startup, _)) if !visit.is_local() => {
@@ -94,7 +96,7 @@ async fn follow(
     }
 }
 
-async fn read_opening(client: &mut TcpStream) -> Result<ClientOpening, LoginRefusal> {
+async fn read_opening(client: &mut Transport) -> Result<ClientOpening, LoginRefusal> {
     let mut first = [0];
     client.peek(&mut first).await?;
     if first == [TLS_HANDSHAKE] {
@@ -112,7 +114,7 @@ async fn read_opening(client: &mut TcpStream) -> Result<ClientOpening, LoginRefu
 }
 
 /// Leaves the client's hello in the socket. A server cannot check it, because it gets an `SSLRequest` first.
-async fn check_direct_tls(client: &TcpStream) -> Result<(), LoginRefusal> {
+async fn check_direct_tls(client: &Transport) -> Result<(), LoginRefusal> {
     let mut hello = vec![0; HELLO_MAX];
     // The socket stays readable, so no event reports more bytes.
     let mut backoff = Backoff::new(Duration::from_millis(1), Duration::MAX);
@@ -146,7 +148,7 @@ async fn pass_tls(visit: &ClientVisit, destination: Destination, answer: &[u8]) 
     Ok((Box::new(ask_for_tls(visit, destination.port).await?), answer.to_vec()))
 }
 
-async fn ask_for_tls(visit: &ClientVisit, port: u16) -> io::Result<TcpStream> {
+async fn ask_for_tls(visit: &ClientVisit, port: u16) -> io::Result<Transport> {
     let mut server = visit.connect(port).await?;
     send(&mut server, &SSL_REQUEST).await?;
     match server.read_u8().await? {
@@ -164,6 +166,8 @@ async fn start(
 ) -> io::Result<ServerAnswer> {
     let mut server: Box<dyn Wire> = if has_tls {
         Box::new(visit.proxy.certificate.load_full().connect(ask_for_tls(visit, destination.port).await?).await?)
+    } else if let Some(server) = connect_by_socket(visit, destination, packet).await {
+        Box::new(server)
     } else {
         Box::new(visit.connect(destination.port).await?)
     };
@@ -180,6 +184,19 @@ async fn start(
             FirstAnswer::Full | FirstAnswer::ForClient => return Ok((server, answer)),
         }
     }
+}
+
+/// Connects to the server's Unix socket, which has the rules of 127.0.0.1 without TLS. Returns none if the client needs TCP, or
+/// if the socket fails: TCP then works, or reports the cause.
+async fn connect_by_socket(visit: &ClientVisit, destination: Destination, packet: &[u8]) -> Option<Transport> {
+    // Only this role has another rule there. The search does not depend on how the server parses the packet.
+    let names_admin = packet.windows(ADMIN.len()).any(|bytes| bytes == ADMIN.as_bytes());
+    // Such a session is found by its port when it must move to a replica.
+    let is_reader_on_writer = visit.endpoint == EndpointKind::Reader && !destination.is_replica;
+    if visit.peer.ip() != Ipv4Addr::LOCALHOST || names_admin || is_reader_on_writer {
+        return None;
+    }
+    (visit.proxy.server_sockets)()?.connect(destination.port).await.ok().map(Transport::Unix)
 }
 
 /// Sends a cancel request to each server that has sessions of this endpoint. It names a process and its secret key, so

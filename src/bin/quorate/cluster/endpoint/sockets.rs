@@ -1,33 +1,32 @@
 //! The options of sockets, and the copying of bytes between two of them.
 
+use super::transport::Transport;
 use crate::cluster::isolation::Isolation;
 use rustix::net::sockopt;
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsRawFd;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpSocket;
 
-/// The connections that may wait in the kernel for each listener. `net.core.somaxconn` can lower it.
-const BACKLOG: i32 = 4096;
 /// Each direction of a session has a buffer. It grows when a read fills it.
 const BUFFER_MIN: usize = 4 << 10;
 const BUFFER_MAX: usize = 64 << 10;
 
 /// A connection, with or without TLS.
 pub trait Wire: AsyncRead + AsyncWrite + Unpin + Send {
-    fn socket(&self) -> &TcpStream;
+    fn socket(&self) -> &Transport;
 }
 
-impl Wire for TcpStream {
-    fn socket(&self) -> &TcpStream {
+impl Wire for Transport {
+    fn socket(&self) -> &Transport {
         self
     }
 }
 
-impl Wire for tokio_rustls::TlsStream<TcpStream> {
-    fn socket(&self) -> &TcpStream {
+impl Wire for tokio_rustls::TlsStream<Transport> {
+    fn socket(&self) -> &Transport {
         self.get_ref().0
     }
 }
@@ -39,15 +38,8 @@ pub enum ClosedBy {
     Server,
 }
 
-/// Gives a listener to the current runtime.
-pub fn adopt(listener: std::net::TcpListener) -> io::Result<TcpListener> {
-    rustix::net::listen(&listener, BACKLOG)?;
-    listener.set_nonblocking(true)?;
-    TcpListener::from_std(listener)
-}
-
 /// Connects to a server on 127.0.0.1.
-pub async fn connect(isolation: &Isolation, source: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
+pub async fn connect(isolation: &Isolation, source: Ipv4Addr, port: u16) -> io::Result<Transport> {
     let socket = std::net::TcpStream::from(isolation.socket()?);
     socket.set_nonblocking(true)?;
     let socket = TcpSocket::from_std_stream(socket);
@@ -62,7 +54,7 @@ pub async fn connect(isolation: &Isolation, source: Ipv4Addr, port: u16) -> io::
         return Err(ErrorKind::ConnectionRefused.into());
     }
     server.set_nodelay(true)?;
-    Ok(server)
+    Ok(Transport::Tcp(server))
 }
 
 /// A port that `bind` chooses stays taken for a minute after its connection, so short connections would use up all.
@@ -78,19 +70,10 @@ fn choose_port_late(socket: &TcpSocket) -> io::Result<()> {
 }
 
 /// Returns when the peer has closed its side, and reads nothing. If that cannot be watched, it never returns.
-pub async fn hang_up(socket: &TcpStream) {
-    if watch_for_hang_up(socket).await.is_err() {
+pub async fn hang_up(socket: &Transport) {
+    if socket.watch_for_hang_up().await.is_err() {
         std::future::pending().await
     }
-}
-
-async fn watch_for_hang_up(socket: &TcpStream) -> io::Result<()> {
-    // A second descriptor has its own readiness. It can forget bytes that have come, and the first one still knows them.
-    let copy = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
-    while !copy.ready(Interest::READABLE).await?.is_read_closed() {
-        let _ = copy.try_io(Interest::READABLE, || Err::<(), _>(ErrorKind::WouldBlock.into()));
-    }
-    Ok(())
 }
 
 pub async fn send(to: &mut (impl AsyncWrite + Unpin + ?Sized), bytes: &[u8]) -> io::Result<()> {

@@ -2,6 +2,7 @@
 
 use super::authority::AuthorityPlace;
 use super::certificate_files::CertificateFiles;
+use super::socket_files::ServerSockets;
 use super::{EndpointConfig, EndpointListeners, Endpoints};
 use crate::cluster::endpoint_control::{
     ConnectionCounts, EndpointControl, EndpointObserver, EndpointStarter, Keepalive, RoutedPorts,
@@ -13,13 +14,16 @@ use crate::cluster::server::copies::FileOrigin;
 use crate::cluster::server::launch::ServerRole;
 use quorate::Store;
 use std::io;
-use std::net::{IpAddr, TcpListener};
+use std::net::IpAddr;
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 /// Endpoints that have their sockets, and accept nothing yet.
 pub struct BoundEndpoints {
     pub config: EndpointConfig,
     pub listeners: EndpointListeners,
+    /// The addresses on which they listen for TCP.
+    pub addresses: Vec<IpAddr>,
     pub account: Account,
     pub logins: Logins,
 }
@@ -31,12 +35,8 @@ struct StartedEndpoints {
 
 impl EndpointListeners {
     fn try_clone(&self) -> io::Result<EndpointListeners> {
-        let copy = |all: &[TcpListener]| all.iter().map(TcpListener::try_clone).collect::<io::Result<_>>();
+        let copy = |all: &[OwnedFd]| all.iter().map(OwnedFd::try_clone).collect::<io::Result<_>>();
         Ok(EndpointListeners { writer: copy(&self.writer)?, reader: copy(&self.reader)? })
-    }
-
-    fn addresses(&self) -> io::Result<Vec<IpAddr>> {
-        self.writer.iter().chain(&self.reader).map(|listener| Ok(listener.local_addr()?.ip())).collect()
     }
 }
 
@@ -45,15 +45,21 @@ impl EndpointStarter for BoundEndpoints {
         let failed = |e| ClusterError::new(format!("the endpoints cannot start: {e}; raise `ulimit -n`"));
         let is_copy = FileOrigin::of(store, self.config.engine.kind(), ServerRole::Own)? != FileOrigin::Itself;
         let place = AuthorityPlace { store, directories: self.logins.directories(), is_copy };
-        let certificate = self.config.certificate(&place, &self.listeners.addresses().map_err(failed)?)?;
+        let certificate = self.config.certificate(&place, &self.addresses)?;
         let files = certificate.install(&self.account)?;
         let listeners = self.listeners.try_clone().map_err(failed)?;
         let logins = self.logins.clone();
+        let server_sockets = {
+            let logins = logins.clone();
+            let uid = self.account.uid;
+            move || logins.sockets_for_clients(uid).map(|directory| ServerSockets { directory, uid })
+        };
         let endpoints = Endpoints::start(
             &self.config,
             &certificate,
             listeners,
             move |ip| logins.source(ip),
+            server_sockets,
             self.logins.guard().clone(),
             on_event,
         )?;

@@ -5,3 +5,4 @@ mod mocks;
 mod packets;
 mod proxying;
 mod routing;
+mod unix_sockets;

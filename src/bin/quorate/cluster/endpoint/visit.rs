@@ -3,14 +3,14 @@
 use super::refusal::LoginRefusal;
 use super::routes::{Destination, EndpointKind, REPLICA_PAUSE, Route, RoutePreference};
 use super::sockets::{self, ClosedBy, Wire};
+use super::transport::Transport;
 use super::{Proxy, keepalive};
 use crate::cluster::server::kinds::Engine;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::net::TcpStream;
 use tokio::time::{sleep_until, timeout, timeout_at};
 
 /// The time that a client gets to read its error.
@@ -54,7 +54,7 @@ impl ClientVisit {
     }
 
     /// Connects from the address that the server's host rules expect for this client.
-    pub async fn connect(&self, port: u16) -> io::Result<TcpStream> {
+    pub async fn connect(&self, port: u16) -> io::Result<Transport> {
         sockets::connect(&self.proxy.config.isolation, (self.proxy.source)(self.peer.ip()), port).await
     }
 
@@ -67,7 +67,7 @@ impl ClientVisit {
     /// Holds the client until `attempt` succeeds with a server. For `group` see [`RoutePreference`].
     pub async fn reach<F: Future<Output = io::Result<ServerAnswer>>>(
         &self,
-        client: &TcpStream,
+        client: &Transport,
         group: Option<&[u8]>,
         attempt: impl Fn(Destination) -> F,
     ) -> Result<ReachedServer, LoginRefusal> {
@@ -104,7 +104,7 @@ impl ClientVisit {
                     }
                     match answered.unwrap_or_else(|_| Err(io::Error::other("it does not answer"))) {
                         Ok((wire, answer)) => {
-                            self.proxy.state.lock().routes.set_source(self.number, wire.socket().local_addr().ok());
+                            self.proxy.state.lock().routes.set_source(self.number, wire.socket().local_address());
                             if self.proxy.count(|state| state.routes.join(self.number, destination)) {
                                 self.proxy.changes.send_replace(());
                             }
@@ -143,7 +143,7 @@ impl ClientVisit {
     pub async fn relay(&self, session: JoinedSession) {
         let JoinedSession { mut client, server } = session;
         // SAFETY: `client` owns the descriptor, and is dropped only at the end of this function.
-        let socket = unsafe { BorrowedFd::borrow_raw(client.socket().as_raw_fd()) };
+        let socket = unsafe { BorrowedFd::borrow_raw(client.socket().as_fd().as_raw_fd()) };
         tokio::select! {
             biased;
             closer = sockets::relay(&mut *client, server.wire, &server.answer) => if closer == ClosedBy::Server {

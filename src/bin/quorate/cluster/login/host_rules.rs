@@ -3,6 +3,8 @@
 //! The server sees only the address from which an endpoint connects. So each address range of the file gets a source
 //! address of its own, and a client connects from that of the narrowest range that it is in. Two ranges are either
 //! nested or apart. So a rule holds for exactly the sources of the ranges within its own.
+//!
+//! The server's Unix socket stands for 127.0.0.1 without TLS, and gets those rules. The user's `local` rules are left out.
 
 use super::hba::{self, HbaLine, SCRAM};
 use std::net::{IpAddr, Ipv4Addr};
@@ -57,7 +59,11 @@ impl AddressRange {
 /// The ranges that the file has named. None is ever removed, so a source keeps its meaning while servers reload. A
 /// server refuses the source of a range that it has not heard of.
 #[derive(Clone, Default)]
-pub struct Sources(Vec<AddressRange>);
+pub struct Sources {
+    ranges: Vec<AddressRange>,
+    /// A rule could not be given to the Unix socket. This stays set, because a server may still have those rules.
+    needs_tcp: bool,
+}
 
 /// The rules for the server, and how they differ from the user's.
 pub struct HostRules {
@@ -76,8 +82,12 @@ impl Sources {
         around.max_by_key(|(range, _)| range.length).map_or(OTHER_SOURCE, |(_, source)| source)
     }
 
+    pub fn needs_tcp(&self) -> bool {
+        self.needs_tcp
+    }
+
     fn all(&self) -> impl Iterator<Item = (AddressRange, Ipv4Addr)> {
-        self.0.iter().copied().zip((OTHER_SOURCE.to_bits() + 1..).map(Ipv4Addr::from_bits))
+        self.ranges.iter().copied().zip((OTHER_SOURCE.to_bits() + 1..).map(Ipv4Addr::from_bits))
     }
 
     /// The sources of the clients in a range, or without one of all clients.
@@ -97,10 +107,10 @@ impl Sources {
             rules.extend(HostRule::parse(line).map_err(|why| format!("line {number}: {why}"))?);
         }
         for (rule, range) in rules.iter().filter_map(|rule| Some((rule, rule.range?))) {
-            if !self.0.contains(&range) {
-                self.0.push(range);
+            if !self.ranges.contains(&range) {
+                self.ranges.push(range);
             }
-            if self.0.len() > RANGES_MAX {
+            if self.ranges.len() > RANGES_MAX {
                 let number = rule.line.number;
                 return Err(format!(
                     "line {number}: over {RANGES_MAX} address ranges since the start; name fewer, and restart"
@@ -112,7 +122,12 @@ impl Sources {
             text += &format!("local {database} {ADMIN} peer map=quorate\nhost {database} {ADMIN} all reject\n");
         }
         for rule in &rules {
-            text.extend(self.within(rule.range).map(|source| rule.for_source(source, token_port)));
+            text.extend(self.within(rule.range).map(|source| rule.for_source(Some(source), token_port)));
+        }
+        let of_socket = rules.iter().filter(|rule| rule.matches_plain_localhost());
+        self.needs_tcp |= !of_socket.clone().all(HostRule::suits_socket);
+        if !self.needs_tcp {
+            text.extend(of_socket.map(|rule| rule.for_source(None, token_port)));
         }
         let warning = |rule: &HostRule| {
             format!("line {}: `serve` has no login without a secret, and asks for a password instead", rule.line.number)
@@ -160,14 +175,27 @@ impl HostRule {
         self.method == "trust" || self.method == "ident"
     }
 
-    fn for_source(&self, source: Ipv4Addr, token_port: Option<u16>) -> String {
+    fn matches_plain_localhost(&self) -> bool {
+        ["host", "hostnossl", "hostnogssenc"].contains(&&*self.line.word(0))
+            && self.range.is_none_or(|range| range.contains(AddressRange::of(Ipv4Addr::LOCALHOST.into())))
+    }
+
+    /// Whether the method is known to work the same on a Unix socket. GSSAPI needs TCP, and PAM is told the client's host.
+    fn suits_socket(&self) -> bool {
+        self.is_open() || [SCRAM, "md5", "password", "ldap", "reject"].contains(&&*self.method)
+    }
+
+    /// Without a source the rule is for the Unix socket.
+    fn for_source(&self, source: Option<Ipv4Addr>, token_port: Option<u16>) -> String {
         let fields = self.line.fields();
         let options = fields[self.line.method_index() + 1..].iter();
         let options = options.filter(|option| !self.is_open() || option.starts_with("client"));
         let options: String = options.map(|option| format!(" {option}")).collect();
         let number = self.line.number;
+        let kind = if source.is_some() { fields[0] } else { "local" };
+        let address = source.map(|source| format!(" {source}/32")).unwrap_or_default();
         let rule = |users: &str, method: &str| {
-            format!("{} {} {users} {source}/32 {method}{options} # line {number}\n", fields[0], fields[1])
+            format!("{kind} {} {users}{address} {method}{options} # line {number}\n", fields[1])
         };
         let method = if self.is_open() { SCRAM } else { &self.method };
         // A rule cannot ask for two things of a user, so tokens count only where it takes all members.
@@ -208,6 +236,33 @@ mod tests {
             ("a01::", &[8]),
         ] {
             assert_eq!(matched(&sources, &rules, client), lines, "{client}");
+        }
+    }
+
+    fn of_socket(sources: &mut Sources, file: &str) -> Vec<String> {
+        let text = sources.translate(file, Some(9)).unwrap().text;
+        text.lines().skip(4).filter_map(|line| line.strip_prefix("local ")).map(String::from).collect()
+    }
+
+    #[test]
+    fn the_socket_has_the_rules_of_localhost_without_tls() {
+        let file = "local all all peer\nlocal all all trust\nhostssl all all all cert\nhostgssenc all all all gss\n\
+                    host all all ::1/128 md5\nhost all all 10.0.0.0/8 pam\nhostnossl all a 127.0.0.0 255.0.0.0 reject\n\
+                    hostnogssenc db b all ident map=m\nhost all all 127.0.0.1/32 trust";
+        let expected = [
+            "all a reject # line 7",
+            "db b scram-sha-256 # line 8",
+            r#"all +quorate_token ldap ldapserver=127.0.0.1 ldapport=9 ldapprefix="cn=" # line 9"#,
+            "all all scram-sha-256 # line 9",
+        ];
+        assert_eq!(of_socket(&mut Sources::default(), file), expected);
+    }
+
+    #[test]
+    fn a_method_that_needs_tcp_closes_the_socket_for_good() {
+        let mut sources = Sources::default();
+        for file in ["host all a all gss\nhost all all all md5", "host all all all md5"] {
+            assert!(of_socket(&mut sources, file).is_empty() && sources.needs_tcp());
         }
     }
 
@@ -270,8 +325,8 @@ mod tests {
             let mut sources = Sources::default();
             let Ok(rules) = sources.translate(&file, Some(9)) else { continue };
             translated += 1;
-            let is_open = |line: &HbaLine| ["trust", "ident"].contains(&&*line.word(line.method_index()));
-            assert!(!hba::lines(&rules.text).iter().any(is_open), "{file:?}");
+            let is_open = |line: &HbaLine| ["trust", "ident", "peer"].contains(&&*line.word(line.method_index()));
+            assert!(!hba::lines(&rules.text).iter().skip(4).any(is_open), "{file:?}");
             assert_ne!(sources.of_client([10, 0, 0, 1].into()), Ipv4Addr::LOCALHOST);
         }
         assert!(translated > 100);

@@ -144,6 +144,13 @@ impl Logins {
         }
     }
 
+    /// The directory of the servers' Unix sockets, if the endpoints may lead clients there. They may not if they run as the
+    /// servers' account, because that account logs in there without a password.
+    pub fn sockets_for_clients(&self, server_uid: u32) -> Option<PathBuf> {
+        let is_closed = self.0.engine == Engine::Postgres && server_uid != rustix::process::geteuid().as_raw();
+        self.private().ok().filter(|_| is_closed && !self.0.sources.lock().needs_tcp())
+    }
+
     /// The client of a server of the cluster, with the options that log it in as a superuser.
     pub fn client(&self, launch: &Launch, data: &Path) -> Result<Command, ClusterError> {
         if self.0.engine != Engine::Postgres {
@@ -293,4 +300,22 @@ impl Logins {
 pub fn check_rules(account: &Account, file: &Path) -> Result<(), ClusterError> {
     let translated = Sources::default().translate(&hba::from_bytes(&read_as(account, file)?), None);
     translated.map(drop).map_err(|why| ClusterError::new(format!("{}, {why}", file.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_reach_only_the_socket_of_a_postgres_with_another_account() {
+        let own = rustix::process::geteuid().as_raw();
+        for engine in [Engine::Postgres, Engine::Mariadb, Engine::Mysql] {
+            let logins = Logins::new(None, Vec::new(), engine).unwrap();
+            *logins.0.private.lock() = Some("private".into());
+            assert_eq!(logins.sockets_for_clients(own), None);
+            assert_eq!(logins.sockets_for_clients(own + 1).is_some(), engine == Engine::Postgres);
+            logins.0.sources.lock().translate("host all all all pam", None).unwrap();
+            assert_eq!(logins.sockets_for_clients(own + 1), None);
+        }
+    }
 }

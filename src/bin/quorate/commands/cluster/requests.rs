@@ -85,7 +85,10 @@ fn lines(status: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
     let count = |value: &Value, noun| render::count(value.as_u64().unwrap_or(0), noun);
     let process = |pid: &Value| pid.as_u64().map(|pid| format!(", process {pid}")).unwrap_or_default();
-    let endpoint = |e: &Value| format!("{}, {}", text(&e["address"]), count(&e["connections"], "connection"));
+    let socket = |path: &Value| path.as_str().map(|path| format!(" and {path}")).unwrap_or_default();
+    let endpoint = |e: &Value| {
+        format!("{}{}, {}", text(&e["address"]), socket(&e["socket"]), count(&e["connections"], "connection"))
+    };
     let list = |name: &str| status[name].as_array().cloned().unwrap_or_default();
 
     let mut rows = vec![("serve".into(), format!("process {}", status["pid"]))];

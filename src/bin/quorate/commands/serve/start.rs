@@ -5,6 +5,7 @@ mod owner;
 mod plan;
 mod reset;
 mod services;
+mod sockets;
 mod status;
 
 use super::ServeArguments;
@@ -13,10 +14,11 @@ use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, Server
 use crate::cluster::control::MARK;
 use crate::cluster::driver::{ChangeStage, ClusterDriver, DriverEnd, DriverMessage, PendingChange};
 use crate::cluster::endpoint::listeners::SharedListener;
-use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig, EndpointListeners, listeners};
+use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig, EndpointListeners};
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::password::Password;
 use crate::cluster::login::served::Logins;
+use crate::cluster::report::SocketPaths;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::private;
@@ -31,6 +33,7 @@ use crossbeam_channel::{Receiver, Sender};
 use owner::{KnownSettings, ServeOwner};
 use quorate::{Member, MemberInfo, Volume};
 use signal_hook::consts::{SIGCHLD, SIGHUP};
+use sockets::ProcessSockets;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
@@ -164,22 +167,22 @@ fn configure(
     if reader.is_none() && arguments.readers.is_some() && settings.readers() != Some(0..=0) {
         return Err(CliError::usage("replicas need a reader endpoint: add --reader-port"));
     }
-    let mut sockets = Vec::new();
-    let mut open = |number, address, flag| {
-        let shared = listeners::listen(&volume, address, passed.get(number), flag)?;
-        let socket = shared.socket.try_clone().map_err(|e| CliError::new(format!("{address}: {e}; raise `ulimit -n`")));
-        sockets.push(shared);
-        socket
+    let mut sockets =
+        ProcessSockets { volume: &volume, engine, directory: settings.parsed(Setting::SocketDir), shared: Vec::new() };
+    let of_writer = sockets.open(writer, passed.first(), "--port")?;
+    let of_reader =
+        reader.map(|reader| sockets.open(reader, passed.get(1), "--reader-port")).transpose()?.unwrap_or_default();
+    let starter = BoundEndpoints {
+        config: endpoint_config,
+        listeners: EndpointListeners { writer: of_writer.listeners, reader: of_reader.listeners },
+        addresses: [writer].into_iter().chain(reader).map(|address| address.ip()).collect(),
+        account: account.clone(),
+        logins: logins.clone(),
     };
-    let listeners = EndpointListeners {
-        writer: vec![open(0, writer, "--port")?],
-        reader: reader.into_iter().map(|address| open(1, address, "--reader-port")).collect::<Result<_, _>>()?,
-    };
-    let starter =
-        BoundEndpoints { config: endpoint_config, listeners, account: account.clone(), logins: logins.clone() };
     let access = EndpointAccess {
         writer,
         reader,
+        sockets: SocketPaths { writer: of_writer.path, reader: of_reader.path },
         hold_timeout: starter.config.hold_timeout,
         starter: Box::new(starter),
         logins,
@@ -198,7 +201,7 @@ fn configure(
         access: ClientAccess::Endpoints(Box::new(access)),
         owner: Box::new(owner.clone()),
     };
-    Ok(ServeProcess { config: Arc::new(config), owner, volume, sockets })
+    Ok(ServeProcess { config: Arc::new(config), owner, sockets: sockets.shared, volume })
 }
 
 /// A second signal to stop ends the process at once, whatever it waits for. Its servers die with it.

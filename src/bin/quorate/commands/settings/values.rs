@@ -42,6 +42,7 @@ table! {
     Listen, "listen", ip_address, "the IP address of the endpoints";
     Port, "port", port, "the port of the writer endpoint";
     ReaderPort, "reader-port", port, "the port of the reader endpoint";
+    SocketDir, "socket-dir", whole_path, "the directory of the endpoints' Unix sockets";
     Readers, "readers", |text| kept(text, readers), "the number of replicas, or a range such as 1..5";
     ReaderConnections, "reader-connections", count, "within that range there is a replica for so many connections";
     CoolDown, "cool-down", |text| kept(text, parse::time), "replicas are removed when fewer were enough for this time";

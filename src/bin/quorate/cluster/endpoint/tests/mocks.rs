@@ -2,6 +2,7 @@
 
 use super::super::postgres_packets::{self, FirstPacket};
 use super::super::refusal::LoginRefusal;
+use super::super::socket_files::{self, ServerSockets};
 use super::super::{ConnectionCounts, EndpointConfig, EndpointEvent, EndpointListeners, Endpoints, mysql_packets};
 use crate::cluster::endpoint::EndpointOptions;
 use crate::cluster::server::kinds::Engine;
@@ -25,6 +26,8 @@ pub struct TestEndpoints {
     pub events: mpsc::Receiver<EndpointEvent>,
     pub writer: TcpListener,
     pub reader: TcpListener,
+    /// It has the Unix socket `writer`, and those of the servers.
+    pub directory: tempfile::TempDir,
 }
 
 impl TestEndpoints {
@@ -36,13 +39,20 @@ impl TestEndpoints {
         let config = EndpointConfig::new(arguments, engine).unwrap();
         let certificate = super::certificates::any();
         let reader = listener();
-        let listeners =
-            EndpointListeners { writer: vec![writer.try_clone().unwrap()], reader: vec![reader.try_clone().unwrap()] };
+        let directory = tempfile::tempdir().unwrap();
+        let socket = socket_files::bind(&directory.path().join("writer")).unwrap();
+        let listeners = EndpointListeners {
+            writer: vec![writer.try_clone().unwrap().into(), socket.into()],
+            reader: vec![reader.try_clone().unwrap().into()],
+        };
+        let sockets = ServerSockets { directory: directory.path().into(), uid: rustix::process::geteuid().as_raw() };
+        let sockets = move || Some(sockets.clone());
         let (sender, events) = mpsc::channel();
         let on_event = move |event| drop(sender.send(event));
         let handle =
-            Endpoints::start(&config, &certificate, listeners, |_| SOURCE, Default::default(), on_event).unwrap();
-        TestEndpoints { handle, events, writer, reader }
+            Endpoints::start(&config, &certificate, listeners, |_| SOURCE, sockets, Default::default(), on_event)
+                .unwrap();
+        TestEndpoints { handle, events, writer, reader, directory }
     }
 
     /// Waits by the events alone, so it fails if one is missing.
@@ -61,7 +71,7 @@ pub fn connect(listener: &TcpListener, first: &[u8]) -> TcpStream {
     client
 }
 
-pub fn read_bytes<const N: usize>(client: &mut TcpStream) -> [u8; N] {
+pub fn read_bytes<const N: usize>(client: &mut impl Read) -> [u8; N] {
     let mut bytes = [0; N];
     client.read_exact(&mut bytes).unwrap();
     bytes

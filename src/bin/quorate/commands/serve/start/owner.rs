@@ -83,9 +83,14 @@ impl ClusterOwner for ServeOwner {
     fn on_ready(&self, status: &ClusterStatus) {
         let url = self.url();
         let data = status.data.clone().unwrap_or_default().display().to_string();
-        let readers = self.reader.map(|reader| format!(", for readers at {reader}")).unwrap_or_default();
-        let text = format!("{} is ready at {url}{readers}, with its files in {data}", self.kind.name);
-        self.print_role(json!({ "role": "writer", "ready": url, "pid": status.server_pid, "data": data }), &text);
+        let sockets = &status.sockets;
+        let and = |socket: &Option<String>| socket.as_ref().map(|path| format!(" and {path}")).unwrap_or_default();
+        let readers = self.reader.map(|reader| format!(", for readers at {reader}{}", and(&sockets.reader)));
+        let others = and(&sockets.writer) + &readers.unwrap_or_default();
+        let text = format!("{} is ready at {url}{others}, with its files in {data}", self.kind.name);
+        let facts = json!({ "role": "writer", "ready": url, "pid": status.server_pid, "data": data,
+            "socket": sockets.writer, "reader_socket": sockets.reader });
+        self.print_role(facts, &text);
     }
 
     fn on_standby(&self, address: &str) {

@@ -34,6 +34,7 @@ pub fn enter_flags(arguments: &ServeArguments, settings: &mut Settings) -> Resul
         (Setting::Listen, arguments.listen.clone()),
         (Setting::Port, arguments.port.clone()),
         (Setting::ReaderPort, arguments.reader_port.clone()),
+        (Setting::SocketDir, arguments.socket_dir.clone()),
         (Setting::Readers, arguments.readers.clone()),
         (Setting::SleepAfter, arguments.sleep_after.clone()),
         (Setting::User, arguments.user.clone()),
@@ -104,6 +105,14 @@ pub fn addresses(settings: &Settings, engine: Engine) -> (SocketAddr, Option<Soc
 /// Refuses flags that would make a standby listen elsewhere than the writer at `theirs`. They would be stored, so clients
 /// would lose their address at the next fail-over or start.
 pub fn check_standby(stored: &Settings, chosen: &Settings, engine: Engine, theirs: &str) -> Result<(), CliError> {
+    let socket_dir = |settings: &Settings| settings.parsed::<PathBuf>(Setting::SocketDir);
+    if let Some(directory) = socket_dir(stored).filter(|_| socket_dir(stored) != socket_dir(chosen)) {
+        return Err(CliError::usage(format!(
+            "another `quorate serve` has its sockets in {}, and its standby needs the same: leave --socket-dir out, or \
+             change it with `quorate settings` first",
+            directory.display()
+        )));
+    }
     let (writer, reader) = addresses(chosen, engine);
     let (stored_writer, stored_reader) = addresses(stored, engine);
     let (ours, theirs) = match stored_reader.zip(reader) {
