@@ -30,6 +30,8 @@ use std::sync::Arc;
 /// The ports of the endpoints. They lie below those that the kernel gives to connections, so they stay free while no `serve` runs.
 const PORTS: std::ops::Range<u16> = 10000..32000;
 const PORT_TRIES: usize = 100;
+/// It leaves space for a socket's name in an address.
+const SOCKET_DIR_BYTES_MAX: usize = 88;
 
 /// The cluster of one round.
 pub struct TortureCluster {
@@ -37,6 +39,8 @@ pub struct TortureCluster {
     client: PathBuf,
     writer_port: u16,
     reader_port: u16,
+    /// The directory of the endpoints' Unix sockets. MySQL has none, and neither has a test whose path is too long.
+    socket_dir: Option<String>,
     /// The port of a `serve` on a clone, a fork or a restored volume.
     copy_port: u16,
     password: String,
@@ -98,11 +102,13 @@ impl TortureCluster {
         let file = File::options().write(true).create_new(true).mode(0o600).open(&password_file);
         file.and_then(|mut file| file.write_all(password.as_bytes())).map_err(at_path(&password_file))?;
         let port = free_ports()?;
+        let socket_dir = directories.file("sockets").into_os_string().into_string().ok();
         Ok(Arc::new(TortureCluster {
             engine,
             client: find_client(engine)?,
             writer_port: port,
             reader_port: port + 1,
+            socket_dir: socket_dir.filter(|path| engine != Engine::Mysql && path.len() <= SOCKET_DIR_BYTES_MAX),
             copy_port: port + 2,
             password,
             password_file,
@@ -146,6 +152,7 @@ impl TortureRound<'_> {
         let features = self.features();
         let mut settings =
             vec![format!("port={}", cluster.writer_port), format!("reader-port={}", cluster.reader_port)];
+        settings.extend(cluster.socket_dir.iter().map(|path| format!("socket-dir={path}")));
         // Within a range of readers, replicas come and go with the clients' sessions.
         settings.extend(["reader-connections=1", "cool-down=1s", "cache=8MiB"].map(String::from));
         settings.extend(features.sleeps.then(|| "sleep-after=1s".into()));

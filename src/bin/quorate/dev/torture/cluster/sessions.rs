@@ -59,9 +59,9 @@ pub fn answer_of(rows: &SqlRows) -> NodeAnswer {
     }
 }
 
-/// Whether nothing has listened at the port. MariaDB's client gives the number of the error, and often that of EINPROGRESS.
+/// Whether nothing has listened at the address. MariaDB's client gives the number of the error, and often that of EINPROGRESS.
 fn is_refusal(messages: &str) -> bool {
-    messages.contains("Connection refused") || messages.contains("Can't connect to")
+    ["Connection refused", "failed: No such file", "Can't connect to"].iter().any(|text| messages.contains(text))
 }
 
 /// The state that the clients and the round share.
@@ -106,19 +106,25 @@ pub struct LedgerSession {
 
 impl LedgerSession {
     /// Waits until it has logged in.
-    pub fn open(cluster: &TortureCluster, port: u16) -> Result<LedgerSession, String> {
-        let spawned = LedgerSession::spawn(cluster, port);
+    pub fn open(cluster: &TortureCluster, port: u16, prefers_socket: bool) -> Result<LedgerSession, String> {
+        let spawned = LedgerSession::spawn(cluster, port, prefers_socket);
         let mut session = spawned.map_err(|e| format!("{}: {e}", cluster.client.display()))?;
         session.ask("").map(|_| session)
     }
 
-    fn spawn(cluster: &TortureCluster, port: u16) -> io::Result<LedgerSession> {
+    fn spawn(cluster: &TortureCluster, port: u16, prefers_socket: bool) -> io::Result<LedgerSession> {
         let (password, options) = match cluster.engine {
             Engine::Postgres => ("PGPASSWORD", "--no-psqlrc --username=postgres -Aqtw --set=ON_ERROR_STOP=1"),
             _ => ("MYSQL_PWD", "--no-defaults --user=root -BNn --skip-reconnect"),
         };
         let mut command = Command::new(&cluster.client);
-        command.args(options.split(' ')).args(["--host=127.0.0.1", &format!("--port={port}")]);
+        command.args(options.split(' '));
+        command.args(match cluster.socket_dir.as_deref().filter(|_| prefers_socket) {
+            Some(directory) if cluster.engine == Engine::Mariadb => {
+                ["--protocol=socket".into(), format!("--socket={directory}/mariadb.{port}.sock")]
+            }
+            directory => [format!("--host={}", directory.unwrap_or("127.0.0.1")), format!("--port={port}")],
+        });
         // Other variables could name another server, or translate the messages.
         let kept = std::env::vars_os().filter(|(name, _)| name == "PATH" || name == "LD_LIBRARY_PATH");
         command.env_clear().envs(kept).env(password, &cluster.password);
@@ -188,7 +194,7 @@ impl ClusterClient {
     fn keep_session(&mut self) -> Result<(), String> {
         let port = if self.number < WRITERS { self.cluster.writer_port } else { self.cluster.reader_port };
         let begun = self.board.ledger.lock().now();
-        let opened = LedgerSession::open(&self.cluster, port);
+        let opened = LedgerSession::open(&self.cluster, port, self.random.index(2) == 0);
         let mut session = opened.inspect_err(|why| self.cluster.traffic.lock().failed_to_connect(begun, why))?;
         for _ in 0..=self.random.index(SESSION_CALLS_MAX) {
             if self.cluster.traffic.lock().is_idle {

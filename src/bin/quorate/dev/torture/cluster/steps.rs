@@ -23,7 +23,8 @@ impl TortureRound<'_> {
         let cluster = cluster.clone();
         let statements = statements.to_owned();
         // The round may have given up waiting.
-        let ask = move || _ = sender.send(LedgerSession::open(&cluster, port).and_then(|mut s| s.ask(&statements)));
+        let ask =
+            move || _ = sender.send(LedgerSession::open(&cluster, port, false).and_then(|mut s| s.ask(&statements)));
         std::thread::Builder::new().spawn(ask).map_err(|e| CliError::new(format!("cannot start a thread: {e}")))?;
         self.persist("a query", |_| Ok(answer.try_recv().map_err(|_| "it has no answer".into())))
     }
