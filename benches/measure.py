@@ -27,7 +27,7 @@ SUBJECTS = {
     for subject in [
         *[engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER, failures.MEMBERS],
         *[failures.REPAIR, failures.BACKUP, failures.SLOTS, volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
-        *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, *cold.SUBJECTS],
+        *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],
     ]
 }
 LOGS = build.TARGET / "measure"

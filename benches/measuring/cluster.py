@@ -22,7 +22,7 @@ CLIENTS = 16
 RETRY = 0.02
 LOOK = 0.0002
 # The options of pgbench for each kind of work.
-WORKS = {"tpcb-like": (), "select-only": ("-S",)}
+WORKS = {"select-only": ("-S",), "tpcb-like": ()}
 # The label of each list of seconds.
 TIMES = {
     "server": "from a killed server to the next commit, s",
@@ -111,13 +111,21 @@ class Cluster:
             yield ask
 
     def endpoint(self, work: str) -> list[dict[str, float]]:
-        ports = [("endpoint", self.port), ("direct", int(self.sql("SHOW port", self.port)))]
+        """The rates of each round. The order of the ways rotates."""
+        ways = [
+            ("direct", [f"-p{self.sql('SHOW port', self.port)}"]),
+            ("tcp", [f"-p{self.port}"]),
+            ("unix", [f"-p{self.port}", f"-h{self.job.at}"]),
+        ]
 
-        def rate(port: int) -> float:
-            said = self.pgbench(f"-p{port}", "-n", f"-c{CLIENTS}", f"-T{self.job.sizes['seconds']}", *WORKS[work])
+        def rate(address: list[str]) -> float:
+            said = self.pgbench(*address, "-n", f"-c{CLIENTS}", f"-T{self.job.sizes['seconds']}", *WORKS[work])
             return turns.figure(r"tps = ([\d.]+)", said)
 
-        return [{side: rate(port) for side, port in ports[:: -1 if turn % 2 else 1]} for turn in self.rounds]
+        # This fills the caches.
+        rate(ways[0][1])
+        firsts = [turn % len(ways) for turn in self.rounds]
+        return [{way: rate(address) for way, address in ways[first:] + ways[:first]} for first in firsts]
 
     def new_replica(self) -> float:
         self.change("readers=0")
@@ -184,7 +192,6 @@ def measure(job: Job) -> Any:
         cluster.seconds_to("", "CREATE TABLE beat AS SELECT 0 AS n", cluster.port, 0)
         results: dict[str, Any] = {"version": cluster.sql("SHOW server_version", cluster.port).split()[0]}
         results["past"] = [cluster.past(job.sizes["scale"])]
-        results |= {work: cluster.endpoint(work) for work in WORKS}
         with cluster.load("-c4", f"-R{RATE}"):
             results["replica"] = [cluster.new_replica() for _ in rounds]
             count = "SELECT count(*) FROM pgbench_history"
@@ -209,9 +216,6 @@ def show(results: Any, sizes: Sizes) -> Table:
     lag = results["lag"]
     rows = [row(label, results[name]) for name, label in TIMES.items()]
     rows.append(["from a commit until a replica shows it, ms (p50 and p99)", number(lag["p50"] * 1e3), number(lag["p99"] * 1e3)])
-    for work in WORKS:
-        ratios = [one["endpoint"] / one["direct"] for one in results[work]]
-        rows.append(row(f"{work}, {CLIENTS} clients, through the endpoint, ratio to the server's own port", ratios, min))
     for past in results["past"]:
         rows.append(row(f"`--at` on {number(past['bytes'] / 1e6)} MB, to the first answer, s", past["seconds"]))
     text = (
@@ -223,11 +227,45 @@ def show(results: Any, sizes: Sizes) -> Table:
     return Table(text, ["", "median", "worst"], rows)
 
 
+def measure_endpoint(job: Job) -> Any:
+    with ExitStack() as stack:
+        cluster = Cluster(job, stack)
+        cluster.change(f"socket-dir={job.at}")
+        cluster.start_serve()
+        cluster.seconds_to("1", "SELECT 1", cluster.port, 0)
+        cluster.pgbench(f"-p{cluster.port}", "-iq", f"-s{job.sizes['scale']}")
+        cluster.sql("CHECKPOINT", cluster.port)
+        version = cluster.sql("SHOW server_version", cluster.port).split()[0]
+        return {"version": version, **{work: cluster.endpoint(work) for work in WORKS}}
+
+
+def show_endpoint(results: Any, sizes: Sizes) -> Table:
+    def ratio(work: str, way: str) -> str:
+        ratios = [one[way] / one["direct"] for one in results[work]]
+        return f"{median(ratios)} ({number(min(ratios))} to {number(max(ratios))})"
+
+    rows = [[work, median(one["direct"] for one in results[work]), ratio(work, "tcp"), ratio(work, "unix")] for work in WORKS]
+    text = (
+        f"PostgreSQL {results['version']} and pgbench at scale {sizes['scale']}, with {CLIENTS} clients and without TLS. The three "
+        f"ways take turns of {sizes['seconds']} s, in {sizes['rounds']} rounds. Each ratio is to TCP on the server's own port: the "
+        "median of the rounds, and their range."
+    )
+    return Table(text, ["", "direct, transactions a second", "endpoint by TCP", "endpoint by Unix socket"], rows)
+
+
+ENDPOINT = Subject(
+    "endpoint",
+    measure_endpoint,
+    show_endpoint,
+    sizes={"rounds": (9, 1), "seconds": (1, 1), "scale": (7, 1)},
+    seconds=65,
+    needs=("root", "fuse", "postgres"),
+)
 CLUSTER = Subject(
     "cluster",
     measure,
     show,
     sizes={"rounds": (5, 1), "seconds": (3, 1), "scale": (7, 1), "large": (100, 2)},
-    seconds=220,
+    seconds=160,
     needs=("root", "fuse", "postgres"),
 )
