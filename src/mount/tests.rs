@@ -351,7 +351,7 @@ fn temporary_files_show_among_the_stored_ones_and_write_no_log() {
     let before = store.volume().newest().lsn();
     let [first, _] = ["t1_1", "t3_1"].map(|name| files.make((database, name), FILE, b"row").unwrap().number);
     files.allocate(first, 0, 4).unwrap();
-    assert_eq!(files.read(first, 1, 99).unwrap(), b"ow\0");
+    assert_eq!(files.read(first, 1, 99, false).unwrap(), b"ow\0");
     for (from, most, expected) in [("", 9, "t1_1 t2 t3_1"), ("", 1, "t1_1"), ("t1_1", 2, "t1_1 t2"), ("t3", 9, "t3_1")]
     {
         let mut names = Vec::new();

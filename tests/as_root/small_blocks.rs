@@ -29,7 +29,9 @@ fn small_blocks_follow_the_sectors_of_replaced_disks() {
         assert_eq!(volume.health().block_size, 512);
         for (disk, block) in [(&large, 4096), (&small, 512)] {
             // The new disk joins in the middle of one of its sectors.
-            until(|| commit(&volume) == 512 + 4096 - block && (block == 512 || volume.health().tail.0 % 4096 > 0));
+            until(|| {
+                commit(&volume) == 512 + 4096 - block && (block == 512 || !volume.health().tail.0.is_multiple_of(4096))
+            });
             for slot in Slot::ALL {
                 volume.replace(slot, new(disk, &format!("copy-{slot}"))).unwrap();
                 assert!(volume.wait_repaired(PATIENCE));

@@ -588,7 +588,7 @@ mod tests {
         let gap = |slot, from, to| vec![(Slot(slot), Gap { from: Lsn(from), to: Lsn(to) })];
         /// A change, and whether the result is still a valid superblock.
         type Row<'a> = (&'a dyn Fn(&mut Superblock), bool);
-        let rows: [Row<'_>; 27] = [
+        let rows: [Row<'_>; 28] = [
             (&|s| s.number = LIMIT - 1, true),
             (&|s| s.number = LIMIT, false),
             (&|s| s.version = LIMIT, false),

@@ -23,8 +23,6 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The unit in which the log is written.
-
 /// Everything that processes did, against which the invariants are checked.
 #[derive(Clone)]
 pub struct Invariants {

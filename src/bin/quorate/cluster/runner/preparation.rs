@@ -40,7 +40,13 @@ pub struct Preparation<'a> {
 impl Preparation<'_> {
     pub fn run(&self, launch: &mut Launch) -> Result<Option<HeldPort>, ClusterError> {
         let Preparation { config, store, site, is_stopped } = *self;
-        if !launch.create_files(site, config.locale.as_deref(), is_stopped)? && config.locale.is_some() {
+        let is_new = launch.create_files(site, config.locale.as_deref(), is_stopped)?;
+        if is_new && config.kind.engine == Engine::Postgres && store.volume().page_size() > 8 << 10 {
+            note(
+                "the volume's pages are larger than PostgreSQL's: a large database is faster on a volume that is created with `--page-size 8KiB`",
+            );
+        }
+        if !is_new && config.locale.is_some() {
             note("the server's files exist, so --locale changes nothing; CREATE DATABASE takes a locale, too");
         }
         launch.own_files(site)?;
