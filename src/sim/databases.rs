@@ -150,7 +150,7 @@ fn pages_and_a_redo_log_that_are_overwritten_unread_lose_no_change() {
                 drop(store.update(|txn| txn.file(name).map(drop))?);
                 numbers[i] = files.look_up((TOP, name))?.number;
                 files.redo_logs.named(name, numbers[i]);
-                files.allocate(numbers[i], 0, len as u64)?;
+                files.set_len(numbers[i], len as u64)?;
                 model[i] = files.read_as(numbers[i], 0, len, true)?;
             }
             for (file, at, bytes) in unsynced.drain(..) {

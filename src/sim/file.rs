@@ -154,7 +154,11 @@ impl SimFile {
         let (index, from) = locate(offset);
         let frame = self.frames.get(&index).filter(|_| from + len <= FRAME)?;
         let is_there = self.readable(offset, len)? == len;
-        is_there.then(|| (from / BLOCK..(from + len).div_ceil(BLOCK)).map(|block| frame.hash(block)))
+        let hash = move |block: usize| match from.max(block * BLOCK)..(from + len).min((block + 1) * BLOCK) {
+            part if part.len() == BLOCK => frame.hash(block),
+            part => block_hash(frame.bytes.get(part.clone()).unwrap_or(&ZEROS[part])),
+        };
+        is_there.then(|| (from / BLOCK..(from + len).div_ceil(BLOCK)).map(hash))
     }
 
     /// Remembers a superblock that was just written at `offset`, so that it need not be decoded.

@@ -2,7 +2,7 @@
 //! group whose blocks have known hashes is not checked twice.
 
 use crate::base::lsn::Lsn;
-use crate::sim::file::{BLOCK, BlockHash, SimFile};
+use crate::sim::file::{BlockHash, SimFile};
 use std::collections::BTreeMap;
 
 /// The address of a group, its epoch, and the seed of its checksums.
@@ -10,7 +10,7 @@ pub type GroupKey = (Lsn, u64, u32);
 
 /// Results by group, each with the hashes of the blocks that it was computed from.
 pub struct GroupMemo<T> {
-    groups: BTreeMap<GroupKey, Vec<(Vec<BlockHash>, T)>>,
+    groups: BTreeMap<GroupKey, Vec<(usize, Vec<BlockHash>, T)>>,
 }
 
 impl<T> Default for GroupMemo<T> {
@@ -22,17 +22,16 @@ impl<T> Default for GroupMemo<T> {
 impl<T: Clone> GroupMemo<T> {
     /// The result for a group whose blocks equal those at `offset` of the file.
     pub fn get(&self, key: GroupKey, file: &SimFile, offset: u64) -> Option<T> {
-        let is_equal = |(hashes, _): &&(Vec<BlockHash>, T)| {
-            file.hashes(offset, hashes.len() * BLOCK - offset as usize % BLOCK)
-                .is_some_and(|there| there.eq(hashes.iter().copied()))
+        let is_equal = |(len, hashes, _): &&(usize, Vec<BlockHash>, T)| {
+            file.hashes(offset, *len).is_some_and(|there| there.eq(hashes.iter().copied()))
         };
-        self.groups.get(&key)?.iter().find(is_equal).map(|(_, result)| result.clone())
+        self.groups.get(&key)?.iter().find(is_equal).map(|(.., result)| result.clone())
     }
 
     /// Keeps the result for the group of `len` bytes at `offset` of the file.
     pub fn put(&mut self, key: GroupKey, file: &SimFile, offset: u64, len: u64, result: T) {
         if let Some(hashes) = file.hashes(offset, len as usize) {
-            self.groups.entry(key).or_default().push((hashes.collect(), result));
+            self.groups.entry(key).or_default().push((len as usize, hashes.collect(), result));
         }
     }
 }

@@ -173,7 +173,7 @@ impl Sim {
                         return Err(format!("L1: slot {slot} has another group at {at} than the other slots"));
                     }
                 }
-                at = at + first.map_or(format::BLOCK_MIN, |group| group.len);
+                at = at + first.map_or(geometry.group_alignment(), |group| group.len);
             }
         }
         Ok(!later)
@@ -195,7 +195,7 @@ fn group_at(w: &mut Disks, slot: Slot, key: GroupKey) -> Result<VerifiedGroup, S
     if let Some(whole) = w.verified_groups.get(key, file, offset) {
         return Ok(whole);
     }
-    let head = file.peek(offset, format::BLOCK_MIN as usize).ok_or("an unreadable block")?;
+    let head = file.peek(offset, format::SMALL_BLOCK as usize).ok_or("an unreadable block")?;
     let len = group::decode_header(&head, at, seed).map_err(|e| e.to_string())?.len;
     let bytes = file.peek(offset, len as usize).ok_or("an unreadable block")?;
     match group::verify(&bytes, at, seed, |_| ()) {

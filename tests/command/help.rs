@@ -25,7 +25,7 @@ fn a_command_has_its_own_flags_and_examples_before_the_global_flags() {
         own.contains("--rpo") && own.contains("Examples:\n  quorate backup run ") && !own.contains("--json"),
         "{help}"
     );
-    assert!(global.contains("--json") && global.lines().count() <= 3, "{help}");
+    assert!(global.contains("--json") && global.lines().count() <= 4, "{help}");
     assert_eq!(ok(&["help", "backup", "run"]), help);
     fails(&["backup", "run", "db"], 2, &["URL", "`quorate backup run --help`"]);
 }

@@ -623,7 +623,7 @@ mod tests {
             change(&mut s);
             let read = Superblock::decode(&s.to_place().unwrap());
             assert_eq!(s.encode().is_ok(), is_valid, "row {row}");
-            assert_eq!(s.geometry.block(), u64::from(s.geometry.block_size));
+            assert_eq!(s.geometry.group_alignment(), u64::from(s.geometry.block_size));
             assert_eq!(read, if is_valid { Ok(s) } else { Err(SuperFault::Damaged) }, "row {row}");
         }
     }

@@ -58,7 +58,9 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
         Err(e) => e,
         read => return read,
     };
-    let block = if dir.has_small_sectors(name) { format::SMALL_BLOCK } else { format::BLOCK_MIN } as usize;
+    // No read may cover two sectors.
+    let is_small = dir.has_small_sectors(name) || !offset.is_multiple_of(format::BLOCK_MIN);
+    let block = if is_small { format::SMALL_BLOCK } else { format::BLOCK_MIN } as usize;
     // `bad_end` is the end of the last block that could not be read.
     let (mut bytes, mut any_read, mut bad_end) = (Vec::new(), false, 0);
     let fill_up = |bytes: &mut Vec<u8>, to: usize| {

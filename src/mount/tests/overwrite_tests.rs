@@ -103,9 +103,9 @@ fn digests_of_other_states_lose_no_change_after_a_rewind_or_in_a_fork() {
     file.read_pages();
     let before = volume.snapshot("before").unwrap();
     file.write_pages(1);
+    drop(file.files);
     volume.backtrack(before.lsn).unwrap();
     for store in [file.store.scratch_fork(&Options::default().cache_bytes(0)).unwrap(), file.store.clone()] {
-        // The file system of the last state ends here.
         file.files = FileSystem::open(&store, Path::new("/mnt")).unwrap();
         file.store = store;
         file.write_pages(2000);

@@ -157,15 +157,15 @@ fn shortened(
         _ => return None,
     };
     #[cfg(feature = "sim")]
-    head.filter(|_| core.options.checks_overwrites).inspect(|head| assert_same(core, change, *head, &record));
+    head.filter(|_| core.options.checks_overwrites).inspect(|head| assert_same(pages, change, *head, &record));
     Some(Folded { summary: summary.map(Box::new), ..Folded::new(core, packer, over, page, record) })
 }
 
 /// Reads the true page, and panics unless the record does to it what the change does. Simulated faults may fail the read.
 #[cfg(feature = "sim")]
-fn assert_same(core: &WriterCore, change: &MtrChange, head: PageHead, record: &FoldedRecord) {
+fn assert_same(pages: &crate::engine::page::cache::Pages, change: &MtrChange, head: PageHead, record: &FoldedRecord) {
     let patched = |below: PageHead, patch: &Patch| {
-        let mut page = core.reads.pages.read_uncached(change.page, below, Vec::new()).ok()?.to_vec();
+        let mut page = pages.read_uncached(change.page, below, Vec::new()).ok()?.to_vec();
         patch.apply(&mut page);
         Some(page)
     };

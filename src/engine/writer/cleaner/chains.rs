@@ -5,7 +5,7 @@ use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::cleaner::relocation::{Chain, ChainLink};
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::RecordKind;
-use crate::engine::page::cache::PageHead;
+use crate::engine::page::cache::{PageHead, Pages};
 use crate::engine::page::log_reader::{OwnedRecord, ReadPart};
 use crate::engine::writer::shared::WriterCore;
 use crate::error::ReadError;
@@ -22,10 +22,9 @@ pub(super) struct LiveChain {
 
 /// The page is known to have nothing in the extent, without a read. In a mostly dead extent that is true for most
 /// pages.
-pub(super) fn has_left(core: &WriterCore, page: PageId, extent: LogRange) -> bool {
-    let pages = &core.reads.pages;
+pub(super) fn has_left(pages: &Pages, page: PageId, extent: LogRange) -> bool {
     let head = pages.newest(page, || Lsn::MAX);
-    head.is_ok_and(|head| head.is_none_or(|head| clears(core, pages.with_cached_depth(head), extent)))
+    head.is_ok_and(|head| head.is_none_or(|head| clears(pages, pages.with_cached_depth(head), extent)))
 }
 
 /// The part of the page's chain that matters for the extent; none if the page was freed. Records in `part` are not
@@ -45,7 +44,7 @@ pub(super) fn chain(
     if head.lsn >= core.log_buffer.published() {
         return Ok(Some(found));
     }
-    if clears(core, head, extent) {
+    if clears(pages, head, extent) {
         found.chain.image = if head.depth == 0 { head.lsn } else { head.base };
         return Ok(Some(found));
     }
@@ -102,10 +101,9 @@ pub(super) fn chain(
 }
 
 /// It is known without a read that nothing of the page lies in the extent.
-fn clears(core: &WriterCore, head: PageHead, extent: LogRange) -> bool {
+fn clears(pages: &Pages, head: PageHead, extent: LogRange) -> bool {
     let outside = |lsn: Lsn| lsn < extent.from || extent.to <= lsn;
-    let all_steps =
-        || core.reads.pages.known_chain(head.lsn).filter(|chain| chain.steps.len() == usize::from(head.depth));
+    let all_steps = || pages.known_chain(head.lsn).filter(|chain| chain.steps.len() == usize::from(head.depth));
     outside(head.lsn)
         && match head.depth {
             0 => true,

@@ -31,7 +31,9 @@ impl Cleaner {
         drop(engine);
         // While any damage matters the volume is not well, and each attempt would read the whole page table.
         let is_needed = match r.damage {
-            DamageWork::Tried { run, needed_by } => needed_by.is_none_or(|page| !has_left(&self.core, page, run)),
+            DamageWork::Tried { run, needed_by } => {
+                needed_by.is_none_or(|page| !has_left(&self.core.reads.pages, page, run))
+            }
             DamageWork::Open | DamageWork::AboveRedo(_) => false,
         };
         let mut done: Vec<LogRange> = self.timeline.retention().retained.iter().map(|r| r.range).collect();

@@ -339,7 +339,7 @@ impl Relocator {
             if e.seen.len() >= SEEN_MAX {
                 e.seen.clear();
             }
-            if e.seen.insert(page) && !has_left(&self.core, page, e.run) {
+            if e.seen.insert(page) && !has_left(&self.core.reads.pages, page, e.run) {
                 e.pages.push(page);
             }
         }

@@ -46,6 +46,6 @@ impl Relocator {
                 .is_ok_and(|head| head.is_none_or(|head| head.lsn < run.from))
         };
         let all = (leaf * FANOUT..(leaf + 1) * FANOUT).map(PageId);
-        all.filter(|page| !is_older(*page) && !has_left(&self.core, *page, run)).collect()
+        all.filter(|page| !is_older(*page) && !has_left(&self.core.reads.pages, *page, run)).collect()
     }
 }
