@@ -159,6 +159,14 @@ impl Fuse {
         }
     }
 
+    /// The handle and the flags for a file that is opened. InnoDB's threads need not take turns to write the pages of one file.
+    fn open_file(&self, number: u64, flags: i32) -> (u64, FopenFlags) {
+        let (handle, mut flags) = self.cache.open(number, flags);
+        let is_uncached = handle == DIRECT && !flags.contains(FopenFlags::FOPEN_KEEP_CACHE);
+        flags.set(FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES, is_uncached && self.mariadb.is_completed());
+        (handle, flags)
+    }
+
     /// Runs a call that finds or makes a name, and counts the kernel's reference to its inode.
     fn by_name(
         &self,
@@ -346,7 +354,7 @@ impl fuser::Filesystem for Fuse {
     ) {
         let make = |name: Name<'_>| self.files.make(name, [mode, by.uid, by.gid, 0], &[]);
         answer!(self, reply, self.by_name((at, name), make), made => {
-            let (handle, flags) = self.cache.open(number(made.ino), flags);
+            let (handle, flags) = self.open_file(number(made.ino), flags);
             reply.created(&TTL, &made, Generation(0), FileHandle(handle), flags);
         });
     }
@@ -382,7 +390,7 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn open(&self, _: &Request, inode: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
-        let (handle, flags) = self.cache.open(number(inode), flags.0);
+        let (handle, flags) = self.open_file(number(inode), flags.0);
         reply.opened(FileHandle(handle), flags);
     }
 
