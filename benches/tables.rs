@@ -1,12 +1,12 @@
 //! Costs of tables that should not grow with their size: a `len` and a close after many inserts, and idle watches.
 //!
-//! `cargo bench --bench tables -- close [--rows=N] [--value=BYTES] [--ordered=1]`, or `-- watches [--rounds=N]`
+//! `cargo bench --bench tables -- close [--rows=N] [--value=BYTES] [--ordered=1] [--reads=1]`, or `-- watches [--rounds=N]`
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
 #[path = "common/flags.rs"]
 mod flags;
 
-use quorate::{Options, Store, StoreError, Table};
+use quorate::{Options, ReadTxn, Store, StoreError, Table};
 use std::error::Error;
 use std::time::{Duration, Instant};
 
@@ -36,6 +36,16 @@ fn scattered(n: u64) -> u64 {
     (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB)
 }
 
+fn reads(state: &str, txn: &ReadTxn, key: impl Fn(u64) -> u64) -> Result<(), StoreError> {
+    let table = txn.table(ROWS)?;
+    let get = |n| table.get(key(n)).map(|value| assert!(value.is_some()));
+    let range = |n| table.range(key(n)..).take(100).try_for_each(|entry| entry.map(drop));
+    timed(&format!("{state}, 10,000 reads"), || (0..10_000).try_for_each(get))?;
+    timed(&format!("{state}, 200,000 reads of 100 keys"), || (0..200_000).map(|n| n % 100).try_for_each(get))?;
+    timed(&format!("{state}, 2,000 ranges of 100"), || (10_000..12_000).try_for_each(range))?;
+    timed(&format!("{state}, a scan"), || table.iter().try_for_each(|entry| entry.map(drop)))
+}
+
 fn close() -> Result<(), Box<dyn Error>> {
     let rows = flags::number("rows", 10_000_000);
     let words = flags::number("value", 8) / 8;
@@ -53,6 +63,20 @@ fn close() -> Result<(), Box<dyn Error>> {
         }
         Ok::<_, StoreError>(store.volume().sync().wait()?)
     })?;
+    println!("log: {} bytes an insert", store.read()?.lsn().0 / rows);
+    // The merge goes on meanwhile, so the reads are measured later, in this state.
+    let unmerged = (flags::number("reads", 0) == 1).then(|| store.read()).transpose()?;
+    if let Some(unmerged) = unmerged {
+        timed("rest of the merge", || store.wait_freed())?;
+        println!("log: {} bytes an insert", store.read()?.lsn().0 / rows);
+        // The cleaner's time must not count.
+        let mut used = Duration::ZERO;
+        while processor_time() - std::mem::replace(&mut used, processor_time()) > Duration::from_millis(20) {
+            std::thread::sleep(Duration::from_secs(2));
+        }
+        reads("before the merge", &unmerged, |n| key(scattered(n) % rows))?;
+        reads("after the merge", &store.read()?, |n| key(scattered(n) % rows))?;
+    }
     assert_eq!(timed("len", || store.read()?.table(ROWS)?.len())?, rows);
     timed("close", || store.close())?;
     let store = timed("open", || Store::open(dir.path(), &Options::default()))?;

@@ -8,6 +8,7 @@ use crate::error::{HistoryError, ReadError, WriteError};
 use crate::sim::run::Sim;
 use crate::sim::{Others, Stage};
 use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::runs::SortedRun;
 use crate::store::locks::journals::Admission;
 use crate::{Commit, CommitId, Options, ReadTxn, Store, StoreError, Table, Volume, WriteTxn};
 use footprint::{ALL, TxnFootprint};
@@ -363,6 +364,12 @@ fn has_journal(store: &Store) -> Result<bool, StoreError> {
     Ok(TxnSnapshot::new(store.volume().view()).layers()?.is_some())
 }
 
+/// Those of the durable state.
+fn sorted_runs(store: &Store) -> Result<Vec<SortedRun>, StoreError> {
+    let pages = TxnSnapshot::new(store.volume().view());
+    pages.catalogue_of_runs()?.map_or(Ok(Vec::new()), |catalogue| catalogue.all_runs(&pages))
+}
+
 /// The steps of a transaction so far.
 struct Script {
     /// The store as the transaction sees it.
@@ -560,6 +567,7 @@ impl History {
         let found = store.read()?;
         found.verify()?;
         self.count("journals found by a new writer", has_journal(store)?);
+        self.count("sorted runs found by a new writer", !sorted_runs(store)?.is_empty());
         if let Some(state) = &self.rewinding
             && read(&found)? == *state
         {
@@ -779,7 +787,10 @@ impl History {
             }
             6 => self.update(store, clients),
             7 => self.write(store),
-            8 => self.check(&store.read()?),
+            8 => {
+                self.count("reads of merged runs", sorted_runs(store)?.iter().any(|run| run.id.level > 0));
+                self.check(&store.read()?)
+            }
             9 => self.look_back(store),
             10 if self.random.below(2) == 0 => self.rewind(store, clients),
             11 => self.write_exclusive(store),
@@ -803,6 +814,9 @@ fn play(seed: u64, steps: u64, closure_time: Duration) -> (History, u64) {
     let played = stage.play_beside(|volume, others| -> Result<(), Box<dyn Error>> {
         history.recover(&volume)?;
         let store = Store::over(volume)?;
+        if seed.is_multiple_of(2) || seed % 8 == 3 {
+            store.make_runs_eagerly();
+        }
         let lived = history.live(&store, others);
         history.count_buffering(&store, lived.is_err());
         Ok(lived?)
@@ -830,7 +844,9 @@ fn transactions_are_serializable_and_outlive_faults() {
         ("failures during a merge", 1),
         ("journals found by a new writer", 10),
         ("past states", 20),
+        ("reads of merged runs", 2),
         ("rewinds into a journal", 2),
+        ("sorted runs found by a new writer", 3),
         ("steps with two journals", 200),
         ("waits for the merge", 10),
     ];

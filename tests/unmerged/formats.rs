@@ -16,11 +16,11 @@ use std::time::Duration;
 const NUMBERS: Table<u64, &str> = Table::new("numbers");
 
 /// An absolute path stays as it is.
-fn vector(name: impl AsRef<Path>) -> PathBuf {
+pub fn vector(name: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors").join(name)
 }
 
-fn extract(name: impl AsRef<Path>) -> tempfile::TempDir {
+pub fn extract(name: impl AsRef<Path>) -> tempfile::TempDir {
     let dir = common::dir();
     assert!(common::run("tar", &["-xzf", vector(name).to_str().unwrap(), "-C", dir.path().to_str().unwrap()]));
     dir

@@ -36,7 +36,7 @@ fn is_full(store: &Store) {
 }
 
 /// The merge ends by itself, and commits work.
-fn recovers(store: &Store, mut left: Notes) {
+pub fn recovers(store: &Store, mut left: Notes) {
     until(|| stuck(store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());
     assert!(read(&store.read().unwrap()) == left);
     let more = notes(5000..5100, "more", 700);

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// Writes `by` over these bytes in all copies of the log.
-fn replace(at: &Path, bytes: impl AsRef<[u8]>, by: &str) {
+pub fn replace(at: &Path, bytes: impl AsRef<[u8]>, by: &str) {
     // A search in text is fast without optimization, too.
     let text = |bytes: &[u8]| String::from_utf8(bytes.iter().map(|byte| byte & 0x7F).collect()).unwrap();
     let wanted = text(bytes.as_ref());

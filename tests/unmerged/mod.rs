@@ -3,6 +3,7 @@
 mod formats;
 mod full;
 mod lost;
+mod runs;
 
 use crate::common;
 use quorate::{Commit, ConditionKind, Lsn, Options, ReadTxn, Store, Table, Volume};

@@ -17,6 +17,9 @@ fn a_member_sees_each_commit_across_merges_and_hand_overs() {
     let mut watches = [&heirs[0], &heirs[1], &reader].map(|member| (member.watch(NOTES).unwrap(), Notes::new()));
     for turn in 0..3 {
         let store = heirs[turn as usize % 2].wait_writer(PATIENCE).unwrap();
+        if turn > 0 {
+            store.make_runs_eagerly();
+        }
         let last = turn * 30 + 30;
         for number in turn * 30 + 1..=last {
             let lsn = commit_all(&store, number..=number);

@@ -147,6 +147,9 @@ fn writes_until_it_is_killed() {
     let Ok(at) = std::env::var("QUORATE_TEST_NOTES") else { return };
     let write_buffer = std::env::var("QUORATE_TEST_WRITE_BUFFER").unwrap().parse().unwrap();
     let store = Store::open_or_create(Path::new(&at), &options(write_buffer)).unwrap();
+    if write_buffer == SMALL {
+        store.make_runs_eagerly();
+    }
     say("");
     for first in (last_of(&store.read().unwrap()) + 1..).step_by(4) {
         commit_all(&store, first..=first + 3);

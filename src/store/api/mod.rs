@@ -30,6 +30,7 @@ use crate::store::api::open_store::{Handles, OpenStore};
 use crate::store::api::range::Range;
 use crate::store::api::read::{Held, ReadTxn};
 use crate::store::api::write::WriteTxn;
+use crate::store::background::merger::MergeDepth;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::{Catalogue, check_name};
 use crate::store::commit::retries::Retries;
@@ -112,7 +113,8 @@ impl Store {
         // An earlier process may have left something. If the catalogue cannot be read, the merge reports that.
         inner.freeing.free_soon();
         let oldest = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).map(|all| all.first().copied());
-        if !matches!(oldest, Ok(None)) {
+        let has_runs = Catalogue::has_runs(&TxnSnapshot::new(inner.volume.newest()));
+        if !matches!((&oldest, has_runs), (Ok(None), Ok(false))) {
             inner.volume.expect_frees_from(oldest.ok().flatten().map(|journal| journal.made_at));
             inner.merger.merge_soon(&mut inner.locks.lock_newest());
         }
@@ -379,10 +381,16 @@ impl Store {
     /// # Errors
     /// The volume cannot be read or written.
     pub fn wait_freed(&self) -> Result<(), StoreError> {
-        let merged = self.inner.merger.merge_all();
+        let merged = self.inner.merger.merge_all(MergeDepth::IntoTrees);
         self.inner.freeing.lost.search_again();
         while self.inner.freeing.free_some()? {}
         merged
+    }
+
+    /// Lets small tables have sorted runs, for the torture test. It lasts while this store is open.
+    #[doc(hidden)]
+    pub fn make_runs_eagerly(&self) {
+        self.inner.merger.is_eager.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Counts all tables of format 2, for `quorate compact`. A store that earlier releases can still read is left as it is.

@@ -74,6 +74,8 @@ impl ReadTxn {
     pub fn unfreed_pages(&self) -> Result<(bool, Option<u64>), StoreError> {
         let Some(catalogue) = self.snapshot.catalogue()? else { return Ok((false, None)) };
         let oldest = catalogue.journals(&self.snapshot)?.first().map(|journal| journal.number);
+        // A sorted run stands for its journal.
+        let oldest = catalogue.all_runs(&self.snapshot)?.iter().map(|run| run.id.journal).chain(oldest).min();
         Ok((!catalogue.detached(&self.snapshot, 1)?.is_empty(), oldest))
     }
 
@@ -340,6 +342,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     }
 
     /// The number of entries. The store keeps a count, so only the leaves of keys that were written lately are read.
+    /// During many random inserts into a large table these may be half of its keys.
     ///
     /// # Errors
     /// The table cannot be read.

@@ -4,9 +4,11 @@ use crate::base::lsn::PageId;
 use crate::error::ReadError;
 use crate::store::api::read::{Held, ReadTable, ReadTxn};
 use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
 use crate::store::buffer::stored::StoredTable;
 use crate::store::catalogue::TableEntry;
+use crate::store::catalogue::runs::SortedRun;
 use crate::store::collections::ranges;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::{self, Diff, KeySpan};
@@ -152,6 +154,13 @@ impl Comparison {
         let new = self.new.layers()?.unwrap_or_default();
         let mut numbers = BTreeSet::new();
         numbers.extend(old.tables_beyond(&new).chain(new.tables_beyond(&old)));
+        // A run may have lost keys before it was freed.
+        let old_runs = self.old.catalogue_of_runs()?.map_or(Ok(Vec::new()), |old| old.all_runs(&self.old))?;
+        for runs in old_runs.chunk_by(|a, b| a.table == b.table) {
+            if *self.new.runs(runs[0].table)? != *runs {
+                numbers.insert(runs[0].table);
+            }
+        }
         for page in pages.iter() {
             match self.new.read(*page) {
                 // Its parent has changed, too.
@@ -162,9 +171,22 @@ impl Comparison {
         Ok(Some((numbers, catalogue.changed_names(&self.old, &self.new, pages)?)))
     }
 
-    /// The entries in which the trees differ, without the buffered ones.
+    /// The entries in which the trees or the sorted runs differ, without the buffered ones.
     fn of_trees(&mut self, (old, new): TablePair, keys: &KeySpan) -> Result<ChangedEntries, StoreError> {
-        let how = match (old.map(|table| table.tree), new.map(|table| table.tree)) {
+        let old = TableState::new(&self.old, old)?;
+        let new = TableState::new(&self.new, new)?;
+        let mut pairs = BTreeMap::<_, [Option<Tree>; 2]>::new();
+        for (side, state) in [&old, &new].into_iter().enumerate() {
+            pairs.entry(None).or_default()[side] = state.table.map(|table| table.tree);
+            state.runs.iter().for_each(|run| pairs.entry(Some(run.id)).or_default()[side] = Some(run.tree));
+        }
+        let trees = pairs.into_values().map(|[old, new]| Ok((self.of_tree(old, new, keys)?, None)));
+        let trees = trees.collect::<Result<_, StoreError>>()?;
+        Ok(ChangedEntries { buffered: Vec::new(), old, new, trees, of_trees: None })
+    }
+
+    fn of_tree(&mut self, old: Option<Tree>, new: Option<Tree>, keys: &KeySpan) -> Result<How, StoreError> {
+        Ok(match (old, new) {
             (Some(before), Some(after)) if before == after => {
                 let pages = self.pages()?;
                 How::Diff(Diff::within(after, &self.new, pages, keys)?)
@@ -173,10 +195,7 @@ impl Comparison {
                 StateEntries::new(before, &self.old, keys)?,
                 StateEntries::new(after, &self.new, keys)?,
             ])),
-        };
-        let old = TableState::new(&self.old, old)?;
-        let new = TableState::new(&self.new, new)?;
-        Ok(ChangedEntries { buffered: Vec::new(), old, new, how, of_trees: None })
+        })
     }
 
     fn pages(&mut self) -> Result<Arc<BTreeSet<PageId>>, StoreError> {
@@ -193,17 +212,23 @@ struct TableState {
     table: Option<StoredTable>,
     /// They stay in memory until the comparison ends.
     layers: Arc<BufferLayers>,
+    runs: Vec<SortedRun>,
 }
 
 impl TableState {
     fn new(pages: &TxnSnapshot, table: Option<StoredTable>) -> Result<TableState, StoreError> {
-        Ok(TableState { pages: pages.clone(), table, layers: pages.layers()?.unwrap_or_default() })
+        let runs = table.map_or(Ok(Vec::new()), |table| table.runs(pages).map(Cow::into_owned))?;
+        Ok(TableState { pages: pages.clone(), table, runs, layers: pages.layers()?.unwrap_or_default() })
     }
 
     /// A key's value. `in_tree` is the one in the tree, if that is known.
     fn value(&self, key: &[u8], in_tree: Option<Option<Stored>>) -> Result<Option<Stored>, StoreError> {
         let Some(table) = self.table else { return Ok(None) };
-        table.buffered(&self.pages, key)?.or(in_tree).map_or_else(|| table.tree.get(&self.pages, key), Ok)
+        if let Some(value) = table.buffered(&self.pages, key)? {
+            return Ok(value);
+        }
+        let known = runs::get(&self.pages, &self.runs, key)?.map(Some).or(in_tree);
+        known.map_or_else(|| table.tree.get(&self.pages, key), Ok)
     }
 }
 
@@ -227,11 +252,19 @@ fn buffered_keys<'s>(old: &'s TableState, new: &'s TableState, keys: &KeySpan) -
 pub(crate) struct ChangedEntries {
     old: TableState,
     new: TableState,
-    how: How,
+    /// The comparisons of the table's tree and then of each run, with the next key of each once it was found.
+    trees: Vec<(How, Option<diff::ChangedKey>)>,
     /// The next key in which the trees differ, once it was found.
-    of_trees: Option<diff::ChangedKey>,
+    of_trees: Option<TreeChange>,
     /// See [`buffered_keys`]. The highest one comes first.
     buffered: Vec<Vec<u8>>,
+}
+
+/// A key in which a tree or a run differs.
+struct TreeChange {
+    key: Vec<u8>,
+    /// Its older and its newer value in the table's tree, if they are known.
+    in_tree: [Option<Option<Stored>>; 2],
 }
 
 enum How {
@@ -300,19 +333,32 @@ impl ReadTxn {
     }
 }
 
-impl ChangedEntries {
-    fn next_of_trees(&mut self) -> Result<Option<diff::ChangedKey>, StoreError> {
-        let [old, new] = match &mut self.how {
-            How::Diff(diff) => return diff.next(&self.old.pages, &self.new.pages),
+impl How {
+    fn next(&mut self, before: &TxnSnapshot, after: &TxnSnapshot) -> Result<Option<diff::ChangedKey>, StoreError> {
+        let [old, new] = match self {
+            How::Diff(diff) => return diff.next(before, after),
             How::Walk(both) => &mut **both,
         };
         let (a, b) = (old.first.as_ref().map(|e| &e.0), new.first.as_ref().map(|e| &e.0));
         let has_old = b.is_none() || a.is_some() && a <= b;
         let has_new = a.is_none() || b.is_some() && b <= a;
-        let old = if has_old { old.take(&self.old.pages)? } else { None };
-        let new = if has_new { new.take(&self.new.pages)? } else { None };
+        let old = if has_old { old.take(before)? } else { None };
+        let new = if has_new { new.take(after)? } else { None };
         let key = old.as_ref().or(new.as_ref()).map(|entry| entry.0.clone());
         Ok(key.map(|key| diff::ChangedKey { key, old: old.map(|entry| entry.1), new: new.map(|entry| entry.1) }))
+    }
+}
+
+impl ChangedEntries {
+    fn next_of_trees(&mut self) -> Result<Option<TreeChange>, StoreError> {
+        for (how, next) in self.trees.iter_mut().filter(|(_, next)| next.is_none()) {
+            *next = how.next(&self.old.pages, &self.new.pages)?;
+        }
+        let keys = self.trees.iter().enumerate().filter_map(|(at, (_, next))| Some((&next.as_ref()?.key, at)));
+        let Some((_, at)) = keys.min() else { return Ok(None) };
+        let Some(diff::ChangedKey { key, old, new }) = self.trees[at].1.take() else { return Ok(None) };
+        self.trees.iter_mut().for_each(|(_, next)| drop(next.take_if(|change| change.key == key)));
+        Ok(Some(TreeChange { key, in_tree: [old, new].map(|value| (at == 0).then_some(value)) }))
     }
 
     pub fn next(&mut self) -> Result<Option<EncodedChange>, StoreError> {
@@ -323,7 +369,7 @@ impl ChangedEntries {
             let of_trees = self.of_trees.take_if(|change| self.buffered.last().is_none_or(|key| change.key <= *key));
             let buffered = self.buffered.pop_if(|key| of_trees.as_ref().is_none_or(|change| change.key == *key));
             let (key, old, new) = match (of_trees, buffered) {
-                (Some(diff::ChangedKey { key, old, new }), _) => (key, Some(old), Some(new)),
+                (Some(TreeChange { key, in_tree: [old, new] }), _) => (key, old, new),
                 (None, Some(key)) => (key, None, None),
                 (None, None) => return Ok(None),
             };

@@ -34,7 +34,8 @@ pub struct TableStats {
 
 impl<K: Key, V: Value> ReadTable<K, V> {
     /// Counts the entries and the pages of a table, and takes no longer than `time`. Changes that are not committed do not
-    /// count. Entries in the write buffer count, and take no pages of the table yet.
+    /// count. Entries in the write buffer count, and take no pages of the table yet. The pages of its sorted runs count as
+    /// those of the tree.
     ///
     /// The first half of the time is for the pages of the tree, of which only the branches are read. The second half is
     /// for entries and long values, for which the leaves are read.
@@ -60,6 +61,13 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         let Some(table) = self.stored else { return Ok(TableStats { is_complete: true, ..TableStats::default() }) };
         let is_over = |share| begin.elapsed() >= time.mul_f32(share);
         let mut stats = count(&self.pages, table.tree, is_over)?;
+        for tree in table.runs(&self.pages)?.iter().flat_map(|run| [run.tree, run.filters]) {
+            let of_run = count(&self.pages, tree, is_over)?;
+            stats.branch_pages += of_run.branch_pages;
+            stats.leaf_pages += of_run.leaf_pages;
+            stats.bytes += of_run.bytes;
+            stats.is_complete &= of_run.is_complete;
+        }
         match buffered_growth(&self.pages, table, &ALL_KEYS, || is_over(1.0))? {
             Some(growth) => stats.entries = stats.entries.saturating_add_signed(growth),
             None => {

@@ -1,25 +1,31 @@
 //! Puts the entries of the oldest journal into the trees, in order of their keys and in small steps. Then it frees the journal.
+//!
+//! Inserts that would give each leaf of a large table only a few entries go to a new sorted run instead.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::background::free::Freeing;
 use crate::store::background::recount::Recounter;
+use crate::store::background::run_rules::{JournalShare, RunRules};
 use crate::store::background::shrink::Shrinker;
 use crate::store::buffer::filters::MergedKeys;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
 use crate::store::buffer::lost::ListedPages;
+use crate::store::buffer::pace::{self, SPACE_AFTER_SHRINKING};
 use crate::store::buffer::registry::BufferRegistry;
+use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
+use crate::store::catalogue::runs::SortedRunId;
 use crate::store::catalogue::{Catalogue, is_users};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::locks::journals::Journals;
-use crate::store::tree::Stored;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::{KeyChange, TreeEffects};
 use crate::store::tree::pages::ReadPages;
+use crate::store::tree::{Stored, Tree};
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
@@ -42,8 +48,10 @@ const LEFT_MAX: usize = 256 << 10;
 const LEFT_IF_FULL: usize = 64 << 10;
 /// With less space than this the freeing goes first. A step that waits for space would hold it up.
 const SPACE_FOR_STEP: u64 = 1 << 20;
-/// With less than this the shrinking goes on once it has begun, because it removes keys at a gain and a step at a cost.
-const SPACE_AFTER_SHRINKING: u64 = 16 << 20;
+/// So many entries of a table show their usual length, and the share of removals.
+const SAMPLED_ENTRIES: usize = 256;
+/// A step takes no further keys out of sorted runs once it has changed so many bytes of their pages.
+const STEP_RUN_BYTES: usize = 1 << 20;
 
 /// A merge under way.
 pub(crate) struct JournalMerge {
@@ -55,7 +63,13 @@ pub(crate) struct JournalMerge {
     pub made_at: Lsn,
     keys: KeyRun,
     /// The number of keys that are done.
-    done: usize,
+    pub done: usize,
+    rules: RunRules,
+    /// It was begun by a pause or a call, and not by further commits.
+    is_last: bool,
+    /// The table of the last step. If its inserts go to a sorted run, about the number of keys in a step.
+    table: Option<u32>,
+    run_step_keys: Option<usize>,
     /// Those of them that move on to a newer journal, their bytes, and the last reason.
     left: Vec<SortedKey>,
     left_bytes: usize,
@@ -76,19 +90,81 @@ pub(crate) enum MergeStep {
 }
 
 impl JournalMerge {
-    /// The number of the next keys that belong to one table and to at most `most` leaves, and these leaves.
-    fn plan(&self, pages: &TxnSnapshot, most: usize) -> Result<(usize, Vec<PageId>), StoreError> {
+    /// The keys that are left of the next table.
+    fn of_table(&self) -> &[SortedKey] {
         let rest = &self.keys[self.done..];
-        let table = rest[0].table();
-        let of_table = &rest[..rest.partition_point(|key| key.table() == table)];
-        let Some(entry) = self.catalogue.tree_entry(pages, table)? else { return Ok((of_table.len(), Vec::new())) };
-        let keys = &of_table[..of_table.len().min(STEP_KEYS)];
+        &rest[..rest.partition_point(|key| key.table() == rest[0].table())]
+    }
+
+    /// At the first key of a table decides whether its inserts go to a sorted run.
+    fn choose_target(&mut self, volume: &Volume, pages: &TxnSnapshot) -> Result<(), StoreError> {
+        let table = self.keys[self.done].table();
+        if self.table.replace(table) == Some(table) {
+            return Ok(());
+        }
+        self.run_step_keys = None;
+        let counted = self.catalogue.tree_entry(pages, table)?.filter(|entry| entry.entries().is_some());
+        let Some(entry) = counted else { return Ok(()) };
+        let keys = self.of_table();
+        let sample = keys.iter().step_by(keys.len() / SAMPLED_ENTRIES + 1);
+        let sample: Vec<_> = sample.filter_map(|key| self.layer.entry_in_cell(key.cell)).collect();
+        let Some(usual_len) = sample.iter().map(JournalEntry::len).sum::<usize>().checked_div(sample.len()) else {
+            return Ok(());
+        };
+        let journal = self.layer.buffer.journal;
+        let share = JournalShare {
+            journal: journal.number,
+            pages: keys.len() * usual_len / pages.page_size(),
+            removals: sample.iter().filter(|entry| entry.written().is_none()).count() as f64 / sample.len() as f64,
+            is_large: volume.outgrows_cache(),
+            is_last: self.is_last,
+        };
+        let Some(least) = self.rules.leaves_for_run(share, &pages.runs(table)?) else { return Ok(()) };
+        let runs = self.catalogue.all_runs(pages)?;
+        let unmerged = runs.iter().map(|run| run.bytes).fold(self.layer.size().bytes.into(), u64::saturating_add);
+        // As for journals: a merge takes space before it frees any.
+        if volume.has_space_for(4 * unmerged.min(1 << 56))
+            && self.leaves_of(pages, entry.tree, keys, least)?.1.len() >= least
+        {
+            self.run_step_keys = Some(pace::run_step_bytes(journal.limits) / usual_len + 1);
+        }
+        Ok(())
+    }
+
+    /// The number of the next keys that belong to one table and change at most `most` leaves of its tree, and these leaves.
+    fn plan(&self, pages: &TxnSnapshot, most: usize) -> Result<(usize, Vec<PageId>), StoreError> {
+        let of_table = self.of_table();
+        let Some(entry) = self.catalogue.tree_entry(pages, of_table[0].table())? else {
+            return Ok((of_table.len(), Vec::new()));
+        };
+        let keys = &of_table[..of_table.len().min(self.run_step_keys.unwrap_or(STEP_KEYS))];
+        if self.run_step_keys.is_none() {
+            return self.leaves_of(pages, entry.tree, keys, most);
+        }
+        let fetched =
+            keys.chunks(PREFETCHED).inspect(|keys| self.layer.buffer.prefetch_cells(keys.iter().map(|key| key.cell)));
+        let removes =
+            |key: &SortedKey| self.layer.entry_in_cell(key.cell).is_some_and(|entry| entry.kind == JournalKind::Remove);
+        let removals = fetched.flatten().copied().enumerate().filter(|(_, key)| removes(key));
+        let (places, removals): (Vec<usize>, Vec<SortedKey>) = removals.unzip();
+        let (count, leaves) = self.leaves_of(pages, entry.tree, &removals, most)?;
+        Ok((places.get(count).copied().unwrap_or(keys.len()), leaves))
+    }
+
+    /// The number of the first keys that belong to at most `most` leaves, and these leaves.
+    fn leaves_of(
+        &self,
+        pages: &TxnSnapshot,
+        tree: Tree,
+        keys: &[SortedKey],
+        most: usize,
+    ) -> Result<(usize, Vec<PageId>), StoreError> {
         let buffer = &self.layer.buffer;
         let mut count = 0;
         let mut leaves = Vec::new();
         while count < keys.len() && leaves.len() < most {
-            let path = entry.tree.path_to(pages, keys[count].bytes(buffer))?;
-            let is_below = |key: &SortedKey, end: &[u8]| key.order(buffer, head_of(table, end), || end).is_lt();
+            let path = tree.path_to(pages, keys[count].bytes(buffer))?;
+            let is_below = |key: &SortedKey, end: &[u8]| key.order(buffer, head_of(key.table(), end), || end).is_lt();
             count += keys[count..].partition_point(|key| path.end.as_deref().is_none_or(|end| is_below(key, end)));
             leaves.push(path.leaf);
         }
@@ -108,13 +184,19 @@ impl JournalMerge {
         let table = keys[0].table();
         // A table without an entry was removed.
         let Some(entry) = self.catalogue.tree_entry(edit, table)? else { return Ok(count) };
-        let step_bytes = STEP_BYTES.min(self.layer.buffer.journal.limits.bytes as usize / 8).max(1);
+        let journal = self.layer.buffer.journal;
+        let step_bytes = match self.run_step_keys {
+            Some(_) => pace::run_step_bytes(journal.limits),
+            None => STEP_BYTES.min(journal.limits.bytes as usize / 8).max(1),
+        };
+        let runs = self.catalogue.runs(edit, table)?;
+        let mut for_run: Vec<KeyChange<'_>> = Vec::new();
         let mut bytes = 0;
         let mut places = Vec::new();
         let mut changes: Vec<KeyChange<'_>> = Vec::new();
         let mut end = count;
         for (place, key) in keys.iter().enumerate() {
-            if bytes >= step_bytes {
+            if bytes >= step_bytes || !runs.is_empty() && edit.changed_bytes() >= STEP_RUN_BYTES {
                 end = place;
                 break;
             }
@@ -123,6 +205,12 @@ impl JournalMerge {
             }
             let Some(entry) = self.entry(layers, key) else { continue };
             bytes += entry.len();
+            if self.run_step_keys.is_some() && entry.kind == JournalKind::Insert {
+                for_run.push((entry.key, entry.written()));
+                continue;
+            }
+            // If the step ends before this key, the journal still tells its value.
+            runs::remove(edit, &runs, entry.key)?;
             places.push(place);
             changes.push((entry.key, entry.written()));
         }
@@ -131,10 +219,10 @@ impl JournalMerge {
         while done < changes.len() && effects.logged < step_bytes {
             done += entry.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
-        effects.overflow.iter().try_for_each(|(len, root)| self.catalogue.detach_overflow(edit, *len, *root))?;
-        if effects.growth != 0 {
-            self.catalogue.set_tree_entry(edit, table, entry.grown(effects.growth))?;
-        }
+        self.catalogue.note_effects(edit, table, entry, &effects)?;
+        let taken = for_run.partition_point(|(key, _)| changes.get(done).is_none_or(|(left, _)| key < left));
+        let id = SortedRunId { journal: journal.number, level: 0 };
+        runs::append(&self.catalogue, edit, (table, id), &for_run[..taken])?;
         Ok(places.get(done).copied().unwrap_or(end))
     }
 
@@ -202,11 +290,16 @@ impl MergeWorker {
     }
 
     /// Makes one step of the merge. If no journal is closed, it closes the open one if that is older than `before`.
-    pub(super) fn step(&self, work: &mut Option<JournalMerge>, before: Lsn) -> Result<MergeStep, StoreError> {
+    pub(super) fn step(
+        &self,
+        work: &mut Option<JournalMerge>,
+        before: Lsn,
+        rules: RunRules,
+    ) -> Result<MergeStep, StoreError> {
         work.take_if(|merge| merge.mtr.check_timeline().is_err());
         let merge = match work {
             Some(merge) => merge,
-            None => match self.begin_merge(before)? {
+            None => match self.begin_merge(before, rules)? {
                 Some(merge) => work.insert(merge),
                 None => return Ok(MergeStep::Idle),
             },
@@ -358,7 +451,7 @@ impl MergeWorker {
         Ok(())
     }
 
-    fn begin_merge(&self, before: Lsn) -> Result<Option<JournalMerge>, StoreError> {
+    fn begin_merge(&self, before: Lsn, rules: RunRules) -> Result<Option<JournalMerge>, StoreError> {
         if self.locks.lock_newest().journals.is_none() {
             // Journals of an earlier writer are read without the lock, which commits to files need, too.
             let read = TxnSnapshot::new(self.volume.newest()).layers().map(drop);
@@ -392,6 +485,10 @@ impl MergeWorker {
             made_at,
             keys,
             done: 0,
+            rules,
+            is_last: !before.is_none(),
+            table: None,
+            run_step_keys: None,
             left: Vec::new(),
             left_bytes: 0,
             damage: None,
@@ -406,6 +503,7 @@ impl MergeWorker {
         let mut merge_leaves = |merge: &mut JournalMerge, most| {
             let pages = TxnSnapshot::new(self.volume.newest());
             count = 1;
+            merge.choose_target(&self.volume, &pages)?;
             let (planned, leaves) = merge.plan(&pages, most)?;
             count = planned;
             pages.prefetch(&leaves);
@@ -414,7 +512,10 @@ impl MergeWorker {
             self.append_step(merge, planned)
         };
         let merged = match merge_leaves(merge, STEP_LEAVES) {
-            Err(e) if e.is_damage() => merge_leaves(merge, 1),
+            Err(e) if e.is_damage() => {
+                merge.run_step_keys = None;
+                merge_leaves(merge, 1)
+            }
             merged => merged,
         };
         match merged {
@@ -441,7 +542,7 @@ impl MergeWorker {
             self.recounter.count_soon(merge.catalogue, table);
         }
         let must_free = edit.must_free;
-        let filtered = self.worth_filters(&edit);
+        let filtered = self.worth_filters(&edit).filter(|_| merge.run_step_keys.is_none());
         let after = self.volume.appended();
         let mut mtr = edit.finish();
         if must_free {
@@ -456,7 +557,7 @@ impl MergeWorker {
         {
             let buffer = &merge.layer.buffer;
             let keys = first.bytes(buffer).to_vec()..=last.bytes(buffer).to_vec();
-            let merged = MergedKeys { journal: buffer.journal, after, keys };
+            let merged = Some(MergedKeys { journal: buffer.journal, after, keys });
             BufferRegistry::of(&view).filters.add(&view, table, &pages, merged, self.volume.write_buffer_bytes() / 2);
         }
         merge.done += done;
@@ -488,6 +589,7 @@ impl MergeWorker {
             journals.ensure_capacity(&self.volume, (merge.catalogue, &merge.mtr), left.size(), true)?;
         }
         let mut edit = Edit::new(&self.volume, merge.mtr.again());
+        journals.has_runs = Catalogue::has_runs(&edit)?;
         merge.catalogue.remove_journal(&mut edit, &merge.layer.buffer.journal)?;
         edit.mtr().detaches();
         let commit = journals.append(edit.finish(), self.volume.page_size(), &left).map_err(of_commit)?;

@@ -1,4 +1,4 @@
-//! When journals are merged, and by which thread. A store has a thread for that as long as it has a journal.
+//! When journals and sorted runs are merged, and by which thread. A store has a thread for that as long as it has any.
 
 use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
@@ -9,6 +9,8 @@ use crate::health::condition::ConditionKind;
 use crate::store::background::free::Freeing;
 use crate::store::background::lifetime::{Lifetime, Unpinned};
 use crate::store::background::merge::{JournalMerge, MergeStep, MergeWorker};
+use crate::store::background::run_merge::RunMerger;
+use crate::store::background::run_rules::RunRules;
 use crate::store::background::trouble::{JournalsLeft, MergeTrouble};
 use crate::store::buffer::pace::{AGE_MAX, IDLE};
 use crate::store::error::StoreError;
@@ -28,6 +30,38 @@ const AFTER_FULL_MAX: Duration = Duration::from_secs(4);
 /// A commit that waits for the merge checks again after this time, also without news.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How far a caller needs the entries to go.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MergeDepth {
+    /// They may stay in sorted runs.
+    OutOfJournals,
+    IntoTrees,
+}
+
+/// The merges under way.
+struct MergeWork {
+    journal: Option<JournalMerge>,
+    runs: RunMerger,
+}
+
+impl MergeWork {
+    /// Journals go first, as long as the merges of runs keep up with them. A close leaves the runs to the next writer.
+    fn step(&mut self, merger: &Merger, before: Lsn, depth: MergeDepth) -> Result<MergeStep, StoreError> {
+        let MergeWork { journal, runs } = self;
+        runs.rules = if merger.is_eager.load(Ordering::Relaxed) { RunRules::EAGER } else { RunRules::USUAL };
+        let with_runs = before.is_none() && merger.is_left.get().is_none();
+        if with_runs && runs.is_behind() && runs.step(before)? {
+            return Ok(MergeStep::Moved);
+        }
+        let done = journal.as_ref().map_or(0, |merge| merge.done);
+        let is_newer = journal.as_ref().is_some_and(|merge| !before.is_none() && merge.made_at >= before);
+        let step = if is_newer { MergeStep::Idle } else { merger.worker.step(journal, before, runs.rules)? };
+        runs.owe(journal.as_ref().filter(|_| with_runs).map_or(0, |merge| merge.done.saturating_sub(done)));
+        let goes_on = matches!(step, MergeStep::Idle) && (with_runs || depth == MergeDepth::IntoTrees);
+        Ok(if goes_on && runs.step(before)? { MergeStep::Moved } else { step })
+    }
+}
+
 /// Decides when journals are merged, and reports a merge that is stuck.
 pub(crate) struct Merger {
     volume: Volume,
@@ -35,10 +69,12 @@ pub(crate) struct Merger {
     lifetime: Arc<Lifetime>,
     freeing: Arc<Freeing>,
     worker: MergeWorker,
+    /// Small tables get sorted runs, too.
+    pub is_eager: AtomicBool,
     /// Tells commits that the merge has moved, or is stuck.
     moved: Condvar,
     /// It is held for a step, and taken before the lock of the trees.
-    work: Mutex<Option<JournalMerge>>,
+    work: Mutex<MergeWork>,
     sleeper: Arc<Parked>,
     /// Disconnected when the thread has ended.
     ended: Mutex<Option<Receiver<()>>>,
@@ -62,14 +98,16 @@ impl Merger {
         freeing: Arc<Freeing>,
         worker: MergeWorker,
     ) -> Merger {
+        let runs = RunMerger::new(volume.clone(), locks.clone(), freeing.clone(), worker.shrinker.clone());
         Merger {
             volume,
             locks,
             lifetime,
             freeing,
             worker,
+            is_eager: AtomicBool::default(),
             moved: Condvar::new(),
-            work: Mutex::default(),
+            work: Mutex::new(MergeWork { journal: None, runs }),
             sleeper: Arc::new(Parked::new()),
             ended: Mutex::default(),
             trouble: Mutex::default(),
@@ -108,18 +146,17 @@ impl Merger {
         self.ended.lock().take()
     }
 
-    /// Makes one step of the merge of the journals that are older than `before`, or with `Lsn::NONE` of all that are closed.
-    /// Returns whether there was any. The caller has no lock.
+    /// Makes one step of the merge of the journals that are older than `before`, or with `Lsn::NONE` of all that are closed and
+    /// of the runs that are due. Returns whether there was any. The caller has no lock.
     pub fn merge_some(&self, before: Lsn) -> Result<bool, StoreError> {
-        self.step_and_report(before).map(|step| !matches!(step, MergeStep::Idle))
+        self.step_and_report(before, MergeDepth::OutOfJournals).map(|step| !matches!(step, MergeStep::Idle))
     }
 
-    fn step_and_report(&self, before: Lsn) -> Result<MergeStep, StoreError> {
+    fn step_and_report(&self, before: Lsn, depth: MergeDepth) -> Result<MergeStep, StoreError> {
         self.locks.check_here()?;
         let mut work = self.work.lock();
         let removals = self.removals();
-        let is_newer = work.as_ref().is_some_and(|merge| !before.is_none() && merge.made_at >= before);
-        let step = if is_newer { Ok(MergeStep::Idle) } else { self.worker.step(&mut work, before) };
+        let step = work.step(self, before, depth);
         let mut state = self.locks.lock_newest();
         if !matches!(step, Ok(MergeStep::Idle)) {
             state.journals.iter_mut().for_each(|journals| journals.is_stuck = step.is_err());
@@ -150,7 +187,7 @@ impl Merger {
         let has_held = trouble.holds();
         let journals = state.journals.as_ref().filter(|_| has_held).map(|journals| JournalsLeft {
             oldest: journals.layers().0.first().map(|layer| journals.made_at(&layer.buffer.journal)),
-            has_closed: !journals.closed.is_empty(),
+            has_work: !journals.closed.is_empty() || journals.has_runs,
         });
         trouble.follow(self.volume.begin().timeline(), journals);
         change(&mut trouble);
@@ -168,7 +205,7 @@ impl Merger {
             let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
             let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
             // Its error becomes the condition.
-            drop((!is_stuck).then(|| self.merge_all()));
+            drop((!is_stuck).then(|| self.merge_all(MergeDepth::IntoTrees)));
             // After an error the volume is still full, which the commit reports.
             self.freeing.has_freed_space(steps)
                 || matches!(self.worker.shrinker.gain_space(), Ok(true))
@@ -200,14 +237,17 @@ impl Merger {
     /// Makes a step of the merge of the journals that are older than `before`, or else of the freeing. Returns whether it has.
     /// After an error the journals and the parts stay in the catalogue, and `Store::wait_freed` tells why.
     fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
-        let is_left = purpose == FreeingFor::Close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
-        !is_left && matches!(self.merge_some(before), Ok(true)) || matches!(self.freeing.free_some(), Ok(true))
+        let is_close = purpose == FreeingFor::Close;
+        let is_left = is_close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
+        let depth = if is_close { MergeDepth::OutOfJournals } else { MergeDepth::IntoTrees };
+        !is_left && matches!(self.step_and_report(before, depth), Ok(MergeStep::Moved | MergeStep::Ended(_)))
+            || matches!(self.freeing.free_some(), Ok(true))
     }
 
     /// Merges all that was committed before the call.
-    pub fn merge_all(&self) -> Result<(), StoreError> {
+    pub fn merge_all(&self, depth: MergeDepth) -> Result<(), StoreError> {
         let before = self.volume.appended();
-        while self.merge_some(before)? {}
+        while !matches!(self.step_and_report(before, depth)?, MergeStep::Idle) {}
         Ok(())
     }
 
@@ -324,18 +364,21 @@ impl MergerThread {
             if (self.seen.0, self.seen.1) != (open.buffer.journal.made_at, open.buffer.len()) {
                 self.seen = (open.buffer.journal.made_at, open.buffer.len(), now);
             }
-            if now - self.seen.2 < IDLE && now.saturating_duration_since(open.opened_at) < AGE_MAX {
+            if now - self.seen.2 >= IDLE || now.saturating_duration_since(open.opened_at) >= AGE_MAX {
+                before = open.buffer.journal.made_at + 1;
+            } else if !journals.has_runs {
                 return Some(IDLE / 4);
             }
-            before = open.buffer.journal.made_at + 1;
         }
+        let has_runs = state.journals.as_ref().is_some_and(|journals| journals.has_runs);
         let may_be_empty = state.journals.is_none();
         drop(state);
-        let step = merger.step_and_report(before);
+        let step = merger.step_and_report(before, MergeDepth::OutOfJournals);
         self.has_failed = step.is_err();
         match step {
             // A state without a catalogue has no journal.
             Ok(MergeStep::Idle) if may_be_empty => drop(merger.locks.lock_newest().journals(&merger.volume)),
+            Ok(MergeStep::Idle) if has_runs => return Some(IDLE / 4),
             Err(e) if e.is_full() => self.pause_for(AFTER_FULL_MAX),
             Ok(MergeStep::Ended(Some(_))) | Err(_) => self.pause_for(AFTER_FAILURE.1),
             Ok(_) => (),

@@ -1,4 +1,4 @@
-//! The work that commits leave for later: merging journals, counting old tables, and freeing pages.
+//! The work that commits leave for later: merging journals and sorted runs, counting old tables, and freeing pages.
 //!
 //! Each part starts a thread when it has work. A commit that cannot wait for the thread makes the next steps itself.
 
@@ -6,6 +6,10 @@
 pub(crate) mod merger;
 
 pub(crate) mod merge;
+
+mod run_merge;
+
+mod run_rules;
 
 mod trouble;
 

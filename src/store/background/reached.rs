@@ -2,6 +2,7 @@
 
 use crate::base::lsn::PageId;
 use crate::store::buffer::registry::check_journal;
+use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::{Catalogue, Part, TableEntry};
 use crate::store::error::StoreError;
@@ -51,8 +52,8 @@ impl Reached {
         Ok(())
     }
 
-    /// Checks and marks all that a state uses: the catalogue, the tables and the journals. `each` gets each table, with the
-    /// number of entries in its tree. A page that is neither marked here nor staged may be freed.
+    /// Checks and marks all that a state uses: the catalogue, the tables, their runs and the journals. `each` gets each table,
+    /// with the number of entries in its tree. A page that is neither marked here nor staged may be freed.
     pub fn mark_used(
         &mut self,
         pages: &TxnSnapshot,
@@ -63,6 +64,14 @@ impl Reached {
         for (_, table) in catalogue.tables(pages)? {
             let entries = self.check_tree(pages, table.tree(), table.number)?;
             each(&table, entries)?;
+        }
+        for run in catalogue.all_runs(pages)? {
+            if pages.catalogue_of_runs()?.is_none() || catalogue.tree_entry(pages, run.table)?.is_none() {
+                return Err(StoreError::Damaged { page: run.tree.root, what: "no table leads to its sorted run" });
+            }
+            self.check_tree(pages, run.tree, run.table)?;
+            self.check_tree(pages, run.filters, run.table)?;
+            runs::check(pages, &run)?;
         }
         for journal in catalogue.journals(pages)? {
             check_journal(pages, &journal).map_err(StoreError::of_journal)?;

@@ -15,6 +15,7 @@ use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::{Catalogue, TreeEntry, is_users};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
+use crate::store::tree::Tree;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::{KeyChange, TreeEffects};
 use crate::store::tree::node::{self, Node};
@@ -60,6 +61,8 @@ impl UnitCost {
 struct ShrunkLeaf {
     table: u32,
     entry: TreeEntry,
+    /// That of the table, or of one of its sorted runs.
+    tree: Tree,
     /// None if no key is left.
     image: Option<Vec<u8>>,
     removed: Vec<Vec<u8>>,
@@ -79,10 +82,15 @@ impl ShrunkLeaf {
         let table = node.place().table;
         let Some((first, entry)) = node.entry(0).ok().zip(catalogue.tree_entry(pages, table)?) else { return Ok(None) };
         // A block of a file may look like a leaf, and so does a leaf that is staged or detached.
-        if entry.tree.path_to(pages, &first.key())?.leaf != page {
-            return Ok(None);
+        let mut owner = None;
+        for tree in trees_of(pages, catalogue, table, entry)? {
+            if owner.is_none() && tree.path_to(pages, &first.key())?.leaf == page {
+                owner = Some(tree);
+            }
         }
-        let mut leaf = ShrunkLeaf { table, entry, image: None, removed: Vec::new(), effects: TreeEffects::default() };
+        let Some(tree) = owner else { return Ok(None) };
+        let mut leaf =
+            ShrunkLeaf { table, entry, tree, image: None, removed: Vec::new(), effects: TreeEffects::default() };
         let mut kept = Vec::new();
         for cell in node.entries(0..node.len()).map_err(|damage| damage.at(page))? {
             let key = cell.key();
@@ -106,11 +114,25 @@ impl ShrunkLeaf {
             edit.replace(page, image);
         } else {
             let changes: Vec<KeyChange<'_>> = self.removed.iter().map(|key| (&key[..], None)).collect();
-            self.entry.tree.change_leaf(edit, &changes, &mut TreeEffects::default())?;
+            self.tree.change_leaf(edit, &changes, &mut TreeEffects::default())?;
         }
-        self.effects.overflow.iter().try_for_each(|(len, root)| catalogue.detach_overflow(edit, *len, *root))?;
-        catalogue.set_tree_entry(edit, self.table, self.entry.grown(self.effects.growth))
+        // The entries of a run are not counted, and have no long values.
+        if self.tree == self.entry.tree {
+            catalogue.note_effects(edit, self.table, self.entry, &self.effects)
+        } else {
+            Ok(())
+        }
     }
+}
+
+/// The tree of a table, and those of its sorted runs.
+fn trees_of(
+    pages: &impl ReadPages,
+    catalogue: Catalogue,
+    table: u32,
+    entry: TreeEntry,
+) -> Result<Vec<Tree>, StoreError> {
+    Ok([entry.tree].into_iter().chain(catalogue.runs(pages, table)?.iter().map(|run| run.tree)).collect())
 }
 
 /// One walk over the units of the log.
@@ -214,8 +236,10 @@ impl Shrinker {
         let removed = || layers.entries_beyond(&none, true).filter(|entry| entry.kind == JournalKind::Remove);
         for entry in removed().step_by(removed().count() / SAMPLED_KEYS + 1) {
             let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { continue };
-            if unless_damaged(table.tree.get(&pages, entry.key))?.is_some() {
-                images.extend(self.volume.cleaner().image_of(table.tree.path_to(&pages, entry.key)?.leaf));
+            for tree in trees_of(&pages, catalogue, entry.table, table)? {
+                if unless_damaged(tree.get(&pages, entry.key))?.is_some() {
+                    images.extend(self.volume.cleaner().image_of(tree.path_to(&pages, entry.key)?.leaf));
+                }
             }
         }
         Ok(images)

@@ -7,7 +7,8 @@ use crate::base::lsn::Lsn;
 pub(super) struct JournalsLeft {
     /// The address at which the oldest one was made.
     pub oldest: Option<Lsn>,
-    pub has_closed: bool,
+    /// One of them is closed, or there are sorted runs.
+    pub has_work: bool,
 }
 
 #[derive(Default)]
@@ -42,8 +43,8 @@ impl MergeTrouble {
         if self.timeline != timeline {
             *self = MergeTrouble { timeline, ..MergeTrouble::default() };
         }
-        let Some(JournalsLeft { oldest, has_closed }) = journals else { return };
-        self.failed.take_if(|_| !has_closed);
+        let Some(JournalsLeft { oldest, has_work }) = journals else { return };
+        self.failed.take_if(|_| !has_work);
         self.left.take_if(|(_, below)| oldest.is_none_or(|oldest| oldest >= *below));
     }
 
@@ -69,8 +70,8 @@ impl MergeTrouble {
 mod tests {
     use super::*;
 
-    fn journals(oldest: u64, has_closed: bool) -> Option<JournalsLeft> {
-        Some(JournalsLeft { oldest: (oldest > 0).then_some(Lsn(oldest)), has_closed })
+    fn journals(oldest: u64, has_work: bool) -> Option<JournalsLeft> {
+        Some(JournalsLeft { oldest: (oldest > 0).then_some(Lsn(oldest)), has_work })
     }
 
     #[test]

@@ -6,17 +6,14 @@
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::catalogue::journals::Journal;
+use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
 use crate::store::tree::node::Node;
 use crate::volume::view::View;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 
-/// With these about one new key in 400 seems to be there.
-const BITS_A_KEY: usize = 16;
-const PROBES: u64 = 4;
 /// About the bytes that a filter takes beside its bits.
 const OVERHEAD: u64 = 112;
 
@@ -33,39 +30,34 @@ pub(crate) struct LeafFilter {
     /// The page's newest record, before and after its last relocation.
     heads: [Lsn; 2],
     bits: Arc<[u8]>,
-    /// The step that has written the leaf.
-    merged: Arc<MergedKeys>,
-}
-
-/// The bytes of a filter that a key sets a bit in, and these bits.
-fn probes(key: &[u8], bytes: usize) -> impl Iterator<Item = (usize, u8)> {
-    let hash = foldhash::quality::FixedState::default().hash_one(key);
-    (0..PROBES).map(move |n| {
-        let bit = (u64::from(hash.wrapping_add(n * (hash >> 32)) as u32) * 8 * bytes as u64) >> 32;
-        (bit as usize / 8, 1 << (bit % 8))
-    })
+    /// The step that has written the leaf, if its keys came from a journal.
+    merged: Option<Arc<MergedKeys>>,
 }
 
 /// None for any page but a whole leaf of this table.
 fn bits_of(page: &[u8], table: u32) -> Option<Vec<u8>> {
     let node = Node::open(page).ok().filter(|node| node.is_leaf() && node.place().table == table)?;
-    let mut bits = vec![0; node.len().max(1) * BITS_A_KEY / 8];
+    let mut bits = vec![0; node.len().max(1) * BYTES_A_KEY];
     let mut key = node.prefix().to_vec();
     for index in 0..node.len() {
         key.truncate(node.prefix().len());
         key.extend_from_slice(node.entry(index).ok()?.rest);
-        probes(&key, bits.len()).for_each(|(byte, bit)| bits[byte] |= bit);
+        BloomKey::of(&key).add_to(&mut bits);
     }
     Some(bits)
 }
 
 impl LeafFilter {
+    pub fn may_have(&self, key: &[u8]) -> bool {
+        BloomKey::of(key).may_be_in(&self.bits)
+    }
+
     /// Whether the leaf has a key whose newest entry in `layers` counts. None if only the leaf can tell.
     pub fn has(&self, layers: &BufferLayers, table: u32, key: &[u8], is_insert: bool) -> Option<bool> {
-        if probes(key, self.bits.len()).any(|(byte, bit)| self.bits[byte] & bit == 0) {
+        if !self.may_have(key) {
             return Some(false);
         }
-        let MergedKeys { journal, keys, .. } = &*self.merged;
+        let MergedKeys { journal, keys, .. } = self.merged.as_deref()?;
         let is_within = (&keys.start()[..]..=&keys.end()[..]).contains(&key);
         (is_within && layers.is_only_in(journal, table, key)).then_some(is_insert)
     }
@@ -86,12 +78,13 @@ pub(crate) struct LeafFilters(OnceLock<Cache<PageId, LeafFilter, ByBytes>>);
 
 impl LeafFilters {
     /// Makes the filters of those pages that are leaves of the table. No tree has changed between the step and the view.
-    pub fn add(&self, view: &View, table: u32, pages: &[PageId], merged: MergedKeys, memory: u64) {
+    pub fn add(&self, view: &View, table: u32, pages: &[PageId], merged: Option<MergedKeys>, memory: u64) {
         let all = self.0.get_or_init(|| Cache::with_weighter((memory >> 10) as usize + 1, memory, ByBytes));
-        let merged = Arc::new(merged);
+        let merged = merged.map(Arc::new);
+        let after = merged.as_ref().map_or(Lsn::NONE, |merged| merged.after);
         for &page in pages {
             // A leaf without a filter is read, and its error is reported then.
-            if let Some(head) = view.state().head(page).filter(|head| head.lsn >= merged.after)
+            if let Some(head) = view.state().head(page).filter(|head| head.lsn >= after)
                 && let Some(bits) = view.read(page).ok().and_then(|bytes| bits_of(&bytes, table))
             {
                 all.insert(page, LeafFilter { heads: [head.lsn; 2], bits: bits.into(), merged: merged.clone() });

@@ -160,7 +160,7 @@ impl WriteBuffer {
 
     /// Brings the newest versions in these cells into the processor's cache. In a short loop it waits for many at once, and in a
     /// search for one after the other.
-    pub(super) fn prefetch_cells(&self, cells: impl Iterator<Item = u32>) {
+    pub fn prefetch_cells(&self, cells: impl Iterator<Item = u32>) {
         let bytes = self.arena.bytes();
         let places = cells.map(|cell| (self.cells[cell as usize].load(Ordering::Relaxed) & self.place_mask) as usize);
         let lines = places.flat_map(|place| [place, place + 64]).filter_map(|at| bytes.get(at));

@@ -1,7 +1,8 @@
 //! The write buffer, which stands in front of the trees of tables.
 //!
 //! A small commit appends its keys and values to a [`journal`] in the volume, and to that journal's [`index`] in memory. It
-//! reads no leaf. Later a merge puts the journal's entries into the trees in order of their keys, and frees it.
+//! reads no leaf. Later a merge puts the journal's entries into the trees in order of their keys, and frees it. Scattered
+//! inserts into a large table first go to sorted [`runs`].
 //!
 //! - A state of the tables is a view of the volume, and nothing else. The view's pages tell which journals it has, and how
 //!   many entries of each. The [`registry`] gives every view the [`layers`] with exactly these entries.
@@ -20,6 +21,7 @@ pub(crate) mod lost;
 mod memory;
 pub(crate) mod pace;
 pub(crate) mod registry;
+pub(crate) mod runs;
 pub(crate) mod snapshot;
 pub(crate) mod sorted;
 pub(crate) mod stored;

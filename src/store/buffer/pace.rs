@@ -14,6 +14,10 @@ pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 pub(crate) const COMMIT_MAX: u32 = 4 << 20;
 /// Commits can fill this share of a journal while the merge of the one before it has done nothing.
 const HEAD_START: f64 = 0.1;
+/// With less space than this the shrinking goes on once it has begun, because it removes keys at a gain and a merge at a cost.
+pub(crate) const SPACE_AFTER_SHRINKING: u64 = 16 << 20;
+/// The most bytes of entries that a step takes to or from sorted runs. Commits wait behind it in the one log.
+const RUN_STEP_BYTES: usize = 256 << 10;
 
 /// The limits of a journal, if the buffers of two may take this much memory.
 pub(crate) fn limits(memory: u64) -> JournalSize {
@@ -26,6 +30,11 @@ pub(crate) fn limits(memory: u64) -> JournalSize {
 /// The largest commit that goes to a journal.
 pub(crate) fn commit_max(limits: JournalSize) -> JournalSize {
     JournalSize { entries: limits.entries / 4, bytes: (limits.bytes / 4).min(COMMIT_MAX) }
+}
+
+/// The bytes of entries that a step takes to or from sorted runs.
+pub(crate) fn run_step_bytes(limits: JournalSize) -> usize {
+    if limits.entries == 0 { RUN_STEP_BYTES } else { (limits.bytes as usize / 4).clamp(1, RUN_STEP_BYTES) }
 }
 
 /// The share of its limits that a journal has used.

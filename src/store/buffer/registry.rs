@@ -8,6 +8,7 @@ use crate::store::buffer::holders::{BufferHolder, BufferHolders, HeldBuffers};
 use crate::store::buffer::index::{BufferFiller, WriteBuffer};
 use crate::store::buffer::journal::{JournalPage, JournalPages};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
+use crate::store::buffer::runs::RunWaste;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::journals::Journal;
 use crate::store::error::StoreError;
@@ -24,6 +25,7 @@ pub(crate) type KeptBuffers = Arc<Vec<Arc<WriteBuffer>>>;
 pub(crate) struct BufferRegistry {
     buffers: Mutex<RegisteredBuffers>,
     pub filters: LeafFilters,
+    pub run_waste: RunWaste,
 }
 
 #[derive(Default)]

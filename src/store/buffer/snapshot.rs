@@ -4,6 +4,7 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::holders::BufferHolder;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
+use crate::store::catalogue::runs::SortedRun;
 use crate::store::catalogue::{Catalogue, TableEntry};
 use crate::store::error::StoreError;
 use crate::store::tree::Stored;
@@ -37,7 +38,10 @@ pub(crate) struct TxnSnapshot {
 /// A view, and what its readers have found in it. Nothing is replaced, so that threads share no lock.
 pub(crate) struct ViewState {
     pub view: View,
-    catalogue: OnceLock<Option<Catalogue>>,
+    /// With it, whether any table has a sorted run.
+    catalogue: OnceLock<Option<(Catalogue, bool)>>,
+    /// The runs of the tables that were read first.
+    runs: OnceLock<Box<[KeptRuns; TABLES_MAX]>>,
     tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
     /// The numbers of the tables that were counted first, and their lengths.
     lens: [OnceLock<(u32, u64)>; TABLES_MAX],
@@ -50,6 +54,7 @@ pub(crate) struct ViewState {
     branches: OnceLock<Box<[KeptBranch]>>,
 }
 
+type KeptRuns = OnceLock<(u32, Vec<SortedRun>)>;
 type KeptBranch = OnceLock<(PageId, Bytes)>;
 
 /// The place of a branch.
@@ -70,6 +75,7 @@ impl TxnSnapshot {
         let state = ViewState {
             view,
             catalogue: OnceLock::new(),
+            runs: OnceLock::new(),
             tables: Default::default(),
             lens: Default::default(),
             layers: OnceLock::new(),
@@ -102,7 +108,30 @@ impl TxnSnapshot {
 
     /// None if nothing was ever stored.
     pub fn catalogue(&self) -> Result<Option<Catalogue>, StoreError> {
-        once(&self.catalogue, || Catalogue::find(self)).copied()
+        Ok(once(&self.catalogue, || Catalogue::find_with_runs(self))?.map(|(catalogue, _)| catalogue))
+    }
+
+    /// The catalogue, if any table has a sorted run.
+    #[inline]
+    pub fn catalogue_of_runs(&self) -> Result<Option<Catalogue>, StoreError> {
+        let found = once(&self.catalogue, || Catalogue::find_with_runs(self))?;
+        Ok(found.and_then(|(catalogue, has_runs)| has_runs.then_some(catalogue)))
+    }
+
+    /// The sorted runs of a table, oldest first.
+    #[inline]
+    pub fn runs(&self, table: u32) -> Result<Cow<'_, [SortedRun]>, StoreError> {
+        self.catalogue_of_runs()?.map_or(Ok(Cow::Borrowed(&[])), |catalogue| self.find_runs(catalogue, table))
+    }
+
+    fn find_runs(&self, catalogue: Catalogue, table: u32) -> Result<Cow<'_, [SortedRun]>, StoreError> {
+        let kept = self.runs.get_or_init(Box::default);
+        if let Some((_, runs)) = kept.iter().map_while(OnceLock::get).find(|(known, _)| *known == table) {
+            return Ok(Cow::Borrowed(runs));
+        }
+        let runs = catalogue.runs(self, table)?;
+        kept.iter().find(|place| place.get().is_none()).inspect(|place| _ = place.set((table, runs.clone())));
+        Ok(Cow::Owned(runs))
     }
 
     pub fn table(&self, name: &str) -> Result<Option<Cow<'_, TableEntry>>, StoreError> {

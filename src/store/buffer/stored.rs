@@ -1,17 +1,22 @@
-//! A table as a state has it: the entries of its tree, and above them those of the write buffer.
+//! A table as a state has it: the entries of its tree, and above them those of its sorted runs and of the write buffer.
 
 use crate::store::buffer::cursor::BufferCursor;
 use crate::store::buffer::journal::JournalEntry;
 use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::registry::BufferRegistry;
+use crate::store::buffer::runs::{self, RunWaste};
 use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::runs::SortedRun;
 use crate::store::catalogue::{TableEntry, is_users};
 use crate::store::collections::ranges::{self, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
 use crate::store::tree::node::CellValue;
-use crate::store::tree::range::{Entries, SharedEntry};
+use crate::store::tree::range::SharedEntry;
+use crate::store::tree::union::TreeUnion;
 use crate::store::tree::{Stored, Tree};
 use bytes::Bytes;
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -53,7 +58,34 @@ impl StoredTable {
     }
 
     pub fn get(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Stored>, StoreError> {
-        self.buffered(pages, key)?.map_or_else(|| self.tree.get(pages, key), Ok)
+        self.buffered(pages, key)?.map_or_else(|| self.get_unbuffered(pages, key), Ok)
+    }
+
+    /// The value of a key that the write buffer does not tell.
+    #[inline]
+    pub fn get_unbuffered(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+        if self.is_buffered && pages.catalogue_of_runs()?.is_some() {
+            let runs = self.runs(pages)?;
+            self.note_waste(pages, runs.len() as u64);
+            if let Some(value) = runs::get(pages, &runs, key)? {
+                return Ok(Some(value));
+            }
+        }
+        self.tree.get(pages, key)
+    }
+
+    /// Its sorted runs, oldest first.
+    #[inline]
+    pub fn runs<'p>(&self, pages: &'p TxnSnapshot) -> Result<Cow<'p, [SortedRun]>, StoreError> {
+        if self.is_buffered { pages.runs(self.number) } else { Ok(Cow::Borrowed(&[])) }
+    }
+
+    /// A reader has done work that a merge of the runs would have spared it.
+    pub fn note_waste(&self, pages: &TxnSnapshot, lookups: u64) {
+        // In a forked child the lock that leads to the registry may be held for ever.
+        if lookups > 0 && pages.view.state().reads().check_here().is_ok() {
+            BufferRegistry::of(&pages.view).run_waste.add(self.number, lookups);
+        }
     }
 
     /// The buffered entries within a range, if there may be any.
@@ -67,12 +99,13 @@ impl StoredTable {
     /// Whether the tree alone has all entries.
     pub fn is_merged(&self, pages: &TxnSnapshot) -> Result<bool, StoreError> {
         let cursor = self.buffer_cursor(pages, &ranges::ALL_KEYS)?;
-        Ok(cursor.is_none_or(|mut cursor| cursor.peek(RangeEnd::Front).is_none()))
+        Ok(self.runs(pages)?.is_empty() && cursor.is_none_or(|mut cursor| cursor.peek(RangeEnd::Front).is_none()))
     }
 
     pub fn cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<TableCursor, StoreError> {
-        let (from, to) = ranges::bounds(keys);
-        let tree = Some(Entries::new(self.tree, from, to));
+        let runs = self.runs(pages)?;
+        self.note_waste(pages, runs.len() as u64 * RunWaste::OF_RANGE);
+        let tree = Some(TreeUnion::new([self.tree].into_iter().chain(runs.iter().map(|run| run.tree)), keys));
         Ok(TableCursor { tree, buffered: self.buffer_cursor(pages, keys)?, peeked: Peeked::default() })
     }
 }
@@ -128,7 +161,7 @@ impl<V> Peeked<V> {
 /// The entries of a table within a range, in order, from both ends. The default has none.
 #[derive(Default)]
 pub(crate) struct TableCursor {
-    tree: Option<Entries>,
+    tree: Option<TreeUnion>,
     buffered: Option<BufferCursor>,
     peeked: Peeked<Stored>,
 }
@@ -138,7 +171,7 @@ impl TableCursor {
     #[inline]
     pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextEntry {
         if let (Some(tree), None) = (&mut self.tree, &self.buffered) {
-            return if end == RangeEnd::Front { tree.next(pages) } else { tree.next_back(pages) };
+            return tree.next(end, pages);
         }
         while let Some((key, value)) = self.next_key(end, pages)? {
             if let Some(value) = value {
@@ -152,7 +185,7 @@ impl TableCursor {
     #[inline]
     pub fn next_key(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextKey {
         let Some(tree) = &mut self.tree else { return Ok(None) };
-        let of_tree = || if end == RangeEnd::Front { tree.next(pages) } else { tree.next_back(pages) };
+        let of_tree = || tree.next(end, pages);
         let with_value = |entry: Option<SharedEntry>| Ok(entry.map(|(key, value)| (key, Some(value))));
         let old = self.peeked.take_or(end, of_tree)?;
         let Some(buffered) = &mut self.buffered else { return with_value(old) };
@@ -176,7 +209,7 @@ impl TableCursor {
         self.peeked.cut(end, key);
         self.buffered.iter_mut().for_each(|buffered| buffered.cut(end, key));
         let Some(tree) = &mut self.tree else { return Ok(()) };
-        if end == RangeEnd::Front { tree.seek(key) } else { tree.seek_back(key) }
+        tree.cut(end, key)
     }
 
     /// Calls `each` with the entries that are left, in order, until it returns false. Keys and values are borrowed.

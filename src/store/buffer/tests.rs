@@ -1,5 +1,8 @@
 //! Tables with entries in the write buffer, against maps.
 
+mod runs;
+
+use crate::store::background::merger::MergeDepth;
 use crate::store::collections::ranges::RangeEnd;
 use crate::{Lsn, Options, ReadTable, ReadTxn, Store, StoreError, Table, Volume, WriteTable};
 use proptest::prelude::*;
@@ -130,8 +133,12 @@ proptest! {
     #[ignore = "slow: .ci/tests runs it"]
     fn every_state_has_the_entries_of_a_map(
         transactions in prop::collection::vec((prop::collection::vec(call(), 1..5), 0..12_u8), 20..70),
+        with_runs: bool,
     ) {
         let store = Store::temporary_with(&options()).unwrap();
+        if with_runs {
+            store.make_runs_eagerly();
+        }
         let mut states = vec![(store.read().unwrap(), Entries::new())];
         for (stamp, (calls, after)) in transactions.into_iter().enumerate() {
             let mut model = states[states.len() - 1].1.clone();
@@ -141,6 +148,7 @@ proptest! {
             match after {
                 0 => drop(store.inner.merger.merge_some(store.volume().appended()).unwrap()),
                 1 => store.read().unwrap().verify().unwrap(),
+                2..6 if with_runs => store.inner.merger.merge_all(MergeDepth::OutOfJournals).unwrap(),
                 _ => (),
             }
             states.push((store.read().unwrap(), model));

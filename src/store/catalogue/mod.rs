@@ -8,6 +8,7 @@ pub(crate) mod files;
 pub(crate) mod journals;
 pub(crate) mod old_files;
 pub(crate) mod page_list;
+pub(crate) mod runs;
 mod trees;
 
 pub(crate) use trees::TreeEntry;
@@ -32,6 +33,8 @@ use std::sync::Arc;
 const MARK: &[u8; 8] = b"QSTORE01";
 /// The mark of a store that may have journals, and counts of entries.
 const BUFFERED_MARK: &[u8; 8] = b"QSTORE02";
+/// The mark of such a store while it has sorted runs.
+const RUNS_MARK: &[u8; 8] = b"QSTORE03";
 const ROOT_AT: usize = 8;
 const FIRST_PAGE_USED: usize = 16;
 
@@ -43,6 +46,7 @@ const STAGED: u8 = 3;
 const JOURNAL: u8 = 4;
 const TREE: u8 = 5;
 const PACKS: u8 = 6;
+const RUN: u8 = 7;
 
 /// The counter of tables: the last number that was given to one.
 const TABLES: u8 = 0;
@@ -192,12 +196,18 @@ impl Catalogue {
 
     /// The catalogue of a state. None if nothing was stored since there are tables.
     pub fn find(pages: &impl ReadPages) -> Result<Option<Catalogue>, StoreError> {
+        Ok(Catalogue::find_with_runs(pages)?.map(|(catalogue, _)| catalogue))
+    }
+
+    /// The same, and whether any table has a sorted run.
+    pub fn find_with_runs(pages: &impl ReadPages) -> Result<Option<(Catalogue, bool)>, StoreError> {
         let Some(first) = pages.first_page()? else { return Ok(None) };
+        let has_runs = first.starts_with(RUNS_MARK);
         let root = first[ROOT_AT..].first_chunk().map(|root| PageId(u64::from_le_bytes(*root)));
-        let is_ours =
-            (first.starts_with(MARK) || first.starts_with(BUFFERED_MARK)) && is_zero(&first[FIRST_PAGE_USED..]);
+        let is_ours = (has_runs || first.starts_with(MARK) || first.starts_with(BUFFERED_MARK))
+            && is_zero(&first[FIRST_PAGE_USED..]);
         match root {
-            Some(root) if is_ours => Ok(Some(Catalogue { tree: Tree { root } })),
+            Some(root) if is_ours => Ok(Some((Catalogue { tree: Tree { root } }, has_runs))),
             _ if is_zero(&first) || old_files::root(pages)?.is_some() => Ok(None),
             _ => Err(StoreError::NoStore),
         }
@@ -260,6 +270,7 @@ impl Catalogue {
             Some(COUNTER) => decode_value::<u64>(value).is_ok(),
             Some(JOURNAL) => self.decode_journal(key, value).is_ok(),
             Some(TREE) => TreeEntry::decode(value).is_ok(),
+            Some(RUN) => self.decode_run(key, value).is_ok(),
             Some(PACKS) => true,
             _ => false,
         }
@@ -278,7 +289,10 @@ impl Catalogue {
 
     /// The entries of one kind, in order of their keys.
     fn entries(&self, kind: u8) -> Entries {
-        let from = own_prefix::<(u8,)>(&(kind,));
+        self.with_prefix(own_prefix::<(u8,)>(&(kind,)))
+    }
+
+    fn with_prefix(&self, from: Vec<u8>) -> Entries {
         let to = prefix_end(from.clone());
         Entries::new(self.tree, Bound::Included(&from), to.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
     }

@@ -1,10 +1,11 @@
 //! The catalogue's entries for the trees of users' tables, by the tables' numbers. A merge finds a tree by them, and they count
 //! its entries.
 
-use super::{BUFFERED_MARK, Catalogue, ROOT_AT, TREE};
+use super::{BUFFERED_MARK, Catalogue, ROOT_AT, RUNS_MARK, TREE};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
+use crate::store::tree::merge::TreeEffects;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::types::{decode_value, own_key, own_value};
 
@@ -64,7 +65,8 @@ impl Catalogue {
 
     /// Whether a table has had such an entry.
     pub fn has_counts(pages: &impl ReadPages) -> Result<bool, StoreError> {
-        Ok(pages.read(PageId::ROOT)?.starts_with(BUFFERED_MARK))
+        let first = pages.read(PageId::ROOT)?;
+        Ok(first.starts_with(BUFFERED_MARK) || first.starts_with(RUNS_MARK))
     }
 
     /// From the first one on earlier releases refuse the store. They would miss the journals, and leave the counts wrong.
@@ -76,7 +78,22 @@ impl Catalogue {
         self.put(pages, &key(table), &own_value::<(u64, u32, u64)>(&fields))
     }
 
+    /// Counts the entries that a table's tree has gained, and detaches the long values that it has lost.
+    pub fn note_effects(
+        &self,
+        pages: &mut impl PagesMut,
+        table: u32,
+        entry: TreeEntry,
+        effects: &TreeEffects,
+    ) -> Result<(), StoreError> {
+        effects.overflow.iter().try_for_each(|(len, root)| self.detach_overflow(pages, *len, *root))?;
+        if effects.growth == 0 { Ok(()) } else { self.set_tree_entry(pages, table, entry.grown(effects.growth)) }
+    }
+
+    /// The table's sorted runs go with it.
     pub fn remove_tree_entry(&self, pages: &mut impl PagesMut, table: u32) -> Result<(), StoreError> {
+        let runs = self.runs(pages, table)?;
+        self.remove_runs(pages, &runs)?;
         self.tree.remove(pages, &key(table)).map(drop)
     }
 }

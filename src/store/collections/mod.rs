@@ -1,5 +1,6 @@
 //! Collections of byte keys in memory. Pure.
 
+pub(crate) mod bloom;
 mod range_filter;
 pub(crate) mod range_index;
 pub(crate) mod ranges;

@@ -1,6 +1,7 @@
 //! Puts the changes of a transaction into the newest trees. The caller holds the lock of the trees.
 
 use crate::base::lsn::PageId;
+use crate::store::buffer::runs;
 use crate::store::catalogue::{Catalogue, Part, TableEntry, TreeEntry};
 use crate::store::collections::ranges::ALL_KEYS;
 use crate::store::error::StoreError;
@@ -40,6 +41,7 @@ pub(crate) fn apply(
     if !is_counted {
         return change(catalogue, pages, tree, changes, Part::Tree).map(drop);
     }
+    remove_from_runs(catalogue, pages, table.number, changes)?;
     let before = catalogue.tree_entry(pages, table.number)?;
     let mut entry = before.unwrap_or(TreeEntry::uncounted(tree));
     if let Some(entries) = changes.loaded {
@@ -53,6 +55,25 @@ pub(crate) fn apply(
         entry = counted_if_small(pages, entry)?;
     }
     if before == Some(entry) { Ok(()) } else { catalogue.set_tree_entry(pages, table.number, entry) }
+}
+
+/// Takes the changed keys out of a table's sorted runs, which would hide the tree's values.
+fn remove_from_runs(
+    catalogue: &Catalogue,
+    pages: &mut Edit,
+    table: u32,
+    changes: &TableChanges,
+) -> Result<(), StoreError> {
+    let runs = catalogue.runs(pages, table)?;
+    let is_cleared = || changes.removed().iter().any(|(from, to)| from.is_empty() && to.is_none());
+    if runs.is_empty() || changes.loaded.is_some() || is_cleared() {
+        return catalogue.remove_runs(pages, &runs);
+    }
+    for (from, to) in changes.removed().iter() {
+        let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        runs::remove_range(catalogue, pages, &runs, (Bound::Included(from), to))?;
+    }
+    changes.written(&ALL_KEYS).try_for_each(|(key, _)| runs::remove(pages, &runs, key))
 }
 
 /// A tree of one leaf tells its count.

@@ -213,6 +213,9 @@ impl Committer {
         }
         for (number, tree) in trees {
             let Some(changed) = changed.remove(&number) else { continue };
+            for run in catalogue.runs(&edit, number)? {
+                run.tree.relocate(&mut edit, &changed, new.clone())?;
+            }
             tree.relocate(&mut edit, &changed, new.clone())?;
         }
         staged.end(&mut edit)?;

@@ -10,7 +10,7 @@ pub(crate) mod retries;
 pub(crate) mod write_set;
 
 use crate::store::background::free::Freeing;
-use crate::store::background::merger::Merger;
+use crate::store::background::merger::{MergeDepth, Merger};
 use crate::store::background::shrink::Shrinker;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::commit::conflicts::Conflicts;
@@ -117,7 +117,9 @@ impl Committer {
             };
             let step = match step {
                 // The merge that it would wait for may need the very space that it frees.
-                Ok(CommitStep::NeedsMerge) if merges == 0 && set.is_removal() => self.merger.merge_all().and(step),
+                Ok(CommitStep::NeedsMerge) if merges == 0 && set.is_removal() => {
+                    self.merger.merge_all(MergeDepth::OutOfJournals).and(step)
+                }
                 step => step,
             };
             let step = match step {
@@ -147,7 +149,7 @@ impl Committer {
                         reserved = Some(self.locks.take_turn(set.written_tables(), TurnKind::Reserved(MERGES_MAX.1))?);
                     }
                     merges += 1;
-                    self.merger.merge_all()?;
+                    self.merger.merge_all(MergeDepth::OutOfJournals)?;
                 }
                 Err(e)
                     if e.is_full()

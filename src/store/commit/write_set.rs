@@ -6,7 +6,7 @@ use crate::store::buffer::cursor::BufferCursor;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::buffer::stored::value_of;
+use crate::store::buffer::stored::{StoredTable, value_of};
 use crate::store::catalogue::files::{self, CONTENTS};
 use crate::store::catalogue::journals::JournalSize;
 use crate::store::catalogue::{Catalogue, Part, TableEntry, is_users};
@@ -251,7 +251,11 @@ impl WriteSet {
             let Now::Changed(Some(entry), _, changes) = &mut table.now else { continue };
             changes.add_again(|key, addition| {
                 let buffered = layers.find(entry.number, key).map(value_of);
-                addition.sum(name, pages, buffered.map_or_else(|| entry.tree().get(pages, key), Ok)?)
+                addition.sum(
+                    name,
+                    pages,
+                    buffered.map_or_else(|| StoredTable::of(name, entry).get_unbuffered(pages, key), Ok)?,
+                )
             })?;
         }
         Ok(())

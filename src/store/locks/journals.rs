@@ -47,6 +47,8 @@ pub(crate) struct Journals {
     backlog: f64,
     /// The last step of the merge has failed.
     pub is_stuck: bool,
+    /// Merged journals may have left sorted runs.
+    pub has_runs: bool,
     /// The volume had space for a merge when the log was a little below this address.
     has_space_until: Lsn,
 }
@@ -81,12 +83,14 @@ impl Journals {
             merged: 0.0,
             backlog: 0.0,
             is_stuck: false,
+            has_runs: newest.catalogue_of_runs()?.is_some(),
             has_space_until: Lsn::NONE,
         })
     }
 
+    /// Whether nothing is left to merge.
     pub fn is_empty(&self) -> bool {
-        self.closed.is_empty() && self.open.is_none()
+        self.closed.is_empty() && self.open.is_none() && !self.has_runs
     }
 
     /// Whether this writer has made them all.

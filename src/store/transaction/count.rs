@@ -2,11 +2,12 @@
 
 use crate::base::lsn::PageId;
 use crate::store::buffer::filters::LeafFilter;
+use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored::StoredTable;
 use crate::store::catalogue::count::without_unfreed;
-use crate::store::collections::ranges::{self, ALL_KEYS, ByteRange};
+use crate::store::collections::ranges::{self, ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
@@ -14,6 +15,7 @@ use crate::store::tree::Tree;
 use crate::store::tree::merge::{LeafPath, count_in_leaf};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::range::Entries;
+use crate::store::tree::union::TreeUnion;
 
 /// A lookup in a tree takes about as long as passing over so many buffered entries.
 const LOOKUP_COST: u64 = 8;
@@ -38,42 +40,71 @@ fn of_leaves(pages: &TxnSnapshot, tree: Tree, keys: &ByteRange) -> Result<u64, S
     Entries::new(tree, from, to).count(pages)
 }
 
-/// The entries of a range that the write buffer adds to the tree's. None if `is_late` has become true before that was known.
+/// The entries of a range that the write buffer and the sorted runs add to the tree's. None if `is_late` has become true before
+/// that was known.
 pub(crate) fn buffered_growth(
     pages: &TxnSnapshot,
     table: StoredTable,
     keys: &ByteRange,
     is_late: impl Fn() -> bool,
 ) -> Result<Option<i64>, StoreError> {
-    let Some(mut cursor) = table.buffer_cursor(pages, keys)? else { return Ok(Some(0)) };
+    let runs = table.runs(pages)?;
+    let mut cursor = table.buffer_cursor(pages, keys)?;
+    if cursor.is_none() && runs.is_empty() {
+        return Ok(Some(0));
+    }
+    let mut of_runs = TreeUnion::new(runs.iter().map(|run| run.tree), keys);
     let layers = table.layers(pages)?.unwrap_or_default();
     let registry = BufferRegistry::of(&pages.view);
     let mut growth = 0;
-    let mut lookups = 0;
-    let mut is_in_time = true;
     let mut leaf: Option<(LeafPath, Option<LeafFilter>)> = None;
     let mut unknown = UnknownKeys::default();
-    cursor.visit(|entry| {
-        leaf.take_if(|(path, _)| !path.covers(entry.key));
+    // `buffered` is none for a key of a run.
+    let mut count = |key: &[u8], buffered: Option<JournalKind>| {
+        leaf.take_if(|(path, _)| !path.covers(key));
         let (path, filter) = match &mut leaf {
             Some(leaf) => leaf,
             none => {
-                let path = table.tree.path_to(pages, entry.key)?;
+                let path = table.tree.path_to(pages, key)?;
                 let filter = registry.filters.get(&pages.view, path.leaf);
                 none.insert((path, filter))
             }
         };
-        let is_insert = entry.written().is_some();
+        let is_insert = buffered != Some(JournalKind::Remove);
+        let is_in_tree = filter.as_ref().and_then(|filter| match buffered {
+            Some(_) => filter.has(&layers, table.number, key, is_insert),
+            None => (!filter.may_have(key)).then_some(false),
+        });
         growth += i64::from(is_insert);
-        growth -= match filter.as_ref().and_then(|filter| filter.has(&layers, table.number, entry.key, is_insert)) {
-            Some(is_in_tree) => i64::from(is_in_tree),
-            None => unknown.add(pages, path.leaf, entry.key)?,
-        };
-        lookups += 1;
-        is_in_time = !is_late();
-        Ok::<_, StoreError>(is_in_time)
-    })?;
-    cursor.skipped += lookups * LOOKUP_COST;
+        growth -= is_in_tree.map_or_else(|| unknown.add(pages, path.leaf, key), |is_in_tree| Ok(is_in_tree.into()))?;
+        Ok::<_, StoreError>(())
+    };
+    let mut next_of_runs = of_runs.next(RangeEnd::Front, pages)?;
+    let mut read_of_runs = 0;
+    let is_in_time = loop {
+        let mut is_run_next = true;
+        if let Some(cursor) = &mut cursor
+            && let Some(entry) = cursor.peek(RangeEnd::Front)
+            && next_of_runs.as_ref().is_none_or(|(key, _)| *entry.key <= **key)
+        {
+            is_run_next = next_of_runs.as_ref().is_some_and(|(key, _)| *entry.key == **key);
+            count(entry.key, Some(entry.kind))?;
+            cursor.pass(RangeEnd::Front);
+            cursor.skipped += LOOKUP_COST;
+        } else if let Some((key, _)) = &next_of_runs {
+            count(key, None)?;
+        } else {
+            break true;
+        }
+        if is_late() {
+            break false;
+        }
+        if is_run_next {
+            next_of_runs = of_runs.next(RangeEnd::Front, pages)?;
+            read_of_runs += 1;
+        }
+    };
+    table.note_waste(pages, read_of_runs * LOOKUP_COST);
     is_in_time.then(|| Ok(growth - unknown.look_up(pages)?)).transpose()
 }
 

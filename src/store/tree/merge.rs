@@ -32,7 +32,7 @@ impl TreeEffects {
 
 /// The way to the leaf that covers a key.
 pub(crate) struct LeafPath {
-    steps: Vec<Descent>,
+    pub(super) steps: Vec<Descent>,
     pub leaf: PageId,
     /// The lowest key behind the leaf.
     pub end: Option<Vec<u8>>,

@@ -21,6 +21,7 @@ pub(crate) mod rescue;
 pub(crate) mod staged_value;
 #[cfg(test)]
 mod tests;
+pub(crate) mod union;
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::PageId;

@@ -102,7 +102,7 @@ pub(crate) enum CellValue<'a> {
 
 impl CellValue<'_> {
     /// Its bytes in the cell.
-    fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         match self {
             CellValue::Inline(bytes) => bytes.len(),
             CellValue::Overflow { .. } => 16,

@@ -243,6 +243,17 @@ impl Leaf {
 }
 
 impl Tree {
+    /// The value of the first entry that is not below a key. Mostly it is in the key's leaf, and then no memory is allocated.
+    pub fn first_from(&self, pages: &impl ReadPages, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+        let (page, bytes) = self.leaf_of(pages, |node| node.before(key, true))?;
+        let node = open(&bytes, page, None)?;
+        let index = node.before(key, false).map_err(|damage| damage.at(page))?;
+        if index < node.len() {
+            return Ok(Some(Stored::of(node.entry(index).map_err(|damage| damage.at(page))?.value, &bytes)));
+        }
+        Ok(Entries::new(*self, Bound::Included(key), Bound::Unbounded).next(pages)?.map(|(_, value)| value))
+    }
+
     /// The first leaf that may have keys behind `from`, or the last one that may have keys before `to`.
     fn leaf(&self, pages: &impl ReadPages, from: &Cut, to: Option<&Cut>, forward: bool) -> Result<Leaf, StoreError> {
         let mut border = None;

@@ -3,6 +3,7 @@
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::key_below;
+use crate::store::tree::merge::LeafPath;
 use crate::store::tree::pages::PagesMut;
 use crate::store::tree::{Tree, node, open};
 use std::collections::BTreeSet;
@@ -25,8 +26,12 @@ impl Tree {
             }
             // A key leads to the page. A block of a file may begin like a page of the tree, and no key leads to it.
             let Some(key) = key_below(pages, *changed, table)? else { continue };
-            let (path, leaf) = self.descend(pages, &key)?;
+            let LeafPath { steps: path, leaf, .. } = self.path_to(pages, &key)?;
             let below = path.iter().skip(1).map(|step| step.branch).chain([leaf]);
+            // It may belong to another tree of the same table.
+            if !below.clone().any(|page| page == *changed) {
+                continue;
+            }
             let mut parent = self.root;
             for (step, page) in path.iter().zip(below) {
                 let mut now = page;

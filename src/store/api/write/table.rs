@@ -4,6 +4,7 @@ use super::WriteTxn;
 use crate::store::api::file::ReadFile;
 use crate::store::api::range::{Range, RangeKeys};
 use crate::store::api::read::{Held, HeldEntry, ReadTable};
+use crate::store::background::merger::MergeDepth;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored::StoredTable;
 use crate::store::catalogue::{Part, TableEntry};
@@ -374,7 +375,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         if table.is_merged(&self.pages)? {
             return Ok(true);
         }
-        self.txn.store.inner.merger.merge_all()?;
+        self.txn.store.inner.merger.merge_all(MergeDepth::IntoTrees)?;
         self.read.pages = self.txn.newest_unchanged()?;
         table.is_merged(&self.pages)
     }

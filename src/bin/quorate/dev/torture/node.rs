@@ -212,6 +212,10 @@ impl TortureNode {
 }
 
 fn commit(store: &Store, id: u64, call: NodeCall) -> Result<NodeAnswer, StoreError> {
+    // The tables are too small for sorted runs. So each writer begins without them, and soon has them.
+    if id.is_multiple_of(16) {
+        store.make_runs_eagerly();
+    }
     let writes = call.kind == CallKind::Ballast || !call.appends.is_empty();
     if writes && let Err(why) = stock::trade(store, id)? {
         return Ok(NodeAnswer::Damaged(why));

@@ -1,0 +1,309 @@
+//! Merges sorted runs into a longer one, or into their table's tree, in order of the keys and in small steps.
+//!
+//! A step copies the newest values of some keys, and changes nothing that a reader sees. So a merge may be given up at any time.
+//! Now and then the sources lose the keys that are done. That frees their pages, and the next writer goes on from there.
+
+use crate::base::lsn::Lsn;
+use crate::store::background::free::Freeing;
+use crate::store::background::run_rules::{RunPlan, RunRules, TableRuns};
+use crate::store::background::shrink::Shrinker;
+use crate::store::buffer::pace;
+use crate::store::buffer::registry::BufferRegistry;
+use crate::store::buffer::runs::{self, LONG_VALUE};
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::Catalogue;
+use crate::store::catalogue::runs::SortedRun;
+use crate::store::collections::ranges::{RangeEnd, key_after};
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::store::tree::Stored;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::merge::{KeyChange, TreeEffects};
+use crate::store::tree::node::OUT_OF_ORDER;
+use crate::store::tree::pages::ReadPages;
+use crate::store::tree::range::SharedEntry;
+use crate::store::tree::union::TreeUnion;
+use crate::volume::Volume;
+use crate::volume::commit::Commit;
+use crate::volume::mtr::Mtr;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// The leaves of the table's tree that a step changes have at most so many bytes. They are read at the same time.
+const STEP_LEAF_BYTES: usize = 256 << 10;
+
+/// A merge under way.
+struct RunMerge {
+    catalogue: Catalogue,
+    table: u32,
+    plan: RunPlan,
+    /// The keys below this one are done.
+    from: Vec<u8>,
+    /// The steps since the sources have last lost those keys.
+    steps: u32,
+    /// A call waits for its end.
+    is_awaited: bool,
+}
+
+impl RunMerge {
+    /// None is left if the table was removed or loaded.
+    fn sources(&self, pages: &impl ReadPages) -> Result<Vec<SortedRun>, StoreError> {
+        let mut runs = self.catalogue.runs(pages, self.table)?;
+        runs.retain(|run| self.plan.sources.contains(&run.id));
+        Ok(runs)
+    }
+
+    fn entries(&self, pages: &impl ReadPages, to: Option<Vec<u8>>) -> Result<TreeUnion, StoreError> {
+        Ok(TreeUnion::new(self.sources(pages)?.iter().map(|run| run.tree), &(self.from.clone(), to)))
+    }
+
+    /// Reads the next leaves of the table's tree that get entries. Returns the lowest key after them.
+    fn read_ahead(&self, pages: &TxnSnapshot) -> Result<Option<Vec<u8>>, StoreError> {
+        let table = self.catalogue.tree_entry(pages, self.table)?.filter(|_| self.plan.target.is_none());
+        let Some(table) = table else { return Ok(None) };
+        let mut entries = self.entries(pages, None)?;
+        let mut leaves = Vec::new();
+        let mut end = None;
+        while leaves.len() * pages.page_size() < STEP_LEAF_BYTES
+            && let Some((key, _)) = entries.next(RangeEnd::Front, pages)?
+        {
+            let path = table.tree.path_to(pages, &key)?;
+            leaves.push(path.leaf);
+            end = path.end;
+            let Some(end) = &end else { break };
+            entries.cut(RangeEnd::Front, end)?;
+        }
+        pages.prefetch(&leaves);
+        Ok(end)
+    }
+
+    /// Writes entries to the target. Returns the number of the first ones that it has taken.
+    fn write(&self, edit: &mut Edit, entries: &[SharedEntry]) -> Result<usize, StoreError> {
+        let root = self.catalogue.tree().root;
+        let inserts = entries.iter().map(|(key, value)| match value {
+            Stored::Inline(value) => Ok((&key[..], Some(&value[..]))),
+            _ => Err(LONG_VALUE.at(root)),
+        });
+        let inserts: Vec<KeyChange<'_>> = inserts.collect::<Result<_, _>>()?;
+        if !inserts.is_sorted_by(|a, b| a.0 < b.0) || inserts.first().is_some_and(|(key, _)| **key < *self.from) {
+            return Err(OUT_OF_ORDER.at(root));
+        }
+        if let Some(id) = self.plan.target {
+            return runs::append(&self.catalogue, edit, (self.table, id), &inserts).map(|()| inserts.len());
+        }
+        let Some(table) = self.catalogue.tree_entry(edit, self.table)? else { return Ok(inserts.len()) };
+        let mut effects = TreeEffects::default();
+        let mut done = 0;
+        // A commit may have given these keys many more leaves since they were read.
+        while done < inserts.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
+            done += table.tree.change_leaf(edit, &inserts[done..], &mut effects)?;
+        }
+        self.catalogue.note_effects(edit, self.table, table, &effects).map(|()| done)
+    }
+}
+
+/// The merges of all tables since the last rewind.
+#[derive(Default)]
+struct RunSchedule {
+    timeline: u64,
+    /// The last one goes first, so that short merges of new runs do not wait for a long one.
+    merges: Vec<RunMerge>,
+    /// The number of the oldest journal when they were planned.
+    planned_at: Option<u64>,
+    /// The awaited merges have all runs of the journals that were made before this address.
+    awaited_below: Lsn,
+    /// The highest level of a run at that time.
+    level: u8,
+    /// The entries that the merges must copy before the merge of journals goes on.
+    owed: usize,
+    /// The last step. The next one is made while it is written.
+    in_flight: Option<Commit>,
+}
+
+/// Makes the steps, for whichever thread has the turn to merge.
+pub(super) struct RunMerger {
+    volume: Volume,
+    locks: Arc<Locks>,
+    freeing: Arc<Freeing>,
+    shrinker: Arc<Shrinker>,
+    pub rules: RunRules,
+    schedule: RunSchedule,
+}
+
+impl RunMerger {
+    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>, shrinker: Arc<Shrinker>) -> RunMerger {
+        RunMerger { volume, locks, freeing, shrinker, rules: RunRules::USUAL, schedule: RunSchedule::default() }
+    }
+
+    /// So many keys have left a journal. Each may be copied once for each level, and once to the tree.
+    pub fn owe(&mut self, keys: usize) {
+        self.schedule.owed += keys * (usize::from(self.schedule.level) + 2);
+    }
+
+    pub fn is_behind(&self) -> bool {
+        self.schedule.owed > 0
+    }
+
+    /// Makes a step towards the trees for the runs of all journals that were older than `before`, which are merged. With
+    /// `Lsn::NONE` makes a step of any merge that is due. Returns whether there was one.
+    pub fn step(&mut self, before: Lsn) -> Result<bool, StoreError> {
+        let mtr = self.volume.begin();
+        if self.schedule.timeline != mtr.timeline() {
+            self.schedule = RunSchedule { timeline: mtr.timeline(), ..RunSchedule::default() };
+        }
+        let step = self.plan(&mtr, before).and_then(|()| self.step_of_next(&mtr, before));
+        if !matches!(step, Ok(true)) {
+            self.schedule.owed = 0;
+        }
+        // After a rewind the next step begins anew.
+        if mtr.check_timeline().is_err() { Ok(true) } else { step }
+    }
+
+    /// Begins the merges that are due, once after each journal.
+    fn plan(&mut self, mtr: &Mtr, before: Lsn) -> Result<(), StoreError> {
+        let schedule = &mut self.schedule;
+        let mut state = self.locks.lock_commits(mtr)?;
+        let Some(catalogue) = state.catalogue(&self.volume)? else { return Ok(()) };
+        let journals = state.journals(&self.volume)?;
+        journals.has_runs = journals.has_runs && Catalogue::has_runs(&TxnSnapshot::new(self.volume.newest()))?;
+        if !journals.has_runs {
+            schedule.merges.clear();
+            return Ok(());
+        }
+        let oldest = journals.layers().0.first().map(|layer| layer.buffer.journal.number);
+        drop(state);
+        let is_awaited = before > schedule.awaited_below;
+        let is_idle = oldest.is_none() && schedule.merges.is_empty();
+        if oldest == schedule.planned_at && !is_awaited && !is_idle {
+            return Ok(());
+        }
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let mut all = catalogue.all_runs(&pages)?;
+        // The run of a journal that is still there may get more entries.
+        all.retain(|run| oldest.is_none_or(|oldest| run.id.journal < oldest));
+        let registry = BufferRegistry::of(&pages.view);
+        for runs in all.chunk_by(|a, b| a.table == b.table) {
+            let table = runs[0].table;
+            let plans = || schedule.merges.iter().filter(|merge| merge.table == table).map(|merge| &merge.plan);
+            let plan = self.rules.next_merge(TableRuns {
+                runs,
+                busy: plans().map(|plan| plan.target.unwrap_or(*plan.sources.end())).max(),
+                is_tree_busy: !is_awaited && plans().any(|plan| plan.target.is_none()),
+                tree_entries: catalogue.tree_entry(&pages, table)?.and_then(|entry| entry.entries()).unwrap_or(0),
+                waste: registry.run_waste.of(table),
+                oldest_journal: oldest.filter(|_| !is_awaited),
+            });
+            let Some(plan) = plan else { continue };
+            if plan.target.is_none() {
+                schedule.merges.retain(|merge| merge.table != table);
+                registry.run_waste.reset(table);
+            }
+            schedule.merges.push(RunMerge { catalogue, table, plan, from: Vec::new(), steps: 0, is_awaited });
+        }
+        schedule.planned_at = oldest;
+        schedule.awaited_below = schedule.awaited_below.max(before);
+        schedule.level = all.iter().map(|run| run.id.level).max().unwrap_or(0);
+        Ok(())
+    }
+
+    /// A merge that fails is given up. A later plan has it again.
+    fn step_of_next(&mut self, mtr: &Mtr, before: Lsn) -> Result<bool, StoreError> {
+        let next = self.schedule.merges.iter().rposition(|merge| before.is_none() || merge.is_awaited);
+        let Some(at) = next else { return Ok(false) };
+        let mut merge = self.schedule.merges.remove(at);
+        if self.step_of(&mut merge, mtr).inspect_err(|_| self.schedule.awaited_below = Lsn::NONE)? {
+            self.schedule.merges.insert(at, merge);
+        }
+        Ok(true)
+    }
+
+    /// Returns whether the merge goes on.
+    fn step_of(&mut self, merge: &mut RunMerge, mtr: &Mtr) -> Result<bool, StoreError> {
+        let freed = self.freeing.steps();
+        let is_short = !self.volume.has_space_for(pace::SPACE_AFTER_SHRINKING);
+        // The freeing reports its own errors.
+        if is_short && matches!(self.freeing.free_some(), Ok(true)) {
+            return Ok(true);
+        }
+        let goes_on = match merge.steps >= if is_short { 1 } else { self.rules.steps_to_trim } {
+            true => self.trim(merge, mtr, false).map(|()| true),
+            false => self.copy(merge, mtr),
+        };
+        match goes_on {
+            Err(e) if e.is_full() && (self.freeing.has_freed_space(freed) || self.shrinker.gain_space()?) => Ok(true),
+            goes_on => goes_on,
+        }
+    }
+
+    /// Copies the next entries. If none is left it removes the sources, and returns false.
+    fn copy(&mut self, merge: &mut RunMerge, mtr: &Mtr) -> Result<bool, StoreError> {
+        let end = merge.read_ahead(&TxnSnapshot::new(self.volume.newest()))?;
+        // Keys leave the sources only under this lock.
+        let trees = self.locks.lock_trees()?;
+        let mut edit = Edit::of_merge(&self.volume, mtr.again());
+        let mut left = merge.entries(&edit, end.clone())?;
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let most = pace::run_step_bytes(pace::limits(self.volume.write_buffer_bytes()));
+        while bytes < most
+            && let Some((key, value)) = left.next(RangeEnd::Front, &edit)?
+        {
+            bytes += key.len() + value.as_value().size();
+            entries.push((key, value));
+        }
+        let done = merge.write(&mut edit, &entries)?;
+        let Some(next) = entries[..done].last().map(|(key, _)| key_after(key)).or(end) else {
+            drop((edit, trees));
+            return self.trim(merge, mtr, true).map(|()| false);
+        };
+        let (new, mut changed) = edit.new_and_changed();
+        let commit = self.append(edit)?;
+        let view = merge.plan.target.is_none().then(|| self.volume.newest());
+        drop(trees);
+        if let Some(view) = view {
+            changed.extend(new);
+            let memory = self.volume.write_buffer_bytes() / 2;
+            BufferRegistry::of(&view).filters.add(&view, merge.table, &changed, None, memory);
+        }
+        merge.from = next;
+        merge.steps += 1;
+        self.schedule.owed = self.schedule.owed.saturating_sub(done);
+        commit.send();
+        self.schedule.in_flight.replace(commit).map_or(Ok(()), |earlier| earlier.wait())?;
+        Ok(true)
+    }
+
+    /// Takes the keys that are done out of the sources, or at the end removes these.
+    fn trim(&mut self, merge: &mut RunMerge, mtr: &Mtr, is_end: bool) -> Result<(), StoreError> {
+        let trees = self.locks.lock_trees()?;
+        let mut edit = Edit::new(&self.volume, mtr.again());
+        let sources = merge.sources(&edit)?;
+        if is_end {
+            merge.catalogue.remove_runs(&mut edit, &sources)?;
+        } else {
+            runs::remove_range(
+                &merge.catalogue,
+                &mut edit,
+                &sources,
+                (Bound::Unbounded, Bound::Excluded(&merge.from)),
+            )?;
+        }
+        let commit = self.append(edit)?;
+        drop(trees);
+        merge.steps = 0;
+        self.schedule.in_flight = None;
+        Ok(commit.wait()?)
+    }
+
+    fn append(&self, mut edit: Edit) -> Result<Commit, StoreError> {
+        let must_free = edit.must_free;
+        if must_free {
+            edit.mtr().detaches();
+        }
+        let commit = edit.finish().append().map_err(of_commit)?;
+        if must_free {
+            self.freeing.free_soon();
+        }
+        Ok(commit)
+    }
+}

@@ -1,0 +1,160 @@
+//! Which entries go to a sorted run, and which runs are merged. Pure.
+//!
+//! An entry is written once for each level of runs, and the tree is rewritten only after it can grow by a fixed share. So n
+//! inserts cost n log n.
+
+use crate::store::catalogue::runs::{RUN_LEVEL_MAX, SortedRun, SortedRunId};
+use std::ops::RangeInclusive;
+
+/// A table with so many runs gets no further one from a journal.
+const RUNS_MAX: usize = 48;
+/// The runs of a table go into its tree after so many journals that have given it none.
+const JOURNALS_WITHOUT_RUN: u64 = 2;
+
+#[derive(Clone, Copy)]
+pub(crate) struct RunRules {
+    /// Any entries are worth a run, but for those of every fourth journal.
+    is_eager: bool,
+    /// So many runs of one level are merged into one of the next.
+    fan_in: usize,
+    /// After so many steps of a merge its runs lose the entries that are done.
+    pub steps_to_trim: u32,
+}
+
+/// The entries that a journal has of one table.
+#[derive(Clone, Copy)]
+pub(super) struct JournalShare {
+    pub journal: u64,
+    /// About the pages that they fill.
+    pub pages: usize,
+    /// About the share of them that remove keys.
+    pub removals: f64,
+    /// The volume is larger than its cache.
+    pub is_large: bool,
+    /// Their merge was begun by a pause or a call, and not by further commits.
+    pub is_last: bool,
+}
+
+/// A table that has runs.
+#[derive(Clone, Copy)]
+pub(super) struct TableRuns<'r> {
+    /// Those whose journals are gone, oldest first.
+    pub runs: &'r [SortedRun],
+    /// The highest id that a merge under way reads or writes, and whether one of them writes to the tree.
+    pub busy: Option<SortedRunId>,
+    pub is_tree_busy: bool,
+    pub tree_entries: u64,
+    /// See [`RunWaste`](crate::store::buffer::runs::RunWaste). A lookup costs about as much as rewriting an entry.
+    pub waste: u64,
+    /// The number of the oldest journal. Without one all runs are to be merged.
+    pub oldest_journal: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct RunPlan {
+    pub sources: RangeInclusive<SortedRunId>,
+    /// None for the table's tree.
+    pub target: Option<SortedRunId>,
+}
+
+impl RunRules {
+    pub const USUAL: RunRules = RunRules { is_eager: false, fan_in: 8, steps_to_trim: 32 };
+    /// With these a table of a few entries has runs.
+    pub const EAGER: RunRules = RunRules { is_eager: true, fan_in: 2, steps_to_trim: 2 };
+
+    /// The number of leaves over which the entries must be scattered to go to a run. None if they go to the tree in any case.
+    pub(super) fn leaves_for_run(self, share: JournalShare, runs: &[SortedRun]) -> Option<usize> {
+        // An earlier writer may have begun this journal's run.
+        if runs.len() >= RUNS_MAX || runs.last().is_some_and(|run| run.id.journal >= share.journal) {
+            return None;
+        }
+        if self.is_eager {
+            return (!share.journal.is_multiple_of(4)).then_some(0);
+        }
+        let is_worth = share.is_large && share.pages >= 2 && share.removals < 0.25;
+        (is_worth && !(share.is_last && runs.is_empty())).then_some(4 * share.pages)
+    }
+
+    /// The merge that should begin. One into the tree replaces all that are under way.
+    pub(super) fn next_merge(self, table: TableRuns<'_>) -> Option<RunPlan> {
+        let newest = table.runs.last()?.id;
+        let entries = table.runs.iter().map(|run| run.entries).fold(0, u64::saturating_add);
+        let is_large = if self.is_eager { newest.level > 1 } else { entries.max(table.waste) >= table.tree_entries };
+        let has_paused =
+            table.oldest_journal.is_none_or(|oldest| oldest.saturating_sub(newest.journal) > JOURNALS_WITHOUT_RUN);
+        if !table.is_tree_busy && (is_large || has_paused) {
+            return Some(RunPlan { sources: table.runs[0].id..=newest, target: None });
+        }
+        let free = &table.runs[table.runs.partition_point(|run| Some(run.id) <= table.busy)..];
+        (0..RUN_LEVEL_MAX).rev().find_map(|level| {
+            let sources = free.rsplit(|run| run.id.level > level).next()?;
+            let is_due = sources.iter().filter(|run| run.id.level == level).count() >= self.fan_in;
+            let target = Some(SortedRunId { level: level + 1, ..newest });
+            is_due.then(|| RunPlan { sources: sources[0].id..=newest, target })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::lsn::PageId;
+    use crate::store::tree::Tree;
+
+    /// Runs of these levels with ten entries each, from journal 1 on.
+    fn runs(levels: &[u8]) -> Vec<SortedRun> {
+        let tree = Tree { root: PageId(1) };
+        let ids = levels.iter().zip(1..).map(|(&level, journal)| SortedRunId { journal, level });
+        ids.map(|id| SortedRun { table: 1, id, tree, filters: tree, entries: 10, bytes: 100 }).collect()
+    }
+
+    #[test]
+    fn only_many_inserts_into_a_large_volume_go_to_a_run() {
+        let usual = JournalShare { journal: 100, pages: 10, removals: 0.2, is_large: true, is_last: false };
+        let rows = [
+            (usual, 0, Some(40)),
+            (usual, RUNS_MAX - 1, Some(40)),
+            (usual, RUNS_MAX, None),
+            (JournalShare { journal: 3, ..usual }, 3, None),
+            (JournalShare { pages: 1, ..usual }, 0, None),
+            (JournalShare { removals: 0.3, ..usual }, 0, None),
+            (JournalShare { is_large: false, ..usual }, 0, None),
+            (JournalShare { is_last: true, ..usual }, 0, None),
+            (JournalShare { is_last: true, ..usual }, 1, Some(40)),
+        ];
+        for (row, (share, count, leaves)) in rows.into_iter().enumerate() {
+            assert_eq!(RunRules::USUAL.leaves_for_run(share, &runs(&vec![0; count])), leaves, "{row}");
+        }
+    }
+
+    #[test]
+    fn runs_are_merged_by_their_number_their_size_and_their_readers() {
+        let [few, many, higher] = [[0, 1, 0, 0], [1, 0, 0, 0], [1, 1, 1, 0]].map(|levels| runs(&levels));
+        let usual = TableRuns {
+            runs: &few,
+            busy: None,
+            is_tree_busy: false,
+            tree_entries: 41,
+            waste: 40,
+            oldest_journal: Some(6),
+        };
+        // The journal of the first source, and the level of the target.
+        let rows = [
+            (usual, None),
+            (TableRuns { runs: &[], oldest_journal: None, ..usual }, None),
+            (TableRuns { tree_entries: 40, waste: 0, ..usual }, Some((1, None))),
+            (TableRuns { waste: 41, ..usual }, Some((1, None))),
+            (TableRuns { oldest_journal: Some(7), ..usual }, Some((1, None))),
+            (TableRuns { oldest_journal: None, ..usual }, Some((1, None))),
+            (TableRuns { oldest_journal: None, is_tree_busy: true, ..usual }, None),
+            (TableRuns { runs: &many, ..usual }, Some((2, Some(1)))),
+            (TableRuns { runs: &many, busy: Some(many[1].id), ..usual }, None),
+            (TableRuns { runs: &higher, ..usual }, Some((1, Some(2)))),
+        ];
+        for (row, (table, expected)) in rows.into_iter().enumerate() {
+            let plan = RunRules { fan_in: 3, ..RunRules::USUAL }.next_merge(table);
+            let found = plan.map(|plan| (plan.sources.start().journal, plan.target.map(|id| id.level)));
+            assert_eq!(found, expected, "{row}");
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The catalogue's entries for the sorted runs of tables.
+
+use super::{BUFFERED_MARK, Catalogue, Part, ROOT_AT, RUN, RUNS_MARK};
+use crate::base::lsn::PageId;
+use crate::store::error::StoreError;
+use crate::store::tree::Tree;
+use crate::store::tree::node::Damage;
+use crate::store::tree::pages::{PagesMut, ReadPages};
+use crate::store::tree::range::Entries;
+use crate::store::types::{decode_key, decode_value, own_key, own_prefix, own_value};
+
+/// The highest level of a run.
+pub(crate) const RUN_LEVEL_MAX: u8 = 32;
+
+/// Among the runs of a table that have a key, the one with the highest id has its value.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct SortedRunId {
+    /// The number of the newest journal whose entries it has.
+    pub journal: u64,
+    /// 0 if it was written from that journal. Otherwise one more than the highest level of the runs that it was made of.
+    pub level: u8,
+}
+
+/// Inserts that have left their journals, and are not in their table's tree yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct SortedRun {
+    pub table: u32,
+    pub id: SortedRunId,
+    /// Its entries. All values are inline.
+    pub tree: Tree,
+    /// The Bloom filters of its keys, each at the last key that it covers.
+    pub filters: Tree,
+    /// The entries that were written to it, and their bytes. Removals do not lower them.
+    pub entries: u64,
+    pub bytes: u64,
+}
+
+type RunKey = (u8, u32, u64, u8);
+type RunFields = (u64, u64, u64, u64);
+
+fn key(table: u32, id: SortedRunId) -> Vec<u8> {
+    own_key::<RunKey>(&(RUN, table, id.journal, id.level))
+}
+
+impl Catalogue {
+    /// Whether any table has a run.
+    pub fn has_runs(pages: &impl ReadPages) -> Result<bool, StoreError> {
+        Ok(pages.first_page()?.is_some_and(|first| first.starts_with(RUNS_MARK)))
+    }
+
+    /// The runs of a table, oldest first.
+    pub fn runs(&self, pages: &impl ReadPages, table: u32) -> Result<Vec<SortedRun>, StoreError> {
+        if !Catalogue::has_runs(pages)? {
+            return Ok(Vec::new());
+        }
+        self.decode_runs(pages, self.with_prefix(own_prefix::<(u8, u32)>(&(RUN, table))))
+    }
+
+    /// Those of all tables, in order of the tables' numbers.
+    pub fn all_runs(&self, pages: &impl ReadPages) -> Result<Vec<SortedRun>, StoreError> {
+        self.decode_runs(pages, self.entries(RUN))
+    }
+
+    fn decode_runs(&self, pages: &impl ReadPages, mut found: Entries) -> Result<Vec<SortedRun>, StoreError> {
+        let mut all = Vec::new();
+        while let Some((key, value)) = found.next(pages)? {
+            all.push(self.decode_run(&key, &self.inline(value)?)?);
+        }
+        Ok(all)
+    }
+
+    pub(super) fn decode_run(&self, key: &[u8], value: &[u8]) -> Result<SortedRun, StoreError> {
+        let (_, table, journal, level) = decode_key::<RunKey>(key)?;
+        let (tree, filters, entries, bytes) = decode_value::<RunFields>(value)?;
+        if level > RUN_LEVEL_MAX {
+            return Err(Damage("it names a sorted run whose level is higher than any can be").at(self.tree.root));
+        }
+        let [tree, filters] = [tree, filters].map(|root| Tree { root: PageId(root) });
+        Ok(SortedRun { table, id: SortedRunId { journal, level }, tree, filters, entries, bytes })
+    }
+
+    /// The run with this id, or a new one that the caller must [set](Self::set_run).
+    pub fn run_or_new(&self, pages: &mut impl PagesMut, table: u32, id: SortedRunId) -> Result<SortedRun, StoreError> {
+        let key = key(table, id);
+        if let Some(value) = self.get(pages, &key)? {
+            return self.decode_run(&key, &value);
+        }
+        let mut new_tree = || pages.alloc().and_then(|root| Tree::format(pages, root, table));
+        Ok(SortedRun { table, id, tree: new_tree()?, filters: new_tree()?, entries: 0, bytes: 0 })
+    }
+
+    /// Earlier releases refuse the store as long as it has a run, because they would miss its entries.
+    pub fn set_run(&self, pages: &mut impl PagesMut, run: &SortedRun) -> Result<(), StoreError> {
+        if !Catalogue::has_runs(pages)? {
+            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(RUNS_MARK);
+        }
+        let fields = (run.tree.root.0, run.filters.root.0, run.entries, run.bytes);
+        self.put(pages, &key(run.table, run.id), &own_value::<RunFields>(&fields))
+    }
+
+    /// Their entries no longer count, and their pages are freed in the background.
+    pub fn remove_runs(&self, pages: &mut impl PagesMut, runs: &[SortedRun]) -> Result<(), StoreError> {
+        for run in runs {
+            self.tree.remove(pages, &key(run.table, run.id))?;
+            self.detach(pages, Part::Tree(run.tree.root))?;
+            self.detach(pages, Part::Tree(run.filters.root))?;
+        }
+        if !runs.is_empty() && self.entries(RUN).next(pages)?.is_none() {
+            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
+        }
+        Ok(())
+    }
+}
