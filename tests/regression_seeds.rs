@@ -4,7 +4,9 @@ use quorate::sim::{Mode, Simulation};
 
 /// Runs that have found a defect. The comments say which situation a run contained. A change of the engine may turn it
 /// into another one, so that counterexample tests (`sim::counterexamples`) replay each situation, too.
-const SEEDS: [(u64, Mode); 71] = [
+const SEEDS: [(u64, Mode); 72] = [
+    // Small groups share a block that cannot be read, and are repaired one by one.
+    (947, Mode::Atlas),
     // Overtaken writers name their manifests during a change of keys.
     (70_717_719_335_000_467, Mode::Atlas),
     // A slot returns during an open, with the claim of an opener that has died.

@@ -274,8 +274,12 @@ impl SimFile {
                 continue;
             }
             let sectors = (if i == 0 { before } else { 0 }..chunk.len().div_ceil(SECTOR)).map(|s| 1 << s).sum();
+            if self.unreadable.remove(&index) && sectors != u8::MAX {
+                // The write does not bring the other sectors back.
+                let (frame, block) = self.frame(index);
+                frame.block(block).fill(0xA5);
+            }
             self.note_written(index, sectors, durable);
-            self.unreadable.remove(&index);
             if kept == [true; BLOCK / SECTOR] && chunk.len() == BLOCK {
                 if run.end != i * BLOCK {
                     self.put(offset + run.start as u64, &bytes[run]);
