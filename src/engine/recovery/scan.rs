@@ -171,7 +171,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     fn scan_beyond(&mut self, history: &EpochHistory, end: Lsn, seen: &mut FoundGroups) -> Result<(), OpenError> {
         let open = history.last();
         if self.has_witness {
-            return self.check_no_successor(open.epoch, [end, reach(end), reach(end) + format::EXTENT]);
+            let after_close = end.ceil(self.geometry.block());
+            return self.check_no_successor(open.epoch, [after_close, reach(end), reach(end) + format::EXTENT]);
         }
         let block = self.geometry.group_alignment();
         for slot in self.slots.iter() {

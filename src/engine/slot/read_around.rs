@@ -20,9 +20,6 @@ const UNREADABLE: Block = {
     block
 };
 
-/// A file counts as unreadable if so many of the first blocks are.
-const DEAD_AFTER: usize = 256;
-
 const ZEROS: Block = [0; format::BLOCK_MIN as usize];
 
 /// Reads at most `most` bytes of the log from `offset` on. A group with an unreadable block will not verify.
@@ -80,8 +77,8 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
                 fill_up(&mut bytes, at);
                 bytes.extend_from_slice(&read);
             }
-            // The device is dead, and this is no bad sector.
-            Err(_) if !any_read && at >= DEAD_AFTER * block => break,
+            // Nothing of a whole frame can be read: the device is dead, and this is no bad sector.
+            Err(_) if !any_read && at >= format::FRAME as usize => break,
             Err(_) => bad_end = at + block.min(most - at),
         }
     }

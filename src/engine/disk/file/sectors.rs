@@ -7,6 +7,7 @@ use crate::engine::disk::timed_reads::{FileRead, READ_MAX};
 use crate::engine::format::file_name::FileName;
 use crate::os::{self, DirectIo, WriteMode};
 use parking_lot::Mutex;
+use rustix::io::Errno;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,20 +56,45 @@ impl FileDir {
     /// Writes groups from the log buffer, durably.
     pub fn write_log(&self, fd: &OwnedFd, offset: u64, bytes: &[u8]) -> io::Result<()> {
         match self.splits_sector(offset, bytes.len()) {
-            true => self.write_small_blocks(fd, offset, bytes, WriteMode::Durable),
+            true => self.write_sectors(fd, (offset, bytes), WriteMode::Durable, self.least_write(fd), Err),
             false => write_whole(fd, bytes, offset, WriteMode::Durable),
         }
     }
 
-    /// Writes small blocks, and keeps the bytes that share a sector with them.
+    /// Writes small blocks for a repair or a standby. A larger sector that cannot be read has lost all its groups, and only a
+    /// write of all of it lets repair bring them back.
     pub(super) fn write_small_blocks(
         &self,
         fd: &OwnedFd,
-        mut offset: u64,
-        mut bytes: &[u8],
+        offset: u64,
+        bytes: &[u8],
         mode: WriteMode,
     ) -> io::Result<()> {
-        let sector = if self.lies_on_small_sectors(fd) { SMALL_BLOCK as usize } else { self.block };
+        let is_bad_sector = |e: &io::Error| matches!(Errno::from_io_error(e), Some(Errno::IO | Errno::NODATA));
+        match self.write_sectors(fd, (offset, bytes), mode, self.least_write(fd), Err) {
+            Err(e) if is_bad_sector(&e) && !self.appends_small_blocks() => {
+                self.write_sectors(fd, (offset, bytes), mode, self.block, |e| {
+                    if is_bad_sector(&e) { Ok(0) } else { Err(e) }
+                })
+            }
+            written => written,
+        }
+    }
+
+    fn least_write(&self, fd: &OwnedFd) -> usize {
+        let takes_small = self.appends_small_blocks() || os::file_system::direct_io(fd) == SMALL;
+        if takes_small { SMALL_BLOCK as usize } else { self.block }
+    }
+
+    /// Writes whole sectors, and keeps their other bytes. `on_error` gets the error of reading those.
+    fn write_sectors(
+        &self,
+        fd: &OwnedFd,
+        (mut offset, mut bytes): (u64, &[u8]),
+        mode: WriteMode,
+        sector: usize,
+        on_error: impl Fn(io::Error) -> io::Result<usize>,
+    ) -> io::Result<()> {
         let _alone = self.sectors.rewriting.lock();
         while !bytes.is_empty() {
             let head = (offset % sector as u64) as usize;
@@ -77,7 +103,9 @@ impl FileDir {
             let end = head + now.len();
             with_buffer(end.next_multiple_of(sector), |buffer| {
                 for at in [head, end].into_iter().filter(|edge| edge % sector > 0).map(|edge| edge / sector * sector) {
-                    read_or_zero(fd, &mut buffer[at..at + sector], begin + at as u64);
+                    let old = &mut buffer[at..at + sector];
+                    let len = rustix::io::pread(fd, &mut *old, begin + at as u64).or_else(|e| on_error(e.into()))?;
+                    old[len..].fill(0);
                 }
                 buffer[head..end].copy_from_slice(now);
                 write_whole(fd, buffer, begin, mode)
@@ -105,11 +133,4 @@ impl FileDir {
         });
         done
     }
-}
-
-/// A sector that fails twice has lost all its groups. Only a write of all of it lets repair bring them back.
-fn read_or_zero(fd: &OwnedFd, sector: &mut [u8], offset: u64) {
-    let mut read = || rustix::io::pread(fd, &mut *sector, offset);
-    let len = read().or_else(|_| read()).unwrap_or(0);
-    sector[len..].fill(0);
 }
