@@ -107,7 +107,9 @@ impl FileSystem {
     /// The write is queued only if space can be set aside for it. Otherwise it is appended, so that its caller gets the error.
     pub fn write(&self, number: u64, offset: u64, bytes: &[u8], drops_privileges: bool) -> Result<(), CallError> {
         let written = self.blocks_of(offset, bytes.len() as u64)?;
-        if self.queue.is_open() && !bytes.is_empty() && self.quota.take(self.prepare(number, offset, bytes.len())?) {
+        // A redo log may have to be read after all. In the queue a lost page of it would hold up all files.
+        let may_wait = self.queue.is_open() && !bytes.is_empty() && !self.redo_logs.has(number);
+        if may_wait && self.quota.take(self.prepare(number, offset, bytes.len())?) {
             self.note_write(number, drops_privileges)?;
             if self.queue.offer(self.store.volume(), Written { file: number, offset, bytes: bytes.into() }, written) {
                 return Ok(());
